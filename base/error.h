@@ -32,6 +32,9 @@
     X(LOCK_LOST, 19, "the lock is no longer held")                                                 \
     X(LEASE_MISSING, 24, "a pop with an idempotency key needs a lease")                            \
     X(BRIEF, 25, "done; the map has the rest of the result") /* only stored */                     \
+    X(ABORTED, 26, "another part of the transaction was refused")                                  \
+    X(LEASE_LOST, 27, "the item was handed out again, or acknowledged before")                     \
+    X(TRANSACTION_TOO_LARGE, 28, "the transaction touches too much data")                          \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

@@ -12,6 +12,7 @@
 #include "base/limits.h"
 #include "ipc/entry.h"
 #include "ipc/popped.h"
+#include "ipc/transaction.h"
 
 struct command_shape {
     uint32_t level;
@@ -101,6 +102,9 @@ static const struct command_operand command_operands['z' + 1] = {
     ['M'] = OPERAND(U64, most_keys, 0, UINT64_MAX),
     ['O'] = OPERAND(BYTES, value, 0, LOCK_OWNER_BYTES),
     ['F'] = OPERAND(U64, fence, 0, UINT64_MAX),
+    ['T'] = OPERAND(BYTES, value, 0, LIMIT_COMMAND_BYTES),
+    ['g'] = OPERAND(U64, conditions, 1, TRANSACTION_CONDITIONS),
+    ['I'] = OPERAND(U64, index, 0, UINT64_MAX),
     ['C'] = OPERAND(REST, value, 0, 0),
 };
 

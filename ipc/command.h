@@ -48,6 +48,8 @@
  * only leases tell whether it may be repeated. While a lease of the first one lasts, a repeated one
  * results in E_REPLAYED, with the same items. While the first one waits, a repeated one takes its
  * place, and the first one ends with E_CONFLICT. Otherwise it is a new pop.
+ *
+ * transaction.h describes TRANSACTION, and the reads and checks that exist for it.
  */
 #ifndef INSI_IPC_COMMAND_H
 #define INSI_IPC_COMMAND_H
@@ -77,7 +79,8 @@
  *   e  lease_ms                   m  count               y  delay_ms
  *   a  max_attempts               x  dead                i  leases
  *   u  uncounted                  O  owner (in value)    F  fence
- *   H  once
+ *   H  once                       g  conditions          I  index
+ *   T  calls (in value)
  *   K  hash of an idempotency     B  body_hash           M  most_keys
  *      key (in key)               C  the command itself: the rest of the bytes (in value)
  *
@@ -94,6 +97,7 @@
     X(PIECE_RUN, 4, 1, "pz", NULL, GROWS)   /* no scope */                                         \
     X(PIECE_DROP, 5, 1, "p", NULL, KEEPS)   /* no scope; pieces 0: what nobody goes on with */     \
     X(KEYED, 6, 1, "KBMC", NULL, GROWS)     /* no scope; room and level: see command_inner */      \
+    X(TRANSACTION, 7, 2, "T", NULL, GROWS)  /* room: that of its calls */                          \
     X(VALUE_SET, 10, 0, "kv", NULL, GROWS)                                                         \
     X(VALUE_DELETE, 11, 0, "k", NULL, KEEPS)                                                       \
     X(VALUE_BATCH_SET, 12, 0, "", "kv", GROWS)                                                     \
@@ -102,6 +106,8 @@
     X(VALUE_CAS, 15, 0, "kvo", NULL, GROWS)                                                        \
     X(VALUE_BUMP, 16, 0, "kd", NULL, GROWS)                                                        \
     X(VALUE_APPEND, 17, 1, "kvl", NULL, GROWS)                                                     \
+    X(VALUE_GET, 18, 2, "k", NULL, KEEPS)                                                          \
+    X(VALUE_CHECK, 19, 2, "kgIo", NULL, KEEPS)                                                     \
     X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS) /* the scope is the new key's */                   \
     X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)   /* no scope */                                     \
     X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)     /* removes the next part, unless it was done */    \
@@ -111,6 +117,8 @@
     X(CACHE_CAS, 43, 0, "kvotl", NULL, GROWS)                                                      \
     X(CACHE_EXPIRE, 44, 0, "", NULL, KEEPS) /* no scope: removes the next part of what is due */   \
     X(CACHE_BUMP, 45, 1, "kdtl", NULL, GROWS)                                                      \
+    X(CACHE_GET, 46, 2, "k", NULL, KEEPS)                                                          \
+    X(CACHE_CHECK, 47, 2, "kgo", NULL, KEEPS)                                                      \
     X(QUEUE_NEW, 50, 0, "kl", NULL, GROWS)                                                         \
     X(QUEUE_DELETE, 51, 0, "k", NULL, KEEPS)                                                       \
     X(QUEUE_PUSH, 52, 0, "kvl", NULL, GROWS)                                                       \
@@ -118,10 +126,14 @@
     X(QUEUE_POP_CANCEL, 54, 0, "q", NULL, KEEPS) /* no scope */                                    \
     X(QUEUE_WAIT_RENEW, 55, 0, "", NULL, KEEPS)  /* no scope: this session's pops wait on */       \
     X(QUEUE_PURGE, 56, 0, "", NULL, KEEPS) /* no scope: removes the next part of deleted queues */ \
+    X(QUEUE_LENGTH, 57, 2, "k", NULL, KEEPS)                                                       \
+    X(QUEUE_PEEK, 58, 2, "k", NULL, KEEPS)                                                         \
     X(ATOMIC_NEW, 60, 0, "kb", NULL, GROWS)                                                        \
     X(ATOMIC_ADD, 61, 0, "kd", NULL, GROWS)                                                        \
     X(ATOMIC_DELETE, 62, 0, "k", NULL, KEEPS)                                                      \
     X(ATOMIC_ADD_EXACT, 63, 1, "kd", NULL, GROWS) /* E_CONFLICT instead of a value below 0 */      \
+    X(ATOMIC_GET, 64, 2, "k", NULL, KEEPS)                                                         \
+    X(ATOMIC_CHECK, 65, 2, "kgIo", NULL, KEEPS)                                                    \
     X(EVENT_PUBLISH, 70, 0, "kv", NULL, GROWS) /* how the data are shown: ipc/events_gateway.h */  \
     X(EVENT_PUBLISH_AT, 71, 1, "kvc", NULL, GROWS) /* with the date of the node that takes it */   \
     X(QUEUE_SET, 80, 1, "keaxl", NULL, GROWS)  /* creates the queue, or changes its settings */    \
@@ -138,7 +150,8 @@
     X(LOCK_CANCEL, 93, 1, "q", NULL, KEEPS)             /* no scope: as QUEUE_POP_CANCEL */        \
     X(LOCK_WAIT_RENEW, 94, 1, "", NULL, KEEPS)          /* no scope: as QUEUE_WAIT_RENEW */        \
     X(LOCK_WAKE, 95, 1, "", NULL, KEEPS)                /* no scope: locks whose time is over */   \
-    X(LOCK_ACQUIRE_ONCE, 96, 1, "ktwmOHB", NULL, GROWS) /* a LOCK_ACQUIRE that may be repeated */
+    X(LOCK_ACQUIRE_ONCE, 96, 1, "ktwmOHB", NULL, GROWS) /* a LOCK_ACQUIRE that may be repeated */  \
+    X(LOCK_CHECK, 97, 2, "kF", NULL, KEEPS)
 
 #define COMMAND_PIECE_BYTES (256ul << 10) /* of the log's format: all but the last have as many */
 #define QUEUE_WAIT_LEASE_MS 2000          /* also of acquisitions that wait for a lock */
@@ -175,6 +188,8 @@ struct command {
     struct slice dead;     /* the queue for items that had max_attempts; empty: as it is */
     uint64_t sequence;     /* cancel */
     uint64_t fence;        /* of a lock: the index of the entry that gave it to its holder */
+    uint64_t conditions;   /* check: enum transaction_condition */
+    uint64_t index;        /* check */
     uint64_t level;        /* raise */
     uint64_t pieces;       /* random: names the command that the pieces make */
     uint64_t total_bytes;  /* of that command: 1 to LIMIT_COMMAND_BYTES */

@@ -3,18 +3,31 @@
 
 #include "ipc/command.h"
 #include "ipc/entry.h"
+#include "ipc/transaction.h"
 
-static bool growth_is_any(int operation)
+static bool growth_is_any(struct slice bytes)
 {
-    return command_room(operation) == COMMAND_GROWS;
+    const int operation = command_operation(bytes);
+    struct command part;
+    struct slice call;
+
+    if (operation != COMMAND_TRANSACTION || command_decode(&part, bytes) != 0)
+        return command_room(operation) == COMMAND_GROWS;
+    while (transaction_next(&part.value, &call)) {
+        if (command_room(command_operation(call)) == COMMAND_GROWS)
+            return true;
+    }
+    return false;
 }
 
-static bool growth_is_large(int operation)
+static bool growth_is_large(struct slice bytes)
 {
+    const int operation = command_operation(bytes);
+
     return operation == COMMAND_PIECE_PUT || operation == COMMAND_PIECE_RUN;
 }
 
-static uint32_t growth_find(struct slice bytes, bool (*is_wanted)(int operation))
+static uint32_t growth_find(struct slice bytes, bool (*is_wanted)(struct slice command))
 {
     struct entry entry;
     uint32_t growth = 0;
@@ -22,7 +35,7 @@ static uint32_t growth_find(struct slice bytes, bool (*is_wanted)(int operation)
         return GROWTH_ALL;
     for (uint32_t i = 0; i < entry.part_count; i++) {
         const struct entry_part *part = &entry.parts[i];
-        if (is_wanted(command_operation(command_inner(part->command))))
+        if (is_wanted(command_inner(part->command)))
             growth |= GROWTH_OF(part->worker);
     }
     return growth;

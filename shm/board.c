@@ -31,6 +31,7 @@ struct board_slot {
     board_word lack;
     board_word data_bytes;
     board_word copying_index, copying_bytes;
+    _Alignas(BOARD_LINE_BYTES) board_word shared_index[PROC_WORKER_COUNT]; /* by sibling */
 };
 
 struct board_passed { /* raft writes it */
@@ -57,6 +58,7 @@ struct board_page {
     board_word cluster_limit;
     board_word broken;            /* supervisor */
     board_word minority_since_ms; /* raft */
+    board_word log_start;         /* raft */
 };
 
 _Static_assert(LIMIT_NODE_ID_BYTES % 8 == 0, "the leader's name is kept in words");
@@ -212,6 +214,13 @@ uint64_t board_minority_since_ms(const struct board *board)
     return atomic_load_explicit(&board->page->minority_since_ms, memory_order_relaxed);
 }
 
+void board_write_log_start(struct board *board, uint64_t index)
+{
+    CHECK(board->writable);
+    if (board_get(&board->page->log_start) != index)
+        board_put(&board->page->log_start, index);
+}
+
 void board_write_level(struct board *board, uint32_t level)
 {
     CHECK(board->writable);
@@ -265,6 +274,24 @@ void board_raise_generation(struct board *board, enum proc worker)
 {
     CHECK(board->writable);
     atomic_fetch_add_explicit(&board_slot(board, worker)->generation, 1, memory_order_release);
+}
+
+void board_raise_shared(struct board *board, enum proc worker, enum proc sibling, uint64_t index)
+{
+    board_word *word = &board_slot(board, worker)->shared_index[PROC_WORKER_SLOT(sibling)];
+
+    CHECK(board->writable);
+    if (board_get(word) >= index)
+        return;
+    board_put(word, index);
+    atomic_thread_fence(memory_order_seq_cst); /* LMDB's commit uses plain stores */
+}
+
+void board_clear_shared(struct board *board, enum proc worker)
+{
+    CHECK(board->writable);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        board_put(&board_slot(board, worker)->shared_index[i], 0);
 }
 
 void board_write_data(struct board *board, enum proc worker, uint64_t bytes)
@@ -354,6 +381,23 @@ uint64_t board_read_applied(const struct board *board, enum proc worker)
 uint64_t board_read_shown(const struct board *board, enum proc worker)
 {
     return atomic_load_explicit(&board_slot(board, worker)->shown_index, memory_order_acquire);
+}
+
+uint64_t board_read_shared(const struct board *board, enum proc worker)
+{
+    uint64_t highest = 0;
+
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        uint64_t index =
+            atomic_load(&board->page->workers[i].shared_index[PROC_WORKER_SLOT(worker)]);
+        highest = index > highest ? index : highest;
+    }
+    return highest;
+}
+
+uint64_t board_log_start(const struct board *board)
+{
+    return board_get(&board->page->log_start);
 }
 
 uint64_t board_read_generation(const struct board *board, enum proc worker)

@@ -24,7 +24,7 @@
 #include "base/limits.h"
 #include "base/proc.h"
 
-#define BOARD_VERSION 5
+#define BOARD_VERSION 6
 #define BOARD_LEASE_FOREVER UINT64_MAX /* a group with one voter: no other node can ever lead */
 
 enum board_role {
@@ -111,6 +111,8 @@ void board_write_level(struct board *board, uint32_t level);
 void board_write_minority_since(struct board *board, uint64_t wall_ms);
 /* The committed log has no entry for this worker after `from` and up to `to`. */
 void board_write_passed(struct board *board, enum proc worker, uint64_t from, uint64_t to);
+/* This node's log has no entry before this index, so no worker will apply one again. */
+void board_write_log_start(struct board *board, uint64_t index);
 
 /* The size of the cache that the other members allow, as counted for cache.maxBytes. */
 void board_write_cluster_limit(struct board *board, uint64_t limit_bytes);
@@ -128,6 +130,11 @@ void board_write_lack(struct board *board, enum proc worker, enum board_lack lac
  * such as the item of a pop. index: of the entry. bytes: of all entries since the worker last
  * reported what it has applied. */
 void board_write_copying(struct board *board, enum proc worker, uint64_t index, uint64_t bytes);
+/* The worker is about to show a transaction that it shares with the sibling. To be called before
+ * the commit. A lower index than before changes nothing. */
+void board_raise_shared(struct board *board, enum proc worker, enum proc sibling, uint64_t index);
+/* The worker's map did not belong to this log. */
+void board_clear_shared(struct board *board, enum proc worker);
 /* For cacheq: the size of the cache that this node allows. */
 void board_write_node_limit(struct board *board, uint64_t limit_bytes);
 
@@ -138,6 +145,10 @@ int board_read_lease(const struct board *board, struct board_lease *out);
 /* Returns the index up to which the worker's map has all of its entries; 0: there is no map. */
 uint64_t board_read_applied(const struct board *board, enum proc worker);
 uint64_t board_read_shown(const struct board *board, enum proc worker);
+/* Returns the last transaction with a part for this worker that another worker may have shown.
+ * A read of this worker's data waits for it, or a client could see half of the transaction. */
+uint64_t board_read_shared(const struct board *board, enum proc worker);
+uint64_t board_log_start(const struct board *board); /* 0: unknown yet */
 uint64_t board_read_generation(const struct board *board, enum proc worker);
 /* Returns the cluster time, in which deadlines are measured. Do not call this before raft has set
  * it. Within a process it never runs backwards: it stands still when the offset is reduced. */

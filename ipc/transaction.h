@@ -1,0 +1,68 @@
+/* transaction.h - the calls of a transaction in the log, and their results.
+ *
+ * A transaction is one entry with a *part* for each worker that it concerns. A part is a
+ * TRANSACTION command with this worker's calls, in the client's order. It may have none. Like any
+ * command, it may be inside a KEYED one and travel in pieces. An entry with several such parts is
+ * *shared*: all its workers apply their parts, or none does (procs/worker/verdicts.h).
+ *
+ * The calls of a part, and their results, are lists: msgpack byte strings in a row (pack_bytes).
+ * Each call is an encoded command of the part's scope that transaction_allows.
+ *
+ * Each worker sends a result of its own:
+ *   - 0: the transaction was applied. The detail lists the detail of each call (ipc/command.h).
+ *   - The error of the first call of this part that is refused. The detail is a struct
+ *     transaction_refusal. If several parts have one, the client's earliest call counts.
+ *   - E_ABORTED: another part was refused.
+ *   - An error of the session, of the idempotency key or of the pieces, as for any command.
+ *
+ * An ack, nack or extend refuses a transaction with E_LEASE_LOST if any of its leases is lost or
+ * was acked before. Otherwise the other calls could happen twice for one job.
+ *
+ * The detail of a read is empty if it finds nothing. Otherwise it is (numbers are little-endian):
+ *
+ *     VALUE_GET     index(8) bytes         CACHE_GET     ttl_ms(8) bytes
+ *     ATOMIC_GET    index(8) decimal text  QUEUE_PEEK    index(8) bytes
+ *     QUEUE_LENGTH  length(8) leased(8) delayed(8)
+ *
+ * A check has no detail. It is refused with E_CONFLICT, and LOCK_CHECK with E_LOCK_LOST.
+ */
+#ifndef INSI_IPC_TRANSACTION_H
+#define INSI_IPC_TRANSACTION_H
+
+#include "ipc/command.h"
+#include "ipc/entry.h"
+
+#define TRANSACTION_CALLS 1000
+/* The stored data that the calls of one part may return, move or rewrite. The call that exceeds it
+ * is refused with E_TRANSACTION_TOO_LARGE. */
+#define TRANSACTION_TOUCHED_BYTES (16u << 20)
+
+/* The bits of command.conditions. A check passes if all of them hold. */
+enum transaction_condition {
+    TRANSACTION_IF_ABSENT = 1,
+    TRANSACTION_IF_PRESENT = 2,
+    TRANSACTION_IF_VALUE = 4, /* it is command.expected; a counter's in decimal text */
+    TRANSACTION_IF_INDEX = 8, /* it was last written at command.index */
+    TRANSACTION_CONDITIONS = 15
+};
+
+/* Whether such a command may be a call, provided that it does not wait. */
+bool transaction_allows(int operation);
+/* Whether this encoded command is a part, or may turn out to be one when its pieces are joined. */
+bool transaction_is_possible(struct slice command);
+/* The workers that share an entry, as PROC_WORKER_BIT. 0: it is not shared. */
+unsigned transaction_workers(const struct entry *entry);
+
+/* Takes the first element off a list. False: there is none; if the list is not empty then, it is
+ * malformed. */
+bool transaction_next(struct slice *list, struct slice *element);
+
+struct transaction_refusal {
+    uint64_t call;       /* its place in the part, from 0 */
+    struct slice detail; /* of that call's result */
+};
+void transaction_refusal_encode(struct buf *out, const struct transaction_refusal *refusal);
+/* Borrows from bytes. Returns an error of ipc/pack.h if they are not a refusal. */
+int transaction_refusal_decode(struct transaction_refusal *refusal, struct slice bytes);
+
+#endif
