@@ -1,9 +1,10 @@
 """Recorded histories of clients and what decides whether they are linearizable.
 
     history.py    operations, recording, JSON lines
-    models.py     what each call does to a key: values, counters, queues, leases
+    models.py     what each call does to a key: values, counters, queues, leases, banks
     linear.py     the search for an order (Wing and Gong, Lowe), key by key
     witness.py    the same question by the log indexes in the answers, fast enough for any history
+    journal.py    whether journal and events of a bank agree with what its clients were told
     random_history.py   histories that are right, and ways to spoil them
 
     PYTHONPATH=tests /usr/bin/python3 -m check history.jsonl     judges a recorded history again"""

@@ -5,6 +5,8 @@
 
 States can be hashed."""
 
+from typing import NamedTuple
+
 from .history import OK
 
 CONFLICT = "CONFLICT"  # the result of what is refused with 409
@@ -183,8 +185,66 @@ class Jobs:
         return f"{len(ready)} {len(leased)}", (ready, leased, acked, number)
 
 
-MODELS = {"": Values, "atomic": Counters, "queue": Queues, "job": Jobs}
+class Books(NamedTuple):
+    """The coins in each account of a bank. Storage and cacheq both count the moves: the transfers
+    from and to the queue."""
+
+    value: int = 2
+    counter: int = 2
+    queue: int = 2
+    storage_moves: int = 0
+    cacheq_moves: int = 0
+    transfers: int = 0
+
+    def plus(self, **amounts):
+        return self._replace(**{name: getattr(self, name) + by for name, by in amounts.items()})
+
+
+ACCOUNTS = ("value", "counter", "queue")
+MOVES = ("storage_moves", "cacheq_moves")
+
+
+class Banks:
+    """Transactions over several workers. All keys of a bank count as one key. State: Books.
+
+    transfer  moves a coin. From the value, it does so only if that is `old`. Result: the coins of
+              the target, or CONFLICT or EMPTY. `place` is its place in the journal, if known.
+    turn      pops a coin and pushes it again. Result: the coins of the queue, or EMPTY.
+    audit     reads all the books in one transaction. Result: their numbers as text.
+    read      is a plain read of one of these numbers."""
+
+    initial = Books()
+
+    @staticmethod
+    def answer(state, operation):
+        return getattr(Banks, operation.call.rpartition("/")[2])(state, **operation.arguments)
+
+    @staticmethod
+    def transfer(books, source, target, old=None, place=None, **_):
+        coins = getattr(books, source)
+        if coins == 0 or old not in (None, coins) or place not in (None, books.transfers):
+            return (EMPTY if source == "queue" else CONFLICT), books
+        books = books.plus(**{source: -1, target: 1}, transfers=1)
+        if "queue" in (source, target):
+            books = books.plus(storage_moves=1, cacheq_moves=1)
+        return getattr(books, target), books
+
+    @staticmethod
+    def turn(books, **_):
+        return books.queue or EMPTY, books
+
+    @staticmethod
+    def audit(books):
+        return " ".join(map(str, books)), books
+
+    @staticmethod
+    def read(books, of):
+        return getattr(books, of), books
+
+
+MODELS = {"": Values, "atomic": Counters, "queue": Queues, "job": Jobs, "bank": Banks}
 READS = {"get", "atomic/get", "queue/length", "queue/peek", "cache/get", "job/length"}
+READS |= {"bank/turn", "bank/audit", "bank/read"}
 
 
 def step(model, state, operation):

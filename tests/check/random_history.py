@@ -3,7 +3,7 @@
 The time is an integer that grows with every event, so no two are at once."""
 
 from .history import FAIL, OK, UNKNOWN, History, Operation
-from .models import MODELS, READS, REFUSALS
+from .models import ACCOUNTS, MODELS, READS, REFUSALS, Books
 
 
 class Server:
@@ -66,12 +66,26 @@ def job_call(chance, number):
     return "job/" + kind, {"value": f"v{some}", "attempt": chance.choice([1, 1, 2])}
 
 
+def bank_call(chance, number):
+    """`event` says whether the transaction also publishes its name."""
+    kind = chance.choices(["transfer", "turn", "audit", "read"], [10, 1, 2, 2])[0]
+    if kind in ("audit", "read"):
+        return "bank/" + kind, {"of": chance.choice(Books._fields)} if kind == "read" else {}
+    arguments = {"name": f"t{number}", "event": kind == "turn" or chance.random() < 0.6}
+    if kind == "transfer":
+        arguments["source"], arguments["target"] = chance.sample(ACCOUNTS, 2)
+        if arguments["source"] == "value":
+            arguments["old"] = chance.randint(1, sum(Books()))
+    return "bank/" + kind, arguments
+
+
 CALLS = {
     "values": values_call,
     "bumps": bump_call,
     "counters": counter_call,
     "queues": queue_call,
     "jobs": job_call,
+    "banks": bank_call,
 }
 
 

@@ -7,7 +7,7 @@ import pytest
 from check import linear, witness
 from check.history import FAIL, History
 from check.linear import VIOLATED
-from check.models import EMPTY, MISSING
+from check.models import CONFLICT, EMPTY, MISSING
 from check.random_history import CALLS, Generator
 
 
@@ -15,7 +15,7 @@ from check.random_history import CALLS, Generator
 @pytest.mark.parametrize("seed", range(8))
 def test_what_a_true_server_answers_passes(kind, seed):
     chance = random.Random(f"{kind} {seed}")
-    lost = 0.003 if kind in ("queues", "jobs") else 0.01
+    lost = 0.003 if kind in ("queues", "jobs", "banks") else 0.01
     history = Generator(chance, CALLS[kind], 1500, clients=8, keys=2, lost=lost).run()
     assert not linear.check(history)
     assert not witness.problems(history)
@@ -164,6 +164,44 @@ def lost_job(generator):
     generator.alone("job/pop").result = "b/1"
 
 
+def move_to_queue(generator):
+    """A transfer over two workers, from the counter. Returns it."""
+    books = state_of(generator, "bank")
+    if books.counter == 0:
+        source = "value" if books.value else "queue"
+        generator.alone("bank/transfer", source=source, target="counter")
+    return generator.alone("bank/transfer", source="counter", target="queue")
+
+
+def forge(generator, **amounts):
+    restore(generator, state_of(generator, "bank").plus(**amounts), "bank")
+
+
+def lost_verdict(generator):
+    move_to_queue(generator)
+    forge(generator, queue=-1, cacheq_moves=-1)
+
+
+def part_applied_twice(generator):
+    move_to_queue(generator)
+    forge(generator, queue=1, cacheq_moves=1)
+
+
+def part_of_a_refused_transaction(generator):
+    refused = generator.alone("bank/transfer", source="value", target="queue", old=99)
+    assert refused.result == CONFLICT
+    forge(generator, queue=1, cacheq_moves=1)
+
+
+def half_seen_for_a_moment(generator):
+    """Each read alone would be right, because the transfer is still under way."""
+    transfer = move_to_queue(generator)
+    generator.alone("bank/read", of="counter")
+    generator.alone("bank/read", of="queue").result -= 1
+    generator.now += 1
+    transfer.returned = generator.now
+
+
 # For those marked with 0 a lost answer elsewhere could be the explanation.
 FAULTS = [
     (stale_read, "values", 0.01),
@@ -183,6 +221,10 @@ FAULTS = [
     (lost_queue, "queues", 0),
     (acked_job_that_came_back, "jobs", 0),
     (lost_job, "jobs", 0),
+    (lost_verdict, "banks", 0.01),
+    (part_applied_twice, "banks", 0.01),
+    (part_of_a_refused_transaction, "banks", 0.01),
+    (half_seen_for_a_moment, "banks", 0),
 ]
 SEEN_BY_INDEX = {
     stale_read,
