@@ -141,24 +141,22 @@ system: all $(TURNS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTEST="$(PYTEST) -q -o cache_dir=$(abspath $(BUILD))/pytest" \
 	    tests/twice.sh -n 6 tests/check tests/system $(PYTEST_ARGS)
 
-## make test-upgrade  clusters of the first release, upgraded node by node under load; with MINUTES=10
+## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
 ##                    also in any order, with faults (SEED= to choose them again)
-# The release is built once, from this repository's history.
-RELEASE := 41cd567ded12fb5e3fe6a6725ea899c532673348
-RELEASE_BUILD := $(BUILD)/releases/$(RELEASE)
-$(RELEASE_BUILD)/bin/insid:
-	$(Q)git cat-file -e $(RELEASE)^{commit} 2>/dev/null || { \
-	    echo "make test-upgrade builds commit $(RELEASE) from the history, which is not here:"; \
+# One release for each level, from 0 on. They are built once, from this repository's history.
+RELEASES := 41cd567ded12fb5e3fe6a6725ea899c532673348 c16bf50bc90c32ef3558aeabeddfb8b852ceff4d
+RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
+$(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
+	$(Q)git cat-file -e $(*F)^{commit} 2>/dev/null || { \
+	    echo "make test-upgrade builds commit $(*F) from the history, which is not here:"; \
 	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
-	$(call say,BUILD,$(RELEASE))
-	$(Q)rm -rf $(RELEASE_BUILD) && mkdir -p $(RELEASE_BUILD)/source && \
-	    git archive $(RELEASE) | tar -x -C $(RELEASE_BUILD)/source && \
-	    $(MAKE) -C $(RELEASE_BUILD)/source --no-print-directory BUILD=build SAN= PREFIX= \
-	    DESTDIR=$(abspath $(RELEASE_BUILD)) install >$(RELEASE_BUILD)/build.log || \
-	    { cat $(RELEASE_BUILD)/build.log; exit 1; }
-	$(Q)rm -rf $(RELEASE_BUILD)/source
-test-upgrade: all $(RELEASE_BUILD)/bin/insid
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) INSI_RELEASE=$(abspath $(RELEASE_BUILD)) \
+	$(call say,BUILD,$(*F))
+	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
+	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= PREFIX= \
+	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
+	$(Q)rm -rf $*/source
+test-upgrade: all $(RELEASE_BUILDS:%=%/bin/insid)
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" \
 	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
 	    $(if $(SEED),INSI_TEST_NEMESIS_SEED=$(SEED)) \
 	    PYTEST="$(PYTEST) -q -o cache_dir=$(abspath $(BUILD))/pytest-upgrade" \

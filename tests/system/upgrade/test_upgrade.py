@@ -7,7 +7,7 @@ import signal
 import time
 
 import pytest
-from upgrading import OLD, TOO_OLD, Contents, WaitingPop
+from upgrading import OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, write_until
 
 from harness import binaries, maps
 from harness.client import expect
@@ -27,27 +27,6 @@ def order(upgrade, first):
     leader = upgrade.cluster.wait_leader()
     others = upgrade.cluster.followers(leader)
     return [leader, *others] if first else [*others, leader]
-
-
-def write_until(condition, node, token, value="x" * 2000):
-    """Grows the log of the node, whose old parts go with the next snapshots."""
-    client = node.client(token)
-
-    def holds():
-        expect(client.batchset([(f"more/{one}", value) for one in range(100)]), 200)
-        return condition()
-
-    until(holds, f"the log of {node.id} is cut", 60)
-    client.close()
-
-
-def cut_log(node, token, index):
-    """Writes until the node no longer needs its log up to the index."""
-
-    def is_cut():
-        return any(int(line.fields["index"]) > index for line in node.log.find("log_cut"))
-
-    write_until(is_cut, node, token)
 
 
 def outgrow_log(node, token):
@@ -318,10 +297,8 @@ def test_a_backup_of_the_old_level_is_restored(make_old, tmp_path):
     contents = Contents(upgrade.cluster)
     first, *others = upgrade.nodes
     upgrade.check_level_is_old()
-    client = first.root()
     backup = tmp_path / "backup"
-    backup.write_bytes(expect(client.call("GET", "/admin/backup"), 200).body)
-    client.close()
+    backup.write_bytes(back_up(first))
     for node in upgrade.nodes:
         node.kill()
     upgrade.cluster.allow("event=rebuild_ordered")

@@ -3,26 +3,29 @@
 import os
 import subprocess
 import threading
+from contextlib import closing
 
 from harness import binaries
 from harness.client import expect
 from harness.subscriber import Subscriber
 from harness.wait import until
 
-RELEASE = os.environ.get("INSI_RELEASE")  # where the first release is installed
-OLD = os.path.join(RELEASE or "", "bin", "insid")
+EARLIER = [os.path.join(one, "bin", "insid") for one in os.environ.get("INSI_RELEASES", "").split()]
+RELEASES = [*EARLIER, binaries.INSID]  # the insid of each level
+LEVEL = len(EARLIER)  # of the release under test
+OLD = RELEASES[0]
 
 # What an old release says that does not understand the log of a newer one.
 TOO_OLD = ["event=log_refused", "event=raft_failed", "event=child_gave_up child=raft"]
 
 
 class Upgrade:
-    """Begins with all nodes at the first release, except the first `new` ones."""
+    """Begins with all nodes at the release of this level, except the first `new` ones."""
 
-    def __init__(self, cluster, new=0):
-        self.cluster, self.nodes = cluster, cluster.nodes
+    def __init__(self, cluster, new=0, level=0):
+        self.cluster, self.nodes, self.level = cluster, cluster.nodes, level
         for node in self.nodes[new:]:
-            node.insid = OLD
+            node.insid = RELEASES[level]
         cluster.start()
         cluster.wait_leader()
         cluster.wait_voters()
@@ -71,25 +74,57 @@ class Upgrade:
     # ---- the level
 
     def raises(self):
-        """{node id: log lines that say at which level the cluster is}"""
-        return {node.id: node.log.find("cluster_level") for node in self.nodes}
+        """{node id: log lines that say that the cluster is above the level that it had}"""
+        return {
+            node.id: [
+                one for one in node.log.find("cluster_level") if int(one.fields["level"]) > self.level
+            ]
+            for node in self.nodes
+        }
 
     def check_level_is_old(self):
         assert not any(self.raises().values()), self.raises()
 
-    def wait_level(self):
-        """Until all nodes know that it has risen, which one entry of the log did."""
+    def wait_level(self, level=LEVEL):
+        """Until all nodes know that it has risen to this one, which one entry of the log did."""
         until(lambda: all(self.raises().values()), "the level rises", 10, 0.05)
         found = {
-            (line.fields["level"], line.fields["since_index"])
+            (int(line.fields["level"]), line.fields["since_index"])
             for lines in self.raises().values()
             for line in lines
         }
-        assert len(found) == 1, found
+        assert [to for to, _ in found] == [level], found
+        self.level = level
 
 
 def expect_stop(node):
     assert node.stop() == 0
+
+
+def back_up(node):
+    with closing(node.root()) as client:
+        return expect(client.call("GET", "/admin/backup"), 200).body
+
+
+def write_until(condition, node, token, value="x" * 2000):
+    """Grows the log of the node, whose old parts go with the next snapshots."""
+    client = node.client(token)
+
+    def holds():
+        expect(client.batchset([(f"more/{one}", value) for one in range(100)]), 200)
+        return condition()
+
+    until(holds, f"the log of {node.id} is cut", 60)
+    client.close()
+
+
+def cut_log(node, token, index):
+    """Writes until the node no longer needs its log up to the index."""
+
+    def is_cut():
+        return any(int(line.fields["index"]) > index for line in node.log.find("log_cut"))
+
+    write_until(is_cut, node, token)
 
 
 class Contents:

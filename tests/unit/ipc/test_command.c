@@ -198,6 +198,8 @@ Test(command, every_row_of_the_list_is_encoded_again_as_it_was_decoded)
                            .wait_ms = 5,
                            .sequence = 6,
                            .level = 7,
+                           .conditions = 2,
+                           .index = 14,
                            .pieces = 8,
                            .total_bytes = 10,
                            .offset = 9,

@@ -37,7 +37,7 @@ static struct entry sample(void)
 static bool entries_are_equal(const struct entry *a, const struct entry *b)
 {
     bool equal = a->stamp_ms == b->stamp_ms && a->session == b->session &&
-                 a->sequence == b->sequence && a->floor == b->floor &&
+                 a->sequence == b->sequence && a->floor == b->floor && a->level == b->level &&
                  a->part_count == b->part_count;
     for (uint32_t i = 0; equal && i < a->part_count; i++)
         equal = a->parts[i].worker == b->parts[i].worker &&

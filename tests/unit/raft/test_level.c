@@ -117,6 +117,27 @@ Test(level, one_old_member_holds_it_back_until_it_is_upgraded)
     NODES_WAIT(proposals > 0); /* by itself, within a second */
 }
 
+Test(level, it_rises_step_by_step_with_the_oldest_member)
+{
+    have(1, INSI_LEVEL + 1);
+    for (uint32_t to = 1; to <= INSI_LEVEL; to++) {
+        have(2, to);
+        look();
+        cr_assert_eq(proposed, to);
+        level_note(&level, 10 + to, to);
+        proposals = 0;
+        look();
+        cr_assert_eq(proposals, 0);
+        cr_assert_not(peer_is_cut_off(node_peer(0, 2)));
+        node_close(2);
+        NODES_WAIT(!node_is_up(0, 2));
+    }
+    for (uint32_t at = 0; at <= INSI_LEVEL; at++)
+        cr_assert_eq(level_at(&level, 10 + at), at);
+    level_note_end(&level, 11);
+    cr_assert_eq(level_at(&level, UINT64_MAX), 1, "only the later raises were overridden");
+}
+
 Test(level, a_follower_raises_nothing)
 {
     group.role = RAFT_FOLLOWER;

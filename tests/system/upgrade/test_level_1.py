@@ -1,0 +1,98 @@
+"""From the release of level 1, which has locks, leases and idempotency keys, but no transactions."""
+
+import pytest
+from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, cut_log
+
+from harness.claims import Claims
+from harness.nemesis import wipe
+from harness.workload import Workload
+
+
+class Everything:
+    """Contents in a snapshot, and claims both in it and in the log after it."""
+
+    def __init__(self, cluster):
+        node = cluster.nodes[0]
+        self.contents, early = Contents(cluster), Claims(cluster, node)
+        back_up(node)  # makes a snapshot
+        self.claims = [early, Claims(cluster, node)]
+
+    def check(self, node, shift=0):
+        self.contents.check(node, shift)
+        for claims in self.claims:
+            claims.check(node)
+
+
+@pytest.mark.parametrize("boot", [None, "00000000-0000-4000-8000-000000000001"], ids=["maps", "log"])
+def test_a_node_alone_opens_its_data(make_old, boot):
+    """After a kill it uses its maps. After a power cut it uses the snapshot and the log."""
+    upgrade = make_old(1, level=1)
+    everything, node = Everything(upgrade.cluster), upgrade.nodes[0]
+    upgrade.install(node, kill=True, environment={"INSI_TEST_BOOT_ID": boot} if boot else {})
+    upgrade.wait_level()
+    everything.check(node)
+    upgrade.cluster.allow(*TOO_OLD)
+    upgrade.install(node, RELEASES[1], wait=False)
+    assert node.wait_exit() != 0, "there is no way back"
+    upgrade.install(node)
+    everything.check(node)
+
+
+def test_its_backup_is_restored(make_old, tmp_path):
+    upgrade = make_old(1, level=1)
+    everything, node = Everything(upgrade.cluster), upgrade.nodes[0]
+    backup = tmp_path / "backup"
+    backup.write_bytes(back_up(node))
+    assert node.stop() == 0
+    wipe(node)
+    upgrade.install(node, options=["--restore", str(backup)])
+    upgrade.wait_level()
+    everything.check(node, shift=1 << 40)
+
+
+def test_node_by_node_under_writers(make_old):
+    upgrade = make_old(level=1)
+    cluster = upgrade.cluster
+    everything = Everything(cluster)
+    with Workload(cluster, hopping=True, caches=False) as work:
+        for node in upgrade.nodes:
+            upgrade.check_level_is_old()
+            upgrade.install(node)
+            upgrade.lead(node)
+            everything.check(node)
+            work.wait_progress()
+        upgrade.wait_level()
+        work.wait_progress()
+    work.check()
+
+
+@pytest.mark.parametrize("old_leads", [True, False], ids=["old-to-new", "new-to-old"])
+def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
+    upgrade = make_old(new=1, level=1, raft={"snapshotLogSize": "64KiB"})
+    cluster, (new, old, _) = upgrade.cluster, upgrade.nodes
+    leader, follower = (old, new) if old_leads else (new, old)
+    upgrade.lead(leader)
+    claims = Claims(cluster, leader)
+    assert follower.stop() == 0
+    cut_log(leader, claims.token, int(follower.log.find("log_closed")[-1].fields["last_index"]))
+    position = follower.log.size()
+    follower.start()
+    assert follower.log.find("snapshot_installed", position)
+    claims.check(follower)
+    upgrade.install(new, RELEASES[1], kill=True)  # it can still go back
+    claims.check(new)
+    cluster.wait_equal()
+
+
+def test_the_level_follows_the_oldest_of_three_releases(make_old):
+    upgrade = make_old(new=1)
+    cluster, (new, *others) = upgrade.cluster, upgrade.nodes
+    contents = Contents(cluster)
+    upgrade.lead(new)
+    for level in range(1, LEVEL + 1):
+        for node in others:
+            upgrade.check_level_is_old()
+            upgrade.install(node, RELEASES[level])
+            contents.check(node)
+        upgrade.wait_level(level)
+    cluster.wait_equal()
