@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -65,4 +66,14 @@ void failpoint_pass(const char *name)
         kill(getpid(), failpoint.signal_number);
     else
         failpoint_hold();
+}
+
+void failpoint_pass_of(const char *name, const char *process)
+{
+    failpoint_pass(name);
+    if (failpoint.name == NULL)
+        return;
+    char full_name[FAILPOINT_TEXT_BYTES];
+    snprintf(full_name, sizeof(full_name), "%s_%s", name, process);
+    failpoint_pass(full_name);
 }

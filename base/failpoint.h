@@ -14,7 +14,10 @@
 #define INSI_BASE_FAILPOINT_H
 
 #define FAILPOINT(name) failpoint_pass(name)
+/* A place that several processes pass. "<name>_<process>" selects it for one of them. */
+#define FAILPOINT_OF(name, process) failpoint_pass_of(name, process)
 
 void failpoint_pass(const char *name);
+void failpoint_pass_of(const char *name, const char *process);
 
 #endif

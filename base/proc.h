@@ -37,8 +37,8 @@ const char *proc_program(enum proc proc); /* "insi-storage" */
 
 /* Links (ipc/link.h; the left side listens):
  *   raft     <- storage, cacheq, events, each gateway
- *   storage  <- each gateway
- *   cacheq   <- each gateway
+ *   storage  <- cacheq, events, each gateway
+ *   cacheq   <- events, each gateway
  *   events   <- each gateway
  * A socket is <runDir>/<listener>-<dialer><index of the dialer>.sock, for example
  * "raft-gateway0.sock". Returns E_TOO_LARGE if the path does not fit a socket address. out gets

@@ -2,7 +2,7 @@
  *
  * On the wire: msgpack arrays [type, elements...], each in a frame of its own (docs/ipc.md).
  * Their fields have one file per conversation: gateway_raft.h, raft_worker.h, worker_gateway.h,
- * events_gateway.h. A change here raises LINK_PROTOCOL_VERSION.
+ * worker_worker.h, events_gateway.h. A change here raises LINK_PROTOCOL_VERSION.
  */
 #ifndef INSI_IPC_MSG_H
 #define INSI_IPC_MSG_H
@@ -26,7 +26,7 @@
     X(BACKUP_ASK, 60, 2, GATEWAY, RAFT)                                                            \
     X(BACKUP_ANSWER, 61, 3, RAFT, GATEWAY)                                                         \
     X(RESUME, 20, 3, WORKER, RAFT)                                                                 \
-    X(APPLY, 21, 7, RAFT, WORKER)                                                                  \
+    X(APPLY, 21, 8, RAFT, WORKER)                                                                  \
     X(APPLY_END, 22, 1, RAFT, WORKER)                                                              \
     X(APPLIED, 23, 4, WORKER, RAFT)                                                                \
     X(WORKER_PROPOSE, 24, 2, WORKER, RAFT)                                                         \
@@ -38,6 +38,7 @@
     X(SESSION, 32, 1, GATEWAY, WORKER)                                                             \
     X(WAIT_APPLIED, 33, 1, GATEWAY, WORKER)                                                        \
     X(APPLIED_AT, 34, 1, WORKER, GATEWAY)                                                          \
+    X(VERDICTS, 35, 6, WORKER, WORKER)                                                             \
     X(SNAPSHOT_MAKE, 40, 3, RAFT, WORKER)                                                          \
     X(SNAPSHOT_MADE, 41, 5, WORKER, RAFT)                                                          \
     X(SNAPSHOT_DROP, 42, 1, RAFT, WORKER)                                                          \

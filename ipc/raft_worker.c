@@ -41,6 +41,7 @@ FIELDS_HOT msg_apply_fields(const struct fields *fields, struct msg_apply *msg)
     field_u64(fields, &msg->floor);
     field_bytes(fields, &msg->command, 1, LIMIT_ENTRY_BYTES);
     fields_refuse_unless(fields, msg->index != 0);
+    field_enum(fields, &msg->workers, 1u << PROC_WORKER_COUNT);
 }
 LINK_MESSAGE(apply, MSG_APPLY)
 

@@ -81,6 +81,7 @@ struct msg_apply {
     uint64_t index, term, stamp_ms;
     uint64_t session, sequence, floor;
     struct slice command; /* ipc/command.h */
+    unsigned workers;     /* that share the entry, as PROC_WORKER_BIT; 0: it is not shared */
 };
 int msg_apply_send(struct link *link, const struct msg_apply *msg);
 int msg_apply_decode(struct msg_apply *msg, struct unpack *body);

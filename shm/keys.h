@@ -7,6 +7,7 @@
  *     sessions  see procs/worker/sessions.h (only for the writer)
  *     pieces    see procs/worker/pieces.h (only for the writer)
  *     keyed     see procs/worker/keyed.h (only for the writer)
+ *     refusals  see procs/worker/outcomes.h (only for the writer)
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
  *     apikeys   sha256(32)                  -> scope(16) created_ms(8) index(8) name
  *     doomed    scope(16)                   -> index(8) stamp_ms(8) steps(8) is_empty(8)
@@ -15,9 +16,9 @@
  *               locks, see shm/locks.h
  *     changes   see shm/changes.h
  *   volatile.mdb
- *     meta, sessions, pieces, keyed, doomed, changes as above; the rest see shm/volatile.h
+ *     meta, sessions, pieces, keyed, refusals, doomed, changes as above; the rest see shm/volatile.h
  *   events.mdb
- *     meta, sessions, pieces, keyed, doomed as above; the rest see shm/ring.h
+ *     meta, sessions, pieces, keyed, refusals, doomed as above; the rest see shm/ring.h
  */
 #ifndef INSI_SHM_KEYS_H
 #define INSI_SHM_KEYS_H
@@ -55,6 +56,7 @@ enum map_database {
     MAP_ACKED,
     MAP_TAKEN,
     MAP_RING,
+    MAP_REFUSALS,
     MAP_CHANGES, /* not part of the state: shm/changes.h */
     MAP_BEFORE,  /* not part of the state: shm/map_copy.h */
     MAP_DATABASE_COUNT

@@ -76,6 +76,7 @@ static const struct {
     [MAP_ACKED] = {"acked", MAP_IN(MAP_VOLATILE)},
     [MAP_TAKEN] = {"taken", MAP_IN(MAP_VOLATILE)},
     [MAP_RING] = {"ring", MAP_IN(MAP_EVENTS)},
+    [MAP_REFUSALS] = {"refusals", MAP_IN_ALL},
     [MAP_CHANGES] = {"changes", MAP_IN(MAP_VALUES) | MAP_IN(MAP_VOLATILE)},
     [MAP_BEFORE] = {"before", 0}, /* the writer's own */
 };

@@ -93,11 +93,12 @@ static void cacheq_show(const struct cacheq *cacheq, MDB_txn *txn)
     metric_set(&metrics->queue_delayed_items, later > others ? later - others : 0);
 }
 
-static int cacheq_load_parts(struct cacheq *cacheq, const struct map *map, MDB_txn *txn)
+int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
 {
-    int error = deleted_scopes_load(&cacheq->deleted_scopes, map, txn, cacheq_remove_some, cacheq);
-    if (error == 0)
-        error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
+    struct cacheq *cacheq = arg;
+
+    cacheq->dead_items = 0;
+    int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     if (error == 0)
         error = map_meta_get(map, txn, cacheq_meta_leased, &cacheq->leased);
     cacheq->stored_leased = cacheq->leased;
@@ -134,7 +135,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->wakes = map_database(map, MAP_WAKES);
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
-    return cacheq_load_parts(cacheq, map, txn);
+    int error = deleted_scopes_load(&cacheq->deleted_scopes, map, txn, cacheq_remove_some, cacheq);
+    return error != 0 ? error : cacheq_rewind(cacheq, map, txn);
 }
 
 int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
@@ -142,6 +144,8 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     struct cacheq *cacheq = arg;
 
     cacheq_show(cacheq, txn);
+    metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
+    cacheq->dead_items = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
     if (error != 0 || cacheq->leased == cacheq->stored_leased)
         return error;
@@ -187,7 +191,7 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
         cache_commands,   expiry_commands, queues_commands, leases_commands,
-        waiters_commands, later_commands,  cacheq_commands};
+        waiters_commands, later_commands,  cacheq_commands, cacheq_reads_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

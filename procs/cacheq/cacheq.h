@@ -56,6 +56,7 @@ struct cacheq {
     struct waiting waiting; /* pops */
     uint64_t sweeps;        /* how many commands of the sweeper (cacheq_main.c) were applied */
     uint64_t wakings;       /* the same for QUEUE_WAKE */
+    uint64_t dead_items;    /* since the last commit, which counts them */
     uint64_t moved_bytes;   /* of items, by this command; worker_result.kept_bytes */
 
     /* memory for the detail of the last result */
@@ -85,10 +86,11 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], expiry_commands[], queues_commands[],
-    waiters_commands[], later_commands[], leases_commands[];
+    waiters_commands[], later_commands[], leases_commands[], cacheq_reads_commands[];
 
 /* Hooks of struct worker_kind; arg is a struct cacheq. */
 int cacheq_load(void *arg, const struct map *map, MDB_txn *txn);
+int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn);
 int cacheq_store(void *arg, const struct map *map, MDB_txn *txn);
 int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *command,
                  struct worker_result *result);

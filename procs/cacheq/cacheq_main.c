@@ -75,6 +75,7 @@ int main(int argc, char **argv)
         .reserve_bytes = CACHEQ_RESERVE_BYTES,
         .is_volatile = true,
         .load = cacheq_load,
+        .rewind = cacheq_rewind,
         .store = cacheq_store,
         .apply = cacheq_apply,
         .recall = leases_recall,

@@ -163,9 +163,9 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
         buf_clear(&cacheq->item);
         error = items_take(cacheq, turn, queue, lease, &cacheq->item, &item);
     }
-    return error == E_NOT_FOUND ? acked_find(cacheq, turn->txn, lease, index)
-           : error != 0         ? error
-                                : acked_add(cacheq, turn, queue, lease);
+    if (error == E_NOT_FOUND && !turn->is_transaction)
+        return acked_find(cacheq, turn->txn, lease, index);
+    return error != 0 ? error : acked_add(cacheq, turn, queue, lease);
 }
 
 /* An item that came back already, or is delayed by an earlier nack, stays as it is. So does one
@@ -252,6 +252,8 @@ static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, stru
     }
     bytes_put_u64(lost->data, first_index);
     result->detail = buf_slice(lost);
+    if (turn->is_transaction && lost->len > sizeof(first))
+        result->error = E_LEASE_LOST;
     return error != 0 ? error
                       : queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
 }

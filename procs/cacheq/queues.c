@@ -6,7 +6,6 @@
 #include "procs/cacheq/cacheq.h"
 #include "shm/map_error.h"
 #include "shm/map_write.h"
-#include "shm/metrics.h"
 
 #define QUEUES_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
 
@@ -120,7 +119,7 @@ static int queues_bury(struct cacheq *cacheq, const struct worker_turn *turn,
         return error;
     const struct queue_item moved = {
         .number = items_number(&dead), .index = turn->index, .data = item->data};
-    metric_add(&metrics->queue_dead_items_total, 1);
+    cacheq->dead_items++;
     error = queues_offer(cacheq, turn, &dead, &moved);
     return error != 0 ? error : queues_put(cacheq, turn->txn, scope, key, &dead);
 }
@@ -383,7 +382,8 @@ static int queues_remove_part(struct cacheq *cacheq, const struct worker_turn *t
     return map_delete(turn->txn, cacheq->deleted, &key);
 }
 
-/* Removes the first part at once; QUEUE_PURGE removes the rest. */
+/* Removes the first part at once; QUEUE_PURGE removes the rest. A transaction leaves all of it to
+ * QUEUE_PURGE, because it may delete a thousand queues. */
 static int queues_delete(struct cacheq *cacheq, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
@@ -398,7 +398,9 @@ static int queues_delete(struct cacheq *cacheq, const struct worker_turn *turn,
         return 0;
     if (error == 0)
         error = queues_mark_deleted(cacheq, turn->txn, &key);
-    return error != 0 ? error : queues_remove_part(cacheq, turn, queue.id, &removed);
+    if (error != 0 || turn->is_transaction)
+        return error;
+    return queues_remove_part(cacheq, turn, queue.id, &removed);
 }
 
 static int queues_purge(struct cacheq *cacheq, const struct worker_turn *turn,

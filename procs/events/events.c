@@ -42,6 +42,13 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
     return error;
 }
 
+int events_rewind(void *arg, const struct map *map, MDB_txn *txn)
+{
+    struct events *events = arg;
+
+    return ring_load(&events->ring, map, txn);
+}
+
 static int events_on_drop(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;

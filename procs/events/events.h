@@ -35,6 +35,7 @@ void events_free(struct events *events);
 /* Hooks of struct worker_kind; arg is a struct events. */
 void events_configured(void *arg, const struct config *config);
 int events_load(void *arg, const struct map *map, MDB_txn *txn);
+int events_rewind(void *arg, const struct map *map, MDB_txn *txn);
 int events_store(void *arg, const struct map *map, MDB_txn *txn);
 int events_apply(void *arg, const struct worker_turn *turn, struct command *command,
                  struct worker_result *result);

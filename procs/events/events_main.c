@@ -97,6 +97,7 @@ int main(int argc, char **argv)
         .reserve_bytes = EVENTS_RESERVE_BYTES,
         .is_volatile = true,
         .load = events_load,
+        .rewind = events_rewind,
         .store = events_store,
         .apply = events_apply,
         .committed = events_on_committed,

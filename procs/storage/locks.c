@@ -478,6 +478,11 @@ int locks_load(struct storage *storage, const struct map *map, MDB_txn *txn)
     storage->lock_wakes = map_database(map, MAP_LOCK_WAKES);
     buf_init(&storage->record, LOCK_HEAD_BYTES + LOCKS_HOLDERS_BYTES);
     buf_init(&storage->replay, LIMIT_MESSAGE_BYTES);
+    return locks_rewind(storage, map, txn);
+}
+
+int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn)
+{
     int error = locks_load_wake(storage, txn);
     return error != 0 ? error : waiting_load(&storage->waiting, map, txn);
 }

@@ -31,6 +31,11 @@ int storage_load(void *arg, const struct map *map, MDB_txn *txn)
     return deleted_scopes_load(&storage->deleted_scopes, map, txn, storage_remove_some, storage);
 }
 
+int storage_rewind(void *arg, const struct map *map, MDB_txn *txn)
+{
+    return locks_rewind(arg, map, txn);
+}
+
 void storage_free(struct storage *storage)
 {
     deleted_scopes_free(&storage->deleted_scopes);
@@ -43,7 +48,8 @@ void storage_free(struct storage *storage)
 static storage_apply_fn *storage_function(enum command_operation operation)
 {
     static const struct storage_command *const lists[] = {values_commands, atomics_commands,
-                                                          apikeys_commands, locks_commands};
+                                                          apikeys_commands, locks_commands,
+                                                          storage_reads_commands};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct storage_command *command = lists[i]; command->apply != NULL; command++) {
             if (command->operation == operation)

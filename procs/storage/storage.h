@@ -34,6 +34,7 @@ typedef int storage_apply_fn(struct storage *storage, const struct worker_turn *
 
 /* Hooks of struct worker_kind; arg is a struct storage. */
 int storage_load(void *arg, const struct map *map, MDB_txn *txn);
+int storage_rewind(void *arg, const struct map *map, MDB_txn *txn);
 int storage_apply(void *arg, const struct worker_turn *turn, struct command *command,
                   struct worker_result *result);
 
@@ -45,10 +46,11 @@ struct storage_command {
     storage_apply_fn *apply;
 };
 extern const struct storage_command values_commands[], atomics_commands[], apikeys_commands[],
-    locks_commands[];
+    locks_commands[], storage_reads_commands[];
 
 /* locks.c */
 int locks_load(struct storage *storage, const struct map *map, MDB_txn *txn);
+int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn);
 /* Removes as many locks of a deleted scope as the step allows. Their waiters get E_SCOPE_GONE. */
 int locks_remove_some(struct storage *storage, MDB_txn *txn, const struct scope *scope,
                       struct scope_purge *step, bool *is_empty);

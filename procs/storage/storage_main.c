@@ -47,6 +47,7 @@ int main(int argc, char **argv)
         .folder = offsetof(struct node_paths, values),
         .reserve_bytes = MAP_ROOM_LEAST_BYTES, /* of the ballast */
         .load = storage_load,
+        .rewind = storage_rewind,
         .apply = storage_apply,
         .committed = storage_on_committed,
         .role_changed = storage_on_role_changed,

@@ -10,10 +10,10 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/version.h"
+#include "ipc/transaction.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
 
-#define APPLIER_FINALS_FIRST 16
 #define APPLIER_FINALS_KEEP_BYTES (64u << 10)
 
 static const char applier_meta_hash[] = MAP_META_STATE_HASH;
@@ -33,7 +33,7 @@ static void applier_pass(struct applier *applier, uint64_t index)
     applier->checkpoint_hash = applier->state_hash;
 }
 
-static bool applier_has_changes(const struct applier *applier)
+bool applier_has_changes(const struct applier *applier)
 {
     return map_kind(applier->map) != MAP_EVENTS;
 }
@@ -56,6 +56,8 @@ static int applier_load(struct applier *applier, MDB_txn *txn)
         error = pieces_load(&applier->pieces, applier->map, txn);
     if (error == 0)
         error = keyed_load(&applier->keyed, applier->map, txn);
+    if (error == 0)
+        error = outcomes_load(&applier->outcomes, applier->map, txn);
     if (error == 0 && applier_has_changes(applier))
         error = changes_load(&applier->changes, applier->map, txn);
     if (error == 0 && kind->load != NULL)
@@ -69,6 +71,7 @@ int applier_open(struct applier *applier, struct map *map, const struct worker_k
 
     *applier = (struct applier){.map = map, .kind = kind, .last_index = map_applied_index(map)};
     buf_init(&applier->final_details, SESSIONS_RESULTS_BYTES);
+    part_init(&applier->part);
     int error = map_write_begin(map, &txn);
     if (error != 0)
         return error;
@@ -87,6 +90,7 @@ void applier_close(struct applier *applier)
     pieces_free(&applier->pieces);
     keyed_free(&applier->keyed);
     changes_free(&applier->changes);
+    part_free(&applier->part);
     free(applier->finals);
     buf_fini(&applier->final_details);
 }
@@ -139,20 +143,6 @@ static void applier_fold(struct applier *applier, const struct msg_apply *entry,
     applier_fold_finals(applier);
 }
 
-/* ---- final results ---- */
-
-bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence)
-{
-    return sessions_wait(turn->applier->sessions, session, sequence);
-}
-
-/* Shortens a result to what sessions have to remember. */
-static struct session_result applier_shorten(const struct session_result *result,
-                                             struct slice brief)
-{
-    return brief.len == 0 ? *result : (struct session_result){result->index, E_BRIEF, brief};
-}
-
 /* The result for those who ask again. */
 static int applier_complete(const struct applier *applier, MDB_txn *txn,
                             struct session_result *result)
@@ -167,70 +157,6 @@ static int applier_complete(const struct applier *applier, MDB_txn *txn,
     return error;
 }
 
-static int applier_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                          int error, struct slice detail, struct slice brief)
-{
-    const struct session_result result = {.index = turn->index, .error = error, .detail = detail};
-    const struct session_result kept = applier_shorten(&result, brief);
-    struct applier *applier = turn->applier;
-
-    int failed = sessions_finish(applier->sessions, session, sequence, &kept);
-    if (failed != 0)
-        return failed;
-    if (applier->final_count == applier->final_capacity)
-        applier->finals = mem_grow(applier->finals, &applier->final_capacity,
-                                   sizeof(applier->finals[0]), APPLIER_FINALS_FIRST);
-    applier->finals[applier->final_count++] =
-        (struct applier_final){session, sequence, error, applier->final_details.len, detail.len};
-    CHECK(buf_append(&applier->final_details, detail.data, detail.len) == 0);
-    return 0;
-}
-
-int worker_turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                       int error, struct slice detail)
-{
-    return applier_finish(turn, session, sequence, error, detail, slice_of(NULL, 0));
-}
-
-int worker_turn_finish_brief(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                             struct slice detail, struct slice brief)
-{
-    return applier_finish(turn, session, sequence, 0, detail, brief);
-}
-
-void applier_final(const struct applier *applier, unsigned number, uint64_t *session,
-                   uint64_t *sequence, struct session_result *result)
-{
-    const struct applier_final *final = &applier->finals[number];
-
-    CHECK(number < applier->final_count);
-    *session = final->session;
-    *sequence = final->sequence;
-    *result = (struct session_result){.index = applier->last_index, .error = final->error};
-    if (final->detail_len > 0)
-        result->detail =
-            slice_of(applier->final_details.data + final->detail_at, final->detail_len);
-}
-
-int worker_turn_changed(const struct worker_turn *turn, struct change *change)
-{
-    change->index = turn->index;
-    turn->applier->bytes += change->key.len;
-    if (change->value.len <= CHANGE_VALUE_BYTES)
-        turn->applier->bytes += change->value.len;
-    return changes_add(&turn->applier->changes, turn->txn, change);
-}
-
-void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes)
-{
-    struct applier *applier = turn->applier;
-
-    applier->copying_bytes += bytes;
-    if (applier->board != NULL)
-        board_write_copying(applier->board, applier->kind->proc, turn->index,
-                            applier->copying_bytes);
-}
-
 static int applier_run(struct applier *applier, const struct msg_apply *entry,
                        struct command *command, struct session_result *result)
 {
@@ -241,14 +167,16 @@ static int applier_run(struct applier *applier, const struct msg_apply *entry,
                                      .level = applier->level,
                                      .session = entry->session,
                                      .sequence = entry->sequence,
+                                     .is_transaction = command->operation == COMMAND_TRANSACTION,
                                      .applier = applier};
     struct worker_result outcome = {0};
 
-    if (kind->apply == NULL) {
+    if (kind->apply == NULL || (entry->workers != 0 && !turn.is_transaction)) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = kind->apply(kind->arg, &turn, command, &outcome);
+    int error = turn.is_transaction ? part_apply(&applier->part, &turn, command, &outcome)
+                                    : kind->apply(kind->arg, &turn, command, &outcome);
     CHECK(outcome.error >= 0 && outcome.error <= UINT8_MAX);
     result->error = outcome.error;
     result->detail = outcome.detail;
@@ -387,8 +315,20 @@ static int applier_decide(struct applier *applier, const struct msg_apply *entry
     return error;
 }
 
-int applier_apply(struct applier *applier, const struct msg_apply *entry,
-                  struct session_result *result)
+static int applier_begin(struct applier *applier)
+{
+    applier->began_ns = clock_boot_ns();
+    applier->began = (struct applier_mark){.last_index = applier->last_index,
+                                           .last_stamp_ms = applier->last_stamp_ms,
+                                           .state_hash = applier->state_hash,
+                                           .checkpoint_index = applier->checkpoint_index,
+                                           .checkpoint_hash = applier->checkpoint_hash,
+                                           .piece_commands = applier->pieces.count};
+    return map_write_begin(applier->map, &applier->txn);
+}
+
+static int applier_try(struct applier *applier, const struct msg_apply *entry,
+                       struct session_result *result)
 {
     *result = (struct session_result){0};
     applier->final_count = 0;
@@ -397,15 +337,12 @@ int applier_apply(struct applier *applier, const struct msg_apply *entry,
     buf_shrink(&applier->final_details, APPLIER_FINALS_KEEP_BYTES);
     if (entry->index <= applier->last_index)
         return 0;
-    if (applier->txn == NULL) {
-        applier->began_ns = clock_boot_ns();
-        int error = map_write_begin(applier->map, &applier->txn);
-        if (error != 0)
-            return error;
-    }
+    int error = applier->txn == NULL ? applier_begin(applier) : 0;
+    if (error != 0)
+        return error;
     applier_pass(applier, entry->index - 1);
     uint64_t weight = command_weight(entry->command);
-    int error = applier_decide(applier, entry, result);
+    error = applier_decide(applier, entry, result);
     if (error != 0)
         return error;
     applier->last_index = entry->index;
@@ -414,6 +351,53 @@ int applier_apply(struct applier *applier, const struct msg_apply *entry,
     applier->entries++;
     applier->bytes += weight + result->detail.len + applier->final_details.len;
     return 0;
+}
+
+static int applier_conclude(struct applier *applier, const struct msg_apply *entry, bool is_vetoed,
+                            struct session_result *result)
+{
+    struct part *part = &applier->part;
+
+    part_reset(part);
+    int error = applier_try(applier, entry, result);
+    if (is_vetoed)
+        part_veto(part);
+    if (error == 0 && part->state == PART_REFUSED) {
+        CHECK(applier->entries == 1);
+        error = applier_roll_back(applier);
+        part->state = PART_ROLLED_BACK;
+        if (error == 0)
+            error = applier_try(applier, entry, result);
+    }
+    if (error != 0 || entry->workers == 0 || result->index == 0)
+        return error;
+    return outcomes_add(&applier->outcomes, applier->txn, applier_siblings(applier, entry),
+                        entry->index, part->state == PART_ACCEPTED);
+}
+
+int applier_apply(struct applier *applier, const struct msg_apply *entry,
+                  struct session_result *result)
+{
+    return applier_conclude(applier, entry, false, result);
+}
+
+int applier_veto(struct applier *applier, const struct msg_apply *entry,
+                 struct session_result *result)
+{
+    return applier_conclude(applier, entry, true, result);
+}
+
+unsigned applier_siblings(const struct applier *applier, const struct msg_apply *entry)
+{
+    return entry->workers & ~PROC_WORKER_BIT(applier->kind->proc);
+}
+
+int applier_rehearse(struct applier *applier, const struct msg_apply *entry)
+{
+    struct session_result result;
+
+    part_reset(&applier->part);
+    return applier_try(applier, entry, &result);
 }
 
 void applier_advance(struct applier *applier, uint64_t index)
@@ -432,13 +416,23 @@ bool applier_is_full(const struct applier *applier, uint64_t weight)
 
 /* ---- committing ---- */
 
+void applier_show_shared(const struct applier *applier)
+{
+    for (enum proc sibling = PROC_FIRST_WORKER; sibling <= PROC_LAST_WORKER; sibling++)
+        board_raise_shared(applier->board, applier->kind->proc, sibling,
+                           applier->outcomes.with[PROC_WORKER_SLOT(sibling)].applied_index);
+}
+
 static int applier_store(struct applier *applier)
 {
+    const uint64_t log_start = applier->board != NULL ? board_log_start(applier->board) : 0;
     const struct worker_kind *kind = applier->kind;
 
     int error = sessions_store(applier->sessions, applier->txn);
     if (error == 0)
         error = keyed_store(&applier->keyed, applier->txn, applier->last_stamp_ms);
+    if (error == 0)
+        error = outcomes_store(&applier->outcomes, applier->txn, log_start);
     if (error == 0 && applier_has_changes(applier))
         error = changes_store(&applier->changes, applier->txn, applier->last_index);
     if (error == 0 && kind->store != NULL)
@@ -453,6 +447,8 @@ static int applier_store(struct applier *applier)
 
 static int applier_commit_open(struct applier *applier)
 {
+    if (applier->board != NULL && applier->outcomes.is_changed)
+        applier_show_shared(applier);
     int error = applier_store(applier);
     if (error != 0)
         return error;

@@ -28,6 +28,8 @@
 
 #include "ipc/raft_worker.h"
 #include "procs/worker/keyed.h"
+#include "procs/worker/outcomes.h"
+#include "procs/worker/part.h"
 #include "procs/worker/pieces.h"
 #include "procs/worker/sessions.h"
 #include "procs/worker/worker_kind.h"
@@ -46,6 +48,12 @@ struct applier_final { /* the final result of another command, which waited */
     size_t detail_at, detail_len; /* in applier->final_details */
 };
 
+struct applier_mark { /* the applier when the open transaction began */
+    uint64_t last_index, last_stamp_ms, state_hash;
+    uint64_t checkpoint_index, checkpoint_hash;
+    unsigned piece_commands;
+};
+
 struct applier {
     struct map *map;
     const struct worker_kind *kind;
@@ -53,6 +61,8 @@ struct applier {
     struct pieces pieces;      /* of commands that are not complete yet */
     struct keyed keyed;        /* results of keyed writes */
     struct changes changes;    /* for watchers; the maps of events have none */
+    struct outcomes outcomes;  /* of shared entries */
+    struct part part;          /* of the last entry */
     MDB_txn *txn;              /* NULL: none is open */
     uint64_t last_index;       /* applied, including the open transaction */
     uint64_t last_stamp_ms;    /* of the last entry; 0: none since the map was opened */
@@ -68,6 +78,7 @@ struct applier {
     struct buf final_details;
     unsigned entries; /* in the open transaction */
     uint64_t began_ns;
+    struct applier_mark began;
     size_t bytes;
     struct board *board;    /* NULL: nobody waits for this applier */
     uint64_t copying_bytes; /* as on the board */
@@ -77,9 +88,25 @@ int applier_open(struct applier *applier, struct map *map, const struct worker_k
 void applier_close(struct applier *applier); /* abandons an open transaction; the map stays */
 
 /* Applies one entry. An entry at or below last_index is skipped: result->index is 0. Begins a
- * transaction if none is open. */
+ * transaction if none is open. If the entry may be a client's transaction
+ * (transaction_is_possible), none may be open, because a refusal rolls it back. */
 int applier_apply(struct applier *applier, const struct msg_apply *entry,
                   struct session_result *result);
+/* The same for a shared entry that is refused, whatever this worker's verdict is. */
+int applier_veto(struct applier *applier, const struct msg_apply *entry,
+                 struct session_result *result);
+/* The other workers that share an entry, as PROC_WORKER_BIT. */
+unsigned applier_siblings(const struct applier *applier, const struct msg_apply *entry);
+
+/* Applies an entry only to find the verdict, which is in applier->part. The first one is a shared
+ * entry, and begins a transaction. Others may follow if applier_can_rehearse and no part was
+ * refused. Then the caller rolls back, and must apply the same entries next. */
+int applier_rehearse(struct applier *applier, const struct msg_apply *entry);
+bool applier_can_rehearse(struct slice command);
+int applier_roll_back(struct applier *applier);
+
+/* Writes to the board which shared entries the map shows. Commits do that themselves. */
+void applier_show_shared(const struct applier *applier);
 
 /* A final result that the last entry gave; they count from 0. Borrowed until the next entry. */
 void applier_final(const struct applier *applier, unsigned number, uint64_t *session,
@@ -109,5 +136,11 @@ int applier_recall(struct applier *applier, uint64_t session, uint64_t sequence,
 /* All remembered results of a session. No transaction may be open. */
 int applier_recall_all(struct applier *applier, uint64_t session, session_result_fn *visit,
                        void *arg);
+
+/* ---- between the applier's files ---- */
+
+bool applier_has_changes(const struct applier *applier);
+/* Shortens a result to what sessions have to remember. */
+struct session_result applier_shorten(const struct session_result *result, struct slice brief);
 
 #endif

@@ -17,7 +17,8 @@
 struct keyed_result {
     uint8_t hash[KEYED_HASH_BYTES];
     uint64_t body_hash;
-    uint64_t stamp_ms; /* never lower than that of an older result (I8) */
+    uint64_t stamp_ms;       /* never lower than that of an older result (I8) */
+    uint64_t details_before; /* keyed->detail_bytes when it was added */
     uint64_t index : 55;
     uint64_t has_detail : 1;
     uint64_t error : 8;
@@ -81,24 +82,25 @@ static void keyed_resize(struct keyed *keyed, uint64_t capacity)
     free(old.slots);
 }
 
-static void keyed_add(struct keyed *keyed, const struct keyed_result *result)
+static void keyed_add(struct keyed *keyed, const struct keyed_result *result, size_t detail_len)
 {
     if (keyed->next - keyed->first == keyed->capacity)
         keyed_resize(keyed, keyed->capacity > 0 ? 2 * keyed->capacity : KEYED_FIRST_CAPACITY);
     *keyed_at(keyed, keyed->next) = *result;
+    keyed_at(keyed, keyed->next)->details_before = keyed->detail_bytes;
+    keyed->detail_bytes += detail_len;
     keyed_insert(keyed, keyed_value(keyed, keyed->next));
     keyed->next++;
 }
 
-/* Empties the slot of the oldest result. Then inserts the following ones again, because this one
+/* Empties the slot of a result. Then inserts the following ones again, because this one
  * may have displaced them. */
-static void keyed_drop_oldest(struct keyed *keyed)
+static void keyed_drop(struct keyed *keyed, uint64_t number)
 {
-    uint64_t value = keyed_value(keyed, keyed->first), slot = keyed_home(keyed, value);
+    uint64_t value = keyed_value(keyed, number), slot = keyed_home(keyed, value);
     while (keyed->slots[slot] != value)
         slot = keyed_after(keyed, slot);
     keyed->slots[slot] = 0;
-    keyed->first++;
     for (slot = keyed_after(keyed, slot); keyed->slots[slot] != 0;
          slot = keyed_after(keyed, slot)) {
         uint64_t follower = keyed->slots[slot];
@@ -130,8 +132,8 @@ keyed_find(const struct keyed *keyed, const uint8_t hash[KEYED_HASH_BYTES], uint
     return NULL;
 }
 
-/* How many keys are known, whatever is left of the others. */
-static uint64_t keyed_count(const struct keyed *keyed, uint64_t stamp_ms)
+/* The number of the oldest key that is known, whatever is left of the others. */
+static uint64_t keyed_first_known(const struct keyed *keyed, uint64_t stamp_ms)
 {
     uint64_t low = keyed->first, high = keyed->next;
     while (low < high) {
@@ -141,7 +143,17 @@ static uint64_t keyed_count(const struct keyed *keyed, uint64_t stamp_ms)
         else
             low = middle + 1;
     }
-    return keyed->next - low;
+    return low;
+}
+
+/* Rule 3, for the results from this number on. */
+static bool keyed_is_full(const struct keyed *keyed, const struct command *command, uint64_t first)
+{
+    if (keyed->next - first >= command->most_keys)
+        return true;
+    return first < keyed->next &&
+           keyed->detail_bytes - keyed_at(keyed, first)->details_before >= KEYED_DETAIL_BYTES &&
+           command_operation(command->value) == COMMAND_TRANSACTION;
 }
 
 /* ---- records of the map -----------------------------------------------------------------------
@@ -246,7 +258,7 @@ static int keyed_load_record(struct keyed *keyed, const MDB_val *key, const MDB_
     struct keyed_result result;
     int error = keyed_read_begin(&reader, key, stored);
     while (error == 0 && keyed_read_next(&reader, &result))
-        keyed_add(keyed, &result);
+        keyed_add(keyed, &result, reader.detail.len);
     return error == 0 && unpack_end(&reader.unpack) == 0 ? 0 : E_CORRUPT;
 }
 
@@ -296,8 +308,8 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
             return error;
         result->error = E_REPLAYED;
         result->detail = buf_slice(&keyed->replay);
-    } else if (keyed->next - keyed->first >= command->most_keys &&
-               keyed_count(keyed, stamp_ms) >= command->most_keys) {
+    } else if (keyed_is_full(keyed, command, keyed->first) &&
+               keyed_is_full(keyed, command, keyed_first_known(keyed, stamp_ms))) {
         result->error = E_KEYS_FULL;
     } else {
         *is_new = true;
@@ -307,7 +319,8 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
 
 static bool keyed_is_final(int error) /* rule 1 */
 {
-    return error != E_STORAGE_FULL && error != E_QUEUE_EMPTY && error != E_BAD_COMMAND;
+    return error != E_STORAGE_FULL && error != E_QUEUE_EMPTY && error != E_BAD_COMMAND &&
+           error != E_ABORTED;
 }
 
 int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *command,
@@ -322,7 +335,7 @@ int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *comm
     if (!keyed_is_final(result->error))
         return 0;
     memcpy(fresh.hash, command->key.data, KEYED_HASH_BYTES);
-    keyed_add(keyed, &fresh);
+    keyed_add(keyed, &fresh, result->detail.len);
     pack_init(&pack, &keyed->pending);
     if (keyed->pending.len == 0) {
         keyed->pending_index = result->index;
@@ -341,6 +354,15 @@ int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *comm
 
 /* ---- forgetting ------------------------------------------------------------------------------
  */
+
+void keyed_rewind(struct keyed *keyed, uint64_t applied_index)
+{
+    buf_clear(&keyed->pending);
+    while (keyed->next > keyed->first && keyed_at(keyed, keyed->next - 1)->index > applied_index) {
+        keyed_drop(keyed, --keyed->next);
+        keyed->detail_bytes = keyed_at(keyed, keyed->next)->details_before;
+    }
+}
 
 /* Removes the first record if all its keys are forgotten. E_NOT_FOUND: it is still needed. */
 static int keyed_remove_first(struct keyed *keyed, MDB_cursor *cursor, uint64_t stamp_ms)
@@ -361,7 +383,7 @@ static int keyed_remove_first(struct keyed *keyed, MDB_cursor *cursor, uint64_t 
     if (keyed_is_known(&last, stamp_ms))
         return E_NOT_FOUND;
     for (; count > 0; count--)
-        keyed_drop_oldest(keyed);
+        keyed_drop(keyed, keyed->first++);
     return map_delete_at(cursor);
 }
 

@@ -4,11 +4,13 @@
  * key names the write for KEYED_MS, whichever session or node a repetition comes through:
  *
  *   1. An unknown key is applied, and its result is remembered: refusals too, but not
- *      E_STORAGE_FULL and E_QUEUE_EMPTY, which the client wants to try again.
+ *      E_STORAGE_FULL and E_QUEUE_EMPTY, which the client wants to try again, nor E_ABORTED,
+ *      whose cause a sibling remembers.
  *   2. A known key with the same body is not applied. Its result is E_REPLAYED, with the first
  *      result as detail. With another body it is E_KEY_REUSED.
  *   3. A key is forgotten KEYED_MS after the stamp of the entry that applied it, and never before.
- *      If as many keys as the command allows are known, a new one gets E_KEYS_FULL.
+ *      If as many keys as the command allows are known, a new one gets E_KEYS_FULL. So does a
+ *      transaction, whose result can be large, if the known results have KEYED_DETAIL_BYTES.
  *
  * All of this is replicated state, and depends only on the log. When the records of forgotten keys
  * are removed does not: that happens in steps of KEYED_STEP_RECORDS, with commits.
@@ -19,7 +21,7 @@
  *                       frame: base stamp_ms, then for each hash of the key, body_hash,
  *                       stamp_ms - base, index - first_index, error, detail
  *
- * Memory: up to 112 bytes for each key. Details stay in the map. Functions return 0, or E_IO or
+ * Memory: up to 128 bytes for each key. Details stay in the map. Functions return 0, or E_IO or
  * E_CORRUPT, after which the transaction must be abandoned, and the keys loaded again.
  */
 #ifndef INSI_PROCS_WORKER_KEYED_H
@@ -33,6 +35,7 @@
 #define KEYED_LATE_MS 1000       /* then records are removed, so that many go at a time */
 #define KEYED_STEP_RECORDS 64    /* of the map, for each commit */
 #define KEYED_RECORD_BYTES 1024u /* a record of the map is complete when it has reached this */
+#define KEYED_DETAIL_BYTES (64u << 20)
 
 struct keyed_result;
 
@@ -42,6 +45,7 @@ struct keyed {
     uint64_t first, next;         /* numbers of the oldest result and of the next one */
     uint64_t capacity;            /* a power of two, or 0 */
     uint64_t *slots;              /* 2 * capacity, by hash: its tag, place in results + 1; or 0 */
+    uint64_t detail_bytes;        /* of all results that were added, forgotten ones too */
     struct buf pending;           /* a record that is not in the map yet */
     uint64_t pending_index, pending_stamp_ms; /* of its first result */
     struct buf replay;                        /* the detail of the last answer */
@@ -56,6 +60,9 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
                 bool *is_new, struct session_result *result);
 int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *command,
                    uint64_t stamp_ms, const struct session_result *result);
+
+/* The transaction was aborted: forgets the results after this index. */
+void keyed_rewind(struct keyed *keyed, uint64_t applied_index);
 
 /* Before each commit. stamp_ms: of the last entry. */
 int keyed_store(struct keyed *keyed, MDB_txn *txn, uint64_t stamp_ms);

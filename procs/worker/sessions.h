@@ -82,6 +82,10 @@ int sessions_finish(struct sessions *sessions, uint64_t session, uint64_t sequen
 /* Writes all changes, before the transaction commits. */
 int sessions_store(struct sessions *sessions, MDB_txn *txn);
 
+/* The transaction was aborted: loads the sessions that it changed again. It must not have opened
+ * one. The order of use stays, so the same entries have to be applied next. */
+int sessions_rewind(struct sessions *sessions, MDB_txn *txn);
+
 /* The remembered result of a sequence, or E_NOT_FOUND. */
 int sessions_recall(struct sessions *sessions, MDB_txn *txn, uint64_t session, uint64_t sequence,
                     struct session_result *result);

@@ -244,16 +244,14 @@ int session_erase(const struct sessions *sessions, const struct session *session
 
 /* ---- reading ---- */
 
-static int sessions_load_head(struct sessions *sessions, uint64_t id, const MDB_val *value,
-                              struct session **out)
+static int session_load_head(struct session *session, const MDB_val *value)
 {
     const uint8_t *bytes = value->mv_data;
 
-    if (value->mv_size != SESSION_HEAD_BYTES || sessions->count == LIMIT_SESSIONS || id == 0)
+    if (value->mv_size != SESSION_HEAD_BYTES)
         return E_CORRUPT;
-    *out = sessions_add(sessions, id);
-    (*out)->floor = bytes_get_u64(bytes);
-    (*out)->last_used = bytes_get_u64(bytes + 8);
+    session->floor = bytes_get_u64(bytes);
+    session->last_used = bytes_get_u64(bytes + 8);
     return 0;
 }
 
@@ -280,37 +278,70 @@ static int session_load_group(struct session *session, uint64_t first_index, con
 }
 
 /* The head of a session comes before its results, because its key is shorter. */
-static int sessions_load_record(struct sessions *sessions, const MDB_val *key, const MDB_val *value,
-                                struct session **current)
+static int session_load(const struct sessions *sessions, struct session *session, MDB_txn *txn)
 {
-    const uint8_t *bytes = key->mv_data;
-
-    if (key->mv_size == SESSION_KEY_BYTES)
-        return sessions_load_head(sessions, bytes_get_key_u64(bytes), value, current);
-    if (key->mv_size != GROUP_KEY_BYTES || *current == NULL ||
-        (*current)->id != bytes_get_key_u64(bytes))
-        return E_CORRUPT;
-    return session_load_group(*current, bytes_get_key_u64(bytes + SESSION_KEY_BYTES), value);
-}
-
-static int sessions_load_all(struct sessions *sessions, MDB_txn *txn)
-{
-    struct session *current = NULL;
+    uint8_t id[SESSION_KEY_BYTES];
+    MDB_val key = {sizeof(id), id}, value;
     MDB_cursor *cursor;
-    MDB_val key, value;
 
+    bytes_put_key_u64(id, session->id);
     int error =
         map_error_unless_done("cursor", mdb_cursor_open(txn, records_database(sessions), &cursor));
     if (error != 0)
         return error;
-    int found = mdb_cursor_get(cursor, &key, &value, MDB_FIRST);
-    while (found == 0 && error == 0) {
-        error = sessions_load_record(sessions, &key, &value, &current);
-        found = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+    error = map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &value, MDB_SET));
+    if (error == 0)
+        error = session_load_head(session, &value);
+    while (error == 0) {
+        int found = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+        if (found == MDB_NOTFOUND || (found == 0 && key.mv_size == SESSION_KEY_BYTES))
+            break;
+        const uint8_t *bytes = key.mv_data;
+        error = map_error_unless_done("cursor", found);
+        if (error == 0 &&
+            (key.mv_size != GROUP_KEY_BYTES || bytes_get_key_u64(bytes) != session->id))
+            error = E_CORRUPT;
+        if (error == 0)
+            error =
+                session_load_group(session, bytes_get_key_u64(bytes + SESSION_KEY_BYTES), &value);
     }
     mdb_cursor_close(cursor);
-    if (error == 0 && found != MDB_NOTFOUND)
-        error = map_error_unless_done("cursor", found);
+    return error;
+}
+
+static int sessions_load_all(struct sessions *sessions, MDB_txn *txn)
+{
+    uint8_t bytes[GROUP_KEY_BYTES];
+    MDB_val key, value;
+
+    int error = key_seek(txn, records_database(sessions), MDB_FIRST, &key, &value);
+    while (error == 0) {
+        uint64_t id = key.mv_size == SESSION_KEY_BYTES ? bytes_get_key_u64(key.mv_data) : 0;
+        if (id == 0 || sessions->count == LIMIT_SESSIONS)
+            return E_CORRUPT;
+        error = session_load(sessions, sessions_add(sessions, id), txn);
+        if (error != 0)
+            return error;
+        key = records_key(bytes, id, UINT64_MAX);
+        error = key_seek(txn, records_database(sessions), MDB_SET_RANGE, &key, &value);
+    }
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+int sessions_rewind(struct sessions *sessions, MDB_txn *txn)
+{
+    int error = 0;
+
+    while (sessions->dirty != NULL && error == 0) {
+        struct session *session = sessions->dirty;
+        sessions->dirty = session->next_dirty;
+        session->is_dirty = false;
+        session->group_start = session->group_end = 0;
+        buf_clear(&session->pending);
+        if (session->capacity > 0)
+            memset(session->slots, 0, session->capacity * sizeof(session->slots[0]));
+        error = session_load(sessions, session, txn);
+    }
     return error;
 }
 

@@ -8,6 +8,7 @@
 #include "procs/worker/worker_private.h"
 
 #define STREAM_HOLD_NS NS_PER_S
+#define STREAM_TURN_ITEMS 1024 /* of the backlog; then results and reports leave */
 
 static void stream_set_leader(struct worker *worker, bool is_leader)
 {
@@ -26,6 +27,7 @@ void stream_resume(struct worker *worker)
     if (resume.applied_index > 0)
         memcpy(resume.lineage, worker->applier.lineage, sizeof(resume.lineage));
     worker->stream = STREAM_ASKED;
+    backlog_clear(&worker->backlog);
     int error = msg_resume_send(worker->raft, &resume);
     CHECK(error == 0 || error == E_PEER_DOWN); /* the link is down: RESUME is sent when it is up */
 }
@@ -68,30 +70,85 @@ static void stream_on_resume_ok(struct worker *worker, struct unpack *body)
         worker_rebuild(worker, "the apply stream belongs to a different log");
     applier_set_lineage(applier, msg.lineage);
     worker->stream = STREAM_FLOWING;
+    verdicts_resume(&worker->verdicts);
     worker->shown_index = applier->last_index;
     worker_publish(worker); /* only now is it certain that the state belongs to this log */
     LOG_INFO("stream_resumed", LOG_U64("applied_index", applier->last_index));
 }
 
-static void stream_on_apply(struct worker *worker, struct unpack *body)
-{
-    struct msg_apply msg;
+/* ---- messages that must keep the order of the log ---- */
 
-    if (msg_apply_decode(&msg, body) != 0 || worker->stream != STREAM_FLOWING)
-        return;
-    worker->unreported.bytes += msg.command.len;
-    worker_apply(worker, &msg);
+static bool stream_is_shared(const struct worker *worker, const struct backlog_item *item)
+{
+    return item->type == MSG_APPLY && item->apply.workers != 0 &&
+           item->apply.index > worker->applier.last_index;
 }
 
-static void stream_on_apply_end(struct worker *worker, struct unpack *body)
+/* False: the item is a shared entry that has to wait. */
+static bool stream_take(struct worker *worker, const struct backlog_item *item)
 {
-    struct msg_apply_end msg;
-
-    if (msg_apply_end_decode(&msg, body) != 0 || worker->stream != STREAM_FLOWING)
-        return;
-    worker->unreported.batches++;
-    applier_advance(&worker->applier, msg.last_index);
+    if (item->type == MSG_SNAPSHOT_MAKE) {
+        worker_snapshots_on_make(worker, &item->make);
+    } else if (item->type == MSG_SNAPSHOT_DROP) {
+        worker_snapshots_on_drop(worker, &item->drop);
+    } else if (worker->stream != STREAM_FLOWING) {
+        /* Raft sends it again after the next RESUME. */
+    } else if (item->type == MSG_APPLY_END) {
+        worker->unreported.batches++;
+        applier_advance(&worker->applier, item->end.last_index);
+    } else {
+        if (!worker_prepare(worker, &item->apply))
+            return true;
+        if (!stream_is_shared(worker, item))
+            worker_apply(worker, &item->apply, false);
+        else if (!siblings_apply(worker, item))
+            return false;
+        worker->unreported.bytes += item->apply.command.len;
+    }
+    return true;
 }
+
+static int stream_decode(struct backlog_item *item, struct unpack *body)
+{
+    switch (item->type) {
+    case MSG_APPLY:
+        return msg_apply_decode(&item->apply, body);
+    case MSG_APPLY_END:
+        return msg_apply_end_decode(&item->end, body);
+    case MSG_SNAPSHOT_MAKE:
+        return msg_snapshot_make_decode(&item->make, body);
+    default:
+        return msg_snapshot_drop_decode(&item->drop, body);
+    }
+}
+
+/* A shared entry waits for the end of the turn, so that its run has everything that has arrived. */
+static void stream_on_item(struct worker *worker, enum msg type, struct unpack *body)
+{
+    struct backlog_item item = {.type = type};
+
+    if (stream_decode(&item, body) != 0)
+        return;
+    if (worker->backlog.first != NULL ||
+        (worker->stream == STREAM_FLOWING && stream_is_shared(worker, &item)))
+        backlog_push(&worker->backlog, &item);
+    else
+        (void)stream_take(worker, &item);
+}
+
+void stream_run_backlog(struct worker *worker)
+{
+    struct backlog *backlog = &worker->backlog;
+
+    for (unsigned taken = 0; taken < STREAM_TURN_ITEMS; taken++) {
+        if (backlog->first == NULL || !stream_take(worker, backlog->first))
+            return;
+        backlog_pop(backlog);
+    }
+    loop_run_again(worker->loop);
+}
+
+/* ---- reports and roles ---- */
 
 static void stream_send_applied(struct worker *worker)
 {
@@ -140,10 +197,10 @@ static void stream_on_message(void *arg, enum msg type, struct unpack *body)
 
     switch (type) {
     case MSG_APPLY:
-        stream_on_apply(worker, body);
-        break;
     case MSG_APPLY_END:
-        stream_on_apply_end(worker, body);
+    case MSG_SNAPSHOT_MAKE:
+    case MSG_SNAPSHOT_DROP:
+        stream_on_item(worker, type, body);
         break;
     case MSG_RESUME_OK:
         stream_on_resume_ok(worker, body);
@@ -154,12 +211,6 @@ static void stream_on_message(void *arg, enum msg type, struct unpack *body)
         break;
     case MSG_ROLE:
         stream_on_role(worker, body);
-        break;
-    case MSG_SNAPSHOT_MAKE:
-        worker_snapshots_on_make(worker, body);
-        break;
-    case MSG_SNAPSHOT_DROP:
-        worker_snapshots_on_drop(worker, body);
         break;
     case MSG_SNAPSHOT_LOAD:
         worker_snapshots_on_load(worker, body);

@@ -76,25 +76,29 @@ static int waiting_forget_if_idle(struct waiting *waiting, MDB_txn *txn, uint64_
     return map_delete(txn, waiting->waiting, &head);
 }
 
+/* Skips the waiters of each session, because a worker also loads after each rollback. */
 int waiting_load(struct waiting *waiting, const struct map *map, MDB_txn *txn)
 {
-    MDB_cursor *cursor;
+    uint8_t next[WAITING_HEAD_BYTES];
     MDB_val key, stored;
 
-    *waiting = (struct waiting){.waiters = map_database(map, MAP_WAITERS),
-                                .waiting = map_database(map, MAP_WAITING)};
-    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, waiting->waiting, &cursor));
-    if (error != 0)
-        return error;
-    int found = mdb_cursor_get(cursor, &key, &stored, MDB_FIRST);
-    while (found == 0) {
+    waiting->waiters = map_database(map, MAP_WAITERS);
+    waiting->waiting = map_database(map, MAP_WAITING);
+    waiting->session_count = 0;
+    int error = key_seek(txn, waiting->waiting, MDB_FIRST, &key, &stored);
+    while (error == 0) {
+        if (key.mv_size < WAITING_HEAD_BYTES)
+            return E_CORRUPT;
+        const uint64_t session = bytes_get_key_u64(key.mv_data);
         if (key.mv_size == WAITING_HEAD_BYTES && stored.mv_size == 8)
-            waiting_remember(waiting, bytes_get_key_u64(key.mv_data),
-                             bytes_get_u64(stored.mv_data));
-        found = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT);
+            waiting_remember(waiting, session, bytes_get_u64(stored.mv_data));
+        if (session == UINT64_MAX)
+            break;
+        bytes_put_key_u64(next, session + 1);
+        key = (MDB_val){sizeof(next), next};
+        error = key_seek(txn, waiting->waiting, MDB_SET_RANGE, &key, &stored);
     }
-    mdb_cursor_close(cursor);
-    return found == MDB_NOTFOUND ? 0 : map_error_unless_done("cursor", found);
+    return error == E_NOT_FOUND ? 0 : error;
 }
 
 void waiting_free(struct waiting *waiting)

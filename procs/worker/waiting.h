@@ -57,6 +57,7 @@ struct waiting_place {
     uint8_t wish[WAITING_WISH_BYTES];
 };
 
+/* The struct is zeroed, or was loaded before. */
 int waiting_load(struct waiting *waiting, const struct map *map, MDB_txn *txn);
 void waiting_free(struct waiting *waiting);
 

@@ -13,6 +13,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "base/room.h"
+#include "ipc/transaction.h"
 #include "procs/worker/map_room.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker_private.h"
@@ -58,6 +59,7 @@ void worker_rebuild(struct worker *worker, const char *reason)
         LOG_ERROR("rebuild_impossible", LOG_STR("reason", "the state is already empty"));
         process_exit(&worker->process, PROC_EXIT_STOP_NODE);
     }
+    board_clear_shared(worker->board, worker->kind->proc);
     worker_begin_anew(worker, reason);
 }
 
@@ -266,19 +268,27 @@ static void worker_note_finals(struct worker *worker)
     }
 }
 
-void worker_apply(struct worker *worker, const struct msg_apply *entry)
+bool worker_prepare(struct worker *worker, const struct msg_apply *entry)
+{
+    const struct applier *applier = &worker->applier;
+    uint64_t weight = command_weight(entry->command);
+
+    if (applier_is_full(applier, weight) || map_room_is_short() ||
+        (applier->txn != NULL && transaction_is_possible(entry->command)))
+        worker_commit(worker);
+    if (applier->txn != NULL || worker_may_write(worker, weight))
+        return true;
+    stream_hold(worker, weight);
+    return false;
+}
+
+void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_vetoed)
 {
     struct applier *applier = &worker->applier;
     struct session_result result;
-    uint64_t weight = command_weight(entry->command);
 
-    if (applier_is_full(applier, weight) || map_room_is_short())
-        worker_commit(worker);
-    if (applier->txn == NULL && !worker_may_write(worker, weight)) {
-        stream_hold(worker, weight);
-        return;
-    }
-    int error = applier_apply(applier, entry, &result);
+    int error =
+        is_vetoed ? applier_veto(applier, entry, &result) : applier_apply(applier, entry, &result);
     if (error != 0)
         worker_fail(worker, "apply", error);
     if (result.index != 0)
@@ -290,7 +300,9 @@ static void worker_on_turn_end(void *arg)
 {
     struct worker *worker = arg;
 
+    stream_run_backlog(worker);
     worker_commit(worker);
+    siblings_send(worker);
     worker->applier.copying_bytes = 0; /* raft is about to learn what is applied */
     if (worker->kind->turn_ended != NULL)
         worker->kind->turn_ended(worker->kind->arg, worker);
@@ -374,6 +386,7 @@ static void worker_open_applier(struct worker *worker)
     if (error != 0)
         worker_fail(worker, "load", error);
     worker->applier.board = worker->board;
+    applier_show_shared(&worker->applier); /* before a new generation lets gateways read the map */
     worker->applier.changes.retention_bytes = worker->retention_bytes;
     worker->shown_index = worker->applier.last_index;
     LOG_INFO("map_opened", LOG_STR("folder", worker->folder),
@@ -396,11 +409,11 @@ void worker_replace_map(struct worker *worker, struct map *staged)
     if (store_place(staged, worker->folder) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("map_placed");
+    worker_open_applier(worker);
     board_raise_generation(worker->board, proc);
     if (store_accept(worker->folder) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("map_accepted");
-    worker_open_applier(worker);
     results_push(worker); /* the stream did not bring these results */
 }
 
@@ -483,11 +496,11 @@ static void worker_open_state(struct worker *worker)
     worker_open_map(worker);
     worker_check_tmpfs(worker);
     FAILPOINT("map_made");
+    worker_open_applier(worker);
     if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0)
         board_raise_generation(worker->board, kind->proc);
     if (map_is_fresh(worker->map) && store_accept(worker->folder) != 0)
         process_exit(&worker->process, 1);
-    worker_open_applier(worker);
 }
 
 static void worker_open_links(struct worker *worker)
@@ -504,7 +517,9 @@ static void worker_open_links(struct worker *worker)
     /* Before the links' own runners, so that results leave in the turn of their commit. */
     CHECK(loop_add_runner(worker->loop, worker_on_turn_end, worker) == 0);
     worker_check_pieces(worker); /* of an earlier life of this process */
-    int error = results_open(worker);
+    int error = siblings_open(worker);
+    if (error == 0)
+        error = results_open(worker);
     if (error == 0)
         error = stream_open(worker);
     if (error != 0) {

@@ -28,6 +28,7 @@ struct worker_turn {
     uint64_t stamp_ms;          /* cluster time, stamped by the leader */
     uint32_t level;             /* the cluster's at this index; the outcome may depend on it */
     uint64_t session, sequence; /* of the command; session 0: none */
+    bool is_transaction;        /* the command is one call of several (ipc/transaction.h) */
     struct applier *applier;    /* for the functions below */
 };
 
@@ -67,6 +68,9 @@ struct worker_kind {
     bool is_volatile;       /* the map belongs on tmpfs */
     /* The map is open, and txn reads it. Loads what the worker keeps in memory. May be NULL. */
     int (*load)(void *arg, const struct map *map, MDB_txn *txn);
+    /* The map was rolled back to its last commit. Loads again what the commands of clients change in
+     * memory (applier_can_rehearse). It runs often, so it must be quick. May be NULL. */
+    int (*rewind)(void *arg, const struct map *map, MDB_txn *txn);
     /* Applies a decoded command that the library does not handle itself. command is NULL if this
      * worker does not know it (E_BAD_COMMAND). */
     int (*apply)(void *arg, const struct worker_turn *turn, struct command *command,

@@ -1,5 +1,5 @@
-/* worker_private.h - shared by worker.c (life, transactions), stream.c (raft) and results.c
- * (gateways). Only the loop's thread uses it. */
+/* worker_private.h - shared by worker.c (life, transactions), stream.c (raft), results.c
+ * (gateways) and siblings.c (other state workers). Only the loop's thread uses it. */
 #ifndef INSI_PROCS_WORKER_PRIVATE_H
 #define INSI_PROCS_WORKER_PRIVATE_H
 
@@ -14,6 +14,7 @@
 #include "procs/worker/applier.h"
 #include "procs/worker/snapshot_copy.h"
 #include "procs/worker/snapshot_load.h"
+#include "procs/worker/verdicts.h"
 #include "procs/worker/worker.h"
 #include "shm/board.h"
 #include "shm/map_compaction.h"
@@ -35,6 +36,11 @@ struct worker_gateway {
     unsigned session_count;
     uint64_t awaited_index; /* it waits until this index is applied; 0: it does not wait */
     bool drops_results;
+};
+
+struct worker_sibling {
+    struct worker *worker;
+    struct link *link; /* NULL in the worker's own slot */
 };
 
 struct worker_making { /* the worker's part of a snapshot */
@@ -120,6 +126,11 @@ struct worker {
     struct pace large_pace;
     struct loop_timer hold_timer;
 
+    /* the other state workers */
+    struct worker_sibling siblings[PROC_WORKER_COUNT];
+    struct verdicts verdicts;
+    struct backlog backlog;
+
     struct worker_making making;
     struct worker_loading loading;
     struct worker_compaction compaction;
@@ -140,7 +151,9 @@ struct worker {
 };
 
 /* worker.c */
-void worker_apply(struct worker *worker, const struct msg_apply *entry);
+/* Commits if the entry needs a new transaction. False: there is no room, and the stream is held. */
+bool worker_prepare(struct worker *worker, const struct msg_apply *entry);
+void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_vetoed);
 /* Commits the open transaction, and reports it to raft and gateways. */
 void worker_commit(struct worker *worker);
 /* Puts the applied index on the board, and sends it to the gateways that wait for it. The board may
@@ -168,8 +181,8 @@ void worker_replace_map(struct worker *worker, struct map *staged);
 void worker_snapshots_init(struct worker *worker);
 /* A transaction was committed, which may have changed large records that a copy needs. */
 void worker_snapshots_on_committed(struct worker *worker);
-void worker_snapshots_on_make(struct worker *worker, struct unpack *body);
-void worker_snapshots_on_drop(struct worker *worker, struct unpack *body);
+void worker_snapshots_on_make(struct worker *worker, const struct msg_snapshot_make *msg);
+void worker_snapshots_on_drop(struct worker *worker, const struct msg_snapshot_drop *msg);
 void worker_snapshots_on_load(struct worker *worker, struct unpack *body);
 /* The link to raft is down, so all of raft's requests are void. */
 void worker_snapshots_on_down(struct worker *worker);
@@ -193,6 +206,15 @@ void stream_show_lack(struct worker *worker);
 /* Reports a commit to raft, now or soon. */
 void stream_report(struct worker *worker);
 void stream_resume(struct worker *worker); /* asks raft for the stream, if the link is up */
+/* At the end of a turn: continues with the backlog, as far as outcomes are known. */
+void stream_run_backlog(struct worker *worker);
+
+/* siblings.c */
+int siblings_open(struct worker *worker);
+/* Applies or refuses the shared entry at the front of the backlog, after worker_prepare. False: it
+ * has to wait. */
+bool siblings_apply(struct worker *worker, const struct backlog_item *first);
+void siblings_send(struct worker *worker); /* at the end of a turn, after the commit */
 
 /* results.c */
 int results_open(struct worker *worker);

@@ -141,24 +141,21 @@ static int making_begin(struct worker *worker, const struct msg_snapshot_make *m
     return error;
 }
 
-void worker_snapshots_on_make(struct worker *worker, struct unpack *body)
+void worker_snapshots_on_make(struct worker *worker, const struct msg_snapshot_make *msg)
 {
     struct worker_making *making = &worker->making;
-    struct msg_snapshot_make msg;
 
-    if (msg_snapshot_make_decode(&msg, body) != 0)
-        return;
     FAILPOINT("part_asked");
-    int error = making_begin(worker, &msg);
+    int error = making_begin(worker, msg);
     if (error != 0) {
         if (error != E_STORAGE_FULL && error != E_CLOSED)
-            LOG_WARN("snapshot_part_not_made", LOG_U64("index", msg.index),
+            LOG_WARN("snapshot_part_not_made", LOG_U64("index", msg->index),
                      LOG_STR("error", error_text(error)));
-        making_answer(worker, msg.index, error);
+        making_answer(worker, msg->index, error);
         return;
     }
     making->is_running = true;
-    making->index = msg.index;
+    making->index = msg->index;
     making->state_hash = worker->applier.state_hash;
     if (making->helper == NULL)
         making->helper = helper_new(worker->loop);
@@ -172,11 +169,9 @@ static void making_drop(struct worker *worker)
         snapshot_copy_cancel(&worker->making.copy);
 }
 
-void worker_snapshots_on_drop(struct worker *worker, struct unpack *body)
+void worker_snapshots_on_drop(struct worker *worker, const struct msg_snapshot_drop *msg)
 {
-    struct msg_snapshot_drop msg;
-
-    if (msg_snapshot_drop_decode(&msg, body) == 0 && msg.index == worker->making.index)
+    if (msg->index == worker->making.index)
         making_drop(worker);
 }
 

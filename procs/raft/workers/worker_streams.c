@@ -7,7 +7,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "ipc/command.h"
-#include "ipc/entry.h"
+#include "ipc/transaction.h"
 
 #define STREAM_READ_BYTES (256u << 10) /* of the log, in one step */
 #define STREAM_COMMAND_COST 64         /* of a command in addition to its bytes */
@@ -277,8 +277,11 @@ static void worker_stream_send_part(struct worker_stream *stream, const struct w
                                   .session = entry->session,
                                   .sequence = entry->sequence,
                                   .floor = entry->floor,
-                                  .command = part->command};
-    uint64_t weight = command_weight(part->command);
+                                  .command = part->command,
+                                  .workers = transaction_workers(entry)};
+    uint64_t weight = 0;
+    for (uint32_t i = 0; i < entry->part_count; i++) /* it may have to wait for the other parts */
+        weight += command_weight(entry->parts[i].command);
     worker_stream_check_sent(msg_apply_send(stream->link, &msg));
     stream->batch.bytes += part->command.len + STREAM_COMMAND_COST;
     stream->batch.heavy_bytes += weight > WORKER_HEAVY_BYTES ? weight : 0;
@@ -383,6 +386,7 @@ void worker_streams_pump(struct worker_streams *streams)
             next = cursor->next_index;
     }
     wal_want(streams->wal, next);
+    board_write_log_start(streams->board, wal_first_index(streams->wal));
     if (streams->stall_timer.due_ns == 0)
         worker_streams_watch(streams);
     worker_streams_judge(streams);

@@ -53,6 +53,7 @@ CONVERSATION(recall)
 CONVERSATION(session)
 CONVERSATION(wait_applied)
 CONVERSATION(applied_at)
+CONVERSATION(verdicts)
 CONVERSATION(snapshot_make)
 CONVERSATION(snapshot_made)
 CONVERSATION(snapshot_drop)
@@ -136,7 +137,7 @@ const struct sample samples[] = {
     {MSG_APPLY,
      send_apply,
      decode_apply,
-     {.apply = {BIG, BIG + 1, BIG + 2, BIG + 3, BIG + 4, BIG + 5, BYTES("command")}}},
+     {.apply = {BIG, BIG + 1, BIG + 2, BIG + 3, BIG + 4, BIG + 5, BYTES("command"), 3}}},
     {MSG_APPLY_END, send_apply_end, decode_apply_end, {.apply_end = {BIG}}},
     {MSG_APPLIED,
      send_applied,
@@ -155,6 +156,7 @@ const struct sample samples[] = {
     {MSG_SESSION, send_session, decode_session, {.session = {BIG}}},
     {MSG_WAIT_APPLIED, send_wait_applied, decode_wait_applied, {.wait_applied = {BIG}}},
     {MSG_APPLIED_AT, send_applied_at, decode_applied_at, {.applied_at = {BIG}}},
+    {MSG_VERDICTS, send_verdicts, decode_verdicts, {.verdicts = {9, 1, 2, 9, BIG, 2, {3, 7}}}},
     {MSG_SNAPSHOT_MAKE,
      send_snapshot_make,
      decode_snapshot_make,

@@ -10,6 +10,7 @@
 #include "ipc/link_private.h"
 #include "ipc/raft_worker.h"
 #include "ipc/worker_gateway.h"
+#include "ipc/worker_worker.h"
 
 extern struct link link_;
 void open_link(void);
@@ -44,6 +45,7 @@ union message {
     struct msg_snapshot_loaded snapshot_loaded;
     struct msg_wait_applied wait_applied;
     struct msg_applied_at applied_at;
+    struct msg_verdicts verdicts;
     struct msg_subscribe subscribe;
     struct msg_unsubscribe unsubscribe;
     struct msg_event_credit event_credit;

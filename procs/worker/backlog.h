@@ -1,0 +1,30 @@
+/* backlog.h - the messages of the worker stream that wait for the outcome of a shared entry.
+ *
+ * Raft sends at most RAFT_WORKER_WINDOW_BYTES beyond what the worker has applied, which bounds the
+ * backlog. It is empty while no entry is shared, and then nothing is copied.
+ */
+#ifndef INSI_PROCS_WORKER_BACKLOG_H
+#define INSI_PROCS_WORKER_BACKLOG_H
+
+#include "ipc/raft_worker.h"
+
+struct backlog_item {
+    struct backlog_item *next;
+    enum msg type;
+    union {
+        struct msg_apply apply;
+        struct msg_apply_end end;
+        struct msg_snapshot_make make;
+        struct msg_snapshot_drop drop;
+    };
+};
+
+struct backlog { /* zeros: empty */
+    struct backlog_item *first, *last;
+};
+
+void backlog_push(struct backlog *backlog, const struct backlog_item *item); /* copies its bytes */
+void backlog_pop(struct backlog *backlog); /* frees the first item */
+void backlog_clear(struct backlog *backlog);
+
+#endif

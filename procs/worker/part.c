@@ -1,0 +1,148 @@
+/* part.c - see part.h. */
+#include "procs/worker/part.h"
+
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "ipc/transaction.h"
+#include "procs/worker/applier.h"
+#include "shm/map_ahead.h"
+
+#define PART_KEEP_BYTES (64u << 10)
+
+void part_init(struct part *part)
+{
+    *part = (struct part){0};
+    buf_init(&part->detail, LIMIT_BODY_MAX);
+    buf_init(&part->read, TRANSACTION_TOUCHED_BYTES);
+}
+
+void part_free(struct part *part)
+{
+    buf_fini(&part->detail);
+    buf_fini(&part->read);
+}
+
+void part_reset(struct part *part)
+{
+    if (part->state == PART_NONE)
+        return;
+    part->state = PART_NONE;
+    part->error = 0;
+    buf_clear(&part->detail);
+    buf_shrink(&part->detail, PART_KEEP_BYTES);
+    buf_clear(&part->read);
+    buf_shrink(&part->read, PART_KEEP_BYTES);
+}
+
+static void part_refuse(struct part *part, int error)
+{
+    part->state = PART_REFUSED;
+    part->error = error;
+    buf_clear(&part->detail);
+}
+
+void part_veto(struct part *part)
+{
+    if (part->state == PART_ACCEPTED)
+        part_refuse(part, E_ABORTED);
+}
+
+static int part_run_call(const struct worker_turn *turn, const struct scope *scope,
+                         struct slice bytes, struct worker_result *result)
+{
+    const struct worker_kind *kind = turn->applier->kind;
+    struct command call;
+
+    if (command_decode(&call, bytes) == 0 && transaction_allows((int)call.operation) &&
+        command_level((int)call.operation) <= turn->level && call.wait_ms == 0 &&
+        memcmp(&call.scope, scope, sizeof(*scope)) == 0)
+        return kind->apply(kind->arg, turn, &call, result);
+    result->error = E_BAD_COMMAND;
+    return 0;
+}
+
+static int part_run(struct part *part, const struct worker_turn *turn,
+                    const struct command *command, size_t *kept_bytes)
+{
+    struct slice calls = command->value, call;
+    struct pack details;
+
+    part->state = PART_ACCEPTED;
+    pack_init(&details, &part->detail);
+    for (unsigned place = 0; place < TRANSACTION_CALLS && transaction_next(&calls, &call);
+         place++) {
+        struct worker_result result = {0};
+        int error = part_run_call(turn, &command->scope, call, &result);
+        if (error != 0)
+            return error;
+        *kept_bytes += result.kept_bytes;
+        size_t returned_bytes =
+            part->detail.len + result.detail.len + turn->applier->final_details.len;
+        if (result.error == 0 &&
+            (returned_bytes > TRANSACTION_TOUCHED_BYTES || *kept_bytes > TRANSACTION_TOUCHED_BYTES))
+            result = (struct worker_result){.error = E_TRANSACTION_TOO_LARGE};
+        if (result.error != 0) {
+            part_refuse(part, result.error);
+            transaction_refusal_encode(&part->detail,
+                                       &(struct transaction_refusal){place, result.detail});
+            return 0;
+        }
+        pack_bytes(&details, result.detail);
+    }
+    CHECK(pack_result(&details) == 0);
+    if (calls.len > 0)
+        part_refuse(part, E_BAD_COMMAND);
+    return 0;
+}
+
+int part_apply(struct part *part, const struct worker_turn *turn, const struct command *command,
+               struct worker_result *result)
+{
+    int error =
+        part->state == PART_ROLLED_BACK ? 0 : part_run(part, turn, command, &result->kept_bytes);
+
+    result->error = part->error;
+    result->detail = buf_slice(&part->detail);
+    return error;
+}
+
+/* ---- reads and checks ---- */
+
+static bool part_check_passes(const struct command *check, const struct part_found *found)
+{
+    const uint64_t conditions = check->conditions;
+
+    if (found == NULL)
+        return conditions == TRANSACTION_IF_ABSENT;
+    return (conditions & TRANSACTION_IF_ABSENT) == 0 &&
+           ((conditions & TRANSACTION_IF_INDEX) == 0 || found->number == check->index) &&
+           ((conditions & TRANSACTION_IF_VALUE) == 0 || slice_equal(found->value, check->expected));
+}
+
+void part_answer(const struct worker_turn *turn, const struct command *command,
+                 const struct part_found *found, struct worker_result *result)
+{
+    struct buf *read = &turn->applier->part.read;
+    uint8_t number[8];
+
+    if (command->conditions != 0) {
+        result->error = part_check_passes(command, found) ? 0 : E_CONFLICT;
+        return;
+    }
+    if (found == NULL)
+        return;
+    if (sizeof(number) + found->value.len > read->max) {
+        result->error = E_TRANSACTION_TOO_LARGE;
+        return;
+    }
+    worker_turn_copies(turn, found->value.len);
+    map_ahead_value(found->value.data, found->value.len);
+    bytes_put_u64(number, found->number);
+    buf_clear(read);
+    CHECK(buf_append(read, number, sizeof(number)) == 0);
+    CHECK(buf_append(read, found->value.data, found->value.len) == 0);
+    result->detail = buf_slice(read);
+}

@@ -1,0 +1,43 @@
+/* part.h - runs the calls of a worker's part of a transaction (ipc/transaction.h).
+ *
+ * The calls write to the map like any command. If one is refused, the applier rolls the map back,
+ * and applies the entry a second time. Then no call runs, and the refusal is the result.
+ */
+#ifndef INSI_PROCS_WORKER_PART_H
+#define INSI_PROCS_WORKER_PART_H
+
+#include "procs/worker/worker_kind.h"
+
+enum part_state {
+    PART_NONE,        /* the entry has run no calls */
+    PART_ACCEPTED,    /* all calls were applied */
+    PART_REFUSED,     /* some may have been applied, so the map must be rolled back */
+    PART_ROLLED_BACK, /* the refusal only has to be remembered */
+};
+
+struct part { /* of the entry that is being applied */
+    enum part_state state;
+    int error;
+    struct buf detail;
+    struct buf read; /* the detail of the last read */
+};
+
+void part_init(struct part *part);
+void part_free(struct part *part);
+void part_reset(struct part *part); /* before each entry */
+
+/* Applies a TRANSACTION command, like the hook apply. E_IO, E_CORRUPT. */
+int part_apply(struct part *part, const struct worker_turn *turn, const struct command *command,
+               struct worker_result *result);
+/* A sibling has refused its part. The worker's own refusal, if it has one, stays the result. */
+void part_veto(struct part *part);
+
+struct part_found {
+    uint64_t number;    /* what the detail of a read begins with, mostly the index */
+    struct slice value; /* may lie in the map */
+};
+/* For the kinds of workers: makes the result of a read or a check. NULL: it found nothing. */
+void part_answer(const struct worker_turn *turn, const struct command *command,
+                 const struct part_found *found, struct worker_result *result);
+
+#endif
