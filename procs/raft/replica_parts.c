@@ -71,7 +71,8 @@ static bool replica_is_forced(const struct replica *replica)
 
 static void replica_make_joining(struct replica *replica, bool has_log)
 {
-    replica->group.is_apart = replaced_is(&replica->process->paths, replica->group.cluster);
+    bool is_replaced = replaced_is(&replica->process->paths, replica->group.cluster);
+    replica->group.is_apart = is_replaced || replica->group.is_sealed;
     const struct joining_options options = {.config = &replica->process->config,
                                             .node = replica->process->node,
                                             .group = &replica->group,
@@ -79,7 +80,7 @@ static void replica_make_joining(struct replica *replica, bool has_log)
                                             .loop = replica->loop,
                                             .has_log = has_log,
                                             .is_forced = replica_is_forced(replica),
-                                            .is_replaced = replica->group.is_apart,
+                                            .is_replaced = is_replaced,
                                             .hooks = {.found = replica_found,
                                                       .enter = replica_enter,
                                                       .stand = replica_stand,

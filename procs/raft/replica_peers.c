@@ -208,7 +208,7 @@ void replica_update_peers(struct replica *replica)
     if (replica->members_are_new)
         peers_set_members(replica->peers, &replica->group.members);
     replica->members_are_new = false;
-    peers_seek(replica->peers, replica->joining.seeks);
+    peers_seek(replica->peers, replica->joining.seeks && !replica->group.is_sealed);
 }
 
 int replica_open_peers(struct replica *replica)

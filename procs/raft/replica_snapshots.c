@@ -51,6 +51,8 @@ static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
     if (replica->group.is_stopping || replica->installing || index == 0 ||
         (newest && newest->index >= index))
         return false;
+    if (replica->group.is_sealed && index < raft_last_index(replica->raft))
+        return false;
     out->index = index;
     out->term = raft_term_at(replica->raft, index);
     out->stamp_ms = cluster_time_last_ms(&replica->time);
@@ -120,6 +122,8 @@ static void replica_cut_log(struct replica *replica)
 static void replica_on_snapshot_made(void *arg)
 {
     struct replica *replica = arg;
+    if (replica->group.is_sealed)
+        process_exit(replica->process, 1); /* the next start continues the founding (anew_log.h) */
     replica_cut_log(replica);
     snapshot_intake_on_newest(&replica->intake);
     snapshot_recipients_on_newest(&replica->recipients);

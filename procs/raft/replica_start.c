@@ -17,6 +17,7 @@
 #include "procs/raft/anew/anew.h"
 #include "procs/raft/anew/anew_backup.h"
 #include "procs/raft/anew/anew_log.h"
+#include "procs/raft/anew/seal.h"
 #include "procs/raft/members/discard.h"
 #include "procs/raft/members/found_once.h"
 
@@ -81,6 +82,22 @@ static void replica_forget_founding(struct replica *replica, struct wal_state *s
     memcpy(replica->unfounded, state->identity.cluster, sizeof(replica->unfounded));
     memset(state->identity.cluster, 0, sizeof(state->identity.cluster));
     state->identity.founder = false;
+}
+
+/* An interrupted founding continues only on request: the old cluster may work again by now. */
+static void replica_found_anew(struct replica *replica)
+{
+    struct process *process = replica->process;
+    if (!process->found_anew) {
+        LOG_ERROR("founding_anew_unfinished",
+                  LOG_STR("reason", "--found-anew was interrupted; start this node with it again, "
+                                    "or move its folder away if the other nodes have a leader"));
+        process_exit(process, PROC_EXIT_STOP_NODE);
+    }
+    if (anew_from_log(process) != 0)
+        process_exit(process, PROC_EXIT_STOP_NODE);
+    process->found_anew = false;
+    replica->group.is_sealed = seal_exists(&process->paths);
 }
 
 /* ---- the core ---------------------------------------------------------------------------------
@@ -281,7 +298,10 @@ static void replica_open_links(struct replica *replica, const struct wal_state *
     error = error ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
     if (error)
         replica_give_up(replica, error);
-    peers_listen(replica->peers);
+    if (replica->group.is_sealed)
+        snapshots_want(&replica->snapshots);
+    else
+        peers_listen(replica->peers);
 }
 
 static void replica_note_identity(struct replica *replica, const struct wal_state *state)
@@ -317,11 +337,8 @@ struct replica *replica_start(struct process *process, struct loop *loop, struct
     error = error ? error : anew_finish(&process->paths);
     if (error)
         replica_give_up(replica, error);
-    if (survivors_have_agreed(process)) {
-        if (anew_from_log(process) != 0)
-            process_exit(process, PROC_EXIT_STOP_NODE); /* nothing has changed */
-        process->found_anew = false;
-    }
+    if (survivors_have_agreed(process) || seal_exists(&process->paths))
+        replica_found_anew(replica);
     if (process->restores && anew_from_backup(process, process->restores) != 0)
         process_exit(process, PROC_EXIT_STOP_NODE);
     replica_open_log(replica, &state);

@@ -95,7 +95,7 @@ void replica_propose_own(void *arg, struct slice entry)
 {
     struct replica *replica = arg;
     static const struct proposal_origin origin = {.gateway = PROPOSAL_OF_WORKER};
-    if (group_leads(&replica->group) && !replica->group.is_stopping &&
+    if (group_leads(&replica->group) && !replica->group.is_stopping && !replica->group.is_sealed &&
         !disk_room_refuses_all(&replica->room, entry.len))
         replica_add_proposal(replica, &origin, entry);
 }

@@ -6,13 +6,12 @@
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
-#include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "procs/raft/members/anew_id.h"
 #include "procs/raft/space/disk_guard.h"
 
 #define ANEW_FOLDER "anew"
@@ -122,14 +121,11 @@ static int anew_describe(struct anew *anew, const struct snapshot *from,
                          const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     uint64_t raft_id;
-    anew->to = (struct snapshot){.index = ANEW_INDEXES, .term = 1};
-    if (from) {
-        anew->to.index += from->index;
-        anew->to.term = from->term;
-        anew->to.level = from->level;
-        anew->to.stamp_ms = from->stamp_ms;
-    }
-    anew_id_make(anew->to.cluster, cluster, clock_wall_ms() / 1000);
+    anew->to = (struct snapshot){.index = from->index + ANEW_INDEXES,
+                                 .term = from->term,
+                                 .level = from->level,
+                                 .stamp_ms = from->stamp_ms};
+    memcpy(anew->to.cluster, cluster, WAL_CLUSTER_BYTES);
     int error = anew_open_log(anew, &raft_id);
     return error ? error : members_of_self(&anew->to.members, raft_id, anew->process->self);
 }
@@ -147,7 +143,7 @@ static int anew_make_folders(struct anew *anew, const struct snapshot *from)
         path_make_folder(anew->snapshots) != 0)
         return anew_failed(folder, E_IO);
     path_write_in_place(anew->log);
-    error = snapshot_store_begin(anew->snapshots, SNAPSHOT_MAKING, from ? snapshot_bytes(from) : 0,
+    error = snapshot_store_begin(anew->snapshots, SNAPSHOT_MAKING, snapshot_bytes(from),
                                  anew->parts.reserve_bytes);
     return error ? anew_failed(folder, error) : 0;
 }
@@ -174,7 +170,7 @@ static void anew_wait(const struct anew *anew)
     anew_progress(anew->parts.arg);
 }
 
-void anew_sync_log(struct anew *anew)
+static void anew_sync_log(struct anew *anew)
 {
     wal_flush(anew->wal);
     while (wal_take_durable(anew->wal).write < anew->write)

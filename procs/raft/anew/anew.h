@@ -32,15 +32,13 @@ struct anew {
 /* For hooks that are called after each piece of work. arg: the struct process. */
 void anew_progress(void *arg);
 
-/* Begins with an empty folder. from: the snapshot to continue with; NULL: the state before the
- * first entry. cluster: the one that will be replaced. anew_end has to follow in any case. */
+/* Begins with an empty folder. from: the snapshot to continue with. cluster: the id of the new one.
+ * anew_end has to follow in any case. */
 int anew_begin(struct anew *anew, struct process *process, const struct snapshot *from,
                const uint8_t cluster[WAL_CLUSTER_BYTES]);
 /* When anew->parts has made all files: adds the manifest and begins the log. term: no earlier log
  * had a higher one. */
 int anew_begin_log(struct anew *anew, uint64_t term);
-/* Waits until everything that was written to the log is on the disk. */
-void anew_sync_log(struct anew *anew);
 /* error: of the steps before. 0: everything is complete, and anew_finish will put it in place.
  * Otherwise removes it. Returns error, or its own. */
 int anew_end(struct anew *anew, int error);

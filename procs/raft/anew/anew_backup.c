@@ -10,9 +10,11 @@
 
 #include "base/backup.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "procs/raft/anew/anew.h"
+#include "procs/raft/members/anew_id.h"
 
 static int backup_refused(const char *path, int error, const char *reason)
 {
@@ -92,7 +94,9 @@ static int backup_restore(struct process *process, const char *path, int fd,
     if (error)
         return backup_refused(path, error, backup_fault(error));
     struct anew *anew = mem_alloc(sizeof(*anew));
-    error = anew_begin(anew, process, snapshot, snapshot->cluster);
+    uint8_t successor[WAL_CLUSTER_BYTES];
+    anew_id_make(successor, snapshot->cluster, clock_wall_ms() / 1000);
+    error = anew_begin(anew, process, snapshot, successor);
     error = error ? error : backup_take(anew, fd, snapshot);
     error = anew_end(anew, error);
     if (!error)

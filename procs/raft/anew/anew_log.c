@@ -13,12 +13,11 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "ipc/entry.h"
 #include "procs/raft/anew/anew.h"
+#include "procs/raft/anew/seal.h"
 #include "procs/raft/anew/survivors.h"
 #include "procs/raft/members/group.h"
 
-#define ANEW_READ_BYTES (4u << 20) /* of entries, between two syncs */
 #define ANEW_CLOCK_BYTES 4096
 
 struct anew_log { /* what the node has */
@@ -89,7 +88,7 @@ static int anew_log_open(struct anew_log *old, struct process *process)
     return error ? error : anew_log_choose(old);
 }
 
-/* ---- snapshot and entries ---------------------------------------------------------------------
+/* ---- snapshot and clock -----------------------------------------------------------------------
  */
 
 static int anew_log_take_parts(const struct anew_log *old, struct anew *anew)
@@ -97,53 +96,12 @@ static int anew_log_take_parts(const struct anew_log *old, struct anew *anew)
     char path[SNAPSHOT_PATH_BYTES];
     int error = 0;
     for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++) {
-        int fd = -1;
-        if (old->from) {
-            snapshot_part_path(path, old->process->paths.snapshots, NULL, old->from->index,
-                               SNAPSHOT_PROC(i));
-            fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
-        }
+        snapshot_part_path(path, old->process->paths.snapshots, NULL, old->from->index,
+                           SNAPSHOT_PROC(i));
+        int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
         error = anew_parts_take(&anew->parts, SNAPSHOT_PROC(i), fd);
         if (fd >= 0)
             close(fd);
-    }
-    return error;
-}
-
-struct anew_log_copy {
-    struct anew *anew;
-    uint64_t shift; /* of the indexes */
-    uint64_t next_index, last_index;
-    uint64_t stamp_ms; /* of the last command */
-};
-
-/* The members of the old cluster do not belong to the new one. Their entries become empty. */
-static bool anew_log_copy_entry(const struct wal_entry *entry, void *arg)
-{
-    struct anew_log_copy *copy = arg;
-    struct wal_entry shifted = *entry;
-    if (entry->index > copy->last_index)
-        return false;
-    shifted.index += copy->shift;
-    if (entry->kind == WAL_CONFIG) {
-        shifted.kind = WAL_EMPTY;
-        shifted.payload = (struct slice){0};
-    } else if (entry->kind == WAL_COMMAND) {
-        (void)entry_stamp(entry->payload, &copy->stamp_ms);
-    }
-    wal_add_entry(copy->anew->wal, &shifted);
-    copy->next_index = entry->index + 1;
-    return true;
-}
-
-static int anew_log_copy_entries(const struct anew_log *old, struct anew_log_copy *copy)
-{
-    int error = 0;
-    while (copy->next_index <= copy->last_index && !error) {
-        wal_begin_write(copy->anew->wal, ++copy->anew->write);
-        error = wal_read(old->wal, copy->next_index, ANEW_READ_BYTES, anew_log_copy_entry, copy);
-        wal_end_write(copy->anew->wal);
-        anew_sync_log(copy->anew);
     }
     return error;
 }
@@ -161,11 +119,10 @@ static void anew_log_copy_clock(const struct anew_log *old, const struct anew *a
     buf_fini(&bytes);
 }
 
-static int anew_log_make(const struct anew_log *old, struct anew *anew, struct anew_log_copy *copy)
+static int anew_log_make(const struct anew_log *old, struct anew *anew)
 {
     int error = anew_log_take_parts(old, anew);
     error = error ? error : anew_begin_log(anew, old->state.term);
-    error = error ? error : anew_log_copy_entries(old, copy);
     if (!error)
         anew_log_copy_clock(old, anew);
     return error;
@@ -174,17 +131,15 @@ static int anew_log_make(const struct anew_log *old, struct anew *anew, struct a
 /* ---- the whole --------------------------------------------------------------------------------
  */
 
-static void anew_log_tell(const struct anew_log *old, const struct anew *anew,
-                          const struct anew_log_copy *copy)
+static void anew_log_tell(const struct anew_log *old, const struct anew *anew)
 {
     char id[2 * WAL_CLUSTER_BYTES + 1], replaced[2 * WAL_CLUSTER_BYTES + 1];
     char last_write[CLOCK_RFC3339_BYTES];
-    clock_format_rfc3339(copy->stamp_ms, last_write);
+    clock_format_rfc3339(old->from->stamp_ms, last_write);
     hash_hex(anew->to.cluster, WAL_CLUSTER_BYTES, id);
     hash_hex(old->state.identity.cluster, WAL_CLUSTER_BYTES, replaced);
     LOG_WARN("cluster_founded_anew", LOG_STR("cluster", id), LOG_STR("replaces", replaced),
-             LOG_U64("last_index", copy->last_index),
-             LOG_U64("continues_after", copy->last_index + copy->shift),
+             LOG_U64("last_index", old->from->index), LOG_U64("continues_after", anew->to.index),
              LOG_STR("last_write", last_write),
              LOG_STR("reason",
                      "this node continues alone with everything in its log. Writes after the last "
@@ -192,29 +147,33 @@ static void anew_log_tell(const struct anew_log *old, const struct anew *anew,
                      "now count although their clients were told that the outcome is unknown"));
 }
 
+/* The snapshot has everything that the log has. */
+static int anew_log_replace(struct anew_log *old, const uint8_t successor[WAL_CLUSTER_BYTES])
+{
+    struct anew *anew = mem_alloc(sizeof(*anew));
+    wal_close(&old->wal);
+    int error = anew_begin(anew, old->process, old->from, successor);
+    error = error ? error : anew_log_make(old, anew);
+    error = error ? error : survivors_note_used(old->process, successor);
+    error = anew_end(anew, error);
+    if (!error)
+        anew_log_tell(old, anew);
+    free(anew);
+    return error ? error : anew_finish(&old->process->paths);
+}
+
 int anew_from_log(struct process *process)
 {
+    uint8_t successor[WAL_CLUSTER_BYTES];
     struct anew_log *old = mem_alloc(sizeof(*old));
-    struct anew *anew = mem_alloc(sizeof(*anew));
     int error = anew_log_open(old, process);
-    if (!error) {
-        struct anew_log_copy copy = {.anew = anew,
-                                     .shift = ANEW_INDEXES,
-                                     .next_index = (old->from ? old->from->index : 0) + 1,
-                                     .last_index = old->state.last_index,
-                                     .stamp_ms = old->from ? old->from->stamp_ms : 0};
-        error = anew_begin(anew, process, old->from, old->state.identity.cluster);
-        error = error ? error : anew_log_make(old, anew, &copy);
-        wal_close(&old->wal);
-        error = error ? error : survivors_note_used(process, anew->to.cluster);
-        error = anew_end(anew, error);
-        if (!error)
-            anew_log_tell(old, anew, &copy);
-        error = error ? error : anew_finish(&process->paths);
-    }
+    error = error ? error : seal_mark(&process->paths, old->state.identity.cluster, successor);
+    if (!error && old->from && old->from->index == old->state.last_index)
+        error = anew_log_replace(old, successor);
+    else if (!error)
+        error = seal_append(process, old->wal, &old->state);
     wal_close(&old->wal);
     snapshot_list_fini(&old->snapshots);
     free(old);
-    free(anew);
     return error;
 }

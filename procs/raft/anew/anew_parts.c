@@ -112,9 +112,8 @@ static int parts_shift_events(const struct anew_parts *parts, struct map *map)
 
 static int parts_write(const struct anew_parts *parts, struct map *map, struct snapshot_part *to)
 {
-    uint64_t old_index = parts->from ? parts->from->index : 0;
     MDB_txn *txn;
-    if (map_applied_index(map) != old_index)
+    if (map_applied_index(map) != parts->from->index)
         return E_CORRUPT;
     int error = map_kind(map) == MAP_EVENTS ? parts_shift_events(parts, map) : 0;
     error = error ? error : map_write_begin(map, &txn);
@@ -171,15 +170,12 @@ static int parts_make(const struct anew_parts *parts, enum proc worker, int fd, 
     uint64_t end = 0;
     if (map_file(path, sizeof(path), folder, kind) != 0)
         return E_TOO_LARGE;
-    int error = parts->from
-                    ? parts_copy(parts, &parts->from->parts[PROC_WORKER_SLOT(worker)], fd, path)
-                    : 0;
+    int error = parts_copy(parts, &parts->from->parts[PROC_WORKER_SLOT(worker)], fd, path);
     if (error)
         return error;
     error = parts_convert(parts, folder, kind, to, &end);
     parts->progress(parts->arg);
-    if (!error && parts->from &&
-        to->state_hash != parts->from->parts[PROC_WORKER_SLOT(worker)].state_hash)
+    if (!error && to->state_hash != parts->from->parts[PROC_WORKER_SLOT(worker)].state_hash)
         error = E_CORRUPT;
     error = error ? error : parts_cut(parts, path, end, to);
     snapshot_part_path(named, parts->snapshots, SNAPSHOT_MAKING, 0, worker);

@@ -14,7 +14,7 @@
 
 struct anew_parts {
     const char *snapshots;       /* the folder in which the new snapshot is being made */
-    const struct snapshot *from; /* NULL: the state before the first entry of a log */
+    const struct snapshot *from; /* the snapshot of the earlier cluster */
     struct snapshot *to;         /* its cluster and index are set; this module adds the parts */
     uint64_t reserve_bytes;      /* of the file system */
     /* Called after each piece of work, at least once a second. */
@@ -23,8 +23,7 @@ struct anew_parts {
 };
 
 /* Makes the worker's file. Reads the old one from fd, from its current position on, and compares it
- * with the manifest. fd is not used if there is no old one. E_CORRUPT: the old file differs.
- * E_STORAGE_FULL, E_IO. */
+ * with the manifest. E_CORRUPT: the old file differs. E_STORAGE_FULL, E_IO. */
 int anew_parts_take(const struct anew_parts *parts, enum proc worker, int fd);
 
 #endif

@@ -15,7 +15,7 @@
  *      that had a leader.
  *
  * If the answer is yes, this module writes the file "anew-wanted", and the next start of the
- * process makes the new cluster (anew_log.h). Everything in the options is borrowed for life.
+ * process begins the new cluster (anew_log.h). Everything in the options is borrowed for life.
  */
 #ifndef INSI_RAFT_SURVIVORS_H
 #define INSI_RAFT_SURVIVORS_H

@@ -89,7 +89,7 @@ static void joining_stand(struct joining *joining)
     uint64_t missing = 0;
     if (joining->is_replaced)
         standing = BOARD_STANDING_REPLACED;
-    else if (joining->options.group->is_apart)
+    else if (joining->options.group->is_apart && !joining->options.group->is_sealed)
         standing = BOARD_STANDING_FOREIGN;
     else if (joining->options.group->leader != RAFT_NONE)
         standing = BOARD_STANDING_MEMBER;

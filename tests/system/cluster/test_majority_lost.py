@@ -53,7 +53,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     client = leader.client(token)
     founded = leader.log.find("cluster_founded_anew")
     assert len(founded) == 1
-    writers.check(client, indexes=False)
+    writers.check(client)
     answer = expect(client.set("new", "1"), 200)
     assert INDEXES < answer.index < 2 * INDEXES
 

@@ -210,15 +210,13 @@ class Writers:
         ]
         assert not bad, f"{len(bad)} writes failed otherwise: {bad[:5]}"
 
-    def check(self, client, indexes=True):
-        """Reads everything back and compares it with what the writers were told. indexes: that of
-        a value, too."""
+    def check(self, client):
+        """Reads everything back and compares it with what the writers were told."""
         assert self.count("acked") > 0
         self._check_order()
         present = {item["key"]: item["value"] for item in client.iterate_all("", values="true")}
         self._check_sets(present)
-        if indexes:
-            self._check_indexes(client)
+        self._check_indexes(client)
         for writer in self.writers:
             self._check_hot(present, writer)
             own = [operation for operation in writer.operations if operation.key.startswith("own/")]

@@ -80,10 +80,26 @@ Test(survivors, a_silent_node_is_waited_for)
     FRIEND_WAIT(rig_logged("event=founding_anew_waits peer=node1") == 1);
     FRIEND_WAIT((survivors_ask_for_vote(2, 3), rig_logged("event=worker_ended") == 1));
     cr_assert_eq(rig_wait_exit(), 1, "insid restarts it");
-    rig_start();
-    cr_assert_eq(rig_logged("event=cluster_founded_anew"), 1);
+}
+
+/* The rig's snapshots hold no maps, so the system tests cover the step after this one. */
+Test(survivors, a_sealed_log_is_applied_without_peers_and_clients)
+{
     struct board_lease lease = {0};
-    RIG_WAIT(board_read_lease(rig.board, &lease) == 0 && lease.role == BOARD_ROLE_LEADER);
+    survivors_start();
+    FRIEND_WAIT((survivors_ask_for_vote(2, 3), rig_logged("event=worker_ended") == 1));
+    cr_assert_eq(rig_wait_exit(), 1);
+    unsigned listened = rig_logged("event=peers_listening"), dialed = rig_logged("event=peer_up");
+    rig_start();
+    cr_assert_eq(rig_logged("event=log_sealed last_index=2"), 1);
+    rig_open_workers();
+    FRIEND_WAIT(rig_logged("event=worker_ended") == 2);
+    cr_assert_eq(rig_wait_exit(), 1, "insid restarts it");
+    cr_assert_eq(rig_logged("event=snapshot_made index=4 "), 1, "a config and an empty entry more");
+    cr_assert_eq(board_read_lease(rig.board, &lease), 0);
+    cr_assert_eq(lease.lease_end_ns, 0);
+    cr_assert_eq(rig_logged("event=peers_listening"), listened);
+    cr_assert_eq(rig_logged("event=peer_up"), dialed);
 }
 
 /* This node may have been removed. Then a cluster that it does not know goes on without it. */

@@ -1,0 +1,69 @@
+"""A cluster that replaces another one keeps the outcomes that clients were told."""
+
+import os
+from contextlib import closing
+
+import pytest
+
+from harness.claims import Claims
+from harness.client import expect
+from harness.nemesis import wipe
+from harness.subscriber import Subscriber
+from harness.wait import until
+from harness.watcher import WatchSocket
+
+INDEXES = 1 << 40
+ANEW = ["--found-anew"]
+
+
+def lose_all(three):
+    three.allow("event=rebuild_ordered")
+    for node in three.nodes:
+        node.kill()
+
+
+def join(three, founder):
+    """Returns a node that has all its data from the founder."""
+    node = three.followers(founder)[0]
+    wipe(node)
+    node.start()
+    three.wait_equal([founder, node])
+    return node
+
+
+def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
+    leader = three.wait_leader()
+    claims = Claims(three, leader)
+    with closing(leader.client(claims.token)) as client:
+        position = expect(client.publish("topic", "event"), 200).index
+    lose_all(three)
+    leader.start(options=ANEW)
+    assert leader.log.find("cluster_founded_anew"), "it is not ready before"
+    with closing(leader.client(claims.token)) as client:
+        assert expect(client.acquire("new"), 200).json["fence"] > position + INDEXES
+    with Subscriber(leader, claims.token, "topic", after=position) as subscriber:
+        subscriber.wait(2)
+        assert subscriber.gaps and subscriber.indexes == [position + INDEXES]
+    with WatchSocket(leader, claims.token, {"key": "once"}, position) as watcher:
+        watcher.wait_map({"once": "1"})
+        assert watcher.frames[0]["reset"]
+    for node in (leader, join(three, leader)):
+        claims.check(node)
+
+
+@pytest.mark.parametrize("point", ["seal_unwritten", "snapshot_parts_made", "anew_unmarked"])
+def test_an_interrupted_founding_continues_only_on_request(three, point):
+    """Meanwhile the lost nodes may have come back, and the new cluster would replace theirs."""
+    leader = three.wait_leader()
+    claims, held = Claims(three, leader), three.scratch.file("held")
+    lose_all(three)
+    leader.start(wait=False, options=ANEW, environment={"INSI_TEST_FAIL": f"{point}:hold:{held}"})
+    until(lambda: os.path.exists(held), f"the node is at {point}", 30)
+    leader.kill()
+    three.allow("event=founding_anew_unfinished", "event=child_gave_up child=raft")
+    leader.start(wait=False)
+    assert leader.wait_exit() != 0
+    assert leader.log.find("founding_anew_unfinished")
+    leader.start(options=ANEW)
+    claims.check(leader)
+    assert len(leader.log.find("cluster_founded_anew")) == 1
