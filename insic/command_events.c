@@ -78,12 +78,15 @@ int command_publish(struct client *client, struct arguments *arguments)
 int command_subscribe(struct client *client, struct arguments *arguments)
 {
     const char *after = arguments_flag(arguments, SUBSCRIBE_AFTER);
-    uint64_t index = 0;
-    if (after && !json_text_u64(slice_text(after), &index)) {
-        print_error("Error", SUBSCRIBE_AFTER " must be the index of an event such as 42, not '%s'",
-                    after);
+    struct position position = {0};
+    if (after && !position_parse(slice_text(after), &position)) {
+        print_error(
+            "Error",
+            SUBSCRIBE_AFTER
+            " must be the index of an event such as 42, or a position such as 42-3, not '%s'",
+            after);
         return E_USAGE;
     }
     command_end_on_signals();
-    return subscription_follow(client, arguments->list[0], after ? &index : NULL);
+    return subscription_follow(client, arguments->list[0], after ? &position : NULL);
 }

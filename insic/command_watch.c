@@ -177,7 +177,7 @@ static void watch_reset(struct watch *watch)
         print_error("Reset",
                     "not all changes after index %" PRIu64
                     " are retained; the keys that exist follow",
-                    following->position);
+                    following->position.index);
     watch->following.resumes = false;
     watch->knows_all = true;
     if (watch->old) /* the last state was not complete */
@@ -221,7 +221,7 @@ static int watch_take_frame(struct watch *watch, struct slice text, const json_t
             error = watch_end_reset(watch);
     }
     if (!error && index)
-        following_reach(&watch->following, (uint64_t)json_integer_value(index));
+        following_reach(&watch->following, position_at((uint64_t)json_integer_value(index)));
     watch->following.has_moved = true;
     return error;
 }
@@ -233,7 +233,7 @@ static int watch_on_event(void *arg, const struct sse_event *event)
     if (!event->has_data) {
         watch->following.resumes = json_text_u64(event->id, &index);
         if (watch->following.resumes)
-            following_reach(&watch->following, index);
+            following_reach(&watch->following, position_at(index));
         return 0;
     }
     json_t *frame = json_loadb(event->data.data, event->data.len, JSON_ALLOW_NUL, NULL);
@@ -255,7 +255,7 @@ static int watch_take_arguments(struct watch *watch, const struct arguments *arg
         return E_USAGE;
     }
     if (after)
-        following_reach(&watch->following, index);
+        following_reach(&watch->following, position_at(index));
     if (arguments->count > 1)
         watch->words = (char *const *)arguments->list + 1;
     return 0;

@@ -1,7 +1,6 @@
 /* following.c - see following.h. */
 #include "insic/following.h"
 
-#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
@@ -26,9 +25,9 @@
 #define FOLLOWING_LATE_PINGS 2
 #define FOLLOWING_LATE_MS 2000
 
-void following_reach(struct following *following, uint64_t index)
+void following_reach(struct following *following, struct position position)
 {
-    following->position = index;
+    following->position = position;
     following->resumes = true;
 }
 
@@ -73,8 +72,8 @@ static void following_request(struct following *following, struct client_attempt
 {
     struct client *client = following->client;
     uint64_t share_ms = client->options->timeout_ms / client->targets.count;
-    char position[32];
-    snprintf(position, sizeof(position), "%" PRIu64, following->position);
+    char position[POSITION_TEXT_BYTES];
+    position_format(following->position, position);
     share_ms = share_ms > 0 ? share_ms : 1;
     const struct http_request request = {.target = attempt->target,
                                          .path = following->path,

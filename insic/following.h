@@ -8,6 +8,7 @@
 #ifndef INSI_INSIC_FOLLOWING_H
 #define INSI_INSIC_FOLLOWING_H
 
+#include "base/position.h"
 #include "insic/client.h"
 #include "insic/sse.h"
 
@@ -20,7 +21,7 @@ struct following { /* zeroed before first use */
     void (*on_return)(void *arg); /* a server was found after a loss; may be NULL */
     void *arg;
     /* where the next stream resumes; see following_reach */
-    uint64_t position;
+    struct position position;
     bool resumes;   /* else it begins as the query says */
     bool has_moved; /* set by the caller: this stream has brought something new */
 
@@ -35,8 +36,8 @@ struct following { /* zeroed before first use */
     uint64_t open_ms;
 };
 
-/* Everything up to this index has arrived. */
-void following_reach(struct following *following, uint64_t index);
+/* Everything up to this position has arrived. */
+void following_reach(struct following *following, struct position position);
 
 /* Returns only with an error: E_CLOSED if the reader of stdout has gone, otherwise after reporting
  * it. */

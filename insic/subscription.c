@@ -15,15 +15,15 @@
 
 struct subscription {
     struct following following; /* its position may be ahead of `printed` */
-    uint64_t printed;           /* events up to this index were printed, or not asked for */
+    struct position printed;    /* events up to here were printed, or not asked for */
     bool has_after;             /* the query has "after" */
 };
 
-static void subscription_printed(struct subscription *subscription, uint64_t index)
+static void subscription_printed(struct subscription *subscription, struct position position)
 {
-    subscription->printed = index;
+    subscription->printed = position;
     subscription->following.has_moved = true;
-    following_reach(&subscription->following, index);
+    following_reach(&subscription->following, position);
 }
 
 /* Prints the bytes of a string, and any other JSON unchanged on one line. */
@@ -52,26 +52,37 @@ static int subscription_take_gap(struct subscription *subscription, struct slice
     if (!json_text_member(gap, "from", &from_text) || !json_text_u64(from_text, &from) ||
         !json_text_member(gap, "to", &to_text) || !json_text_u64(to_text, &to))
         return client_refuse_answer();
-    if (to <= subscription->printed)
+    if (to <= subscription->printed.index)
         return 0;
     if (subscription->following.client->options->json)
         print_json_line(stdout, frame);
     print_error("Gap", "events with index %" PRIu64 " to %" PRIu64 " are no longer retained", from,
                 to);
-    subscription_printed(subscription, to);
+    subscription_printed(subscription, position_at(to));
     return 0;
+}
+
+/* An event names its position only if that is not its index. */
+static bool subscription_position_of(struct slice frame, struct position *out)
+{
+    struct slice text;
+    *out = position_at(0);
+    if (!json_text_member(frame, "position", &text))
+        return json_text_member(frame, "index", &text) && json_text_u64(text, &out->index);
+    return json_text_is_string(text) && text.len >= 2 &&
+           position_parse(slice_of((const char *)text.data + 1, text.len - 2), out);
 }
 
 static int subscription_take_frame(struct subscription *subscription, struct slice frame)
 {
-    struct slice gap, topic, data, number;
-    uint64_t index;
+    struct slice gap, topic, data;
+    struct position position;
     if (json_text_member(frame, "gap", &gap))
         return subscription_take_gap(subscription, frame, gap);
     if (!json_text_member(frame, "topic", &topic) || !json_text_member(frame, "data", &data) ||
-        !json_text_member(frame, "index", &number) || !json_text_u64(number, &index))
+        !subscription_position_of(frame, &position))
         return client_refuse_answer();
-    if (index <= subscription->printed)
+    if (!position_is_before(subscription->printed, position))
         return 0;
     if (subscription->following.client->options->json) {
         print_json_line(stdout, frame);
@@ -82,18 +93,18 @@ static int subscription_take_frame(struct subscription *subscription, struct sli
         subscription_print_value(data);
         putchar('\n');
     }
-    subscription_printed(subscription, index);
+    subscription_printed(subscription, position);
     return 0;
 }
 
 static int subscription_on_event(void *arg, const struct sse_event *event)
 {
     struct subscription *subscription = arg;
-    uint64_t index;
+    struct position position;
     if (event->has_data && slice_equal(event->type, slice_text("message")))
         return subscription_take_frame(subscription, event->data);
-    if (!event->has_data && json_text_u64(event->id, &index))
-        following_reach(&subscription->following, index);
+    if (!event->has_data && position_parse(event->id, &position))
+        following_reach(&subscription->following, position);
     return 0;
 }
 
@@ -104,7 +115,7 @@ static void subscription_on_return(void *arg)
         print_error("Gap", "events may be missing from the time without a connection");
 }
 
-int subscription_follow(struct client *client, const char *topic, const uint64_t *after)
+int subscription_follow(struct client *client, const char *topic, const struct position *after)
 {
     struct subscription subscription = {.following = {.client = client,
                                                       .path = CLIENT_API "/events/stream",
@@ -115,7 +126,8 @@ int subscription_follow(struct client *client, const char *topic, const uint64_t
     buf_init(&query, SUBSCRIPTION_QUERY_BYTES_MAX);
     url_add_text(&query, "topic", topic);
     if (after) {
-        url_add_number(&query, "after", *after);
+        char text[POSITION_TEXT_BYTES];
+        url_add_text(&query, "after", position_format(*after, text));
         subscription.printed = *after;
         subscription.has_after = true;
     }

@@ -1,16 +1,17 @@
 /* subscription.h - prints the events of a topic as they arrive.
  *
  * The events come from GET /events/stream (following.h). After a loss, insic resumes after the last
- * index that it printed, or that the server named. So it misses no event, and prints each one once.
+ * event that it printed, or where the server said. So it misses no event, and prints each one once.
  */
 #ifndef INSI_INSIC_SUBSCRIPTION_H
 #define INSI_INSIC_SUBSCRIPTION_H
 
+#include "base/position.h"
 #include "insic/client.h"
 
 /* Follows a topic, or with a '*' at its end all topics with that prefix. Begins with new events, or
- * with the retained ones after an index. Returns only with an error: E_CLOSED if the reader of
+ * with the retained ones after a position. Returns only with an error: E_CLOSED if the reader of
  * stdout has gone, otherwise after reporting it. */
-int subscription_follow(struct client *client, const char *topic, const uint64_t *after);
+int subscription_follow(struct client *client, const char *topic, const struct position *after);
 
 #endif

@@ -14,6 +14,12 @@ static void field_subscriber(const struct fields *fields, uint64_t *number)
     fields_refuse_unless(fields, *number != 0);
 }
 
+static void field_extra(const struct fields *fields, uint64_t *extra)
+{
+    field_u64(fields, extra);
+    fields_refuse_unless(fields, *extra <= POSITION_EXTRA_MAX);
+}
+
 /* ---- gateway -> events ---- */
 
 static bool events_gateway_is_prefix(struct slice topic)
@@ -30,6 +36,7 @@ static void msg_subscribe_fields(const struct fields *fields, struct msg_subscri
     field_u64(fields, &msg->after);
     field_u64(fields, &msg->window);
     field_u64(fields, &msg->unpaid);
+    field_extra(fields, &msg->after_extra);
     fields_refuse_unless(fields,
                          msg->topic.len <= LIMIT_KEY_BYTES || events_gateway_is_prefix(msg->topic));
     fields_refuse_unless(fields, msg->window != 0);
@@ -66,6 +73,7 @@ FIELDS_HOT msg_event_fields(const struct fields *fields, struct msg_event *msg)
     field_bytes(fields, &msg->topic, 1, LIMIT_KEY_BYTES);
     field_bytes(fields, &msg->data, 0, LIMIT_BODY_MAX);
     field_bytes(fields, &msg->recipients, EVENT_RECIPIENT_BYTES, EVENT_LIST_BYTES);
+    field_extra(fields, &msg->extra);
     fields_refuse_unless(fields, msg->index != 0);
     fields_refuse_unless(fields, msg->recipients.len % EVENT_RECIPIENT_BYTES == 0);
 }

@@ -6,6 +6,10 @@
  * to a topic that ends in '*', so the gateway refuses to publish to one; the worker treats it like
  * any other.
  *
+ * Transactions. The events of a transaction share its index. Each has an EVENT of its own, and a
+ * window may fill up between two of them. So EVENT and SUBSCRIBE carry an exact position
+ * (base/position.h). All other messages name the last index that is complete.
+ *
  * Subscribers. A subscriber has one subscription. The gateway chooses its number, which is never 0
  * and never used twice on one link. SUBSCRIBE names scope and topic: an exact topic (1 to
  * LIMIT_KEY_BYTES bytes), or a prefix of 0 to LIMIT_KEY_BYTES bytes and a '*'. The subscriber gets
@@ -52,7 +56,7 @@
  * and may be outrun.
  *
  * After the link was down, the worker knows no subscriber of this gateway, and both windows are
- * empty again. The gateway subscribes each one again, with `after` as the highest index that it
+ * empty again. The gateway subscribes each one again, with `after` as the highest position that it
  * knows of: that of SUBSCRIBED, EVENT, EVENT_CAUGHT_UP, EVENT_BEHIND, `to` of EVENT_GAP, and that
  * of EVENT_REACHED while it was live, which spares subscribers of quiet topics a needless gap. If
  * no SUBSCRIBED had arrived, it repeats the first SUBSCRIBE. Index order continues across restarts
@@ -63,6 +67,7 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "base/position.h"
 #include "base/token.h"
 #include "ipc/link.h"
 
@@ -90,6 +95,7 @@ struct msg_subscribe {
     uint64_t after;
     uint64_t window; /* never 0 */
     uint64_t unpaid;
+    uint64_t after_extra; /* events of the index that follows `after` to skip, too */
 };
 int msg_subscribe_send(struct link *link, const struct msg_subscribe *msg);
 int msg_subscribe_decode(struct msg_subscribe *msg, struct unpack *body);
@@ -121,9 +127,16 @@ struct msg_event {
     uint64_t emitted_ms;      /* its date: ms since 1970 */
     struct slice topic, data; /* borrowed */
     struct slice recipients;  /* at least one; borrowed, see msg_event_recipient */
+    uint64_t extra;           /* its place in its index, from 1; 0 for the last or only event */
 };
 int msg_event_send(struct link *link, const struct msg_event *msg); /* also E_TOO_LARGE */
 int msg_event_decode(struct msg_event *msg, struct unpack *body);
+
+/* Returns the position of a subscriber that has got this event. */
+static inline struct position msg_event_position(const struct msg_event *msg)
+{
+    return (struct position){msg->extra > 0 ? msg->index - 1 : msg->index, msg->extra};
+}
 
 static inline size_t msg_event_recipient_count(const struct msg_event *msg)
 {

@@ -44,11 +44,11 @@
     X(SNAPSHOT_DROP, 42, 1, RAFT, WORKER)                                                          \
     X(SNAPSHOT_LOAD, 43, 5, RAFT, WORKER)                                                          \
     X(SNAPSHOT_LOADED, 44, 2, WORKER, RAFT)                                                        \
-    X(SUBSCRIBE, 50, 7, GATEWAY, EVENTS)                                                           \
+    X(SUBSCRIBE, 50, 8, GATEWAY, EVENTS)                                                           \
     X(UNSUBSCRIBE, 51, 1, GATEWAY, EVENTS)                                                         \
     X(EVENT_CREDIT, 52, 2, GATEWAY, EVENTS)                                                        \
     X(SUBSCRIBED, 53, 3, EVENTS, GATEWAY)                                                          \
-    X(EVENT, 54, 5, EVENTS, GATEWAY)                                                               \
+    X(EVENT, 54, 6, EVENTS, GATEWAY)                                                               \
     X(EVENT_GAP, 55, 3, EVENTS, GATEWAY)                                                           \
     X(EVENT_REACHED, 56, 1, EVENTS, GATEWAY)                                                       \
     X(EVENT_OUTRUN, 57, 2, EVENTS, GATEWAY)                                                        \

@@ -11,7 +11,8 @@
 #include "shm/map_write.h"
 
 #define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8)
-#define RING_KEY_BYTES 8
+#define RING_INDEX_BYTES 8
+#define RING_KEY_BYTES (RING_INDEX_BYTES + 2)
 
 static const char ring_meta_bytes[] = "ring_bytes";
 static const char ring_meta_dropped[] = "ring_dropped";
@@ -19,12 +20,32 @@ static const char ring_meta_dates[] = "ring_dates";
 
 /* ---- records ---- */
 
+/* The first event of an index has a key without number, which older releases can read. */
+static MDB_val ring_key(uint8_t bytes[RING_KEY_BYTES], uint64_t index, uint64_t number)
+{
+    CHECK(number <= POSITION_EXTRA_MAX);
+    bytes_put_key_u64(bytes, index);
+    bytes[RING_INDEX_BYTES] = (uint8_t)(number >> 8);
+    bytes[RING_INDEX_BYTES + 1] = (uint8_t)number;
+    return (MDB_val){number == 0 ? RING_INDEX_BYTES : RING_KEY_BYTES, bytes};
+}
+
+static unsigned ring_key_number(const MDB_val *key)
+{
+    const uint8_t *bytes = key->mv_data;
+
+    if (key->mv_size != RING_KEY_BYTES)
+        return 0;
+    return (unsigned)bytes[RING_INDEX_BYTES] << 8 | bytes[RING_INDEX_BYTES + 1];
+}
+
 static int ring_event_of(const struct ring *ring, const MDB_val *key, const MDB_val *stored,
                          struct ring_event *out)
 {
     const uint8_t *bytes = stored->mv_data;
 
-    if (key->mv_size != RING_KEY_BYTES || stored->mv_size < RING_HEAD_BYTES)
+    *out = (struct ring_event){.number = ring_key_number(key)};
+    if ((out->number == 0 && key->mv_size != RING_INDEX_BYTES) || stored->mv_size < RING_HEAD_BYTES)
         return E_CORRUPT;
     uint64_t topic_len = bytes_get_u64(bytes + 8 + SCOPE_BYTES);
     size_t room = stored->mv_size - RING_HEAD_BYTES;
@@ -108,10 +129,10 @@ int ring_map_bytes(const struct ring *ring, MDB_txn *txn, uint64_t *out)
 int ring_append(struct ring *ring, MDB_txn *txn, const struct ring_event *event)
 {
     uint8_t key_bytes[RING_KEY_BYTES];
-    MDB_val key = {sizeof(key_bytes), key_bytes};
+    unsigned number = event->index == ring->appended_index ? ring->appended_number + 1 : 0;
+    MDB_val key = ring_key(key_bytes, event->index, number);
     MDB_val stored = {RING_HEAD_BYTES + event->topic.len + event->data.len, NULL};
 
-    bytes_put_key_u64(key_bytes, event->index);
     int error = map_put(txn, ring->events, &key, &stored, MDB_RESERVE | MDB_APPEND);
     if (error != 0)
         return error;
@@ -123,6 +144,9 @@ int ring_append(struct ring *ring, MDB_txn *txn, const struct ring_event *event)
     if (event->data.len > 0)
         memcpy(bytes + RING_HEAD_BYTES + event->topic.len, event->data.data, event->data.len);
     ring->bytes += ring_event_bytes(event->topic.len, event->data.len);
+    ring->appended_index = event->index;
+    ring->appended_number = number;
+    ring->appended_count++;
     return 0;
 }
 
@@ -142,7 +166,7 @@ static int ring_drop_some(struct ring *ring, MDB_cursor *cursor, uint64_t limit_
                           uint64_t last_index, unsigned limit_events, ring_visit_fn *visit,
                           void *arg)
 {
-    for (unsigned i = 0; i < limit_events && ring->bytes > limit_bytes; i++) {
+    for (unsigned i = 0; ring->bytes > 0; i++) {
         struct ring_event event = {0};
         MDB_val key, stored;
         int found = mdb_cursor_get(cursor, &key, &stored, MDB_FIRST);
@@ -152,7 +176,8 @@ static int ring_drop_some(struct ring *ring, MDB_cursor *cursor, uint64_t limit_
                                : ring_event_of(ring, &key, &stored, &event);
         if (error != 0)
             return error;
-        if (event.index > last_index)
+        bool is_enough = i >= limit_events || ring->bytes <= limit_bytes;
+        if (event.index > last_index || (is_enough && event.index != ring->dropped_index))
             return 0;
         error = visit(&event, arg);
         if (error != 0)
@@ -170,6 +195,8 @@ int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t la
 {
     MDB_cursor *cursor;
 
+    limit_events += ring->appended_count;
+    ring->appended_count = 0;
     if (ring->bytes <= limit_bytes)
         return 0;
     int error = map_error_unless_done("cursor", mdb_cursor_open(txn, ring->events, &cursor));
@@ -185,10 +212,9 @@ static int ring_shift_one(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor,
                           const struct ring_event *event, const MDB_val *stored, uint64_t by)
 {
     uint8_t key_bytes[RING_KEY_BYTES];
-    MDB_val key = {sizeof(key_bytes), key_bytes};
+    MDB_val key = ring_key(key_bytes, event->index + by, event->number);
     MDB_val copy = {stored->mv_size, mem_copy(stored->mv_data, stored->mv_size)};
 
-    bytes_put_key_u64(key_bytes, event->index + by);
     int error = map_delete_at(cursor);
     if (error == 0)
         error = map_put(txn, ring->events, &key, &copy, MDB_APPEND);
@@ -242,14 +268,13 @@ int ring_shift(struct ring *ring, MDB_txn *txn, uint64_t last_index, uint64_t by
     return error;
 }
 
-int ring_remove(struct ring *ring, MDB_txn *txn, uint64_t index)
+int ring_remove(struct ring *ring, MDB_txn *txn, struct position before)
 {
     uint8_t key_bytes[RING_KEY_BYTES];
-    MDB_val key = {sizeof(key_bytes), key_bytes}, stored;
+    MDB_val key = ring_key(key_bytes, before.index + 1, before.extra), stored;
     struct ring_event event;
     MDB_cursor *cursor;
 
-    bytes_put_key_u64(key_bytes, index);
     int error = map_error_unless_done("cursor", mdb_cursor_open(txn, ring->events, &cursor));
     if (error != 0)
         return error;
@@ -273,25 +298,29 @@ static int ring_walk(const struct ring *ring, MDB_cursor *cursor, MDB_val *key,
     while (found == 0) {
         struct ring_event event;
         int error = ring_event_of(ring, key, &stored, &event);
-        if (error == 0)
-            error = visit(&event, arg);
+        if (error != 0)
+            return error;
+        found = mdb_cursor_get(cursor, key, &stored, MDB_NEXT);
+        if (found != 0 && found != MDB_NOTFOUND)
+            break;
+        event.has_more = found == 0 && ring_key_number(key) > 0 &&
+                         bytes_get_key_u64(key->mv_data) == event.index;
+        error = visit(&event, arg);
         if (error != 0)
             return error == E_CLOSED ? 0 : error;
-        found = mdb_cursor_get(cursor, key, &stored, MDB_NEXT);
     }
     return found == MDB_NOTFOUND ? 0 : map_error_unless_done("cursor", found);
 }
 
-int ring_scan(const struct ring *ring, MDB_txn *txn, uint64_t after, ring_visit_fn *visit,
+int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after, ring_visit_fn *visit,
               void *arg)
 {
     uint8_t key_bytes[RING_KEY_BYTES];
-    MDB_val key = {sizeof(key_bytes), key_bytes};
     MDB_cursor *cursor;
 
-    if (after == UINT64_MAX)
+    if (after.index == UINT64_MAX)
         return 0;
-    bytes_put_key_u64(key_bytes, after + 1);
+    MDB_val key = ring_key(key_bytes, after.index + 1, after.extra);
     int error = map_error_unless_done("cursor", mdb_cursor_open(txn, ring->events, &cursor));
     if (error != 0)
         return error;

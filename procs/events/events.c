@@ -32,7 +32,7 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
     struct events *events = arg;
 
     deleted_scopes_free(&events->deleted_scopes);
-    events->purge_after = 0;
+    events->purge_after = position_at(0);
     int error = deleted_scopes_load(&events->deleted_scopes, map, txn, purge_remove, events);
     if (error == 0)
         error = ring_load(&events->ring, map, txn);
@@ -85,7 +85,7 @@ static int events_purge(struct events *events, MDB_txn *txn)
         events->deleted_scopes.pending_count == 0 ||
         memcmp(&events->deleted_scopes.pending[0].scope, &first.scope, sizeof(first.scope)) != 0;
     if (is_done)
-        events->purge_after = 0;
+        events->purge_after = position_at(0);
     return error;
 }
 
@@ -121,8 +121,9 @@ static int events_publish(struct events *events, const struct worker_turn *turn,
     }
     if (error != 0)
         return error;
-    event.emitted_ms =
-        event_dates_next(&events->ring.dates, turn->index, turn->stamp_ms, command->created_ms);
+    /* The later events of a transaction bring no date, so they get that of the first. */
+    uint64_t date_ms = turn->index == events->ring.appended_index ? 0 : command->created_ms;
+    event.emitted_ms = event_dates_next(&events->ring.dates, turn->index, turn->stamp_ms, date_ms);
     return ring_append(&events->ring, turn->txn, &event);
 }
 

@@ -16,14 +16,14 @@
 #include "procs/worker/deleted_scopes.h"
 #include "procs/worker/worker.h"
 
-#define EVENTS_DROP_STEP 8192   /* events that a transaction may drop; it adds fewer */
+#define EVENTS_DROP_STEP 8192   /* events that a transaction may drop beyond those that it adds */
 #define EVENTS_PURGE_STEP 16384 /* events that a purge step reads */
 
 struct events {
     struct ring ring;
     struct deleted_scopes deleted_scopes;
-    uint64_t purge_after;     /* up to this index, no event of the first pending scope is left */
-    uint64_t retention_bytes; /* as configured */
+    struct position purge_after; /* up to here, no event of the first pending scope is left */
+    uint64_t retention_bytes;    /* as configured */
     struct retention retention;
     bool is_shrinking; /* the ring exceeds a retention that was reduced */
     struct feed feeds[LIMIT_GATEWAYS];

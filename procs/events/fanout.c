@@ -31,6 +31,7 @@ void fanout_tell_place(struct feed *feed, enum msg type, uint64_t number, uint64
 static bool fanout_flush(struct feed *feed, const struct ring_event *event, uint64_t window_bytes)
 {
     const struct msg_event msg = {.index = event->index,
+                                  .extra = ring_after(event).extra,
                                   .emitted_ms = event->emitted_ms,
                                   .topic = event->topic,
                                   .data = event->data,
@@ -46,7 +47,7 @@ static bool fanout_flush(struct feed *feed, const struct ring_event *event, uint
     if (error != 0)
         return false;
     for (unsigned i = 0; i < feed->getting.count; i++) {
-        feed->getting.items[i]->position = event->index;
+        feed->getting.items[i]->position = ring_after(event);
         feed->getting.items[i]->unpaid += cost;
     }
     feed->unpaid += event_message_cost(&msg);
@@ -75,10 +76,10 @@ bool fanout_send(struct feed *feed, const struct ring_event *event,
     topics_match(&feed->topics, &event->scope, event->topic, &feed->found);
     for (unsigned i = 0; i < feed->found.count && may_go_on; i++) {
         struct feed_subscriber *subscriber = feed->found.items[i];
-        if (subscriber->state != state || subscriber->position >= event->index)
+        if (subscriber->state != state || !ring_is_ahead(event, subscriber->position))
             continue;
         if (subscriber->unpaid >= subscriber->window) {
-            feed_park(feed, subscriber, event->index);
+            feed_park(feed, subscriber, event);
             continue;
         }
         fanout_gather(feed, subscriber);

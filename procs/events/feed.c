@@ -7,16 +7,16 @@
 
 /* ---- positions and states ---- */
 
-/* Returns the index up to which the subscriber has been sent everything. */
-static uint64_t feed_place(const struct feed *feed, const struct feed_subscriber *subscriber)
+/* Returns the position up to which the subscriber has been sent everything. */
+static struct position feed_place(const struct feed *feed, const struct feed_subscriber *subscriber)
 {
-    uint64_t shared = 0;
+    struct position shared = {0};
 
     if (subscriber->state == FEED_LIVE)
-        shared = feed->live_index;
+        shared = feed->live;
     else if (subscriber->state == FEED_READING)
-        shared = feed->sweep_index;
-    return subscriber->position > shared ? subscriber->position : shared;
+        shared = feed->sweep;
+    return position_max(subscriber->position, shared);
 }
 
 static struct feed_subscriber_queue *feed_queue(struct feed *feed, enum feed_subscriber_state state)
@@ -60,29 +60,28 @@ static bool feed_has_window(const struct feed_subscriber *subscriber)
  * position, and otherwise waits for the next one. */
 static void feed_read_on(struct feed *feed, struct feed_subscriber *subscriber)
 {
-    bool may_join = feed->reading.count > 0 && subscriber->position >= feed->sweep_index;
+    bool may_join =
+        feed->reading.count > 0 && !position_is_before(subscriber->position, feed->sweep);
 
     feed_set_state(feed, subscriber, may_join ? FEED_READING : FEED_WAITING);
 }
 
 static void feed_go_live(struct feed *feed, struct feed_subscriber *subscriber)
 {
-    if (subscriber->position < feed->live_index)
-        subscriber->position = feed->live_index;
+    subscriber->position = position_max(subscriber->position, feed->live);
     feed_set_state(feed, subscriber, FEED_LIVE);
-    fanout_tell_place(feed, MSG_EVENT_CAUGHT_UP, subscriber->number, subscriber->position);
+    fanout_tell_place(feed, MSG_EVENT_CAUGHT_UP, subscriber->number, subscriber->position.index);
 }
 
-void feed_park(struct feed *feed, struct feed_subscriber *subscriber, uint64_t next_index)
+void feed_park(struct feed *feed, struct feed_subscriber *subscriber, const struct ring_event *next)
 {
-    uint64_t place = feed_place(feed, subscriber);
     bool was_live = subscriber->state == FEED_LIVE;
 
-    CHECK(place < next_index);
-    subscriber->position = next_index - 1;
+    CHECK(ring_is_ahead(next, feed_place(feed, subscriber)));
+    subscriber->position = ring_before(next);
     feed_set_state(feed, subscriber, FEED_PARKED);
     if (was_live)
-        fanout_tell_place(feed, MSG_EVENT_BEHIND, subscriber->number, next_index - 1);
+        fanout_tell_place(feed, MSG_EVENT_BEHIND, subscriber->number, subscriber->position.index);
 }
 
 static void feed_remove(struct feed *feed, struct feed_subscriber *subscriber)
@@ -94,7 +93,8 @@ static void feed_remove(struct feed *feed, struct feed_subscriber *subscriber)
 
 static void feed_outrun(struct feed *feed, struct feed_subscriber *subscriber)
 {
-    fanout_tell_place(feed, MSG_EVENT_OUTRUN, subscriber->number, feed_place(feed, subscriber));
+    fanout_tell_place(feed, MSG_EVENT_OUTRUN, subscriber->number,
+                      feed_place(feed, subscriber).index);
     feed_remove(feed, subscriber);
 }
 
@@ -121,7 +121,7 @@ void feed_begin(struct feed *feed, struct link *link, uint64_t applied_index)
     feed_clear(feed);
     feed_init(feed);
     feed->link = link;
-    feed->live_index = applied_index;
+    feed->live = position_at(applied_index);
     feed->told_index = applied_index;
 }
 
@@ -137,20 +137,20 @@ void feed_end(struct feed *feed)
 static void feed_report_gap(struct feed *feed, const struct ring *ring,
                             struct feed_subscriber *subscriber)
 {
-    if (subscriber->position >= ring->dropped_index)
+    if (subscriber->position.index >= ring->dropped_index)
         return;
     const struct msg_event_gap gap = {.subscriber = subscriber->number,
-                                      .from = subscriber->position + 1,
+                                      .from = subscriber->position.index + 1,
                                       .to = ring->dropped_index};
     fanout_note(feed, msg_event_gap_send(feed->link, &gap));
-    subscriber->position = ring->dropped_index;
+    subscriber->position = position_at(ring->dropped_index);
 }
 
 static void feed_place_after(struct feed *feed, const struct ring *ring,
                              struct feed_subscriber *subscriber)
 {
     feed_report_gap(feed, ring, subscriber);
-    if (subscriber->position >= feed->live_index)
+    if (!position_is_before(subscriber->position, feed->live))
         feed_go_live(feed, subscriber);
     else if (feed_has_window(subscriber))
         feed_read_on(feed, subscriber);
@@ -173,7 +173,7 @@ int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_
         return 0;
     struct feed_subscriber *subscriber = feed_subscribers_add(&feed->subscribers, msg->subscriber);
     subscriber->state = FEED_LIVE;
-    subscriber->position = answer.index;
+    subscriber->position = (struct position){answer.index, msg->from_now ? 0 : msg->after_extra};
     subscriber->window = msg->window;
     subscriber->unpaid = msg->unpaid;
     topics_add(&feed->topics, subscriber, &msg->scope, msg->topic);
@@ -213,9 +213,9 @@ void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes)
 
 struct feed_run {
     struct feed *feed;
-    uint64_t last_index; /* later events are not committed yet, or not for a sweep */
+    struct position end; /* later events are not committed yet, or not for a sweep */
     unsigned events;     /* events that may still be read */
-    bool is_done;        /* everything up to last_index was sent */
+    bool is_done;        /* everything up to the end was sent */
 };
 
 static unsigned feed_live_count(const struct feed *feed)
@@ -230,7 +230,7 @@ static bool feed_may_send_live(const struct feed *feed)
 
 bool feed_has_news(const struct feed *feed, uint64_t applied_index)
 {
-    return feed->link != NULL && !feed->is_broken && feed->live_index < applied_index &&
+    return feed->link != NULL && !feed->is_broken && feed->live.index < applied_index &&
            feed_may_send_live(feed);
 }
 
@@ -239,26 +239,26 @@ static int feed_on_live_event(const struct ring_event *event, void *arg)
     struct feed_run *run = arg;
     struct feed *feed = run->feed;
 
-    if (event->index > run->last_index)
+    if (ring_is_ahead(event, run->end))
         return E_CLOSED;
     run->is_done = fanout_send(feed, event, FEED_LIVE, EVENT_LINK_WINDOW_BYTES - FEED_SWEEP_BYTES);
     if (!run->is_done)
         return E_CLOSED;
-    feed->live_index = event->index;
+    feed->live = ring_after(event);
     return 0;
 }
 
 int feed_run_live(struct feed *feed, const struct ring *ring, MDB_txn *txn, uint64_t applied_index)
 {
-    struct feed_run run = {.feed = feed, .last_index = applied_index, .is_done = true};
+    struct feed_run run = {.feed = feed, .end = position_at(applied_index), .is_done = true};
     int error = 0;
 
     if (!feed_has_news(feed, applied_index))
         return 0;
     if (feed_live_count(feed) > 0)
-        error = ring_scan(ring, txn, feed->live_index, feed_on_live_event, &run);
+        error = ring_scan(ring, txn, feed->live, feed_on_live_event, &run);
     if (error == 0 && run.is_done)
-        feed->live_index = applied_index;
+        feed->live = position_at(applied_index);
     return error;
 }
 
@@ -272,10 +272,10 @@ bool feed_has_sweep(const struct feed *feed)
 
 static void feed_begin_sweep(struct feed *feed)
 {
-    feed->sweep_index = UINT64_MAX;
+    feed->sweep = position_at(UINT64_MAX);
     for (struct feed_subscriber *at = feed->waiting.first; at != NULL; at = at->next) {
-        if (at->position < feed->sweep_index)
-            feed->sweep_index = at->position;
+        if (position_is_before(at->position, feed->sweep))
+            feed->sweep = at->position;
         at->state = FEED_READING;
     }
     feed->reading = feed->waiting;
@@ -287,13 +287,13 @@ static int feed_on_sweep_event(const struct ring_event *event, void *arg)
     struct feed_run *run = arg;
     struct feed *feed = run->feed;
 
-    if (event->index > run->last_index)
+    if (ring_is_ahead(event, run->end))
         return E_CLOSED;
     run->is_done = run->events > 0 && feed->reading.count > 0 &&
                    fanout_send(feed, event, FEED_READING, EVENT_LINK_WINDOW_BYTES);
     if (!run->is_done)
         return E_CLOSED;
-    feed->sweep_index = event->index;
+    feed->sweep = ring_after(event);
     run->events--;
     return 0;
 }
@@ -301,13 +301,13 @@ static int feed_on_sweep_event(const struct ring_event *event, void *arg)
 int feed_run_sweep(struct feed *feed, const struct ring *ring, MDB_txn *txn)
 {
     struct feed_run run = {
-        .feed = feed, .last_index = feed->live_index, .events = FEED_SWEEP_EVENTS, .is_done = true};
+        .feed = feed, .end = feed->live, .events = FEED_SWEEP_EVENTS, .is_done = true};
 
     if (!feed_has_sweep(feed))
         return 0;
     if (feed->reading.count == 0)
         feed_begin_sweep(feed);
-    int error = ring_scan(ring, txn, feed->sweep_index, feed_on_sweep_event, &run);
+    int error = ring_scan(ring, txn, feed->sweep, feed_on_sweep_event, &run);
     if (error != 0 || !run.is_done)
         return error;
     while (feed->reading.first != NULL)
@@ -319,18 +319,18 @@ int feed_run_sweep(struct feed *feed, const struct ring *ring, MDB_txn *txn)
 
 bool feed_has_reached(const struct feed *feed)
 {
-    return feed->link != NULL && !feed->is_broken && feed->live_index > feed->told_index &&
+    return feed->link != NULL && !feed->is_broken && feed->live.index > feed->told_index &&
            feed_live_count(feed) > 0;
 }
 
 void feed_tell_reached(struct feed *feed)
 {
-    const struct msg_event_reached msg = {.index = feed->live_index};
+    const struct msg_event_reached msg = {.index = feed->live.index};
 
     if (!feed_has_reached(feed))
         return;
     fanout_note(feed, msg_event_reached_send(feed->link, &msg));
-    feed->told_index = feed->live_index;
+    feed->told_index = feed->live.index;
 }
 
 /* ---- dropped events ---- */
@@ -338,7 +338,7 @@ void feed_tell_reached(struct feed *feed)
 static bool feed_may_miss(const struct feed *feed, uint64_t index)
 {
     return feed->link != NULL && feed->subscribers.count > 0 &&
-           (index > feed->live_index || feed_live_count(feed) < feed->subscribers.count);
+           (index > feed->live.index || feed_live_count(feed) < feed->subscribers.count);
 }
 
 void feed_on_drop(struct feed *feed, const struct ring_event *event)
@@ -348,7 +348,7 @@ void feed_on_drop(struct feed *feed, const struct ring_event *event)
     feed->found.count = 0;
     topics_match(&feed->topics, &event->scope, event->topic, &feed->found);
     for (unsigned i = 0; i < feed->found.count; i++) {
-        if (feed_place(feed, feed->found.items[i]) < event->index)
+        if (ring_is_ahead(event, feed_place(feed, feed->found.items[i])))
             feed_outrun(feed, feed->found.items[i]);
     }
 }
@@ -363,7 +363,7 @@ static void feed_look_for_lost(struct table_entry *entry, void *arg)
     struct feed_subscriber *subscriber = (struct feed_subscriber *)entry;
     const struct feed_lost *lost = arg;
 
-    if (feed_place(lost->feed, subscriber) < lost->dropped_index)
+    if (feed_place(lost->feed, subscriber).index < lost->dropped_index)
         feed_subscriber_list_push(&lost->feed->found, subscriber);
 }
 

@@ -1,11 +1,11 @@
 /* feed.h - the subscribers of one gateway, and what has been sent to them (ipc/events_gateway.h).
  *
- * Live subscribers share one position, feed->live_index. Each later event in the ring is matched
+ * Live subscribers share one position, feed->live. Each later event in the ring is matched
  * once and sent once, with the list of the subscribers that get it. A subscriber whose own position
- * is ahead of live_index is live too, and gets nothing up to that position.
+ * is ahead of feed->live is live too, and gets nothing up to that position.
  *
  * Subscribers that are behind read the ring together, in a sweep. It goes from the lowest of their
- * positions to live_index. There, all subscribers that are still in the sweep become live, and no
+ * positions to feed->live. There, all subscribers that are still in the sweep become live, and no
  * event is lost in between. A subscriber that arrives during a sweep with a position that the sweep
  * has passed waits for the next one. A subscriber without window is parked until its gateway pays.
  * Each turn advances a sweep by a bounded number of events, and a sweep ends when no subscriber is
@@ -35,10 +35,10 @@ struct feed {
     bool is_broken;
     struct table subscribers;
     struct topics topics;
-    uint64_t live_index;  /* live subscribers have been sent everything up to it */
-    uint64_t sweep_index; /* subscribers in the sweep have been sent everything up to it */
-    uint64_t told_index;  /* index of the last EVENT_REACHED */
-    uint64_t unpaid;      /* unpaid bytes of the link */
+    struct position live;  /* live subscribers have been sent everything up to it */
+    struct position sweep; /* subscribers in the sweep have been sent everything up to it */
+    uint64_t told_index;   /* index of the last EVENT_REACHED */
+    uint64_t unpaid;       /* unpaid bytes of the link */
     struct feed_subscriber_queue reading, waiting, parked;
     struct feed_subscriber_list found; /* kept to reuse its memory, like the two below */
     struct feed_subscriber_list getting;
@@ -65,7 +65,7 @@ bool feed_has_sweep(const struct feed *feed);
 int feed_run_live(struct feed *feed, const struct ring *ring, MDB_txn *txn, uint64_t applied_index);
 int feed_run_sweep(struct feed *feed, const struct ring *ring, MDB_txn *txn);
 
-/* Sends EVENT_REACHED if there are live subscribers and live_index has advanced. */
+/* Sends EVENT_REACHED if there are live subscribers and feed->live has advanced. */
 void feed_tell_reached(struct feed *feed);
 bool feed_has_reached(const struct feed *feed);
 
@@ -74,8 +74,8 @@ void feed_on_drop(struct feed *feed, const struct ring_event *event);
 /* Call when the ring was replaced; the new one may lack events up to dropped_index. */
 void feed_on_other_ring(struct feed *feed, uint64_t dropped_index);
 
-/* For fanout.c: parks a subscriber that has no window for the event at next_index, the next one
- * that it must get. */
-void feed_park(struct feed *feed, struct feed_subscriber *subscriber, uint64_t next_index);
+/* For fanout.c: parks a subscriber that has no window for the next event that it must get. */
+void feed_park(struct feed *feed, struct feed_subscriber *subscriber,
+               const struct ring_event *next);
 
 #endif

@@ -5,12 +5,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/position.h"
 #include "base/table.h"
 
 struct topic;
 
 enum feed_subscriber_state {
-    FEED_LIVE,    /* moves with its gateway's live_index */
+    FEED_LIVE,    /* moves with its gateway's live position */
     FEED_READING, /* behind, in the current sweep (feed.h) */
     FEED_WAITING, /* behind, waits for the next sweep */
     FEED_PARKED,  /* behind, without window */
@@ -18,8 +19,8 @@ enum feed_subscriber_state {
 
 struct feed_subscriber {
     struct table_entry entry;
-    uint64_t number;   /* chosen by the gateway */
-    uint64_t position; /* it has been sent at least everything up to this; see feed_place */
+    uint64_t number;          /* chosen by the gateway */
+    struct position position; /* it has been sent at least everything up to this; see feed_place */
     uint64_t window, unpaid;
     enum feed_subscriber_state state;
     unsigned topic_slot;                     /* index in topic->subscribers */

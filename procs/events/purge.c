@@ -8,8 +8,8 @@
 struct purge_walk {
     const struct scope *scope;
     struct scope_purge *step;
-    uint64_t last_index; /* last event that was read */
-    uint64_t indexes[SCOPE_PURGE_KEYS];
+    struct position reached;                 /* after the last event that was read */
+    struct position found[SCOPE_PURGE_KEYS]; /* before each event to remove */
     unsigned count, looked_at;
     bool is_cut; /* more events may follow */
 };
@@ -22,10 +22,10 @@ static int purge_visit(const struct ring_event *event, void *arg)
     if (walk->is_cut)
         return E_CLOSED;
     walk->looked_at++;
-    walk->last_index = event->index;
+    walk->reached = ring_after(event);
     if (memcmp(&event->scope, walk->scope, sizeof(event->scope)) != 0)
         return 0;
-    walk->indexes[walk->count++] = event->index;
+    walk->found[walk->count++] = ring_before(event);
     walk->step->removed++;
     walk->step->bytes += event->topic.len + event->data.len;
     return 0;
@@ -35,12 +35,12 @@ int purge_remove(void *arg, MDB_txn *txn, const struct scope *scope, struct scop
                  bool *is_empty)
 {
     struct events *events = arg;
-    struct purge_walk walk = {.scope = scope, .step = step, .last_index = events->purge_after};
+    struct purge_walk walk = {.scope = scope, .step = step, .reached = events->purge_after};
 
     int error = ring_scan(&events->ring, txn, events->purge_after, purge_visit, &walk);
     for (unsigned i = 0; error == 0 && i < walk.count; i++)
-        error = ring_remove(&events->ring, txn, walk.indexes[i]);
-    events->purge_after = walk.last_index;
+        error = ring_remove(&events->ring, txn, walk.found[i]);
+    events->purge_after = walk.reached;
     *is_empty = !walk.is_cut;
     return error;
 }

@@ -98,8 +98,13 @@ static bool events_take_wish(struct request *request, struct subscriber_wish *wi
 {
     struct slice text;
     wish->from_now = !query_find(&request->query, "after", &text);
-    return events_take_pattern(request, &wish->topic) &&
-           params_number(request, "after", 0, 0, INT64_MAX, &wish->after);
+    if (!events_take_pattern(request, &wish->topic))
+        return false;
+    if (wish->from_now || subscribing_parse_after(text, wish))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'after' must be an index such as 42, or a position such as 42-3");
+    return false;
 }
 
 /* ---- WebSockets ------------------------------------------------------------------------------ */
@@ -125,7 +130,7 @@ void call_events_subscribed(struct request *request, struct subscriber *subscrib
 void call_events_stream(struct request *request)
 {
     struct subscriber_wish wish = {0};
-    if (events_take_wish(request, &wish) && subscribing_take_last(request, &wish))
+    if (events_take_wish(request, &wish) && subscribing_take_last(request, true, &wish))
         request_subscribe(request, PROC_EVENTS, &wish);
 }
 

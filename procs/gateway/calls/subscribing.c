@@ -4,7 +4,6 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/origin.h"
-#include "procs/gateway/requests/params.h"
 #include "procs/gateway/subscribers/event_stream.h"
 #include "procs/gateway/subscribers/websocket.h"
 
@@ -38,16 +37,27 @@ bool subscribing_check_socket(struct request *request, const char *otherwise)
     }
 }
 
+bool subscribing_parse_after(struct slice text, struct subscriber_wish *wish)
+{
+    struct position after;
+    if (!position_parse(text, &after))
+        return false;
+    wish->from_now = false;
+    wish->after = after.index;
+    wish->after_extra = after.extra;
+    return true;
+}
+
 /* A browser that comes again names the last event that it had, whatever the address says. */
-bool subscribing_take_last(struct request *request, struct subscriber_wish *wish)
+bool subscribing_take_last(struct request *request, bool is_of_events, struct subscriber_wish *wish)
 {
     struct slice text = http_header(request->http, "last-event-id");
     if (text.len == 0)
         return true;
-    wish->from_now = false;
-    if (params_parse_number(text, &wish->after) && wish->after <= INT64_MAX)
+    if (subscribing_parse_after(text, wish) && (is_of_events || wish->after_extra == 0))
         return true;
-    request_refuse(request, REPLY_BAD_REQUEST, "Last-Event-ID must be the index of an event");
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "Last-Event-ID must be the index of an event");
     return false;
 }
 

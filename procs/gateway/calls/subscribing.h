@@ -10,8 +10,13 @@
  * which names another way to subscribe. */
 bool subscribing_check_socket(struct request *request, const char *otherwise);
 
-/* Takes the header Last-Event-ID, with which a browser resumes a stream. False after a refusal. */
-bool subscribing_take_last(struct request *request, struct subscriber_wish *wish);
+/* Lets the subscription begin after the position in the text. False if the text is not one. */
+bool subscribing_parse_after(struct slice text, struct subscriber_wish *wish);
+
+/* Takes the header Last-Event-ID, with which a browser resumes a stream. Only subscribers of events
+ * can resume in the middle of an index. False after a refusal. */
+bool subscribing_take_last(struct request *request, bool is_of_events,
+                           struct subscriber_wish *wish);
 
 /* Begins the stream. Pages of another host may read it if they are allowed to subscribe. */
 void subscribing_open_stream(struct request *request, struct subscriber *subscriber);

@@ -56,7 +56,7 @@ static bool watch_take_after(struct request *request, struct subscriber_wish *wi
     struct slice text;
     wish->from_now = !query_find(&request->query, "after", &text);
     return params_number(request, "after", 0, 0, INT64_MAX, &wish->after) &&
-           (!request_is_for_stream(request) || subscribing_take_last(request, wish));
+           (!request_is_for_stream(request) || subscribing_take_last(request, false, wish));
 }
 
 void call_watch(struct request *request)

@@ -16,7 +16,7 @@
 /* An id without data is not an event. It is the index from which a browser or insic resumes, even
  * if it loses the connection before the first event, or has had none for long. */
 #define STREAM_RETRY "retry: " STREAM_NUMBER(STREAM_RETRY_MS) "\n\n"
-#define STREAM_HELLO "id: %" PRIu64 "\n" STREAM_RETRY
+#define STREAM_HELLO "id: %s\n" STREAM_RETRY
 #define STREAM_HELLO_WITHOUT_INDEX "id:\n" STREAM_RETRY
 #define STREAM_PING ": ping\n\n"
 #define STREAM_NOTE_BYTES 64
@@ -171,8 +171,10 @@ void event_stream_open(h2o_req_t *http, struct subscriber *subscriber, struct sl
     http_watch(http, event_stream_on_left, stream);
     event_stream_describe(http, origin);
     h2o_start_response(http, &stream->super);
+    char id[POSITION_TEXT_BYTES];
+    position_format(subscriber->position, id);
     int len = subscriber_has_index(subscriber)
-                  ? snprintf(stream->note, sizeof(stream->note), STREAM_HELLO, subscriber->position)
+                  ? snprintf(stream->note, sizeof(stream->note), STREAM_HELLO, id)
                   : snprintf(stream->note, sizeof(stream->note), STREAM_HELLO_WITHOUT_INDEX);
     h2o_iovec_t hello = h2o_iovec_init(stream->note, (size_t)len);
     h2o_send(http, &hello, 1, H2O_SEND_STATE_IN_PROGRESS);

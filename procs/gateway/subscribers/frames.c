@@ -55,11 +55,11 @@ static size_t frame_put_header(uint8_t *text, enum frame_opcode opcode, uint64_t
 /* ---- building -------------------------------------------------------------------------------- */
 
 /* Writes the part before the JSON, and leaves room for the header. */
-static void frame_begin(struct buf *out, uint64_t index, size_t expected_len)
+static void frame_begin(struct buf *out, const char *id, size_t expected_len)
 {
     buf_init(out, FRAME_MAX_BYTES);
     CHECK(buf_reserve(out, FRAME_HEAD_BYTES + expected_len) != NULL);
-    CHECK(buf_printf(out, "id: %" PRIu64 "\ndata: ", index) == 0);
+    CHECK(buf_printf(out, "id: %s\ndata: ", id) == 0);
     out->len += FRAME_HEADER_BYTES;
 }
 
@@ -82,25 +82,30 @@ static struct frame *frame_end(struct buf *out, size_t head_len, enum frame_opco
 
 struct frame *frame_of_event(const struct msg_event *event)
 {
-    char emitted_at[CLOCK_RFC3339_BYTES];
+    char emitted_at[CLOCK_RFC3339_BYTES], id[POSITION_TEXT_BYTES];
     struct buf out;
     clock_format_rfc3339(event->emitted_ms, emitted_at);
-    frame_begin(&out, event->index, FRAME_JSON_BYTES + event->topic.len + event->data.len);
+    position_format(msg_event_position(event), id);
+    frame_begin(&out, id, FRAME_JSON_BYTES + event->topic.len + event->data.len);
     size_t head_len = out.len - FRAME_HEADER_BYTES;
     int error = buf_append_text(&out, "{\"topic\":");
     error |= json_append_string(&out, event->topic);
     error |= buf_append_text(&out, ",\"data\":");
     error |= buf_append(&out, event->data.data, event->data.len);
     error |=
-        buf_printf(&out, ",\"index\":%" PRIu64 ",\"emitted_at\":\"%s\"}", event->index, emitted_at);
+        buf_printf(&out, ",\"index\":%" PRIu64 ",\"emitted_at\":\"%s\"", event->index, emitted_at);
+    if (event->extra > 0)
+        error |= buf_printf(&out, ",\"position\":\"%s\"", id);
+    error |= buf_append_byte(&out, '}');
     CHECK(error == 0);
     return frame_end(&out, head_len, FRAME_TEXT, event_cost(event->topic.len, event->data.len));
 }
 
 struct frame *frame_of_gap(uint64_t from, uint64_t to)
 {
+    char id[POSITION_TEXT_BYTES];
     struct buf out;
-    frame_begin(&out, to, FRAME_JSON_BYTES);
+    frame_begin(&out, position_format(position_at(to), id), FRAME_JSON_BYTES);
     size_t head_len = out.len - FRAME_HEADER_BYTES;
     CHECK(buf_printf(&out, "{\"gap\":{\"from\":%" PRIu64 ",\"to\":%" PRIu64 "}}", from, to) == 0);
     return frame_end(&out, head_len, FRAME_TEXT, 0);

@@ -2,11 +2,12 @@
  *
  * A frame of an event holds its bytes for both kinds of subscribers in one block:
  *
- *     id: <index>\ndata: |WebSocket header|{"topic":...,"data":...,"index":N,...}|\n\n
+ *     id: <position>\ndata: |WebSocket header|{"topic":...,"data":...,"index":N,...}|\n\n
  *
  * A WebSocket gets the header and the JSON; a stream (Server-Sent Events) gets what stands before
  * and after the header. Servers do not mask their frames, so the bytes are the same for everybody.
- * The data is one line of JSON, so a stream needs one "data:" line.
+ * The data is one line of JSON, so a stream needs one "data:" line. If another event of the same
+ * index follows, the position is not the index (base/position.h), so the JSON names it, too.
  *
  * Frames are counted by reference and never changed. One loop's thread.
  */

@@ -43,7 +43,8 @@ void subscriber_subscribe(struct subscriber *subscriber)
                                       .scope = subscriber->scope,
                                       .topic = slice_of(subscriber->topic, subscriber->topic_len),
                                       .from_now = subscriber->from_now && !subscriber->is_known,
-                                      .after = subscriber->position,
+                                      .after = subscriber->position.index,
+                                      .after_extra = subscriber->position.extra,
                                       .window = subscriber->window,
                                       .unpaid = outbox_unpaid(&subscriber->outbox)};
     int error = wire->subscribe(wire->arg, &msg);
@@ -137,19 +138,21 @@ static unsigned subscriber_put(const struct subscriber *subscriber, const struct
 
 bool subscriber_has_index(const struct subscriber *subscriber)
 {
-    return subscriber->position > 0 || !subscriber->subscribers->wire.is_of_watchers;
+    return subscriber->position.index > 0 || !subscriber->subscribers->wire.is_of_watchers;
 }
 
-/* The position includes what waits here, so the client is told only when nothing does. */
+/* The position includes what waits here, so the client is told only when nothing does. In the
+ * middle of an index it is not told either: the last complete index would take it back. */
 static struct slice subscriber_ping_bytes(struct subscriber *subscriber)
 {
     const struct subscriber_transport *transport = subscriber->transport;
-    uint64_t index = subscriber->position, reached = subscriber->subscribers->reached;
-    if (subscriber->is_live && reached > index)
-        index = reached;
-    if (index == 0 || !outbox_is_empty(&subscriber->outbox) || transport->ping_at == NULL)
+    struct position position = subscriber->position;
+    if (subscriber->is_live)
+        position = position_max(position, position_at(subscriber->subscribers->reached));
+    if (position.index == 0 || position.extra > 0 || !outbox_is_empty(&subscriber->outbox) ||
+        transport->ping_at == NULL)
         return transport->ping;
-    return transport->ping_at(subscriber, index);
+    return transport->ping_at(subscriber, position.index);
 }
 
 static void subscriber_write(struct subscriber *subscriber)

@@ -102,7 +102,7 @@ static struct subscriber *subscriber_new(struct subscribers *subscribers,
     subscriber->topic = mem_copy(wish->topic.data, wish->topic.len);
     subscriber->topic_len = (uint32_t)wish->topic.len;
     subscriber->from_now = wish->from_now;
-    subscriber->position = wish->after;
+    subscriber->position = (struct position){wish->after, wish->after_extra};
     subscriber->position_end = wish->position_end;
     subscriber->window = subscribers->config->sessions.send_buffer_bytes;
     subscriber->deadline_ns = wish->deadline_ns;

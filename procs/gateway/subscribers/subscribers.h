@@ -25,7 +25,7 @@
  * machine has acknowledged nothing although bytes wait for it.
  *
  * Restart of the worker. A subscriber notices nothing. When the link is up again, the gateway
- * subscribes each one again, after the last index that it knows of.
+ * subscribes each one again, after the last position that it knows of.
  *
  * Many at once. An event, a deleted key or the time can give many subscribers something to do.
  * Some of them do it in each turn of the loop: for SUBSCRIBERS_TURN_NS, or for as long as
@@ -115,7 +115,7 @@ struct subscriber_wish {
     const uint8_t *token_hash; /* of an API key; NULL: the root token, which nobody deletes */
     struct slice topic;
     bool from_now;
-    uint64_t after;
+    uint64_t after, after_extra; /* as in struct position */
     /* A WebSocket is told its position as {"index":N, and this. NULL: it is not told. */
     const char *position_end;
     uint64_t deadline_ns;
@@ -153,7 +153,7 @@ struct subscriber {
     uint8_t *topic;
     uint32_t topic_len;
     bool from_now;
-    uint64_t position; /* 0 for a watcher that has no index yet */
+    struct position position; /* 0 for a watcher that has no index yet */
     const char *position_end;
     uint64_t window;
     struct outbox outbox;

@@ -26,8 +26,7 @@ void subscribers_on_up(struct subscribers *subscribers)
 
 static void subscriber_raise_position(struct subscriber *subscriber, uint64_t index)
 {
-    if (index > subscriber->position)
-        subscriber->position = index;
+    subscriber->position = position_max(subscriber->position, position_at(index));
 }
 
 static void subscribers_note_down(struct subscriber_list *list, uint64_t reached)
@@ -120,7 +119,7 @@ void subscribers_on_event(struct subscribers *subscribers, const struct msg_even
             continue;
         if (frame == NULL)
             frame = frame_of_event(msg);
-        subscriber_raise_position(subscriber, msg->index);
+        subscriber->position = position_max(subscriber->position, msg_event_position(msg));
         subscriber_add(subscriber, frame);
     }
     frame_unref(&frame);
@@ -133,7 +132,7 @@ void subscribers_on_frame(struct subscribers *subscribers, uint64_t number, stru
     if (subscriber == NULL)
         return;
     if (frame_forgets_index(frame)) {
-        subscriber->position = 0;
+        subscriber->position = position_at(0);
         subscriber->is_live = false;
     }
     subscriber_raise_position(subscriber, index);

@@ -48,7 +48,7 @@ bool subscribers_have_time(struct subscribers *subscribers);
 
 /* ---- subscriber.c ---- */
 
-/* Subscribes again, after the last index that it knows of. */
+/* Subscribes again, after the last position that it knows of. */
 void subscriber_subscribe(struct subscriber *subscriber);
 void subscriber_unsubscribe(struct subscriber *subscriber);
 /* The frame is sent at the end of the batch. */

@@ -96,11 +96,16 @@ class Frames:
 
     @property
     def last(self):
-        """The index to resume behind; None before the first frame."""
+        """The index of the last frame; None before the first frame."""
         if not self.frames:
             return None
         frame = self.frames[-1]
         return frame["gap"]["to"] if "gap" in frame else frame["index"]
+
+    @property
+    def position(self):
+        """Where to resume; None before the first frame."""
+        return self.frames[-1].get("position", self.last) if self.frames else None
 
     # ---- waiting for it
 
@@ -271,7 +276,7 @@ class Stream(Frames):
             elif name == "data":
                 data.append(value)
             elif name == "id":
-                self.last_id = int(value) if value else None
+                self.last_id = int(value) if value.isdigit() else value or None
             else:
                 assert name == "retry", line
         if data:
@@ -328,7 +333,7 @@ class Follower(Frames):
                 return
 
     def _connect(self, node):
-        after = self.last if self.last is not None else self.first
+        after = self.position if self.last is not None else self.first
         try:
             return self.kind(node, self.token, self.topic, after)
         except (Refused, OSError, TimeoutError, websockets.exceptions.WebSocketException) as error:

@@ -264,18 +264,19 @@ Test(message_values, a_subscription_has_a_topic_and_a_window)
 Test(message_values, an_event_has_an_index_a_topic_and_connections)
 {
     const struct slice odd = slice_of(one.data, 7), empty = slice_of(NULL, 0);
-    expect_refused(MSG_EVENT, &(union message){.event = {0, 1, topic, topic, one}});
-    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, empty, topic, one}});
-    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, topic, topic, empty}});
-    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, topic, topic, odd}});
+    expect_refused(MSG_EVENT, &(union message){.event = {0, 1, topic, topic, one, 0}});
+    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, empty, topic, one, 0}});
+    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, topic, topic, empty, 0}});
+    expect_refused(MSG_EVENT, &(union message){.event = {1, 1, topic, topic, odd, 0}});
     const struct slice large = slice_of(one.data, LIMIT_BODY_MAX + 1);
-    cr_expect_eq(send(MSG_EVENT, &(union message){.event = {1, 1, topic, large, one}}),
+    cr_expect_eq(send(MSG_EVENT, &(union message){.event = {1, 1, topic, large, one, 0}}),
                  E_TOO_LARGE);
 }
 
 Test(message_values, an_event_names_its_connections)
 {
-    const struct msg_event msg = {7, 1, topic, topic, BYTES("\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\x80")};
+    const struct msg_event msg = {7, 1, topic, topic, BYTES("\1\0\0\0\0\0\0\0\2\0\0\0\0\0\0\x80"),
+                                  0};
     cr_assert_eq(msg_event_recipient_count(&msg), 2);
     cr_assert_eq(msg_event_recipient(&msg, 0), 1);
     cr_assert_eq(msg_event_recipient(&msg, 1), 0x8000000000000002);

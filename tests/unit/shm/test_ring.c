@@ -72,7 +72,7 @@ static int show(const struct ring_event *event, void *arg)
 static const char *scan(uint64_t after)
 {
     seen[0] = '\0';
-    cr_assert_eq(ring_scan(&ring, txn, after, show, NULL), 0);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(after), show, NULL), 0);
     return seen;
 }
 
@@ -100,7 +100,7 @@ Test(ring, a_visitor_that_has_enough_ends_the_walk)
     int left = 2;
     for (uint64_t i = 1; i <= 5; i++)
         cr_assert_eq(append(i, "t", "1"), 0);
-    cr_assert_eq(ring_scan(&ring, txn, 0, show, &left), 0);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, &left), 0);
     cr_assert_str_eq(seen, "1:t=1@1001 2:t=1@1002 ");
 }
 
@@ -122,6 +122,7 @@ Test(ring, what_is_too_new_and_what_is_too_much_at_once_stays)
 {
     for (uint64_t i = 1; i <= 5; i++)
         cr_assert_eq(append(i, "t", "1"), 0);
+    cr_assert_str_eq(drop(UINT64_MAX, 5, 1), "");
     cr_assert_str_eq(drop(0, 5, 1), "1:t=1@1001 ");
     cr_assert_str_eq(drop(0, 3, 100), "2:t=1@1002 3:t=1@1003 ");
     cr_assert_eq(ring.dropped_index, 3);
@@ -149,9 +150,9 @@ Test(ring, one_that_is_removed_leaves_no_trace)
 {
     for (uint64_t i = 1; i <= 3; i++)
         cr_assert_eq(append(i, "t", "1"), 0);
-    cr_assert_eq(ring_remove(&ring, txn, 2), 0);
-    cr_assert_eq(ring_remove(&ring, txn, 2), 0);
-    cr_assert_eq(ring_remove(&ring, txn, 77), 0);
+    cr_assert_eq(ring_remove(&ring, txn, position_at(1)), 0);
+    cr_assert_eq(ring_remove(&ring, txn, position_at(1)), 0);
+    cr_assert_eq(ring_remove(&ring, txn, position_at(76)), 0);
     cr_assert_str_eq(scan(0), "1:t=1@1001 3:t=1@1003 ");
     cr_assert_eq(ring.bytes, 2 * ((uint64_t)RING_EVENT_BYTES + 2));
     cr_assert_eq(ring.dropped_index, 0);
@@ -170,15 +171,16 @@ Test(ring, an_event_of_any_size_comes_back_whole)
     cr_assert_eq(stored.mv_size, 8 + SCOPE_BYTES + 8 + 1 + sizeof(data) - 1);
     mdb_cursor_close(cursor);
     cr_assert_eq(ring.bytes, 2 * (uint64_t)RING_EVENT_BYTES + 1 + sizeof(data) - 1 + 2);
-    cr_assert_eq(ring_remove(&ring, txn, 1), 0);
+    cr_assert_eq(ring_remove(&ring, txn, position_at(0)), 0);
     cr_assert_str_eq(scan(0), "2:t=1@1002 ");
 }
 
 Test(ring, an_index_that_is_not_the_highest_is_corruption)
 {
     cr_assert_eq(append(5, "t", "1"), 0);
-    cr_assert_eq(append(5, "t", "1"), E_CORRUPT);
     cr_assert_eq(append(4, "t", "1"), E_CORRUPT);
+    cr_assert_eq(ring_load(&ring, map, txn), 0);
+    cr_assert_eq(append(5, "t", "1"), E_CORRUPT);
 }
 
 static void put_raw(uint64_t index, const void *bytes, size_t len)
@@ -193,15 +195,15 @@ Test(ring, a_record_of_the_wrong_shape_is_corruption)
 {
     uint8_t bytes[8 + SCOPE_BYTES + 8 + 4] = {0};
     put_raw(1, bytes, 8 + SCOPE_BYTES + 7);
-    cr_assert_eq(ring_scan(&ring, txn, 0, show, NULL), E_CORRUPT);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, NULL), E_CORRUPT);
     put_raw(1, bytes, sizeof(bytes)); /* no topic */
-    cr_assert_eq(ring_scan(&ring, txn, 0, show, NULL), E_CORRUPT);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, NULL), E_CORRUPT);
     bytes_put_u64(bytes + 8 + SCOPE_BYTES, 5); /* longer than the record */
     put_raw(1, bytes, sizeof(bytes));
-    cr_assert_eq(ring_scan(&ring, txn, 0, show, NULL), E_CORRUPT);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, NULL), E_CORRUPT);
     ring.bytes = 1000;
     cr_assert_eq(ring_drop(&ring, txn, 0, 10, 10, show, NULL), E_CORRUPT);
-    cr_assert_eq(ring_remove(&ring, txn, 1), E_CORRUPT);
+    cr_assert_eq(ring_remove(&ring, txn, position_at(0)), E_CORRUPT);
 }
 
 Test(ring, bytes_that_no_event_accounts_for_are_corruption)
@@ -230,9 +232,86 @@ Test(ring, events_can_continue_another_log)
     cr_assert_eq(ring.dates.corrections[1].index, 0);
     seen[0] = '\0';
     int left = 2;
-    cr_assert_eq(ring_scan(&ring, txn, 0, show, &left), 0);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, &left), 0);
     cr_assert_str_eq(seen, "1011:t=x@1011 1012:t=x@1012 ");
     seen[0] = '\0';
-    cr_assert_eq(ring_scan(&ring, txn, 1019, show, NULL), 0);
+    cr_assert_eq(ring_scan(&ring, txn, position_at(1019), show, NULL), 0);
     cr_assert_str_eq(seen, "1020:t=x@1020 ");
+}
+
+/* ---- several events at one index ---- */
+
+static void append_many(uint64_t index, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        cr_assert_eq(append(index, "t", "1"), 0);
+}
+
+static int show_position(const struct ring_event *event, void *arg)
+{
+    char text[POSITION_TEXT_BYTES];
+    size_t len = strlen(seen);
+    (void)arg;
+    snprintf(seen + len, sizeof(seen) - len, "%s ", position_format(ring_after(event), text));
+    return 0;
+}
+
+static const char *positions(const char *after)
+{
+    struct position position;
+    seen[0] = '\0';
+    cr_assert(position_parse(slice_text(after), &position));
+    cr_assert_eq(ring_scan(&ring, txn, position, show_position, NULL), 0);
+    return seen;
+}
+
+Test(ring, a_scan_can_begin_between_the_events_of_an_index)
+{
+    append_many(4, 1000);
+    append_many(5, 1);
+    append_many(6, 2);
+    cr_assert_str_eq(positions("4-997"), "4-998 4-999 4 5 6-1 6 ");
+    cr_assert_str_eq(positions("4"), "5 6-1 6 ");
+    cr_assert_str_eq(positions("5-7"), "6-1 6 ");
+    cr_assert_str_eq(positions("6-1"), "6 ");
+}
+
+Test(ring, a_record_of_an_older_release_is_the_only_event_of_its_index)
+{
+    uint8_t bytes[8 + SCOPE_BYTES + 8 + 2] = {0};
+    bytes_put_u64(bytes + 8 + SCOPE_BYTES, 1);
+    put_raw(3, bytes, sizeof(bytes));
+    append_many(4, 2);
+    cr_assert_str_eq(positions("0"), "3 4-1 4 ");
+}
+
+Test(ring, an_index_is_dropped_as_a_whole)
+{
+    for (uint64_t index = 1; index <= 3; index++)
+        append_many(index, 3);
+    drop(ring.bytes - 1, 3, 100);
+    cr_assert_str_eq(positions("0"), "2-1 2-2 2 3-1 3-2 3 ");
+    drop(0, 3, 1);
+    cr_assert_str_eq(positions("0"), "3-1 3-2 3 ");
+    cr_assert_eq(ring.dropped_index, 2);
+}
+
+Test(ring, dropping_keeps_up_with_appending)
+{
+    const uint64_t limit_bytes = 10 * (uint64_t)(RING_EVENT_BYTES + 2);
+    for (uint64_t index = 1; index < 20; index += 2) {
+        append_many(index, 5);
+        append_many(index + 1, 5);
+        drop(limit_bytes, index - 1, 1);
+        cr_assert_eq(ring.bytes, limit_bytes);
+    }
+}
+
+Test(ring, the_events_of_an_index_are_shifted_in_order)
+{
+    append_many(1, 3);
+    append_many(2, 2);
+    for (bool is_done = false; !is_done;)
+        cr_assert_eq(ring_shift(&ring, txn, 2, 100, 2, &is_done), 0);
+    cr_assert_str_eq(positions("0"), "101-1 101-2 101 102-1 102 ");
 }
