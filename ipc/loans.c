@@ -38,6 +38,17 @@ void loans_lend(struct loans *loans, struct slice bytes)
     loans->lent_bytes += bytes.len;
 }
 
+int loans_append(struct loans *loans, const struct loans *more)
+{
+    size_t start = loans->own.len;
+    int error = buf_append(&loans->own, more->own.data, more->own.len);
+    for (unsigned i = 0; i < more->count && error == 0; i++) {
+        loans_lend(loans, more->list[i].bytes);
+        loans->list[loans->count - 1].at = start + more->list[i].at;
+    }
+    return error;
+}
+
 size_t loans_len(const struct loans *loans)
 {
     return loans->own.len + loans->lent_bytes;

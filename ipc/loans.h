@@ -29,6 +29,9 @@ void loans_clear(struct loans *loans, size_t keep); /* keeps so much memory */
 
 void loans_lend(struct loans *loans, struct slice bytes); /* behind what is there */
 
+/* Appends a copy of the own bytes of `more`, and borrows what it has borrowed. E_TOO_LARGE. */
+int loans_append(struct loans *loans, const struct loans *more);
+
 size_t loans_len(const struct loans *loans); /* own and lent */
 
 /* Copies len bytes from the offset on; there are as many. */

@@ -105,6 +105,16 @@ void pack_bytes(struct pack *pack, struct slice value)
         msgpack_pack_bin_body(&packer, value.data, value.len);
 }
 
+void pack_loans(struct pack *pack, const struct loans *value)
+{
+    if (!pack_fits(pack, loans_len(value)))
+        return;
+    msgpack_packer packer = pack_packer(pack);
+    msgpack_pack_bin(&packer, loans_len(value));
+    if (loans_append(pack->loans, value) != 0)
+        pack_refuse(pack);
+}
+
 void pack_text(struct pack *pack, struct slice value)
 {
     if (!pack_fits(pack, value.len))

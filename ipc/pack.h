@@ -29,8 +29,9 @@ void pack_u64(struct pack *pack, uint64_t value);
 void pack_u64_fixed(struct pack *pack, uint64_t value); /* always 9 bytes, so it can be patched */
 void pack_i64(struct pack *pack, int64_t value);
 void pack_bool(struct pack *pack, bool value);
-void pack_bytes(struct pack *pack, struct slice value); /* msgpack bin */
-void pack_text(struct pack *pack, struct slice value);  /* msgpack str */
+void pack_bytes(struct pack *pack, struct slice value);        /* msgpack bin */
+void pack_text(struct pack *pack, struct slice value);         /* msgpack str */
+void pack_loans(struct pack *pack, const struct loans *value); /* bin; after pack_init_loans */
 void pack_nil(struct pack *pack);
 void pack_refuse(struct pack *pack); /* the caller found a value too large: E_TOO_LARGE */
 int pack_result(const struct pack *pack);

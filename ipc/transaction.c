@@ -75,6 +75,14 @@ unsigned transaction_workers(const struct entry *entry)
     return workers;
 }
 
+void transaction_pack(struct pack *pack, const struct scope *scope, const struct loans *calls)
+{
+    pack_array(pack, 3);
+    pack_u64(pack, COMMAND_TRANSACTION);
+    pack_bytes(pack, slice_of(scope->id, SCOPE_BYTES));
+    pack_loans(pack, calls);
+}
+
 bool transaction_next(struct slice *list, struct slice *element)
 {
     struct unpack unpack;

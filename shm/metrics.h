@@ -62,6 +62,10 @@
     X(COUNTER, NODE, watchers_closed_slow_total, "Watchers closed because they read too slowly.")  \
     X(GAUGE, LATEST, certificate_expiry_timestamp_seconds, "When tls.cert expires.")               \
     X(GAUGE, LATEST, peer_certificate_expiry_timestamp_seconds, "When tls.peers.cert expires.")    \
+    X(SIZES, NODE, transaction_calls, "Calls of a transaction that this node has proposed.")       \
+    X(COUNTER, NODE, transactions_shared_total, "Proposed transactions of several workers.")       \
+    X(COUNTER, NODE, transactions_applied_total, "Proposed transactions that were applied.")       \
+    X(COUNTER, NODE, transactions_refused_total, "Proposed transactions with a refused call.")     \
     X(GAUGE, NODE, queue_leased_items, "Items that clients have with a lease.")                    \
     X(GAUGE, NODE, queue_delayed_items, "Items that can be popped later.")                         \
     X(COUNTER, NODE, queue_dead_items_total, "Items that moved to a queue for dead ones.")

@@ -77,7 +77,7 @@ void rate_close(struct rate **rate)
 }
 
 bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limit *limit,
-                uint64_t now_ns, uint64_t *wait_ns)
+                unsigned count, uint64_t now_ns, uint64_t *wait_ns)
 {
     CHECK((unsigned)class < RATE_CLASS_COUNT);
     *wait_ns = 0;
@@ -96,7 +96,7 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
          * limits. */
         if (arrival - now_ns > ahead_ns)
             arrival = now_ns;
-        uint64_t next = arrival + step_ns;
+        uint64_t next = arrival + count * step_ns;
         if (next - now_ns > ahead_ns) {
             *wait_ns = next - now_ns - ahead_ns;
             return false;

@@ -35,9 +35,10 @@ struct rate;
 int rate_open(struct rate **out, const char *path);
 void rate_close(struct rate **rate);
 
-/* Returns whether one more request of the class is allowed now. If not, *wait_ns is the time until
- * the next one is. Any number of processes and threads may call this at the same time. */
+/* Returns whether `count` more requests of the class are allowed now: all or none. If not, *wait_ns
+ * is the time until they are; more than a burst never are. Any number of processes and threads may
+ * call this at the same time. */
 bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limit *limit,
-                uint64_t now_ns, uint64_t *wait_ns);
+                unsigned count, uint64_t now_ns, uint64_t *wait_ns);
 
 #endif

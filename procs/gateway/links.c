@@ -205,7 +205,7 @@ static void links_on_result(struct link_host *host, struct unpack *body)
     struct msg_result msg;
     if (msg_result_decode(&msg, body) != 0)
         return;
-    const struct inflight_outcome outcome = {(int)msg.error, msg.index, msg.detail};
+    const struct inflight_outcome outcome = {(int)msg.error, msg.index, msg.detail, NULL};
     inflight_on_result(host->gateway->shared.inflight, host->peer, msg.session, msg.sequence,
                        &outcome);
     for (unsigned i = 0; i < POPS_KINDS; i++)

@@ -1,14 +1,24 @@
 /* atomics.c - counters: durable, apart from values, never below 0. */
 #include <stdio.h>
 
-#include "base/bytes.h"
+#include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/page.h"
+#include "procs/gateway/calls/value_answer.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/requests/params.h"
 
 #define ATOMICS_FIELDS_BYTES 80
+
+static struct buf *atomics_begin_answer(struct request *request, struct slice key, int64_t value)
+{
+    struct buf *out = request_answer(request);
+    buf_append_text(out, "{\"key\":");
+    json_append_string(out, key);
+    buf_printf(out, ",\"value\":%lld,\"text\":\"%lld\"", (long long)value, (long long)value);
+    return out;
+}
 
 int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
 {
@@ -19,13 +29,22 @@ int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
     int error = atomic_get(txn, map_database(map, MAP_ATOMICS), &request->who.scope, key, &atomic);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
-    long long value = error == 0 ? (long long)atomic.value : 0;
-    buf_printf(out, ",\"value\":%lld,\"text\":\"%lld\"}", value, value);
+    buf_append_byte(atomics_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0),
+                    '}');
     request_reply(request);
     return 0;
+}
+
+/* The index is for a check in a later transaction. */
+void call_atomics_got(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct slice text;
+    int64_t value;
+    uint64_t index = value_answer_split(outcome->detail, &text);
+    CHECK(body_parse_integer(text, &value));
+    buf_printf(atomics_begin_answer(request, request->kept, value), ",\"index\":%llu}",
+               (unsigned long long)index);
+    request_reply(request);
 }
 
 static bool atomics_list_one(struct slice key, const struct atomic_view *atomic, void *arg)

@@ -8,25 +8,6 @@
 #include "procs/gateway/requests/params.h"
 #include "procs/gateway/requests/stray.h"
 
-/* A non-empty array of at most LIMIT_BATCH_ITEMS; NULL after a refusal. */
-static const struct body_value *batch_array(struct request *request, const struct body_value *body,
-                                            const char *name)
-{
-    const struct body_value *array = body_find(body, name);
-    if (!body_is(array, BODY_ARRAY))
-        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
-                             "' must be an array");
-    else if (body_count(array) == 0)
-        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
-                             "' must not be empty");
-    else if (body_count(array) > LIMIT_BATCH_ITEMS)
-        request_refuse_about(request, REPLY_BATCH_TOO_LARGE, "'", slice_text(name),
-                             "' has more than 1000 items");
-    else
-        return array;
-    return NULL;
-}
-
 static bool batch_item(struct request *request, const struct body_value *item,
                        enum command_operation operation, struct slice *key, struct slice *value)
 {
@@ -44,7 +25,8 @@ static bool batch_encode(struct request *request, const struct body_value *array
                          enum command_operation operation)
 {
     struct pack *pack = request_command(request);
-    command_batch_begin(pack, operation, &request->who.scope, body_count(array));
+    request->items = body_count(array);
+    command_batch_begin(pack, operation, &request->who.scope, request->items);
     const struct body_value *end = body_next(array);
     for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
         struct slice key, value;
@@ -58,23 +40,22 @@ static bool batch_encode(struct request *request, const struct body_value *array
     return false;
 }
 
-static void batch_propose(struct request *request, enum command_operation operation,
-                          const char *name)
+static void batch_propose(struct request *request, const char *name)
 {
     const struct body_value *body;
     if (!params_body(request, REPLY_BATCH_TOO_LARGE, &body) || !stray_check_body(request, body))
         return;
-    const struct body_value *array = batch_array(request, body, name);
-    if (array != NULL && batch_encode(request, array, operation))
+    const struct body_value *array = params_array(request, body, name);
+    if (array != NULL && batch_encode(request, array, request->route->command))
         request_propose(request, PROC_STORAGE);
 }
 
 void call_values_batchset(struct request *request)
 {
-    batch_propose(request, COMMAND_VALUE_BATCH_SET, "items");
+    batch_propose(request, "items");
 }
 
 void call_values_batchdelete(struct request *request)
 {
-    batch_propose(request, COMMAND_VALUE_BATCH_DELETE, "keys");
+    batch_propose(request, "keys");
 }

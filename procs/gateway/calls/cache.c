@@ -1,7 +1,7 @@
 /* cache.c - cache entries: values with a deadline in cluster time. */
 #include <stdio.h>
 
-#include "base/bytes.h"
+#include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/page.h"
@@ -39,6 +39,13 @@ int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
     return 0;
 }
 
+void call_cache_got(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct cache_view entry = {0};
+    entry.deadline_ms = value_answer_split(outcome->detail, &entry.data); /* counted from now */
+    CHECK(cache_answer(request, &entry, 0) == 0);
+}
+
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct page page;
@@ -52,12 +59,13 @@ int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
 
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome)
 {
-    const uint8_t *ttl_ms = outcome->detail.data;
-    const struct slice value =
-        slice_of(ttl_ms + sizeof(uint64_t), outcome->detail.len - sizeof(uint64_t));
+    struct slice value;
+    uint64_t ttl_ms = value_answer_split(outcome->detail, &value);
     struct buf *out = request_answer(request);
-    buf_printf(out, "{\"index\":%llu,\"value\":", (unsigned long long)outcome->index);
+    buf_append_byte(out, '{');
+    write_say_index(request, out, outcome->index);
+    json_append_name(out, "value");
     json_append_string(out, value);
-    buf_printf(out, ",\"ttl\":%.15g}", (double)bytes_get_u64(ttl_ms) / CACHE_MS_PER_S);
+    buf_printf(out, ",\"ttl\":%.15g}", (double)ttl_ms / CACHE_MS_PER_S);
     request_reply(request);
 }

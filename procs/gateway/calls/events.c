@@ -16,28 +16,21 @@ static bool events_ends_in_star(struct slice topic)
     return topic.len > 0 && ((const char *)topic.data)[topic.len - 1] == '*';
 }
 
-static bool events_take_topic(struct request *request, const struct body_member *member,
-                              struct slice *topic)
+static bool events_check_topic(struct request *request, struct slice topic)
 {
-    if (!body_raw_text(member->raw, topic)) {
-        request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
+    if (!params_check_key(request, "topic", topic))
         return false;
-    }
-    if (!params_check_key(request, member->name, *topic))
-        return false;
-    if (!events_ends_in_star(*topic))
+    if (!events_ends_in_star(topic))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'topic' must not end in '*', which marks a prefix in subscriptions");
     return false;
 }
 
-static bool events_take_data(struct request *request, const struct body_member *member,
-                             struct slice *data)
+static bool events_check_data(struct request *request, struct slice data)
 {
-    *data = member->raw;
-    if (data->len > 0)
-        return params_check_value(request, member->name, *data);
+    if (data.len > 0)
+        return params_check_value(request, "data", data);
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'data' is missing; it can be any JSON value, even null");
     return false;
@@ -54,6 +47,27 @@ static struct body_member *events_members(struct request *request)
     return request->own;
 }
 
+/* Takes the topic, and the data as the client wrote it. */
+static bool events_take(struct request *request, struct slice *topic, struct slice *data)
+{
+    bool has_topic;
+    if (request->call != NULL) {
+        const struct body_value *raw = body_find(request->call, "data");
+        has_topic = body_text(body_find(request->call, "topic"), topic);
+        *data = body_is(raw, BODY_RAW) ? raw->text : slice_of(NULL, 0);
+    } else {
+        struct body_member *members = events_members(request);
+        if (!params_members(request, members, EVENTS_MEMBERS))
+            return false;
+        has_topic = body_raw_text(members[0].raw, topic);
+        *data = members[1].raw;
+    }
+    if (has_topic)
+        return events_check_topic(request, *topic) && events_check_data(request, *data);
+    request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
+    return false;
+}
+
 /* Nodes that know no date yet, and clusters that know no dated events, go by cluster time. */
 static void events_date(const struct request *request, struct command *command)
 {
@@ -67,16 +81,10 @@ static void events_date(const struct request *request, struct command *command)
 void call_events_publish(struct request *request)
 {
     struct command command = {.operation = COMMAND_EVENT_PUBLISH, .scope = request->who.scope};
-    struct body_member *members = events_members(request);
-    if (!params_members(request, members, EVENTS_MEMBERS) ||
-        !events_take_topic(request, &members[0], &command.key) ||
-        !events_take_data(request, &members[1], &command.value))
+    if (!events_take(request, &command.key, &command.value))
         return;
     events_date(request, &command);
-    if (command_pack(request_command(request), &command) == 0)
-        request_propose(request, PROC_EVENTS);
-    else
-        request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, "the request is too large");
+    write_propose(request, &command);
 }
 
 /* ---- what a subscription asks for ------------------------------------------------------------ */

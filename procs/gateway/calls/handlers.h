@@ -7,6 +7,7 @@
 
 /* values.c */
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_values_got(struct request *request, const struct inflight_outcome *outcome);
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_append(struct request *request);
 
@@ -16,11 +17,13 @@ void call_values_batchdelete(struct request *request);
 
 /* cache.c */
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
+void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
 
 /* atomics.c */
 int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_atomics_got(struct request *request, const struct inflight_outcome *outcome);
 int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_atomics_add(struct request *request);
 
@@ -33,7 +36,9 @@ void call_locks_renewed(struct request *request, const struct inflight_outcome *
 
 /* queues.c */
 int call_queues_length(struct request *request, struct map *map, MDB_txn *txn);
+void call_queues_measured(struct request *request, const struct inflight_outcome *outcome);
 int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn);
+void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome);
 int call_queues_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_queues_new(struct request *request);
 void call_queues_push(struct request *request);
@@ -53,7 +58,16 @@ void call_events_subscribed(struct request *request, struct subscriber *subscrib
 void call_events_stream(struct request *request);
 void call_events_streamed(struct request *request, struct subscriber *subscriber);
 
+/* transactions.c, transactions_answer.c */
+void call_transaction(struct request *request);
+void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome);
+
+/* checks.c */
+void call_check_key(struct request *request);
+void call_check_lock(struct request *request);
+
 /* watch.c */
+enum proc call_watch_worker(const struct request *request);
 void call_watch(struct request *request);
 void call_watch_begun(struct request *request, struct subscriber *subscriber);
 

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "base/bytes.h"
+#include "base/error.h"
 #include "ipc/popped.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/http/json.h"
@@ -48,7 +49,7 @@ static bool leases_take_one(struct request *request, const struct body_value *va
  * apply at once. */
 static bool leases_take(struct request *request, struct slice *out)
 {
-    const struct body_value *body = body_root(&request->body);
+    const struct body_value *body = params_object(request);
     const struct body_value *one = body_find(body, "id"), *all = body_find(body, "ids");
     unsigned count = all != NULL ? body_count(all) : 1;
     if (one == NULL && request->route->command != COMMAND_QUEUE_ACK) {
@@ -71,7 +72,8 @@ static bool leases_take(struct request *request, struct slice *out)
         if (!leases_take_one(request, value, ids + (size_t)i * LEASE_ID_BYTES))
             return false;
     }
-    request->own = all != NULL ? request : NULL; /* the answer has a list */
+    request->is_list = all != NULL;
+    request->items = count;
     *out = slice_of(ids, (size_t)count * LEASE_ID_BYTES);
     return true;
 }
@@ -87,17 +89,18 @@ void call_queues_settled(struct request *request, const struct inflight_outcome 
 {
     const uint8_t *lost = (const uint8_t *)outcome->detail.data + LEASES_INDEX_BYTES;
     const uint8_t *end = (const uint8_t *)outcome->detail.data + outcome->detail.len;
-    bool is_list = request->own != NULL;
+    bool is_list = request->is_list;
     if (!is_list && lost < end) {
-        request_refuse(request, REPLY_LEASE_LOST,
-                       "this queue has no such lease: its item was acknowledged, handed out again "
-                       "or moved");
+        request_refuse_outcome(request, E_LEASE_LOST);
         return;
     }
     struct buf *out = request_answer(request);
-    buf_printf(out, "{\"index\":%" PRIu64, bytes_get_u64(outcome->detail.data));
-    if (is_list)
-        buf_append_text(out, ",\"lost\":[");
+    buf_append_byte(out, '{');
+    write_say_index(request, out, bytes_get_u64(outcome->detail.data));
+    if (is_list) {
+        json_append_name(out, "lost");
+        buf_append_byte(out, '[');
+    }
     for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
         const struct lease_id id = lease_id_get(at);
         buf_append_text(out, at > lost ? "," : "");

@@ -10,10 +10,11 @@
 
 #define LOCKS_MS_PER_S 1000.0
 
-/* ",\"name\":5.25", from milliseconds */
+/* Adds "name":5.25 to an open object. */
 static void locks_say_seconds(struct buf *out, const char *name, uint64_t ms)
 {
-    buf_printf(out, ",\"%s\":%.15g", name, (double)ms / LOCKS_MS_PER_S);
+    json_append_name(out, name);
+    buf_printf(out, "%.15g", (double)ms / LOCKS_MS_PER_S);
 }
 
 int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
@@ -64,22 +65,22 @@ void call_locks_acquire(struct request *request)
         return;
     }
     /* The client can ask again, so the lock stays its own if it leaves. */
-    request_keep(request, command.key);
     write_propose(request, &command);
 }
 
 /* Reads the time to live from the outcome. A repeated request gets the first outcome, so a part of
- * that time is over. Returns false after a refusal if nothing is left. */
+ * that time is over. Returns false after a refusal if nothing is left. A call gets 0
+ * instead: a refusal would say that its transaction was not applied. */
 static bool locks_take_ttl(struct request *request, const struct inflight_outcome *outcome,
                            uint64_t *ttl_ms)
 {
     *ttl_ms = bytes_get_u64(outcome->detail.data);
-    bool is_lost = request->age_ms >= *ttl_ms;
+    bool is_lost = request->age_ms >= *ttl_ms && request->call == NULL;
     if (is_lost)
         request_refuse(request, REPLY_LOCK_LOST,
                        "the first request with this key succeeded, but the time to live is over");
     else
-        *ttl_ms -= request->age_ms;
+        *ttl_ms -= request->age_ms < *ttl_ms ? request->age_ms : *ttl_ms;
     return !is_lost;
 }
 
@@ -127,7 +128,8 @@ void call_locks_renewed(struct request *request, const struct inflight_outcome *
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
     struct buf *out = request_answer(request);
-    buf_printf(out, "{\"index\":%" PRIu64, outcome->index);
+    buf_append_byte(out, '{');
+    write_say_index(request, out, outcome->index);
     locks_say_seconds(out, "ttl", ttl_ms);
     buf_append_byte(out, '}');
     request_reply(request);

@@ -2,6 +2,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/bytes.h"
+#include "base/check.h"
 #include "base/error.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
@@ -40,22 +42,36 @@ static void queues_describe(const struct queue_view *queue, char out[QUEUES_FIEL
              queue->tail - queue->head, queue->leased, queue->delayed);
 }
 
+static void queues_answer_length(struct request *request, struct slice key,
+                                 const struct queue_view *queue)
+{
+    char fields[QUEUES_FIELDS_BYTES];
+    struct buf *out = request_answer(request);
+    buf_append_text(out, "{\"key\":");
+    json_append_string(out, key);
+    queues_describe(queue, fields);
+    buf_append_text(out, fields);
+    request_reply(request);
+}
+
 int call_queues_length(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct queue_view queue;
     bool found;
-    char fields[QUEUES_FIELDS_BYTES];
     int error = call_queues_find(request, map, txn, &key, &queue, &found);
-    if (!found)
-        return error;
-    struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
-    queues_describe(&queue, fields);
-    buf_append_text(out, fields);
-    request_reply(request);
-    return 0;
+    if (found)
+        queues_answer_length(request, key, &queue);
+    return error;
+}
+
+void call_queues_measured(struct request *request, const struct inflight_outcome *outcome)
+{
+    const uint8_t *numbers = outcome->detail.data;
+    const struct queue_view queue = {.tail = bytes_get_u64(numbers),
+                                     .leased = bytes_get_u64(numbers + sizeof(uint64_t)),
+                                     .delayed = bytes_get_u64(numbers + 2 * sizeof(uint64_t))};
+    queues_answer_length(request, request->kept, &queue);
 }
 
 static bool queues_list_one(struct slice key, const struct queue_view *queue, void *arg)
@@ -77,13 +93,15 @@ int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&page, request, error);
 }
 
-/* The answer that names a queue, up to the item. */
-static void queues_begin_answer(struct request *request, struct slice key)
+static int queues_answer_item(struct request *request, struct slice key,
+                              const struct value_view *item)
 {
+    const struct value_answer answer = {.value = item->data, .version = item->index, .after = "}"};
     struct buf *out = request_answer(request);
     buf_append_text(out, "{\"key\":");
     json_append_string(out, key);
     buf_append_text(out, ",\"value\":");
+    return value_answer_send(request, &answer);
 }
 
 int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
@@ -96,16 +114,19 @@ int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
     if (!found)
         return error;
     error = queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item);
-    if (error == 0) {
-        const struct value_answer answer = {
-            .value = item.data, .version = item.index, .after = "}"};
-        queues_begin_answer(request, key);
-        return value_answer_send(request, &answer);
-    }
+    if (error == 0)
+        return queues_answer_item(request, key, &item);
     if (error != E_QUEUE_EMPTY)
         return error;
     request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", key, "' is empty");
     return 0;
+}
+
+void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct value_view item;
+    item.index = value_answer_split(outcome->detail, &item.data);
+    CHECK(queues_answer_item(request, request->kept, &item) == 0);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -148,21 +169,24 @@ void call_queues_pop(struct request *request)
     struct command command;
     if (!write_take(request, &command))
         return;
-    const struct body_value *body = body_root(&request->body);
-    bool is_new = body_find(body, "lease") != NULL || body_find(body, "count") != NULL;
-    if (is_new || board_level(request->shared->board) >= command_level(COMMAND_QUEUE_TAKE))
-        command.operation = COMMAND_QUEUE_TAKE;
+    const struct body_value *body = params_object(request);
+    bool is_new = request->call != NULL || body_find(body, "lease") != NULL ||
+                  body_find(body, "count") != NULL;
+    if (!is_new && board_level(request->shared->board) < command_level(COMMAND_QUEUE_TAKE))
+        command.operation = COMMAND_QUEUE_POP;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
-    request->own = command.count > 1 ? request : NULL; /* the answer has a list */
+    request->is_list = command.count > 1;
+    request->items = (unsigned)command.count;
     request_pop(request, &command);
 }
 
-static void queues_say_item(struct buf *out, const struct popped *item, uint64_t index)
+static void queues_say_item(const struct request *request, struct buf *out,
+                            const struct popped *item, uint64_t index)
 {
     buf_append_text(out, "\"value\":");
     json_append_string(out, item->value);
-    buf_printf(out, ",\"index\":%" PRIu64, index);
+    write_say_index(request, out, index);
     if (item->lease_ms == 0)
         return;
     buf_append_text(out, ",\"id\":");
@@ -175,22 +199,22 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
 {
     struct slice rest = outcome->detail;
     struct popped item;
-    if (!request->takes) {
+    if (!request->takes && request->call == NULL) {
         write_answer(request, outcome);
         return;
     }
-    if (!request_hand_over(request, rest)) {
+    if (request->takes && !request_hand_over(request, rest)) {
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }
     struct buf *out = request_answer(request);
-    bool is_list = request->own != NULL;
+    bool is_list = request->is_list;
     buf_append_text(out, "{\"key\":");
     json_append_string(out, request->kept);
     buf_append_text(out, is_list ? ",\"items\":[" : ",");
     for (bool is_first = true; popped_next(&rest, &item); is_first = false) {
         buf_append_text(out, !is_list ? "" : is_first ? "{" : ",{");
-        queues_say_item(out, &item, outcome->index);
+        queues_say_item(request, out, &item, outcome->index);
         buf_append_text(out, is_list ? "}" : "");
     }
     buf_append_text(out, is_list ? "]}" : "}");

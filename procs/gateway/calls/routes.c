@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "ipc/transaction.h"
 #include "procs/gateway/calls/handlers.h"
 #include "shm/metrics.h"
 
@@ -17,6 +18,7 @@
 #define WRITES "POST", ROUTE_WRITE, ROUTE_MAY_WRITE
 #define PUBLISHES "POST", ROUTE_WRITE, ROUTE_MAY_PUBLISH
 #define SUBSCRIBES "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_SUBSCRIBE
+#define CHECKS "POST", ROUTE_WRITE, ROUTE_MAY_READ
 #define ROOT_READS "GET", ROUTE_READ, ROUTE_ROOT
 #define ROOT_WRITES "POST", ROUTE_WRITE, ROUTE_ROOT
 #define VALUES RATE_VALUES, PROC_STORAGE
@@ -48,6 +50,9 @@
 #define MAX_ATTEMPTS \
     OPTIONAL("max_attempts", WRITE_COUNT, max_attempts, QUEUE_ATTEMPTS_KEPT, LIMIT_QUEUE_ATTEMPTS)
 #define DEAD OPTIONAL("dead", WRITE_KEY, dead, 0)
+#define IF_VALUE OPTIONAL("value", WRITE_VALUE, expected, 0)
+#define IF_NUMBER OPTIONAL("value", WRITE_INTEGER, delta, 0)
+#define IF_INDEX OPTIONAL("index", WRITE_COUNT, index, 0, INT64_MAX, 1)
 
 /* The data that the call writes never expires. */
 #define KEEPS .keeps_for_ever = true
@@ -68,15 +73,18 @@
 #define DIFFERS "the key does not exist or has another value"
 
 const struct route routes_table[] = {
-    {"/get", READS, VALUES, .look = call_values_get, TAKES("after", "wait")},
+    {"/get", READS, VALUES, .look = call_values_get, TAKES("after", "wait"),
+     COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got},
     {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .subscribe = call_watch,
      TAKES("prefix", "key", "of", "after", "values"), .subscribed = call_watch_begun,
-     .is_stream = true},
+     .worker_of = call_watch_worker, .is_stream = true},
     {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, PAGES},
     {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS},
     {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY)},
-    {"/batchset", WRITES, VALUES, .write = call_values_batchset, KEEPS},
-    {"/batchdelete", WRITES, VALUES, .write = call_values_batchdelete},
+    {"/batchset", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_SET, .write = call_values_batchset,
+     KEEPS},
+    {"/batchdelete", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_DELETE,
+     .write = call_values_batchdelete},
     {"/setnx", WRITES, VALUES, COMMAND(VALUE_SETNX, KEY, VALUE), KEEPS, .conflict = EXISTS},
     {"/cas", WRITES, VALUES, COMMAND(VALUE_CAS, KEY, OLD_VALUE, NEW_VALUE), KEEPS,
      .conflict = DIFFERS, .has_two_values = true},
@@ -85,7 +93,8 @@ const struct route routes_table[] = {
     {"/append", WRITES, VALUES, COMMAND(VALUE_APPEND, KEY, VALUE),
      ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, .write = call_values_append},
 
-    {"/cache/get", READS, CACHE, .look = call_cache_look, .needs_time = true},
+    {"/cache/get", READS, CACHE, .look = call_cache_look, .needs_time = true,
+     COMMAND(CACHE_GET, KEY), .applied = call_cache_got},
     {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, PAGES, .needs_time = true},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY)},
@@ -95,7 +104,8 @@ const struct route routes_table[] = {
     {"/cache/bump", WRITES, CACHE, COMMAND(CACHE_BUMP, KEY, CHANGE("value"), TTL),
      .applied = call_cache_bumped},
 
-    {"/atomic/get", READS, ATOMICS, .look = call_atomics_get},
+    {"/atomic/get", READS, ATOMICS, .look = call_atomics_get, COMMAND(ATOMIC_GET, KEY),
+     .applied = call_atomics_got},
     {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_atomics_iterate, PAGES},
     {"/atomic/add", WRITES, ATOMICS,
      COMMAND(ATOMIC_ADD, KEY, CHANGE("delta"), OPTIONAL("exact", WRITE_FLAG, is_exact, false)),
@@ -117,7 +127,7 @@ const struct route routes_table[] = {
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
      ANSWER(ITS_KEY, NUMBER("new_length"), ITS_INDEX), .write = call_queues_push},
-    {"/queue/pop", WRITES, QUEUES, COMMAND(QUEUE_POP, KEY, WAIT, LEASE, COUNT),
+    {"/queue/pop", WRITES, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
      ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .write = call_queues_pop,
      .applied = call_queues_popped,
      .conflict = "a request with the same Idempotency-Key waits instead of this one"},
@@ -129,18 +139,23 @@ const struct route routes_table[] = {
      COMMAND(QUEUE_EXTEND, KEY,
              FIELD("lease", WRITE_SECONDS, lease_ms, false, 0, LIMIT_LEASE_MS, 1)),
      .write = call_queues_settle, .applied = call_queues_settled},
-    {"/queue/length", READS, QUEUES, .look = call_queues_length},
-    {"/queue/peek", READS, QUEUES, .look = call_queues_peek},
+    {"/queue/length", READS, QUEUES, .look = call_queues_length, COMMAND(QUEUE_LENGTH, KEY),
+     .applied = call_queues_measured},
+    {"/queue/peek", READS, QUEUES, .look = call_queues_peek, COMMAND(QUEUE_PEEK, KEY),
+     .applied = call_queues_peeked},
     {"/queue/list", READS, QUEUES, .look = call_queues_list, TAKES("prefix", "limit", "after")},
     {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD),
      .write = call_queues_new},
     {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY)},
 
-    {"/events", PUBLISHES, EVENTS, .write = call_events_publish},
+    {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .write = call_events_publish},
     {"/events/subscribe", SUBSCRIBES, EVENTS, .subscribe = call_events_subscribe,
      TAKES("after", "positions"), .subscribed = call_events_subscribed},
     {"/events/stream", SUBSCRIBES, EVENTS, .subscribe = call_events_stream, TAKES("after"),
      .subscribed = call_events_streamed, .is_stream = true},
+
+    {"/transaction", "POST", ROUTE_WRITE, ROUTE_BY_CALL, UNLIMITED, .command = COMMAND_TRANSACTION,
+     .write = call_transaction, .ended = call_transaction_ended},
 
     {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .answer = call_system_ping},
     {"/admin/api/create", ROOT_WRITES, SYSTEM, .write = call_admin_create,
@@ -169,6 +184,29 @@ const struct route routes_table[] = {
 const unsigned routes_count = sizeof(routes_table) / sizeof(routes_table[0]);
 _Static_assert(sizeof(routes_table) / sizeof(routes_table[0]) <= METRICS_ROUTES,
                "each call has counters of its own");
+
+const struct route routes_key_checks[] = {
+    [CHANGE_OF_VALUES] = {"/check", CHECKS, VALUES, COMMAND(VALUE_CHECK, KEY, IF_VALUE, IF_INDEX),
+                          .write = call_check_key},
+    [CHANGE_OF_ATOMICS] = {"/check", CHECKS, ATOMICS,
+                           COMMAND(ATOMIC_CHECK, KEY, IF_NUMBER, IF_INDEX),
+                           .write = call_check_key},
+    [CHANGE_OF_CACHE] = {"/check", CHECKS, CACHE, COMMAND(CACHE_CHECK, KEY, IF_VALUE),
+                         .write = call_check_key},
+};
+const struct route routes_lock_check = {"/check", CHECKS, VALUES,
+                                        COMMAND(LOCK_CHECK, FIELD("lock", WRITE_KEY, key), FENCE),
+                                        .write = call_check_lock};
+
+const struct route *routes_find_call(struct slice path)
+{
+    for (unsigned i = 0; i < routes_count; i++) {
+        const struct route *route = &routes_table[i];
+        if (slice_equal(path, slice_text(route->path)) && transaction_allows((int)route->command))
+            return route;
+    }
+    return NULL;
+}
 
 static bool routes_answers_head(const struct route *route)
 {

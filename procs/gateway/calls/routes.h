@@ -6,6 +6,7 @@
 
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/requests/route.h"
+#include "shm/changes.h"
 
 extern const struct route routes_table[];
 extern const unsigned routes_count;
@@ -13,5 +14,12 @@ extern const unsigned routes_count;
 /* Returns the row of a request, or NULL. Then *allow names the methods of its path, or is NULL if
  * no such path exists. */
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow);
+
+/* Returns the row of a write or read that a transaction may have, or NULL. */
+const struct route *routes_find_call(struct slice path);
+
+/* Checks exist only in transactions, so the table does not have their rows. */
+extern const struct route routes_key_checks[]; /* by enum change_of */
+extern const struct route routes_lock_check;
 
 #endif

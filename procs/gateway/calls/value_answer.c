@@ -1,6 +1,8 @@
 /* value_answer.c - see value_answer.h. */
 #include "procs/gateway/calls/value_answer.h"
 
+#include "base/bytes.h"
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/http/json.h"
@@ -92,7 +94,7 @@ static int value_answer_in_steps(struct request *request, const struct value_ans
 int value_answer_send(struct request *request, const struct value_answer *answer)
 {
     struct buf *out = &request->shared->answer;
-    if (answer->value.len > VALUE_ANSWER_AT_ONCE)
+    if (answer->value.len > VALUE_ANSWER_AT_ONCE && request->call == NULL)
         return value_answer_in_steps(request, answer);
     /* at once, when nothing is escaped */
     buf_reserve(out, answer->value.len + VALUE_ANSWER_AFTER_BYTES);
@@ -101,4 +103,11 @@ int value_answer_send(struct request *request, const struct value_answer *answer
     if (error == 0)
         request_reply(request);
     return error;
+}
+
+uint64_t value_answer_split(struct slice detail, struct slice *value)
+{
+    CHECK(detail.len >= sizeof(uint64_t));
+    *value = slice_of((const char *)detail.data + sizeof(uint64_t), detail.len - sizeof(uint64_t));
+    return bytes_get_u64(detail.data);
 }

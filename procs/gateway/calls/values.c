@@ -1,6 +1,7 @@
 /* values.c - durable values: one key at a time, and walks over a prefix. */
 #include <stdio.h>
 
+#include "base/check.h"
 #include "base/error.h"
 #include "ipc/command.h"
 #include "procs/gateway/calls/handlers.h"
@@ -13,6 +14,15 @@
 #define VALUES_INDEX_BYTES 40
 #define VALUES_LARGE_BYTES (64u << 10)
 #define VALUES_APPENDING_BYTES (512ull << 20) /* of a node, in equal parts for its gateways */
+
+static int values_answer(struct request *request, const struct value_view *value)
+{
+    struct value_answer answer = {.value = value->data, .version = value->index};
+    snprintf(answer.after, sizeof(answer.after), ",\"index\":%llu}",
+             (unsigned long long)value->index);
+    buf_append_text(request_answer(request), "{\"data\":");
+    return value_answer_send(request, &answer);
+}
 
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
 {
@@ -37,11 +47,14 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     }
     map_ahead_value(value.data.data, value.data.len);
-    struct value_answer answer = {.value = value.data, .version = value.index};
-    snprintf(answer.after, sizeof(answer.after), ",\"index\":%llu}",
-             (unsigned long long)value.index);
-    buf_append_text(request_answer(request), "{\"data\":");
-    return value_answer_send(request, &answer);
+    return values_answer(request, &value);
+}
+
+void call_values_got(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct value_view value;
+    value.index = value_answer_split(outcome->detail, &value.data);
+    CHECK(values_answer(request, &value) == 0);
 }
 
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn)

@@ -8,20 +8,9 @@
 
 static bool watch_take_of(struct request *request, enum change_of *out)
 {
-    static const char *const names[] = {[CHANGE_OF_VALUES] = "values",
-                                        [CHANGE_OF_ATOMICS] = "atomics",
-                                        [CHANGE_OF_CACHE] = "cache"};
     struct slice text;
     *out = CHANGE_OF_VALUES;
-    if (!query_find(&request->query, "of", &text))
-        return true;
-    for (unsigned of = 0; of < sizeof(names) / sizeof(names[0]); of++) {
-        *out = (enum change_of)of;
-        if (slice_equal(text, slice_text(names[of])))
-            return true;
-    }
-    request_refuse(request, REPLY_BAD_REQUEST, "'of' must be 'values', 'atomics' or 'cache'");
-    return false;
+    return !query_find(&request->query, "of", &text) || params_of(request, text, out);
 }
 
 static bool watch_take_key(struct request *request, struct feed_pattern *pattern)
@@ -59,6 +48,14 @@ static bool watch_take_after(struct request *request, struct subscriber_wish *wi
            (!request_is_for_stream(request) || subscribing_take_last(request, false, wish));
 }
 
+enum proc call_watch_worker(const struct request *request)
+{
+    struct slice of;
+    bool is_of_cache =
+        query_find(&request->query, "of", &of) && slice_equal(of, slice_text("cache"));
+    return is_of_cache ? PROC_CACHEQ : PROC_STORAGE;
+}
+
 void call_watch(struct request *request)
 {
     uint8_t topic[FEED_PATTERN_BYTES];
@@ -69,7 +66,7 @@ void call_watch(struct request *request)
         !watch_take_pattern(request, &pattern) || !watch_take_after(request, &wish))
         return;
     wish.topic = slice_of(topic, feed_pattern_encode(topic, &pattern));
-    request_subscribe(request, pattern.of == CHANGE_OF_CACHE ? PROC_CACHEQ : PROC_STORAGE, &wish);
+    request_subscribe(request, request->worker, &wish);
 }
 
 void call_watch_begun(struct request *request, struct subscriber *subscriber)

@@ -52,6 +52,7 @@ static void body_start(struct body *body, h2o_mem_pool_t *pool, char *text, size
     body->expected = EXPECT_BODY;
     body->values = body->first;
     body->room = BODY_VALUES_FIRST;
+    body->most_marks = BODY_VALUES_MAX;
 }
 
 void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
@@ -65,17 +66,24 @@ void body_begin_members(struct body *body, h2o_mem_pool_t *pool, char *text, siz
     body_start(body, pool, text, len);
     body->members = members;
     body->member_count = count;
+    body->raw_depth = 1;
     for (unsigned i = 0; i < count; i++)
         members[i].raw = slice_of(NULL, 0);
 }
 
+void body_keep_raw(struct body *body, const char *name, unsigned depth)
+{
+    body->kept_name = name;
+    body->kept_depth = depth;
+}
+
 /* ---- values and members ---------------------------------------------------------------------- */
 
-/* Whether what is read now stays as it was written: a value of the outermost object, and all that
- * is in it, when members are asked for. */
+/* Whether what is read now stays as it was written: a value at raw_depth, and all that is in it. */
 static bool body_is_raw(const struct body *body)
 {
-    return body->members != NULL && (body->depth > 1 || (body->depth == 1 && !body->is_name));
+    return body->raw_depth != 0 &&
+           (body->depth > body->raw_depth || (body->depth == body->raw_depth && !body->is_name));
 }
 
 static struct body_value *body_add(struct body *body, enum body_kind kind)
@@ -93,11 +101,20 @@ static struct body_value *body_add(struct body *body, enum body_kind kind)
 
 static void body_begin_value(struct body *body)
 {
-    if (body->members == NULL || body->depth != 1)
+    if (body->depth != body->raw_depth)
         return;
     body->to = body->at;
-    if (body->member != NULL)
+    if (body->members == NULL)
+        body_add(body, BODY_RAW)->text.data = body->to;
+    else if (body->member != NULL)
         body->member->raw.data = body->to;
+}
+
+/* The text of the last value ends here. */
+static void body_end_text(struct body *body)
+{
+    struct slice *text = &body->values[body->count - 1].text;
+    text->len = (size_t)(body->to - (const char *)text->data);
 }
 
 static bool body_end_value(struct body *body)
@@ -106,6 +123,9 @@ static bool body_end_value(struct body *body)
     if (body->depth == 1 && body->member != NULL) {
         body->member->raw.len = (size_t)(body->to - (const char *)body->member->raw.data);
         body->member = NULL;
+    } else if (body->raw_depth != 0 && body->depth == body->kept_depth && body->members == NULL) {
+        body_end_text(body);
+        body->raw_depth = 0;
     }
     return true;
 }
@@ -134,7 +154,7 @@ static bool body_take_mark(struct body *body, enum body_expected next)
         return true;
     }
     body->at++;
-    if (++body->marks <= BODY_VALUES_MAX)
+    if (++body->marks <= body->most_marks)
         return true;
     body->is_too_much = true;
     return body_fail(body, "too many values");
@@ -198,15 +218,16 @@ static bool body_go_on_in_string(struct body *body, const char *limit)
     bool is_raw = body_is_raw(body);
     if (!body_read_string(body, limit, is_raw))
         return body->wrong == NULL;
-    if (!is_raw) {
-        struct slice *text = &body->values[body->count - 1].text;
-        text->len = (size_t)(body->to - (const char *)text->data);
-    }
+    if (!is_raw)
+        body_end_text(body);
     if (!body->is_name)
         return body_end_value(body);
     body->expected = EXPECT_COLON;
     bool is_member = body->members != NULL && body->depth == 1;
     body->is_name = false;
+    if (body->depth == body->kept_depth &&
+        slice_equal(body->values[body->count - 1].text, slice_text(body->kept_name)))
+        body->raw_depth = body->depth;
     return !is_member || body_take_member(body);
 }
 

@@ -43,7 +43,8 @@ enum body_kind {
     BODY_REAL,
     BODY_STRING,
     BODY_ARRAY,
-    BODY_OBJECT
+    BODY_OBJECT,
+    BODY_RAW /* any value, as text: body_keep_raw */
 };
 
 struct body_value {
@@ -71,8 +72,12 @@ struct body {
     bool is_too_much;
     unsigned depth;   /* brackets that are open */
     uint64_t objects; /* which of them are objects: a bit each, the innermost lowest */
-    uint32_t open[LIMIT_JSON_DEPTH];      /* their values */
-    unsigned marks;                       /* so far, of BODY_VALUES_MAX */
+    uint32_t open[LIMIT_JSON_DEPTH]; /* their values */
+    unsigned marks;                  /* so far */
+    unsigned most_marks;             /* BODY_VALUES_MAX, unless the caller raises it */
+    unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
+    unsigned kept_depth;             /* of body_keep_raw; 0: none */
+    const char *kept_name;
     struct body_member *members, *member; /* asked for; NULL: as values. Being read; NULL: none */
     unsigned member_count;
     struct body_value *values; /* in the order of the text: names stand before what they name */
@@ -83,6 +88,10 @@ struct body {
 void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len);
 void body_begin_members(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len,
                         struct body_member *members, unsigned count);
+
+/* After body_begin: members with this name, within `depth` brackets, stay as they were written, as
+ * with body_begin_members. Each is one value of the kind BODY_RAW. */
+void body_keep_raw(struct body *body, const char *name, unsigned depth);
 
 /* Parses some `bytes` more of the text. */
 enum body_verdict body_parse(struct body *body, size_t bytes);

@@ -160,3 +160,10 @@ int json_append_string(struct buf *out, struct slice text)
     error = error != 0 ? error : json_append_escaped(out, text);
     return error != 0 ? error : buf_append_byte(out, '"');
 }
+
+int json_append_name(struct buf *out, const char *name)
+{
+    int error = buf_append_text(out, out->data[out->len - 1] == '{' ? "\"" : ",\"");
+    error = error != 0 ? error : buf_append_text(out, name);
+    return error != 0 ? error : buf_append_text(out, "\":");
+}

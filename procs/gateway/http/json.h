@@ -45,4 +45,7 @@ int json_append_string(struct buf *out, struct slice text);
 /* Appends a string's content without the quotes, for pieces of a longer string. E_TOO_LARGE. */
 int json_append_escaped(struct buf *out, struct slice text);
 
+/* Appends "name": to an object that is open, after a comma unless it is the first. E_TOO_LARGE. */
+int json_append_name(struct buf *out, const char *name);
+
 #endif

@@ -205,6 +205,14 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_LOCK_LOST:
         *message = "the lock was released, or its time to live is over";
         return REPLY_LOCK_LOST;
+    case E_LEASE_LOST:
+        *message = "this queue has no such lease: its item was acknowledged, handed out again "
+                   "or moved";
+        return REPLY_LEASE_LOST;
+    case E_TRANSACTION_TOO_LARGE:
+        *message = "the transaction returns or moves more than 16 MiB of stored data; "
+                   "nothing was written";
+        return REPLY_PAYLOAD_TOO_LARGE;
     case E_VALUE_TOO_LARGE:
         *message = "the value would be larger than limits.maxValue; nothing was written";
         return REPLY_VALUE_TOO_LARGE;
@@ -214,6 +222,7 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_SCOPE_GONE:
         *message = "the token is missing or unknown";
         return REPLY_AUTHENTICATION_FAILED;
+    case E_PIECES_LOST: /* no new piece was applied for too long */
     case E_NO_LEADER:
         *message = "no leader or no quorum within the request timeout; nothing was written";
         return REPLY_NO_LEADER;

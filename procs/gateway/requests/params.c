@@ -13,7 +13,7 @@
 #define PARAMS_MS_ROUNDED 1e-6 /* what 0.3 * 1000 may be beside 300 */
 
 /* Parses as much as a step may take. */
-static bool params_parse(struct request *request, enum reply_error too_many)
+bool params_parse(struct request *request, enum reply_error too_many)
 {
     char reason[BODY_REASON_BYTES];
     uint64_t until_ns = 0;
@@ -45,12 +45,51 @@ static bool params_parse(struct request *request, enum reply_error too_many)
 bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out)
 {
     const h2o_iovec_t *text = &request->http->entity;
-    if (request->steps == 0)
-        body_begin(&request->body, &request->http->pool, text->base, text->len);
-    if (!params_parse(request, too_many))
-        return false;
-    *out = body_root(&request->body);
+    if (request->call == NULL) {
+        if (request->steps == 0)
+            body_begin(&request->body, &request->http->pool, text->base, text->len);
+        if (!params_parse(request, too_many))
+            return false;
+    }
+    *out = params_object(request);
     return true;
+}
+
+const struct body_value *params_object(const struct request *request)
+{
+    return request->call != NULL ? request->call : body_root(&request->body);
+}
+
+const struct body_value *params_array(struct request *request, const struct body_value *object,
+                                      const char *name)
+{
+    const struct body_value *array = body_find(object, name);
+    if (!body_is(array, BODY_ARRAY))
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must be an array");
+    else if (body_count(array) == 0)
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must not be empty");
+    else if (body_count(array) > LIMIT_BATCH_ITEMS)
+        request_refuse_about(request, REPLY_BATCH_TOO_LARGE, "'", slice_text(name),
+                             "' has more than 1000 items");
+    else
+        return array;
+    return NULL;
+}
+
+bool params_of(struct request *request, struct slice text, enum change_of *out)
+{
+    static const char *const names[] = {[CHANGE_OF_VALUES] = "values",
+                                        [CHANGE_OF_ATOMICS] = "atomics",
+                                        [CHANGE_OF_CACHE] = "cache"};
+    for (unsigned of = 0; of < sizeof(names) / sizeof(names[0]); of++) {
+        *out = (enum change_of)of;
+        if (slice_equal(text, slice_text(names[of])))
+            return true;
+    }
+    request_refuse(request, REPLY_BAD_REQUEST, "'of' must be 'values', 'atomics' or 'cache'");
+    return false;
 }
 
 bool params_members(struct request *request, struct body_member *members, unsigned count)

@@ -7,13 +7,27 @@
 
 #include "procs/gateway/http/body.h"
 #include "procs/gateway/requests/request.h"
+#include "shm/changes.h"
 
 /* The body as a JSON object. too_many: the answer to a body of more than BODY_VALUES_MAX values.
  * Names that nobody asks for are ignored. A large body takes several steps: this returns false
  * until the last of them, and the handler is called again. */
 bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out);
 
-/* Likewise, the members that are asked for as they were written. members lasts as long as the
+/* Continues with request->body, which the handler has begun in its first step. */
+bool params_parse(struct request *request, enum reply_error too_many);
+
+/* What params_body has returned. */
+const struct body_value *params_object(const struct request *request);
+
+/* A member that is an array of 1 to LIMIT_BATCH_ITEMS items. NULL after a refusal. */
+const struct body_value *params_array(struct request *request, const struct body_value *object,
+                                      const char *name);
+
+/* Which data the text of "of" names. */
+bool params_of(struct request *request, struct slice text, enum change_of *out);
+
+/* Like params_body: the members that are asked for as they were written. members lasts as long as the
  * request. */
 bool params_members(struct request *request, struct body_member *members, unsigned count);
 

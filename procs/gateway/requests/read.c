@@ -107,14 +107,14 @@ static bool reads_lease_holds(const struct reads *reads, const struct board_leas
            (lease->lease_end_ns != 0 && reads->wire.now_ns(reads->wire.arg) < lease->lease_end_ns);
 }
 
-static int reads_by_lease(struct reads *reads, read_look_fn *look, void *arg)
+static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_fn *look, void *arg)
 {
     struct board_lease before, after;
     if (board_read_lease(reads->board, &before) != 0 || !reads_lease_holds(reads, &before))
         return E_BUSY;
     uint64_t shown_index = board_read_shown(reads->board, reads->worker);
     uint64_t index = before.commit_index > shown_index ? before.commit_index : shown_index;
-    int error = reads_look(reads, index, look, arg);
+    int error = reads_look(reads, index > least_index ? index : least_index, look, arg);
     if (error != 0)
         return error;
     if (board_read_lease(reads->board, &after) != 0 || after.epoch != before.epoch ||
@@ -127,8 +127,8 @@ int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look
              void *arg)
 {
     if (mode == READ_LINEARIZABLE)
-        return reads_by_lease(reads, look, arg);
-    return reads_look(reads, mode == READ_AT_INDEX ? index : 0, look, arg);
+        return reads_by_lease(reads, index, look, arg);
+    return reads_look(reads, index, look, arg);
 }
 
 /* ---- waiting ---------------------------------------------------------------------------------
@@ -158,7 +158,7 @@ int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode 
     wait->mode = mode;
     wait->state = (uint8_t)read_first_state(mode);
     wait->index = index;
-    if (mode == READ_AT_INDEX && index > reads->wanted_index)
+    if (mode != READ_LINEARIZABLE && index > reads->wanted_index)
         reads->wanted_index = index;
     reads->counts[wait->state]++;
     TAILQ_INSERT_TAIL(&reads->line, wait, line);
@@ -208,14 +208,10 @@ static bool read_has_time(const struct reads *reads, const struct read_wait *wai
     return !wait->needs_time || board_has_cluster_time(reads->board);
 }
 
-static bool read_has_map(struct reads *reads, struct read_wait *wait)
-{
-    return wait->state == READ_WAITS_FOR_MAP && read_has_time(reads, wait);
-}
-
 static bool read_has_index(struct reads *reads, struct read_wait *wait)
 {
-    return wait->state == READ_WAITS_FOR_WORKER && read_has_time(reads, wait) &&
+    return (wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
+           read_has_time(reads, wait) &&
            wait->index <= board_read_applied(reads->board, reads->worker);
 }
 
@@ -240,7 +236,6 @@ static void reads_check_map(struct reads *reads)
     uint64_t applied_index;
     if (!reads_wait_for_worker(reads) || !reads_open_at(reads, &applied_index))
         return;
-    reads_wake(reads, read_has_map, 0);
     reads_wake(reads, read_has_index, 0);
 }
 
@@ -255,7 +250,7 @@ static uint64_t reads_retry_time(const struct reads *reads)
 /* Whether this node has a lease, so that reads can be tried at once. */
 static bool reads_has_lease(struct reads *reads)
 {
-    return reads_by_lease(reads, reads_look_at_nothing, NULL) == 0;
+    return reads_by_lease(reads, 0, reads_look_at_nothing, NULL) == 0;
 }
 
 /* Raft has a worker told when it reaches the index of an answer. A new raft process does not know
@@ -366,7 +361,7 @@ void reads_on_applied(struct reads *reads, uint64_t index)
 
 static void reads_await(struct reads *reads)
 {
-    if (reads->counts[READ_WAITS_FOR_WORKER] == 0)
+    if (!reads_wait_for_worker(reads))
         reads->wanted_index = 0;
     if (!reads_wait_for_worker(reads) || !reads->worker_is_up || reads->await_retry_ns != 0 ||
         (reads->is_awaiting && reads->wanted_index <= reads->awaited_index))
@@ -497,7 +492,8 @@ const char *read_wait_obstacle(const struct reads *reads, const struct read_wait
         return "this node does not know the cluster's time yet";
     switch ((enum read_state)wait->state) {
     case READ_WAITS_FOR_MAP:
-        return "a state worker of this node is starting";
+        return wait->index > 0 ? "a state worker of this node is behind the others"
+                               : "a state worker of this node is starting";
     case READ_WAITS_FOR_WORKER:
         return "this node's data is behind the leader's";
     default:

@@ -36,6 +36,11 @@
  *
  * A stale read (?consistency=stale) consists of steps 2 and 4.
  *
+ * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
+ * may miss another. So a request for a client's data loads board_read_shared when it arrives, and in
+ * every mode A must have reached that, too. The worker gets there without a leader. The index is
+ * loaded once, so later transactions cannot keep the read waiting.
+ *
  * Two maps. Tokens are in storage's map. A request for data in another worker's map reads both
  * maps, one after the other, with the same answer of raft: an index that was taken after the read
  * was requested is valid for both.
@@ -102,13 +107,13 @@ struct reads *reads_new(const struct board *board, const char *folder, enum map_
 void reads_free(struct reads **reads); /* does not call wake */
 
 /* 0: look was called, and the client may get what it read. E_BUSY: not possible now; use
- * read_wait_begin. Also E_IO, E_CORRUPT. index is for READ_AT_INDEX. */
+ * read_wait_begin. Also E_IO, E_CORRUPT. In every mode, the worker must have applied index. */
 int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
              void *arg);
 
 /* The caller sets wake, arg, deadline_ns and needs_time. mode: READ_STALE waits for the map to
- * exist. READ_AT_INDEX is for a read that already has its index from the reads of another worker;
- * the other modes ignore index. E_BUSY: too many reads wait. */
+ * exist and to reach index. READ_AT_INDEX is for a read that already has its index from the reads
+ * of another worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
 int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode mode,
                     uint64_t index);
 void read_wait_end(struct reads *reads,

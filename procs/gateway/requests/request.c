@@ -61,8 +61,11 @@ static int request_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
 
 static int request_read(struct request *request, enum proc worker, read_look_fn *look)
 {
+    uint64_t index = request->index;
+    if (worker == request->worker && request->shared_index > index)
+        index = request->shared_index;
     request->obstacle = request_reads(request->shared, worker);
-    return read_now(request->obstacle, request->mode, request->index, look, request);
+    return read_now(request->obstacle, request->mode, index, look, request);
 }
 
 /* Sets the verdict. E_BUSY: that is not possible now, and the request has to wait at
@@ -80,8 +83,13 @@ static int request_decide(struct request *request)
         (request->verdict == REQUEST_ADMITTED || route->of_both))
         error = request_read(request, PROC_CACHEQ, request_look_there);
     if (error == 0 && route->kind == ROUTE_SUBSCRIBE && request->verdict == REQUEST_ADMITTED)
-        error = request_read(request, route->worker, request_look_at_nothing);
+        error = request_read(request, request->worker, request_look_at_nothing);
     return error;
+}
+
+static void request_write(struct request *request)
+{
+    (request->route->write != NULL ? request->route->write : write_call)(request);
 }
 
 /* The last step, when the reads have succeeded. */
@@ -95,7 +103,7 @@ static void request_handle(struct request *request)
     if (request->verdict == REQUEST_UNKNOWN_TOKEN)
         request_refuse_token(request);
     else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_WRITE)
-        (request->route->write != NULL ? request->route->write : write_call)(request);
+        request_write(request);
     else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_LOCAL)
         request->route->answer(request);
     else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_SUBSCRIBE)
@@ -158,7 +166,34 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
         return;
     }
     request_set_deadline(request);
+    request->worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
+    if (route->right == ROUTE_MAY_READ || route->right == ROUTE_MAY_SUBSCRIBE)
+        request->shared_index = board_read_shared(shared->board, request->worker);
     bool is_linearizable = route->kind == ROUTE_READ || route->kind == ROUTE_SUBSCRIBE;
     request->mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
     request_run(request);
+}
+
+/* ---- calls of a transaction ------------------------------------------------------------------ */
+
+void request_init_call(struct request *call, const struct request *request,
+                       const struct route *route, const struct body_value *object)
+{
+    memset(call, 0, offsetof(struct request, query));
+    call->shared = request->shared;
+    call->http = request->http;
+    call->route = route;
+    call->call = object;
+    call->port = request->port;
+    call->who = request->who;
+    call->age_ms = request->age_ms;
+    call->is_counted = true; /* the transaction counts all its calls at once */
+}
+
+bool request_pack_call(struct request *call)
+{
+    request_admit(call);
+    if (call->verdict == REQUEST_ADMITTED)
+        request_write(call);
+    return call->verdict == REQUEST_ADMITTED;
 }

@@ -12,6 +12,9 @@
  *
  * The struct is in the request's memory pool and is freed with it. A request that waits also has a
  * guard there. When the client has left, the guard's end takes the request out of the tables.
+ *
+ * A call of a transaction is a request of its own for the handlers of its row, so they parse it and
+ * answer it like any other (request_init_call). It never waits, proposes or sends anything.
  */
 #ifndef INSI_GATEWAY_REQUEST_H
 #define INSI_GATEWAY_REQUEST_H
@@ -36,6 +39,7 @@ struct request {
     struct request_shared *shared;
     h2o_req_t *http;
     const struct route *route;
+    const struct body_value *call; /* of a transaction: its JSON object; otherwise NULL */
     enum http_port port;
     uint64_t began_ns; /* when it had arrived completely */
     uint8_t token_hash[SHA256_BYTES];
@@ -43,7 +47,9 @@ struct request {
     uint64_t deadline_ns;
 
     enum read_mode mode;
-    uint64_t index; /* of READ_AT_INDEX */
+    uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
+    enum proc worker;      /* whose data it reads */
+    uint64_t shared_index; /* the last transaction that this data must show (read.h) */
     enum request_verdict verdict;
     bool is_stale;   /* consistency=stale */
     bool is_counted; /* for the rate limit */
@@ -68,7 +74,9 @@ struct request {
 
     struct reply reply;
     void *own;          /* for the handler, in the request's memory */
-    struct slice kept;  /* set by request_keep, in the request's memory */
+    struct slice kept;  /* the key of the command; in the body, or a copy */
+    bool is_list;       /* the answer has a list, even of one item */
+    unsigned items;     /* how many a batch, a list of ids or a pop asks for */
     struct slice key;   /* the client's idempotency key; empty: none */
     uint64_t body_hash; /* with a key: of the body as it arrived */
     uint64_t age_ms;    /* of what the log answered, if that was to an earlier request */
@@ -83,6 +91,33 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
 
 /* arg: a request that waits. */
 bool request_client_has_left(void *arg);
+
+/* ---- for transactions ---- */
+
+/* Makes a request for one call of a transaction. When the row's write() proposes, the command only
+ * stays in shared->command. */
+void request_init_call(struct request *call, const struct request *request,
+                       const struct route *route, const struct body_value *object);
+/* Checks the token's right, and runs the row's write(). False: the call has a refusal. */
+bool request_pack_call(struct request *call);
+/* Refuses a transaction with the refusal of the call at this place. */
+void request_refuse_for_call(struct request *request, const struct request *call, unsigned place);
+
+/* Counts this many requests for a rate limit. False: it has built a refusal. */
+bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count);
+
+/* Packs the beginning of a KEYED command, if the request has an idempotency key. */
+void request_pack_key(const struct request *request, struct pack *pack);
+/* Proposes one entry with a command for each of some workers. */
+void request_propose_all(struct request *request, const struct upload_command *commands,
+                         unsigned count);
+
+/* *first: what the client gets. True: it is the answer to an earlier request with the same key,
+ * and *age_ms is set. */
+bool request_take_replay(const struct inflight_outcome *outcome, struct inflight_outcome *first,
+                         uint64_t *age_ms);
+/* Builds the answer to what the log has decided, as the request's row says. */
+void request_show_outcome(struct request *request, const struct inflight_outcome *outcome);
 
 /* ---- for handlers ---- */
 
@@ -108,6 +143,7 @@ void request_refuse_absent(struct request *request, struct slice key, struct sli
 /* fields: more members of the answer, such as ",\"ttl\":5". */
 void request_refuse_with(struct request *request, enum reply_error error, const char *message,
                          struct slice fields);
+void request_refuse_outcome(struct request *request, int error); /* of base/error.h */
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
 
 /* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
@@ -137,9 +173,6 @@ void request_subscribe(struct request *request, enum proc worker,
                        const struct subscriber_wish *wish);
 /* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */
 bool request_is_for_stream(const struct request *request);
-
-/* Copies bytes into the request's memory: request->kept. */
-void request_keep(struct request *request, struct slice bytes);
 
 /* Sends request->ask to raft. The route's asked() gets the answer. */
 void request_ask(struct request *request);

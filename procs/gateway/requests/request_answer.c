@@ -71,6 +71,16 @@ void request_refuse_absent(struct request *request, struct slice key, struct sli
     request_seal(request, reply_error_status(REPLY_NOT_FOUND));
 }
 
+void request_refuse_for_call(struct request *request, const struct request *call, unsigned place)
+{
+    struct buf *out = request_answer(request);
+    buf_append(out, call->reply.body.base, call->reply.body.len - 1); /* up to the closing brace */
+    buf_printf(out, ",\"call\":%u}", place);
+    request_seal(request, call->reply.status);
+    request->reply.retry_after_s = call->reply.retry_after_s;
+    request->reply.wants_authorization = call->reply.wants_authorization;
+}
+
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns)
 {
     request_refuse(request, REPLY_RATE_LIMITED, message);
@@ -96,7 +106,8 @@ static void request_let_page_retry(struct request *request)
 static void request_count_recent(const struct request *request, uint64_t now_ns)
 {
     enum route_right right = request->route->right;
-    bool is_write = right == ROUTE_MAY_WRITE || right == ROUTE_MAY_PUBLISH;
+    bool is_write =
+        right == ROUTE_MAY_WRITE || right == ROUTE_MAY_PUBLISH || right == ROUTE_BY_CALL;
     bool is_read = right == ROUTE_MAY_READ && request->route->kind == ROUTE_READ;
     if ((is_write || is_read) && !request->may_wait)
         metrics_count_recent(is_write ? RECENT_WRITES : RECENT_READS, now_ns,

@@ -13,7 +13,8 @@
 static bool request_may_have_key(const struct route *route)
 {
     return route->kind == ROUTE_WRITE &&
-           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_PUBLISH);
+           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_PUBLISH ||
+            route->right == ROUTE_BY_CALL);
 }
 
 static bool request_key_is_valid(struct slice key)
@@ -71,6 +72,8 @@ void request_hash_key(const struct request *request, uint8_t out[KEYED_HASH_BYTE
 void request_pack_key(const struct request *request, struct pack *pack)
 {
     uint8_t hash[KEYED_HASH_BYTES];
+    if (request->key.len == 0)
+        return;
     request_hash_key(request, hash);
     const struct command command = {
         .operation = COMMAND_KEYED,
@@ -80,14 +83,14 @@ void request_pack_key(const struct request *request, struct pack *pack)
     CHECK(command_pack(pack, &command) == 0);
 }
 
-bool request_take_replay(struct request *request, const struct inflight_outcome *outcome,
-                         struct inflight_outcome *first)
+bool request_take_replay(const struct inflight_outcome *outcome, struct inflight_outcome *first,
+                         uint64_t *age_ms)
 {
     struct replay replay;
     *first = *outcome;
     if (outcome->error != E_REPLAYED || replay_decode(&replay, outcome->detail) != 0)
         return false;
-    *first = (struct inflight_outcome){replay.error, replay.index, replay.detail};
-    request->age_ms = replay.age_ms;
+    *first = (struct inflight_outcome){replay.error, replay.index, replay.detail, NULL};
+    *age_ms = replay.age_ms;
     return true;
 }

@@ -27,10 +27,6 @@ bool request_check(struct request *request, const char *allow);
 bool request_take_key(struct request *request); /* false: it has built a refusal */
 /* The hash that stands for the key, in its scope and path. */
 void request_hash_key(const struct request *request, uint8_t out[KEYED_HASH_BYTES]);
-void request_pack_key(const struct request *request, struct pack *pack);
-/* *first: what the client gets. True: it is the answer to an earlier request with the same key. */
-bool request_take_replay(struct request *request, const struct inflight_outcome *outcome,
-                         struct inflight_outcome *first);
 
 /* request_token.c */
 bool request_needs_token(const struct request *request);

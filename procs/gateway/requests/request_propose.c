@@ -12,8 +12,7 @@ struct pack *request_command(struct request *request)
     struct request_shared *shared = request->shared;
     loans_clear(&shared->command, SIZE_MAX);
     pack_init_loans(&shared->command_pack, &shared->command);
-    if (request->key.len > 0)
-        request_pack_key(request, &shared->command_pack);
+    request_pack_key(request, &shared->command_pack);
     return &shared->command_pack;
 }
 
@@ -23,7 +22,7 @@ static void request_applied(struct request *request, const struct inflight_outco
     (route->applied != NULL ? route->applied : write_answer)(request, outcome);
 }
 
-static void request_refuse_outcome(struct request *request, int error)
+void request_refuse_outcome(struct request *request, int error)
 {
     const char *message;
     enum reply_error type = reply_of_outcome(error, &message);
@@ -44,7 +43,7 @@ static void request_refuse_outcome(struct request *request, int error)
         request_refuse(request, type, message);
 }
 
-static void request_show_outcome(struct request *request, const struct inflight_outcome *outcome)
+void request_show_outcome(struct request *request, const struct inflight_outcome *outcome)
 {
     if (outcome->error == 0)
         request_applied(request, outcome);
@@ -66,9 +65,13 @@ static void request_on_outcome(void *arg, const struct inflight_outcome *outcome
     request->ticket = 0;
     request->upload = NULL;
     request->pop = NULL;
-    bool is_replay = request_take_replay(request, outcome, &first);
-    request_show_outcome(request, &first);
-    request->reply.is_replay = is_replay;
+    if (request->route->ended != NULL) {
+        request->route->ended(request, outcome);
+    } else {
+        bool is_replay = request_take_replay(outcome, &first, &request->age_ms);
+        request_show_outcome(request, &first);
+        request->reply.is_replay = is_replay;
+    }
     request_send(request);
 }
 
@@ -95,11 +98,13 @@ static bool request_finds_it_broken(struct request *request, enum proc worker)
     return why != NULL;
 }
 
-static int request_upload(struct request *request, enum proc worker)
+static int request_upload(struct request *request, const struct upload_command *commands,
+                          unsigned count)
 {
     struct request_shared *shared = request->shared;
-    const struct upload_wish wish = {.worker = worker,
-                                     .command = &shared->command,
+    const struct upload_wish wish = {.commands = commands,
+                                     .count = count,
+                                     .level = command_level((int)request->route->command),
                                      .patience_ms =
                                          shared->process->config.limits.request_timeout_ms,
                                      .done = request_on_outcome,
@@ -107,13 +112,16 @@ static int request_upload(struct request *request, enum proc worker)
     return upload_begin(shared->uploads, &wish, &request->upload);
 }
 
-static int request_add(struct request *request, enum proc worker)
+static int request_add(struct request *request, const struct upload_command *commands,
+                       unsigned count)
 {
-    struct loans *command = &request->shared->command;
-    CHECK(loans_settle(command) == 0);
-    const struct entry_part part = {worker, buf_slice(&command->own)};
-    const struct inflight_write write = {.parts = &part,
-                                         .part_count = 1,
+    struct entry_part parts[PROC_WORKER_COUNT];
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(loans_settle(commands[i].bytes) == 0);
+        parts[i] = (struct entry_part){commands[i].worker, buf_slice(&commands[i].bytes->own)};
+    }
+    const struct inflight_write write = {.parts = parts,
+                                         .part_count = count,
                                          .origin = request->http->conn->id,
                                          .deadline_ns = request->deadline_ns,
                                          .done = request_on_outcome,
@@ -121,19 +129,34 @@ static int request_add(struct request *request, enum proc worker)
     return inflight_add(request->shared->inflight, &write, &request->ticket);
 }
 
-void request_propose(struct request *request, enum proc worker)
+void request_propose_all(struct request *request, const struct upload_command *commands,
+                         unsigned count)
 {
-    bool is_large = loans_len(&request->shared->command) > UPLOADS_FROM_BYTES;
-    if (request_is_of_outcast(request) || request_finds_it_broken(request, worker) ||
-        request_finds_no_room(request, worker))
+    size_t len = 0;
+    if (request_is_of_outcast(request))
         return;
+    for (unsigned i = 0; i < count; i++) {
+        if (request_finds_it_broken(request, commands[i].worker) ||
+            request_finds_no_room(request, commands[i].worker))
+            return;
+        len += loans_len(commands[i].bytes);
+    }
     request_hold(request);
-    int error = is_large ? request_upload(request, worker) : request_add(request, worker);
+    int error = len > UPLOADS_FROM_BYTES ? request_upload(request, commands, count)
+                                         : request_add(request, commands, count);
     if (error != 0)
         request_refuse_outcome(request, error);
 }
 
-void request_keep(struct request *request, struct slice bytes)
+void request_propose(struct request *request, enum proc worker)
+{
+    const struct upload_command command = {worker, &request->shared->command};
+    if (request->call == NULL)
+        request_propose_all(request, &command, 1);
+}
+
+/* The guard needs the key when the body may be freed already. */
+static void request_keep(struct request *request, struct slice bytes)
 {
     void *copy = h2o_mem_alloc_pool(&request->http->pool, bytes.len);
     memcpy(copy, bytes.data, bytes.len);

@@ -48,21 +48,26 @@ bool request_knows_token(struct request *request)
     return true;
 }
 
-static void request_admit_class(struct request *request)
+bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count)
 {
     const struct config *config = &request->shared->process->config;
     const struct config_rate *rates[RATE_CLASS_COUNT] = {
         [RATE_VALUES] = &config->rate.values,   [RATE_CACHE] = &config->rate.cache,
         [RATE_ATOMICS] = &config->rate.atomics, [RATE_QUEUES] = &config->rate.queues,
         [RATE_EVENTS] = &config->rate.events,   [RATE_SYSTEM] = &config->rate.system};
-    const struct config_rate *rate = rates[request->route->rate_class];
+    const struct config_rate *rate = rates[class];
     const struct rate_limit limit = {rate->limit, rate->burst};
     uint64_t wait_ns = 0;
     if (limit.per_second == 0 ||
-        rate_allow(request->shared->rate, (enum rate_class)request->route->rate_class, &limit,
-                   clock_boot_ns(), &wait_ns))
-        return;
-    request_refuse_later(request, "rate limit reached for this kind of request", wait_ns);
+        rate_allow(request->shared->rate, class, &limit, count, clock_boot_ns(), &wait_ns))
+        return true;
+    if (count > 1 && count > limit.burst) /* waiting would not help */
+        request_refuse(
+            request, REPLY_BATCH_TOO_LARGE,
+            "the transaction has more calls of one kind than the burst of its rate limit");
+    else
+        request_refuse_later(request, "rate limit reached for this kind of request", wait_ns);
+    return false;
 }
 
 /* The token is valid. Checks its right to make this call, and the rate limit. */
@@ -79,5 +84,5 @@ void request_admit(struct request *request)
     if (request->is_counted || request->route->rate_class == ROUTE_UNLIMITED)
         return;
     request->is_counted = true; /* only once, even if the steps start again */
-    request_admit_class(request);
+    request_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
 }

@@ -87,9 +87,22 @@ static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t 
         request_send(request);
         return;
     }
-    request->mode = mode;
-    request->index = index;
+    if (mode != READ_STALE) { /* a wait for the worker alone leaves the mode as it was */
+        request->mode = mode;
+        request->index = mode == READ_AT_INDEX ? index : 0;
+    }
     request_run(request);
+}
+
+/* If the worker has yet to show its part of a transaction, raft cannot help. */
+static int request_begin_wait(struct request *request)
+{
+    const struct request_shared *shared = request->shared;
+    if (request->shared_index > 0 && request->waits_at == request_reads(shared, request->worker) &&
+        board_read_applied(shared->board, request->worker) < request->shared_index)
+        return read_wait_begin(request->waits_at, &request->wait, READ_STALE,
+                               request->shared_index);
+    return read_wait_begin(request->waits_at, &request->wait, request->mode, request->index);
 }
 
 void request_wait_to_read(struct request *request)
@@ -104,7 +117,7 @@ void request_wait_to_read(struct request *request)
     request->wait.deadline_ns = request->deadline_ns;
     request->wait.needs_time = request->route->needs_time;
     request->waits_at = request->obstacle;
-    if (read_wait_begin(request->waits_at, &request->wait, request->mode, request->index) == 0)
+    if (request_begin_wait(request) == 0)
         return;
     request_refuse_later(request, "too many requests are waiting for a leader", 0);
     request_send(request);

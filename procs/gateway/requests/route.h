@@ -29,6 +29,7 @@ enum route_right {
     ROUTE_MAY_WRITE,
     ROUTE_MAY_PUBLISH,
     ROUTE_MAY_SUBSCRIBE,
+    ROUTE_BY_CALL, /* a transaction: each of its calls needs the right of its own row */
     ROUTE_ROOT,
     ROUTE_ROOT_OR_ADMIN /* the root token; on adminBinding none is needed */
 };
@@ -50,7 +51,8 @@ struct route {
     bool is_stream;       /* answers with Server-Sent Events, see request_is_for_stream */
     bool is_for_machines; /* also without /db/api/v1, and on adminBinding */
 
-    /* For a write that write_call reads from the body and write_answer answers (write.h). */
+    /* For a write that write_call reads from the body and write_answer answers (write.h). A
+     * transaction takes the rows whose command it allows, and treats reads like writes. */
     enum command_operation command;
     struct write_field fields[WRITE_FIELDS_MAX];
     struct write_answer_field says[WRITE_FIELDS_MAX];
@@ -59,6 +61,8 @@ struct route {
     /* The optional parameters of a read or a subscription, besides "consistency" (stray.h). */
     const char *parameters[ROUTE_PARAMETERS_MAX];
 
+    /* Returns whose map is read, if that depends on the query. NULL: worker. */
+    enum proc (*worker_of)(const struct request *request);
     /* Builds the answer, or ends with request_ask. */
     void (*answer)(struct request *request);
     /* Builds the answer from the map. After E_IO or E_CORRUPT the caller answers. */
@@ -69,6 +73,8 @@ struct route {
     void (*applied)(struct request *request, const struct inflight_outcome *outcome);
     /* Builds the answer to E_CONFLICT and E_QUEUE_EMPTY. NULL: the general one. */
     void (*refused)(struct request *request, const struct inflight_outcome *outcome);
+    /* Builds the answer to any outcome, in place of request_show_outcome. May be NULL. */
+    void (*ended)(struct request *request, const struct inflight_outcome *outcome);
     /* Ends with request_subscribe or request_ask, or builds an answer. */
     void (*subscribe)(struct request *request);
     /* The subscriber exists: sends the answer, and passes the subscriber to its transport. */

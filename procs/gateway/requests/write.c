@@ -134,18 +134,17 @@ bool write_take(struct request *request, struct command *command)
         if (!write_take_field(request, field, body, (char *)command + field->place))
             return false;
     }
-    return true;
+    if (request->call == NULL || command->wait_ms == 0)
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a transaction cannot wait");
+    return false;
 }
 
 /* ---- to the log and back --------------------------------------------------------------------- */
 
 void write_propose(struct request *request, const struct command *command)
 {
-    for (const struct write_answer_field *field = request->route->says; field->name != NULL;
-         field++) {
-        if (field->says == WRITE_SAYS_KEY)
-            request_keep(request, command->key);
-    }
+    request->kept = command->key;
     if (command_pack(request_command(request), command) == 0)
         request_propose(request, request->route->worker);
     else
@@ -159,12 +158,18 @@ void write_call(struct request *request)
         write_propose(request, &command);
 }
 
+void write_say_index(const struct request *request, struct buf *out, uint64_t index)
+{
+    if (request->call != NULL)
+        return;
+    json_append_name(out, "index");
+    buf_printf(out, "%llu", (unsigned long long)index);
+}
+
 static int write_say(struct buf *out, enum write_result says, struct slice key,
                      const struct inflight_outcome *outcome)
 {
     switch (says) {
-    case WRITE_SAYS_INDEX:
-        return buf_printf(out, "%llu", (unsigned long long)outcome->index);
     case WRITE_SAYS_KEY:
         return json_append_string(out, key);
     case WRITE_SAYS_NUMBER:
@@ -182,9 +187,13 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
     const struct write_answer_field *first = request->route->says;
     struct buf *out = request_answer(request);
     first = first->name != NULL ? first : index;
-    int failed = 0;
+    int failed = buf_append_byte(out, '{');
     for (const struct write_answer_field *field = first; field->name != NULL; field++) {
-        failed |= buf_printf(out, "%c\"%s\":", field == first ? '{' : ',', field->name);
+        if (field->says == WRITE_SAYS_INDEX) {
+            write_say_index(request, out, outcome->index);
+            continue;
+        }
+        failed |= json_append_name(out, field->name);
         failed |= write_say(out, field->says, request->kept, outcome);
     }
     failed |= buf_append_byte(out, '}');

@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct buf;
 struct command;
 struct inflight_outcome;
 struct request;
@@ -60,6 +61,9 @@ void write_call(struct request *request); /* both */
 /* What cache and queues may take: as much as this node's operator allows, or as there is room for
  * on the member that has least. */
 uint64_t write_cache_limit(const struct request_shared *shared);
+
+/* Adds "index" to an open object, except for a call: its transaction has one index for all. */
+void write_say_index(const struct request *request, struct buf *out, uint64_t index);
 
 /* Builds the answer to a write that was applied: {"index":N} if the row names no fields. */
 void write_answer(struct request *request, const struct inflight_outcome *outcome);

@@ -21,11 +21,40 @@
 /* ---- the end of a proposal -------------------------------------------------------------------
  */
 
+static void inflight_free_parts(struct inflight_outcome *parts)
+{
+    for (unsigned i = 0; parts != NULL && i < PROC_WORKER_COUNT; i++)
+        free((void *)parts[i].detail.data);
+    free(parts);
+}
+
+static void slot_keep_result(struct slot *slot, enum proc worker,
+                             const struct inflight_outcome *outcome)
+{
+    const struct slice detail = outcome->detail;
+    if (slot->parts == NULL)
+        slot->parts = mem_alloc(PROC_WORKER_COUNT * sizeof(*slot->parts));
+    struct inflight_outcome *part = &slot->parts[PROC_WORKER_SLOT(worker)];
+    *part = *outcome;
+    part->detail.data = detail.len > 0 ? mem_copy(detail.data, detail.len) : NULL;
+}
+
+void slot_forget_results(struct slot *slot)
+{
+    inflight_free_parts(slot->parts);
+    slot->parts = NULL;
+    slot->waiting = slot->workers;
+    slot->index = 0;
+    slot->error = 0;
+}
+
 void slot_finish(struct inflight *inflight, struct slot *slot, int error, struct slice detail)
 {
     inflight_done_fn *done = slot->done;
     void *arg = slot->arg;
-    const struct inflight_outcome outcome = {error, slot->index, detail};
+    struct inflight_outcome *parts = slot->parts;
+    const struct inflight_outcome outcome = {error, slot->index, detail,
+                                             slot->waiting == 0 ? parts : NULL};
 
     CHECK(slot->is_open);
     slot_park(inflight, slot, false);
@@ -39,6 +68,7 @@ void slot_finish(struct inflight *inflight, struct slot *slot, int error, struct
         inflight->floor++;
     if (done != NULL)
         done(arg, &outcome);
+    inflight_free_parts(parts);
 }
 
 static int slot_deadline_error(const struct slot *slot)
@@ -208,8 +238,10 @@ void inflight_free(struct inflight **inflight_pointer)
     if (inflight == NULL)
         return;
     *inflight_pointer = NULL;
-    for (uint64_t at = inflight->floor; at < inflight->next; at++)
+    for (uint64_t at = inflight->floor; at < inflight->next; at++) {
         free(inflight_slot(inflight, at)->entry);
+        inflight_free_parts(inflight_slot(inflight, at)->parts);
+    }
     free(inflight->slots);
     buf_fini(&inflight->scratch);
     free(inflight);
@@ -406,6 +438,8 @@ void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t se
         slot_begin_to_wait(inflight, slot, outcome);
         return;
     }
+    if (slot->workers != bit)
+        slot_keep_result(slot, worker, outcome);
     slot->waiting &= (uint8_t)~bit;
     slot->index = outcome->index > slot->index ? outcome->index : slot->index;
     slot->error = slot->error != 0 ? slot->error : outcome->error;

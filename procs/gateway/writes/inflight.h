@@ -79,6 +79,9 @@ struct inflight_outcome {
     int error;
     uint64_t index;
     struct slice detail; /* borrowed during the call */
+    /* If the entry has several parts, and all have a result: these results, by PROC_WORKER_SLOT.
+     * Otherwise NULL. Borrowed during the call. */
+    const struct inflight_outcome *parts;
 };
 
 /* Called once, in the loop, but never from within inflight_add. It may call inflight_add. With

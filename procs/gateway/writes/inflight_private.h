@@ -20,6 +20,7 @@ struct slot {
     inflight_done_fn *done; /* NULL: the client has left */
     void *arg;
     uint64_t index;
+    struct inflight_outcome *parts; /* copies of the results of several workers; NULL: none */
     uint32_t alive;
     uint32_t level; /* the lowest level that has its commands */
     uint16_t origin;
@@ -96,6 +97,9 @@ static inline void slot_set_alive(struct inflight *inflight, struct slot *slot, 
     inflight->alive_count += alive - slot->alive;
     slot->alive = alive;
 }
+
+/* Forgets the results that some workers have sent, and waits for all of them again. */
+void slot_forget_results(struct slot *slot);
 
 /* Ends the proposal and calls done. */
 void slot_finish(struct inflight *inflight, struct slot *slot, int error, struct slice detail);

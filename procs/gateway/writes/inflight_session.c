@@ -144,6 +144,7 @@ void inflight_renew(struct inflight *inflight, uint64_t session)
         size_t old_len = slot->len;
         CHECK(entry_decode(&entry, slice_of(old, old_len)) == 0);
         entry.session = session;
+        slot_forget_results(slot); /* the other workers have aborted their parts */
         CHECK(inflight_encode(inflight, &entry, slot) == 0);
         inflight->bytes += slot->len - old_len;
         slot_park(inflight, slot, true);

@@ -139,7 +139,8 @@ static void pop_on_cancelled(void *arg, const struct inflight_outcome *outcome)
     struct pops *pops = pop->pops;
     pop->cancel_ticket = 0;
     if (outcome->error == 0) {
-        pop_settle(pop, &(struct inflight_outcome){E_QUEUE_EMPTY, outcome->index, outcome->detail});
+        pop_settle(
+            pop, &(struct inflight_outcome){E_QUEUE_EMPTY, outcome->index, outcome->detail, NULL});
     } else if (pops_was_applied(outcome->error)) {
         pop_set_state(pop, POP_FEEDING);
         inflight_await_final(pop->session->inflight, pop->ticket,

@@ -12,22 +12,29 @@
 #define UPLOADS_FORGET_NS (10 * NS_PER_S) /* the quickest answer counts for this long */
 
 enum upload_phase {
-    UPLOAD_ASKS,  /* its first piece asks the workers for room */
+    UPLOAD_ASKS,  /* the first piece of each part asks its worker for room */
     UPLOAD_SENDS, /* it sends the other pieces */
     UPLOAD_WHOLE, /* the cluster's level has no pieces yet: sends the command as one entry */
     UPLOAD_RUNS,  /* the complete command is proposed */
     UPLOAD_FAILED /* ends when its last piece has an outcome */
 };
 
+struct upload_part {
+    enum proc worker;
+    struct loans command;
+    size_t len;    /* of the command; 0: it is small, and needs no pieces */
+    size_t offset; /* of the next piece */
+};
+
 struct upload {
     struct uploads *uploads;
     struct upload *next; /* in a ring, in the order of their turns */
     enum upload_phase phase;
-    enum proc worker;
-    struct loans command;
-    size_t len; /* of the command */
+    struct upload_part parts[PROC_WORKER_COUNT];
+    unsigned count;
+    size_t len; /* of all commands */
+    uint32_t level;
     uint64_t id;
-    size_t offset; /* of the next piece */
     uint64_t patience_ms;
     uint64_t deadline_ns; /* until then the next piece must be accepted */
     uint64_t ask_ns;      /* when to ask for room again; 0: no need */
@@ -39,6 +46,7 @@ struct upload {
 
 struct upload_piece { /* one that is under way */
     struct upload *upload;
+    struct upload_part *part;
     size_t bytes;
     uint64_t sent_ns;
 };
@@ -111,21 +119,22 @@ static void uploads_remove(struct uploads *uploads, struct upload *upload)
 
 static void upload_free(struct upload *upload)
 {
-    loans_fini(&upload->command);
+    for (unsigned i = 0; i < upload->count; i++)
+        loans_fini(&upload->parts[i].command);
     free(upload);
 }
 
 /* ---- proposals -------------------------------------------------------------------------------
  */
 
-static int upload_propose_bytes(struct upload *upload, struct slice command, uint64_t extra_ms,
-                                inflight_done_fn *done, void *arg)
+static int upload_propose_entry(struct upload *upload, const struct entry_part *parts,
+                                unsigned count, uint64_t extra_ms, inflight_done_fn *done,
+                                void *arg)
 {
     struct uploads *uploads = upload->uploads;
     uint64_t ticket, patience_ms = upload->patience_ms + extra_ms;
-    const struct entry_part part = {upload->worker, command};
-    const struct inflight_write write = {.parts = &part,
-                                         .part_count = 1,
+    const struct inflight_write write = {.parts = parts,
+                                         .part_count = count,
                                          .origin = INFLIGHT_NO_ORIGIN,
                                          .deadline_ns =
                                              uploads_now(uploads) + patience_ms * NS_PER_MS,
@@ -134,13 +143,14 @@ static int upload_propose_bytes(struct upload *upload, struct slice command, uin
     return inflight_add(uploads->inflight, &write, &ticket);
 }
 
-static int upload_propose(struct upload *upload, const struct command *command, uint64_t extra_ms,
+static int upload_propose(struct upload *upload, enum proc worker, const struct command *command,
                           inflight_done_fn *done, void *arg)
 {
     struct buf *scratch = &upload->uploads->scratch;
     buf_clear(scratch);
     CHECK(command_encode(scratch, command) == 0);
-    return upload_propose_bytes(upload, buf_slice(scratch), extra_ms, done, arg);
+    const struct entry_part part = {worker, buf_slice(scratch)};
+    return upload_propose_entry(upload, &part, 1, 0, done, arg);
 }
 
 static void upload_end(struct upload *upload, const struct inflight_outcome *outcome)
@@ -159,8 +169,10 @@ static void upload_give_up(struct upload *upload)
 {
     const struct command drop = {.operation = COMMAND_PIECE_DROP, .pieces = upload->id};
     const struct inflight_outcome outcome = {.error = upload->error};
-    if (upload->offset > 0)
-        (void)upload_propose(upload, &drop, 0, NULL, NULL);
+    for (unsigned i = 0; i < upload->count; i++) {
+        if (upload->parts[i].offset > 0)
+            (void)upload_propose(upload, upload->parts[i].worker, &drop, NULL, NULL);
+    }
     upload_end(upload, &outcome);
 }
 
@@ -192,25 +204,37 @@ static void upload_on_run(void *arg, const struct inflight_outcome *outcome)
     upload_end(upload, &shown);
 }
 
-static int upload_run(struct upload *upload)
-{
-    const struct command run = {
-        .operation = COMMAND_PIECE_RUN, .pieces = upload->id, .total_bytes = upload->len};
-    int error = upload_propose(upload, &run, upload_extra_ms(upload), upload_on_run, upload);
-    if (error == 0)
-        upload->phase = UPLOAD_RUNS;
-    return error;
-}
-
+/* Proposes one entry with the commands that the parts hold now. */
 static int upload_send_whole(struct upload *upload)
 {
-    int error = loans_settle(&upload->command);
+    struct entry_part parts[PROC_WORKER_COUNT];
+    int error = 0;
+    for (unsigned i = 0; i < upload->count && error == 0; i++) {
+        struct upload_part *part = &upload->parts[i];
+        error = loans_settle(&part->command);
+        parts[i] = (struct entry_part){part->worker, buf_slice(&part->command.own)};
+    }
     if (error == 0)
-        error = upload_propose_bytes(upload, buf_slice(&upload->command.own),
-                                     upload_extra_ms(upload), upload_on_run, upload);
+        error = upload_propose_entry(upload, parts, upload->count, upload_extra_ms(upload),
+                                     upload_on_run, upload);
     if (error == 0)
         upload->phase = UPLOAD_RUNS;
     return error == E_TOO_LARGE ? E_UPGRADE_PENDING : error;
+}
+
+/* The workers have all pieces, so a PIECE_RUN takes the place of each large command. */
+static int upload_run(struct upload *upload)
+{
+    for (unsigned i = 0; i < upload->count; i++) {
+        struct upload_part *part = &upload->parts[i];
+        const struct command run = {
+            .operation = COMMAND_PIECE_RUN, .pieces = upload->id, .total_bytes = part->len};
+        if (part->len == 0)
+            continue;
+        loans_clear(&part->command, 0);
+        CHECK(command_encode(&part->command.own, &run) == 0);
+    }
+    return upload_send_whole(upload);
 }
 
 /* ---- pieces ----------------------------------------------------------------------------------
@@ -218,26 +242,43 @@ static int upload_send_whole(struct upload *upload)
 
 static void uploads_pump(struct uploads *uploads);
 
+/* Returns the part that has sent the smallest share of its pieces. NULL: all are sent. */
+static struct upload_part *upload_next_part(struct upload *upload)
+{
+    struct upload_part *next = NULL;
+    for (unsigned i = 0; i < upload->count; i++) {
+        struct upload_part *part = &upload->parts[i];
+        if (part->offset < part->len &&
+            (next == NULL || part->offset * next->len < next->offset * part->len))
+            next = part;
+    }
+    return next;
+}
+
 /* Only the first piece can be refused for lack of room (procs/worker/pieces.h, rule 1). */
-static void upload_ask_again(struct upload *upload, int error)
+static void upload_ask_again(struct upload *upload, struct upload_part *part, int error)
 {
     uint64_t now_ns = uploads_now(upload->uploads);
     if (now_ns >= upload->deadline_ns) {
         upload_fail(upload, error);
         return;
     }
-    upload->offset = 0;
+    part->offset = 0;
     upload->ask_ns = now_ns + UPLOADS_AGAIN_MS * NS_PER_MS;
 }
 
-/* A piece has an outcome. */
-static void upload_go_on(struct upload *upload, int error)
+/* A piece has an outcome. If it was applied, this node knows the cluster's level. */
+static void upload_go_on(struct upload *upload, struct upload_part *part, int error)
 {
-    if (error == 0 && upload->phase != UPLOAD_FAILED) {
-        upload->phase = UPLOAD_SENDS;
+    const struct inflight_wire *wire = &upload->uploads->wire;
+    if (error == 0 && wire->level(wire->arg) < upload->level) {
+        upload_fail(upload, E_UPGRADE_PENDING);
+    } else if (error == 0 && upload->phase != UPLOAD_FAILED) {
+        const struct upload_part *next = upload_next_part(upload);
+        upload->phase = next != NULL && next->offset == 0 ? UPLOAD_ASKS : UPLOAD_SENDS;
         upload->deadline_ns = uploads_now(upload->uploads) + upload->patience_ms * NS_PER_MS;
     } else if (error == E_BUSY && upload->phase == UPLOAD_ASKS) {
-        upload_ask_again(upload, error);
+        upload_ask_again(upload, part, error);
     } else if (error == E_UPGRADE_PENDING && upload->phase == UPLOAD_ASKS) {
         upload->phase = UPLOAD_WHOLE;
     } else {
@@ -254,32 +295,33 @@ static void upload_on_piece(void *arg, const struct inflight_outcome *outcome)
     uploads->flying_bytes -= piece->bytes;
     if (outcome->error == 0)
         uploads_note_answer(uploads, piece);
+    upload_go_on(upload, piece->part, outcome->error);
     free(piece);
-    upload_go_on(upload, outcome->error);
     uploads_pump(uploads);
 }
 
-static int upload_send(struct upload *upload)
+static int upload_send(struct upload *upload, struct upload_part *part)
 {
     struct uploads *uploads = upload->uploads;
-    size_t rest = upload->len - upload->offset;
+    size_t rest = part->len - part->offset;
     struct upload_piece *piece = mem_alloc(sizeof(*piece));
     *piece = (struct upload_piece){.upload = upload,
+                                   .part = part,
                                    .bytes = rest < COMMAND_PIECE_BYTES ? rest : COMMAND_PIECE_BYTES,
                                    .sent_ns = uploads_now(uploads)};
     const struct command put = {.operation = COMMAND_PIECE_PUT,
                                 .pieces = upload->id,
-                                .total_bytes = upload->len,
-                                .offset = upload->offset,
+                                .total_bytes = part->len,
+                                .offset = part->offset,
                                 .value = slice_of(uploads->piece, piece->bytes)};
-    loans_read(&upload->command, upload->offset, uploads->piece, piece->bytes);
-    int error = upload_propose(upload, &put, 0, upload_on_piece, piece);
+    loans_read(&part->command, part->offset, uploads->piece, piece->bytes);
+    int error = upload_propose(upload, part->worker, &put, upload_on_piece, piece);
     if (error != 0) {
         free(piece);
         return error;
     }
     upload->ask_ns = 0;
-    upload->offset += piece->bytes;
+    part->offset += piece->bytes;
     upload->flying++;
     uploads->flying_bytes += piece->bytes;
     return 0;
@@ -290,19 +332,20 @@ static int upload_do(struct upload *upload)
 {
     if (upload->phase == UPLOAD_WHOLE)
         return upload_send_whole(upload);
-    if (upload->offset == upload->len)
+    struct upload_part *part = upload_next_part(upload);
+    if (part == NULL)
         return upload_run(upload);
-    int error = upload_send(upload);
+    int error = upload_send(upload, part);
     if (error != E_UPGRADE_PENDING)
         return error;
     upload->phase = UPLOAD_WHOLE;
     return upload_send_whole(upload);
 }
 
-static bool upload_has_work(const struct upload *upload)
+static bool upload_has_work(struct upload *upload)
 {
     const struct uploads *uploads = upload->uploads;
-    bool has_sent_all = upload->offset == upload->len;
+    bool has_sent_all = upload_next_part(upload) == NULL;
     switch (upload->phase) {
     case UPLOAD_ASKS: /* whatever is under way, so that a refusal comes in time */
         return upload->flying == 0 && upload->ask_ns <= uploads_now(uploads);
@@ -369,19 +412,32 @@ void uploads_free(struct uploads **uploads_pointer)
     free(uploads);
 }
 
+static void upload_take_part(struct upload *upload, const struct upload_command *command,
+                             bool is_alone)
+{
+    size_t len = loans_len(command->bytes);
+    upload->parts[upload->count++] =
+        (struct upload_part){.worker = command->worker,
+                             .command = *command->bytes,
+                             .len = is_alone || len > COMMAND_PIECE_BYTES ? len : 0};
+    loans_init(command->bytes, command->bytes->own.max);
+}
+
 int upload_begin(struct uploads *uploads, const struct upload_wish *wish, struct upload **out)
 {
     *out = NULL;
-    size_t len = loans_len(wish->command);
-    CHECK(len > 0 && len <= LIMIT_COMMAND_BYTES);
+    size_t len = 0;
+    for (unsigned i = 0; i < wish->count; i++)
+        len += loans_len(wish->commands[i].bytes);
+    CHECK(wish->count <= PROC_WORKER_COUNT && len > 0 && len <= LIMIT_COMMAND_BYTES);
     if (uploads->bytes + len > UPLOADS_BYTES)
         return E_BUSY;
     struct upload *upload = mem_alloc(sizeof(*upload));
     upload->uploads = uploads;
-    upload->worker = wish->worker;
+    upload->level = wish->level;
     upload->len = len;
-    upload->command = *wish->command;
-    loans_init(wish->command, upload->command.own.max);
+    for (unsigned i = 0; i < wish->count; i++)
+        upload_take_part(upload, &wish->commands[i], wish->count == 1);
     while (upload->id == 0)
         token_random(&upload->id, sizeof(upload->id));
     upload->patience_ms = wish->patience_ms;

@@ -6,6 +6,9 @@
  * answer may take UPLOADS_SLOW_MS longer than the quickest one did. A slow disk, network or node
  * gets fewer bytes at a time. Uploads take turns, piece by piece.
  *
+ * A transaction has a command for each of its workers. Those of more than one piece travel side by
+ * side, so that no worker takes its pieces for abandoned. The small ones go with the last entry.
+ *
  * If the cluster's level has no pieces yet (docs/design.md), the command goes as one entry, or ends
  * with E_UPGRADE_PENDING if it is too large for one.
  *
@@ -32,10 +35,16 @@
 struct uploads;
 struct upload;
 
-struct upload_wish {
+struct upload_command {
     enum proc worker;
-    struct loans
-        *command; /* emptied by upload_begin; lent bytes must stay until done or upload_leave */
+    /* Emptied by upload_begin. Lent bytes must stay until done or upload_leave. */
+    struct loans *bytes;
+};
+
+struct upload_wish {
+    const struct upload_command *commands; /* of one entry; if several, not all are small */
+    unsigned count;
+    uint32_t level; /* that the commands need; their pieces do not show it */
     uint64_t patience_ms;
     /* Called once, in the loop, but never from within upload_begin; outcomes as in inflight.h. */
     inflight_done_fn *done;

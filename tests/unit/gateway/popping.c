@@ -78,7 +78,7 @@ void popping_stop(void)
 
 void result(const struct sent *sent, int error, const char *item)
 {
-    const struct inflight_outcome outcome = {error, ++rig.index, slice_text(item)};
+    const struct inflight_outcome outcome = {error, ++rig.index, slice_text(item), NULL};
     pops_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &outcome);
 }
 
@@ -86,7 +86,7 @@ void serve(void)
 {
     for (; rig.served < rig.sent_count; rig.served++) {
         const struct sent sent = rig.sent[rig.served];
-        const struct inflight_outcome opened = {0, 1, slice_of(NULL, 0)};
+        const struct inflight_outcome opened = {0, 1, slice_of(NULL, 0), NULL};
         if (sent.operation != COMMAND_SESSION_OPEN)
             continue;
         for (int worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)

@@ -17,7 +17,7 @@ Test(inflight, a_write_is_proposed_at_once_and_ends_with_its_result)
     uint64_t ticket = writes_add(&told);
     cr_assert_eq(writes_last()->sequence, ticket);
     cr_assert_eq(writes_last()->session, SESSION);
-    const struct inflight_outcome outcome = {0, 42, slice_text("7")};
+    const struct inflight_outcome outcome = {0, 42, slice_text("7"), NULL};
     inflight_on_result(writes.inflight, PROC_STORAGE, SESSION, ticket, &outcome);
     writes_expect_told(&told, 0);
     cr_assert_eq(told.index, 42);

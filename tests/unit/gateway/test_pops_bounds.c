@@ -25,7 +25,7 @@ Test(pops_bounds, a_long_wait_does_not_use_up_the_window_for_others)
 Test(pops_bounds, a_long_wait_does_not_have_the_worker_keep_what_others_pop)
 {
     static char item[1 << 20];
-    const struct inflight_outcome large = {0, 1, slice_of(item, sizeof(item))};
+    const struct inflight_outcome large = {0, 1, slice_of(item, sizeof(item)), NULL};
     struct client patient, other;
     uint64_t waits_in = begin_waiting(&patient, 60000).session, there = 0;
     for (unsigned i = 0; i < 100; i++) {
@@ -110,7 +110,7 @@ static unsigned kept(void)
 
 static void feed_large(const struct sent *sent)
 {
-    const struct inflight_outcome large = {0, 1, slice_of(large_item, sizeof(large_item))};
+    const struct inflight_outcome large = {0, 1, slice_of(large_item, sizeof(large_item)), NULL};
     struct keeper *keeper = keeper_of(sent->session);
     keeper->sequences[keeper->count++] = sent->sequence;
     pops_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &large);

@@ -38,7 +38,7 @@ static unsigned pass(enum rate_class class, const struct rate_limit *limit, uint
     uint64_t wait_ns;
     unsigned passed = 0;
     for (unsigned i = 0; i < tries; i++)
-        passed += rate_allow(rate, class, limit, now_ns, &wait_ns);
+        passed += rate_allow(rate, class, limit, 1, now_ns, &wait_ns);
     return passed;
 }
 
@@ -53,7 +53,7 @@ Test(rate, a_burst_passes_at_once_and_then_one_at_a_time)
     const struct rate_limit limit = {10, 5};
     uint64_t now_ns = 100 * NS_PER_S, wait_ns;
     cr_expect_eq(pass(RATE_VALUES, &limit, now_ns, 100), 5);
-    cr_expect_not(rate_allow(rate, RATE_VALUES, &limit, now_ns, &wait_ns));
+    cr_expect_not(rate_allow(rate, RATE_VALUES, &limit, 1, now_ns, &wait_ns));
     cr_expect_eq(wait_ns, NS_PER_S / 10);
     cr_expect_eq(pass(RATE_VALUES, &limit, now_ns + wait_ns - 1, 10), 0);
     cr_expect_eq(pass(RATE_VALUES, &limit, now_ns + wait_ns, 10), 1);
@@ -104,7 +104,7 @@ Test(rate, several_processes_share_one_limit)
             unsigned passed = 0;
             if (rate_open(&own, path) == 0) {
                 for (unsigned j = 0; j < 1000; j++)
-                    passed += rate_allow(own, RATE_VALUES, &limit, now_ns, &wait_ns);
+                    passed += rate_allow(own, RATE_VALUES, &limit, 1, now_ns, &wait_ns);
             }
             ssize_t written = write(pipes[1], &passed, sizeof(passed));
             _exit(written == (ssize_t)sizeof(passed) ? 0 : 1);

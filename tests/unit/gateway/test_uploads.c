@@ -134,7 +134,7 @@ static void arrive(const struct on_its_way *one)
     int *applied = &fake.applied[entry.sequence];
     if (*applied == 0)
         *applied = 1 + apply(&command);
-    const struct inflight_outcome outcome = {*applied - 1, ++fake.index, slice_of(NULL, 0)};
+    const struct inflight_outcome outcome = {*applied - 1, ++fake.index, slice_of(NULL, 0), NULL};
     for (uint32_t i = 0; i < entry.part_count; i++)
         inflight_on_result(fake.inflight, entry.parts[i].worker, SESSION, entry.sequence, &outcome);
 }
@@ -273,11 +273,9 @@ static int begin(struct buf bytes, struct told *told, struct upload **upload)
     loans_init(&command, LIMIT_COMMAND_BYTES);
     cr_assert_eq(buf_append(&command.own, bytes.data, half), 0);
     loans_lend(&command, slice_of(bytes.data + half, bytes.len - half));
-    const struct upload_wish wish = {.worker = PROC_STORAGE,
-                                     .command = &command,
-                                     .patience_ms = PATIENCE_MS,
-                                     .done = on_done,
-                                     .arg = told};
+    const struct upload_command part = {PROC_STORAGE, &command};
+    const struct upload_wish wish = {
+        .commands = &part, .count = 1, .patience_ms = PATIENCE_MS, .done = on_done, .arg = told};
     *told = (struct told){.body = bytes};
     int error = upload_begin(fake.uploads, &wish, upload);
     cr_assert_eq(loans_len(&command), error == 0 ? 0 : bytes.len);

@@ -115,7 +115,7 @@ uint64_t writes_add(struct told *told)
 
 void writes_result(enum proc worker, uint64_t sequence, uint64_t index, int error)
 {
-    const struct inflight_outcome outcome = {error, index, slice_of(NULL, 0)};
+    const struct inflight_outcome outcome = {error, index, slice_of(NULL, 0), NULL};
     inflight_on_result(writes.inflight, worker, writes.session, sequence, &outcome);
 }
 

@@ -1,0 +1,190 @@
+/* transactions.c - see transactions.h: from the body to one entry of the log. */
+#include "procs/gateway/calls/transactions.h"
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "ipc/transaction.h"
+#include "procs/gateway/calls/handlers.h"
+#include "procs/gateway/calls/routes.h"
+#include "procs/gateway/requests/params.h"
+#include "shm/metrics.h"
+
+#define TRANSACTIONS_ITEMS 5000
+#define TRANSACTIONS_MARKS (3 * BODY_VALUES_MAX) /* enough for the most calls and items together */
+#define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
+
+_Static_assert(LIMIT_BATCH_ITEMS == TRANSACTION_CALLS, "params_array bounds the calls");
+
+/* ---- the body -------------------------------------------------------------------------------- */
+
+static void transactions_on_gone(void *memory)
+{
+    struct transaction *transaction = memory;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        loans_fini(&transaction->lists[i]);
+}
+
+static struct transaction *transactions_new(struct request *request, const struct body_value *calls)
+{
+    size_t bytes = sizeof(struct transaction) + body_count(calls) * sizeof(struct transaction_call);
+    struct transaction *transaction =
+        h2o_mem_alloc_shared(&request->http->pool, bytes, transactions_on_gone);
+    *transaction = (struct transaction){.next = body_first(calls), .end = body_next(calls)};
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        loans_init(&transaction->lists[i], LIMIT_COMMAND_BYTES);
+    return transaction;
+}
+
+/* NULL: the request is refused, or needs another step. */
+static struct transaction *transactions_parse(struct request *request)
+{
+    struct body *body = &request->body;
+    if (request->steps == 0) {
+        body_begin(body, &request->http->pool, request->http->entity.base,
+                   request->http->entity.len);
+        body_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
+        body->most_marks = TRANSACTIONS_MARKS;
+    }
+    if (!params_parse(request, REPLY_BATCH_TOO_LARGE))
+        return NULL;
+    const struct body_value *calls = params_array(request, body_root(body), "do");
+    return calls != NULL ? transactions_new(request, calls) : NULL;
+}
+
+/* ---- the calls ------------------------------------------------------------------------------- */
+
+static const struct route *transactions_find_check(struct request *call)
+{
+    const struct body_value *named = body_find(call->call, "of");
+    struct slice text = slice_of(NULL, 0);
+    enum change_of of = CHANGE_OF_VALUES;
+    if (body_find(call->call, "lock") != NULL)
+        return &routes_lock_check;
+    body_text(named, &text);
+    return named == NULL || params_of(call, text, &of) ? &routes_key_checks[of] : NULL;
+}
+
+/* NULL after a refusal. */
+static const struct route *transactions_find_route(struct request *call)
+{
+    struct slice path;
+    if (!body_text(body_find(call->call, "call"), &path) || path.len > LIMIT_KEY_BYTES) {
+        request_refuse(
+            call, REPLY_BAD_REQUEST,
+            "each item of 'do' must be an object whose 'call' is a path, such as '/set'");
+        return NULL;
+    }
+    if (slice_equal(path, slice_text("/check")))
+        return transactions_find_check(call);
+    const struct route *route = routes_find_call(path);
+    if (route == NULL)
+        request_refuse_about(call, REPLY_BAD_REQUEST, "'", path,
+                             "' is not a call that a transaction can have, such as '/set'");
+    return route;
+}
+
+/* Adds the call that has just packed its command. False: the call has a refusal. */
+static bool transactions_add(struct transaction *transaction, struct request *call)
+{
+    const struct route *route = call->route;
+    struct pack pack;
+    transaction->items += call->items;
+    if (transaction->items > TRANSACTIONS_ITEMS) {
+        request_refuse(call, REPLY_BATCH_TOO_LARGE,
+                       "the batches, ids and pops of the transaction have more than 5000 items");
+        return false;
+    }
+    pack_init_loans(&pack, &transaction->lists[PROC_WORKER_SLOT(route->worker)]);
+    pack_loans(&pack, &call->shared->command);
+    CHECK(pack_result(&pack) == 0); /* a command may be twice as large as a body */
+    transaction->workers |= PROC_WORKER_BIT(route->worker);
+    transaction->rated[route->rate_class]++;
+    transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
+    transaction->calls[transaction->count++] =
+        (struct transaction_call){route, call->call, call->kept, call->is_list};
+    return true;
+}
+
+/* False: the request is refused, or needs another step. */
+static bool transactions_take_calls(struct request *request, struct transaction *transaction)
+{
+    uint64_t until_ns = clock_boot_ns() + STEP_NS;
+    do {
+        struct request call;
+        request_init_call(&call, request, request->route, transaction->next);
+        call.route = transactions_find_route(&call);
+        if (call.route == NULL || !request_pack_call(&call) ||
+            !transactions_add(transaction, &call)) {
+            request_refuse_for_call(request, &call, transaction->count);
+            return false;
+        }
+        transaction->next = body_next(transaction->next);
+        if (transaction->next == transaction->end)
+            return true;
+    } while (clock_boot_ns() < until_ns);
+    request_again(request);
+    return false;
+}
+
+static bool transactions_pass_limiters(struct request *request,
+                                       const struct transaction *transaction)
+{
+    for (unsigned i = 0; i < RATE_CLASS_COUNT; i++) {
+        if (transaction->rated[i] > 0 &&
+            !request_pass_limiter(request, (enum rate_class)i, transaction->rated[i]))
+            return false;
+    }
+    return true;
+}
+
+/* ---- the entry ------------------------------------------------------------------------------- */
+
+/* Replaces a list of calls with the command that holds it. */
+static void transactions_make_part(const struct request *request, struct loans *list)
+{
+    struct loans part;
+    struct pack pack;
+    loans_init(&part, LIMIT_COMMAND_BYTES);
+    pack_init_loans(&pack, &part);
+    request_pack_key(request, &pack);
+    transaction_pack(&pack, &request->who.scope, list);
+    CHECK(pack_result(&pack) == 0);
+    loans_fini(list);
+    *list = part;
+}
+
+static void transactions_propose(struct request *request, struct transaction *transaction)
+{
+    struct upload_command parts[PROC_WORKER_COUNT];
+    unsigned count = 0;
+    if (!transaction->writes)
+        request->key = slice_of(NULL, 0);
+    /* Another body may concern other workers. One worker must see both to find the key reused. */
+    if (request->key.len > 0)
+        transaction->workers |= PROC_WORKER_BIT(PROC_STORAGE);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        struct loans *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
+        if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
+            continue;
+        transactions_make_part(request, list);
+        parts[count++] = (struct upload_command){worker, list};
+    }
+    request_propose_all(request, parts, count);
+    if (request->verdict == REQUEST_ANSWERED)
+        return;
+    metric_size(&metrics->transaction_calls, transaction->count);
+    metric_add(&metrics->transactions_shared_total, count > 1);
+}
+
+void call_transaction(struct request *request)
+{
+    if (request->own == NULL)
+        request->own = transactions_parse(request);
+    struct transaction *transaction = request->own;
+    if (transaction != NULL && transactions_take_calls(request, transaction)) {
+        if (transactions_pass_limiters(request, transaction))
+            transactions_propose(request, transaction);
+    } else if (request->verdict == REQUEST_ANSWERED) {
+        request_pass_limiter(request, RATE_VALUES, 1); /* bad requests count, as for other calls */
+    }
+}

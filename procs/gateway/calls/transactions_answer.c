@@ -1,0 +1,175 @@
+/* transactions_answer.c - see transactions.h: makes one answer of the results of all parts. */
+#include "base/error.h"
+#include "ipc/transaction.h"
+#include "procs/gateway/calls/handlers.h"
+#include "procs/gateway/calls/transactions.h"
+#include "shm/metrics.h"
+
+#define TRANSACTIONS_NO_CALL TRANSACTION_CALLS
+
+/* What a worker says of its part. The first in this order decides the answer. */
+enum part_rank {
+    PART_KEY_REUSED, /* said by storage, which knows the key of every applied transaction */
+    PART_REPLAYED, /* a worker that aborted has not remembered the key, and may now say anything */
+    PART_FAILED,   /* as a whole */
+    PART_REFUSED,  /* because of one call */
+    PART_ABORTED,
+    PART_APPLIED,
+    PART_NONE /* the worker had no part */
+};
+
+struct part_result {
+    enum part_rank rank;
+    struct inflight_outcome outcome; /* of a replay: the first one; of a refusal: the call's */
+    unsigned call; /* the client's place of the refused call, or TRANSACTIONS_NO_CALL */
+    uint64_t age_ms;
+};
+
+/* ---- which result counts --------------------------------------------------------------------- */
+
+/* Turns a place in a worker's part into the place in the client's list. */
+static unsigned transactions_place(const struct transaction *transaction, enum proc worker,
+                                   uint64_t place)
+{
+    for (unsigned i = 0; i < transaction->count; i++) {
+        if (transaction->calls[i].route->worker == worker && place-- == 0)
+            return i;
+    }
+    return TRANSACTIONS_NO_CALL;
+}
+
+static enum part_rank transactions_rank(enum proc worker, int error, unsigned call)
+{
+    switch (error) {
+    case 0:
+        return PART_APPLIED;
+    case E_ABORTED:
+        return PART_ABORTED;
+    case E_REPLAYED:
+        return PART_REPLAYED;
+    case E_KEY_REUSED:
+        return worker == PROC_STORAGE ? PART_KEY_REUSED : PART_FAILED;
+    default:
+        return call != TRANSACTIONS_NO_CALL ? PART_REFUSED : PART_FAILED;
+    }
+}
+
+static struct part_result transactions_read_result(const struct transaction *transaction,
+                                                   enum proc worker,
+                                                   const struct inflight_outcome *outcome)
+{
+    struct part_result result = {.rank = PART_NONE, .call = TRANSACTIONS_NO_CALL};
+    struct transaction_refusal refusal;
+    if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
+        return result;
+    if (outcome->parts != NULL)
+        outcome = &outcome->parts[PROC_WORKER_SLOT(worker)];
+    request_take_replay(outcome, &result.outcome, &result.age_ms);
+    if (result.outcome.error != 0 && result.outcome.detail.len > 0 &&
+        transaction_refusal_decode(&refusal, result.outcome.detail) == 0) {
+        result.call = transactions_place(transaction, worker, refusal.call);
+        result.outcome.detail = refusal.detail;
+    }
+    result.rank = transactions_rank(worker, outcome->error, result.call);
+    return result;
+}
+
+static bool transactions_precedes(const struct part_result *one, const struct part_result *other)
+{
+    if (one->rank != other->rank)
+        return one->rank < other->rank;
+    if (one->rank == PART_REPLAYED && one->outcome.index != other->outcome.index)
+        return one->outcome.index < other->outcome.index;
+    return one->call < other->call;
+}
+
+/* A success needs the results of all parts, and an error must not hide a part that was applied. */
+static bool transactions_is_certain(const struct part_result *results,
+                                    const struct part_result *first)
+{
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        const struct part_result *result = &results[i];
+        bool is_missing = result->rank != PART_NONE &&
+                          (result->outcome.error != 0 || result->rank != first->rank);
+        if (first->outcome.error == 0 ? is_missing : result->rank == PART_APPLIED)
+            return false;
+    }
+    return first->outcome.error != E_ABORTED;
+}
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+/* Lets the row of the call at this place build its answer, in *call. */
+static void transactions_answer_call(struct request *call, const struct request *request,
+                                     unsigned place, const struct inflight_outcome *outcome)
+{
+    const struct transaction *transaction = request->own;
+    const struct transaction_call *taken = &transaction->calls[place];
+    request_init_call(call, request, taken->route, taken->object);
+    call->kept = taken->kept;
+    call->is_list = taken->is_list;
+    request_show_outcome(call, outcome);
+}
+
+/* Takes the next detail off the list of the call's worker, and appends the call's answer. */
+static int transactions_say_result(struct buf *out, const struct request *request, unsigned place,
+                                   struct part_result *results)
+{
+    const struct transaction *transaction = request->own;
+    const struct route *route = transaction->calls[place].route;
+    struct inflight_outcome *part = &results[PROC_WORKER_SLOT(route->worker)].outcome;
+    struct inflight_outcome outcome = {.index = part->index};
+    struct request call;
+    if (!transaction_next(&part->detail, &outcome.detail))
+        return E_TRUNCATED;
+    if (route->kind == ROUTE_READ && outcome.detail.len == 0)
+        return buf_append_text(out, "null");
+    transactions_answer_call(&call, request, place, &outcome);
+    return buf_append(out, call.reply.body.base, call.reply.body.len);
+}
+
+static void transactions_say_results(struct request *request, uint64_t index,
+                                     struct part_result *results)
+{
+    const struct transaction *transaction = request->own;
+    struct buf out;
+    buf_init(&out, request->shared->answer.max);
+    int error = buf_printf(&out, "{\"index\":%llu,\"results\":[", (unsigned long long)index);
+    for (unsigned i = 0; i < transaction->count && error == 0; i++) {
+        error = transactions_say_result(&out, request, i, results);
+        error = error != 0 ? error : buf_append_text(&out, i + 1 < transaction->count ? "," : "]}");
+    }
+    if (error == 0)
+        request_reply_with(request, &out);
+    else
+        request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
+    buf_fini(&out);
+}
+
+void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct part_result results[PROC_WORKER_COUNT];
+    const struct part_result *first = &results[0];
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        results[i] =
+            transactions_read_result(request->own, (enum proc)(PROC_FIRST_WORKER + i), outcome);
+        first = transactions_precedes(&results[i], first) ? &results[i] : first;
+    }
+    if (!transactions_is_certain(results, first)) {
+        request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
+        return;
+    }
+    request->age_ms = first->age_ms;
+    if (first->outcome.error == 0) {
+        transactions_say_results(request, first->outcome.index, results);
+    } else if (first->call != TRANSACTIONS_NO_CALL) {
+        struct request call;
+        transactions_answer_call(&call, request, first->call, &first->outcome);
+        request_refuse_for_call(request, &call, first->call);
+    } else {
+        request_show_outcome(request, &first->outcome);
+    }
+    request->reply.is_replay = first->rank == PART_REPLAYED;
+    metric_add(&metrics->transactions_applied_total, first->rank == PART_APPLIED);
+    metric_add(&metrics->transactions_refused_total, first->rank == PART_REFUSED);
+}
