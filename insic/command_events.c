@@ -80,11 +80,8 @@ int command_subscribe(struct client *client, struct arguments *arguments)
     const char *after = arguments_flag(arguments, SUBSCRIBE_AFTER);
     struct position position = {0};
     if (after && !position_parse(slice_text(after), &position)) {
-        print_error(
-            "Error",
-            SUBSCRIBE_AFTER
-            " must be the index of an event such as 42, or a position such as 42-3, not '%s'",
-            after);
+        print_error("Error", SUBSCRIBE_AFTER " must be the index of an event such as 42, not '%s'",
+                    after);
         return E_USAGE;
     }
     command_end_on_signals();
