@@ -41,7 +41,7 @@ fakes: $(BUILD)/tests/insid $(FAKES) $(TURNS)
 
 # ---- unit tests: one Criterion program per layer, linked with that layer and what is below it --
 UNITS := $(addprefix $(BUILD)/tests/unit-,\
-	base ipc shm core raft worker storage cacheq events gateway supervisor insic)
+	base ipc shm core raft worker storage cacheq events verdicts gateway supervisor insic)
 # unit(name, sources of the tested layer, our libraries, the system's)
 unit = $(call program,$(BUILD)/tests/unit-$(1),$(call unit_src,$(1)) $(2),$(3),-lcriterion $(4))
 unit_src = $(call src,tests/unit/$(1)) $(call src,tests/unit/lib)
@@ -55,6 +55,8 @@ REWRITING := $(addprefix tests/unit/worker/,rewriting.c changed.c)
 $(eval $(call unit,storage,$(call without_main,$(STORAGE_SRC)) $(REWRITING),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call unit,cacheq,$(call without_main,$(CACHEQ_SRC)) $(REWRITING),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call unit,events,$(call without_main,$(EVENTS_SRC)) $(REWRITING),$(OWN_STATE),$(SYS_STATE)))
+$(eval $(call unit,verdicts,$(call without_main,$(STORAGE_SRC) $(CACHEQ_SRC) $(EVENTS_SRC)),\
+	$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call unit,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),-ljansson $(SYS_GATEWAY)))
 $(eval $(call unit,supervisor,$(call without_main,$(INSID_ALL)),$(OWN_INSID),$(SYS_INSID)))
 $(eval $(call unit,insic,$(call without_main,$(INSIC_SRC)),$(OWN_INSIC),$(SYS_INSIC)))
