@@ -13,8 +13,8 @@ Test(msg, each_may_travel_one_way_only)
 {
     for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
         int type = types[i];
-        if (type == MSG_HELLO)
-            continue; /* everybody's */
+        if (type == MSG_HELLO || type == MSG_VERDICTS)
+            continue; /* both ends of a link send these */
         unsigned ways = 0;
         for (int from = PROC_RAFT; from < PROC_COUNT; from++)
             for (int to = PROC_RAFT; to < PROC_COUNT; to++) {
@@ -37,4 +37,15 @@ Test(msg, an_unknown_number_is_no_message)
     cr_assert_eq(msg_elements(9999), -1);
     cr_assert(!msg_may_travel(9999, PROC_GATEWAY, PROC_RAFT));
     cr_assert_str_eq(msg_name(MSG_RESUME_OK), "RESUME_OK");
+}
+
+Test(msg, verdicts_are_all_that_state_workers_exchange)
+{
+    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++) {
+        const bool may = types[i] == MSG_HELLO || types[i] == MSG_VERDICTS;
+        cr_assert_eq(msg_may_travel(types[i], PROC_STORAGE, PROC_EVENTS), may);
+        cr_assert_eq(msg_may_travel(types[i], PROC_EVENTS, PROC_STORAGE), may);
+    }
+    cr_assert(!msg_may_travel(MSG_VERDICTS, PROC_GATEWAY, PROC_STORAGE));
+    cr_assert(!msg_may_travel(MSG_VERDICTS, PROC_STORAGE, PROC_RAFT));
 }
