@@ -16,7 +16,8 @@
  *               locks, see shm/locks.h
  *     changes   see shm/changes.h
  *   volatile.mdb
- *     meta, sessions, pieces, keyed, refusals, doomed, changes as above; the rest see shm/volatile.h
+ *     meta, sessions, pieces, keyed, refusals, doomed, changes as above;
+ *     the rest see shm/volatile.h
  *   events.mdb
  *     meta, sessions, pieces, keyed, refusals, doomed as above; the rest see shm/ring.h
  */

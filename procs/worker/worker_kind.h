@@ -68,7 +68,7 @@ struct worker_kind {
     bool is_volatile;       /* the map belongs on tmpfs */
     /* The map is open, and txn reads it. Loads what the worker keeps in memory. May be NULL. */
     int (*load)(void *arg, const struct map *map, MDB_txn *txn);
-    /* The map was rolled back to its last commit. Loads again what the commands of clients change in
+    /* The map was rolled back to its last commit. Loads again what clients' commands change in
      * memory (applier_can_rehearse). It runs often, so it must be quick. May be NULL. */
     int (*rewind)(void *arg, const struct map *map, MDB_txn *txn);
     /* Applies a decoded command that the library does not handle itself. command is NULL if this

@@ -1,5 +1,5 @@
-/* Random transactions on a node whose workers are delayed and killed at random. A model that applies
- * the log in one place says what must come of each. INSI_TEST_SEEDS sets the number of seeds. */
+/* Random transactions on a node whose workers are delayed and killed at random. A model
+ * says what must come of each. INSI_TEST_SEEDS sets the number of seeds. */
 #include <stdlib.h>
 
 #include "base/rng.h"
