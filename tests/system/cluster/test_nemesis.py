@@ -3,6 +3,7 @@
 `make nemesis MINUTES=30` goes on for that long; INSI_TEST_NEMESIS_SEED chooses the same faults once
 more, though not the same moments."""
 
+import itertools
 import os
 import random
 import time
@@ -10,7 +11,9 @@ import time
 import pytest
 
 from harness import disk
-from harness.cache_load import CacheLoad
+from harness.bank import Bank
+from harness.cache_load import KEYS, CacheLoad
+from harness.client import expect
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
 from harness.wait import until
@@ -20,6 +23,7 @@ SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "20"))
 SEED = os.environ.get("INSI_TEST_NEMESIS_SEED")
 ROUND = 15.0  # seconds; then the history is judged and another begun
 DISK_MIB = 1024
+FEW_KEYS = 10  # fit into the smallest cache
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
 ALLOWED += ["event=(apply_held|map_has_no_room|map_mark_failed)"]  # of a tmpfs that others fill
 ALLOWED += ["event=log_waits_for_room"]  # of a disk that others fill
@@ -53,6 +57,21 @@ def wait_for_room(client):
     client.close()
 
 
+def run_round(cluster, nemesis, keys, end):
+    """keys: how many entries clients try to keep in the cache."""
+    token = cluster.create_key("cache")
+    with Workload(cluster) as work, Bank(cluster) as bank:
+        with CacheLoad(cluster.nodes, token, 3, keys=keys) as cache:
+            while time.monotonic() < end:
+                nemesis.step(work, bank, cache)
+    wait_for_room(cluster.nodes[0].client(token))
+    bank.check()
+    work.check()
+    root = cluster.nodes[0].root()
+    expect(root.delete_key(token), 200)  # the next bank needs room for its queue
+    root.close()
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["network", "proxies"])
 def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, request):
@@ -67,12 +86,7 @@ def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, req
     nemesis = Nemesis(cluster, seed, tmpfs, disks)
     cluster.start()
     cluster.wait_leader()
-    token = cluster.create_key("cache")
+    keys = itertools.cycle([KEYS, FEW_KEYS])  # a full cache refuses many transactions
     ended = time.monotonic() + SECONDS
     while time.monotonic() < ended:
-        wait_for_room(cluster.nodes[0].client(token))
-        judged = min(time.monotonic() + ROUND, ended)
-        with Workload(cluster) as work, CacheLoad(cluster.nodes, token, 3) as cache:
-            while time.monotonic() < judged:
-                nemesis.step(work, cache)
-        work.check()
+        run_round(cluster, nemesis, next(keys), min(time.monotonic() + ROUND, ended))

@@ -7,7 +7,8 @@ BUILD = os.path.abspath(os.environ.get("INSI_BUILD") or os.path.join(SOURCE, "bu
 INSID = os.path.join(BUILD, "insid")
 INSIC = os.path.join(BUILD, "insic")
 
-WORKERS = ("raft", "storage", "cacheq", "events", "gateway")
+STATE_WORKERS = ("storage", "cacheq", "events")
+WORKERS = ("raft", *STATE_WORKERS, "gateway")
 
 
 def sanitized():

@@ -11,6 +11,7 @@ LINE = re.compile(r"^(\d{4}-\d\d-\d\dT\S+Z) (debug|info|warn|error) (.*)$")
 ALARMS = re.compile(
     r"AddressSanitizer|LeakSanitizer|runtime error:|UndefinedBehavior"
     r"|event=check_failed|Assertion .* failed|panic:|Segmentation fault"
+    r"|event=verdicts_differ"
 )
 
 

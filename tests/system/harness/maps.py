@@ -1,8 +1,9 @@
-"""Looking into a node's LMDB maps with Debian's mdb_stat, also while the node runs."""
+"""A node's LMDB maps: looking into them with Debian's mdb_stat, and losing them, while it runs."""
 
 import glob
 import os
 import re
+import signal
 import subprocess
 
 from .wait import until
@@ -22,6 +23,17 @@ def entries_at(path, database):
         check=True,
     )
     return int(re.search(r"Entries: (\d+)", run.stdout).group(1))
+
+
+def lose(node, *workers):
+    """Kills these state workers, whose successors find no map."""
+    stopped = [node.signal_worker(worker, signal.SIGSTOP)[0] for worker in workers]
+    for worker in workers:
+        folder = node.log.find("map_opened", process=worker)[-1].fields["folder"]
+        for path in glob.glob(f"/proc/{node.process.pid}/root{folder}/*.mdb*"):
+            os.unlink(path)
+    for process in stopped:
+        process.signal(signal.SIGKILL)
 
 
 def wait_for_pops(cluster, count):

@@ -162,6 +162,8 @@ class Workload:
     """count clients at each of the nodes, and one that only reads. Use it as a context manager:
     leaving stops them. caches: they also use the cache."""
 
+    caller, record = Caller, "history.jsonl"
+
     def __init__(self, cluster, nodes=None, count=2, timeout=15.0, hopping=False, caches=True):
         self.cluster = cluster
         self.nodes = nodes or cluster.nodes
@@ -173,16 +175,21 @@ class Workload:
         self.entries = collections.deque(maxlen=ENTRIES)  # keys
         self.seed = random.SystemRandom().randrange(1 << 32)
         self.history = History()
-        cluster.records["history.jsonl"] = self.history
+        cluster.records[self.record] = self.history
         self.stopping = threading.Event()
         places = [(node, False) for node in self.nodes * count]
         places += [(node, True) for node in self.nodes]
-        self.callers = [Caller(self, number, *place) for number, place in enumerate(places)]
+        self.callers = [self.caller(self, number, *place) for number, place in enumerate(places)]
+        self.bystanders = []  # more callers, whose requests are not in the history
 
     def __enter__(self):
-        for caller in self.callers:
+        for caller in self.callers + self.bystanders:
             caller.start()
-        self.wait_progress()
+        try:
+            self.wait_progress()
+        except AssertionError:
+            self.stopping.set()
+            raise
         return self
 
     def __exit__(self, *_):
@@ -190,13 +197,13 @@ class Workload:
 
     def stop(self):
         self.stopping.set()
-        for caller in self.callers:
+        for caller in self.callers + self.bystanders:
             caller.join(self.timeout + 15)
             assert not caller.is_alive(), f"{caller.name} hangs"
         self.check_alive()
 
     def check_alive(self):
-        for caller in self.callers:
+        for caller in self.callers + self.bystanders:
             if caller.failure:
                 raise caller.failure
 
@@ -288,6 +295,11 @@ class Workload:
             History.end(read, OK, answer.data, answer.index)
         client.close()
 
+    def problems(self, _nodes):
+        """What the judges find, as text."""
+        found = [f"{key}: {one.text()}" for (_, key), one in linear.check(self.history).items()]
+        return found + witness.problems(self.history) + deadlines.problems(self.history, SLACK)
+
     def check(self, nodes=None):
         """After stop(): reads everything at these nodes (all), which must have come to the same
         state, and judges the whole history."""
@@ -296,6 +308,5 @@ class Workload:
         for node in nodes or self.nodes:
             self.read_all(node)
         self.cluster.wait_equal(nodes)
-        found = [f"{key}: {one.text()}" for (_, key), one in linear.check(self.history).items()]
-        found += witness.problems(self.history) + deadlines.problems(self.history, SLACK)
+        found = self.problems(nodes or self.nodes)
         assert not found, f"{len(found)} contradictions:\n" + "\n".join(found[:5])
