@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from harness.claims import Claims
+from harness.claims import Claims, Orders
 from harness.client import expect
 from harness.nemesis import wipe
 from harness.subscriber import Subscriber
@@ -19,7 +19,8 @@ ANEW = ["--found-anew"]
 def lose_all(three):
     three.allow("event=rebuild_ordered")
     for node in three.nodes:
-        node.kill()
+        if node.is_running():
+            node.kill()
 
 
 def join(three, founder):
@@ -49,6 +50,27 @@ def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
         assert watcher.frames[0]["reset"]
     for node in (leader, join(three, leader)):
         claims.check(node)
+
+
+@pytest.mark.parametrize("restores", [True, False], ids=["restore", "found-anew"])
+def test_transactions_stay_whole(three, tmp_path, restores):
+    leader, orders, backup = three.wait_leader(), Orders(three), tmp_path / "backup"
+    orders.place(leader)
+    with closing(leader.root()) as root:  # this also makes a snapshot
+        backup.write_bytes(expect(root.call("GET", "/admin/backup"), 200).body)
+    if not restores:
+        orders.place(leader)
+    assert leader.stop() == 0  # so cacheq and events lose their maps, and storage keeps its own
+    lose_all(three)
+    if restores:
+        wipe(leader)
+    leader.start(options=["--restore", str(backup)] if restores else ANEW)
+    orders.check(leader)
+    orders.place(leader)
+    assert leader.stop() == 0
+    leader.start()
+    for node in (leader, join(three, leader)):
+        orders.check(node)
 
 
 @pytest.mark.parametrize("point", ["seal_unwritten", "snapshot_parts_made", "anew_unmarked"])

@@ -4,6 +4,8 @@ the index of a value. Clients rely on these outcomes, whatever happens to the cl
 from contextlib import closing
 
 from .client import expect
+from .subscriber import Subscriber
+from .wait import until
 
 
 class Claims:
@@ -36,3 +38,44 @@ class Claims:
             expect(client.renew("lock", self.fence, ttl=3600), 200)
             expect(client.extend("jobs", self.held, 3600), 200)
             assert self._bump(client).body == self.bumped
+
+
+class Orders:
+    """Transactions over all three workers. Each names a fence, a lease and the index of a value."""
+
+    def __init__(self, cluster):
+        self.token, self.count = cluster.create_key("orders"), 0
+
+    def place(self, node):
+        """One transaction is applied. Before it, storage and cacheq each refuse one."""
+        with closing(node.client(self.token)) as client:
+            fence = expect(client.acquire("lock", ttl=3600), 200).json["fence"]
+            index = expect(client.set("state", "open"), 200).index
+            expect(client.queue_new("jobs", lease=3600), 200)
+            expect(client.push("jobs", "order"), 200)
+            calls = [
+                {"call": "/check", "key": "state", "index": index},
+                {"call": "/lock/release", "key": "lock", "fence": fence},
+                {"call": "/queue/ack", "key": "jobs", "id": expect(client.pop("jobs"), 200).json["id"]},
+                {"call": "/bump", "key": "orders", "value": 1},
+                {"call": "/cache/bump", "key": "orders", "value": 1, "ttl": 3600},
+                {"call": "/events", "topic": "orders", "data": 2 * self.count},
+                {"call": "/events", "topic": "orders", "data": 2 * self.count + 1},
+            ]
+            for kind in ("values", "cache"):
+                check = {"call": "/check", "of": kind, "key": "orders", "exists": False}
+                expect(client.post("/transaction", {"do": [*calls, check]}), 409, "CONFLICT")
+            self.request = ("/transaction", {"do": calls}, f"order-{self.count}")
+            self.answer = expect(client.post(*self.request), 200).body
+        self.count += 1
+
+    def check(self, node):
+        with closing(node.client(self.token)) as client:
+            assert expect(client.post(*self.request), 200).body == self.answer
+            assert expect(client.get("orders"), 200).data == str(self.count)
+            assert expect(client.cache_get("orders"), 200).data == str(self.count)
+            assert expect(client.lock_get("lock"), 200).json["holders"] == []
+            assert expect(client.queue_length("jobs"), 200).json["leased"] == 0
+        with Subscriber(node, self.token, "orders", after=0) as subscriber:
+            until(lambda: len(subscriber.events) >= 2 * self.count, "each order has its events")
+            assert [event["data"] for event in subscriber.events] == list(range(2 * self.count))

@@ -1,9 +1,12 @@
 """From the release of level 1, which has locks, leases and idempotency keys, but no transactions."""
 
+from contextlib import closing
+
 import pytest
 from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, cut_log
 
-from harness.claims import Claims
+from harness.claims import Claims, Orders
+from harness.client import expect
 from harness.nemesis import wipe
 from harness.workload import Workload
 
@@ -50,18 +53,34 @@ def test_its_backup_is_restored(make_old, tmp_path):
     everything.check(node, shift=1 << 40)
 
 
+def check_transactions_wait(node, token):
+    """A large one would travel in pieces, and a keyed one in a command, that level 1 knows."""
+    with closing(node.client(token)) as client:
+        for count, key in ((1, None), (1, "key"), (3, None)):
+            calls = [{"call": "/set", "key": "early", "value": "x" * 400_000}] * count
+            calls.append({"call": "/cache/set", "key": "early", "value": "x"})
+            expect(client.post("/transaction", {"do": calls}, key), 503, "UPGRADE_PENDING")
+        expect(client.get("early"), 404)
+        expect(client.cache_get("early"), 404)
+
+
 def test_node_by_node_under_writers(make_old):
     upgrade = make_old(level=1)
     cluster = upgrade.cluster
-    everything = Everything(cluster)
+    everything, orders = Everything(cluster), Orders(cluster)
     with Workload(cluster, hopping=True, caches=False) as work:
         for node in upgrade.nodes:
             upgrade.check_level_is_old()
+            for new in filter(upgrade.is_new, upgrade.nodes):
+                check_transactions_wait(new, orders.token)
             upgrade.install(node)
             upgrade.lead(node)
             everything.check(node)
             work.wait_progress()
         upgrade.wait_level()
+        for node in upgrade.nodes:
+            orders.place(node)
+            orders.check(node)
         work.wait_progress()
     work.check()
 
