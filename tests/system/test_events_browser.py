@@ -9,7 +9,8 @@ import threading
 import pytest
 
 from harness import binaries, browser
-from harness.client import expect
+from harness.client import BASE, expect
+from harness.subscriber import subscription
 from harness.wait import until
 
 DOCS = os.path.join(binaries.SOURCE, "docs")
@@ -120,6 +121,35 @@ def test_page_shows_events_and_misses_none_when_gateway_is_killed(make_cluster, 
     root.close()
     client.close()
     wait_state(page, "closed with 1008")
+
+
+def test_page_and_event_source_resume_inside_a_transaction(make_cluster, pages, chromium):
+    origin = f"http://127.0.0.1:{pages}"
+    cluster = make_cluster(sessions={"allowedOrigins": [origin]}).start()
+    node, client = cluster.nodes[0], cluster.tenant("browser")
+    calls = [{"call": "/events", "topic": topic, "data": n} for n, topic in enumerate("tttx")]
+    index = expect(client.post("/transaction", {"do": calls}), 200).index
+    page = chromium.open(f"{origin}/subscribe.html")
+    url = f"http://127.0.0.1:{node.http_port}"
+    subscribe(page, url=url, token=client.token, topic="t", after=f"{index}-1")
+    plain = chromium.open(f"{origin}/")
+    address = url + BASE + subscription("stream", "t", 0, client.token)
+    plain.run(
+        f"window.ids = []; window.source = new EventSource({json.dumps(address)});"
+        "source.onmessage = (message) => ids.push(message.lastEventId); 0"
+    )
+    wanted = [[index, "t", 1], [index, "t", 2]]
+    wait_shown(page, wanted)
+    plain.wait("ids.length >= 3", "the events of the transaction")
+
+    node.restart_worker("gateway", signal.SIGKILL)
+    client.close()
+    wanted += publish(client, "t", "later")
+    wait_shown(page, wanted)
+    assert page.run(NOTES)[0].endswith(f"resuming after {index}-3")
+    plain.wait("ids.length >= 4", "the later event")
+    assert plain.run("ids") == [f"{index}-1", f"{index}-2", f"{index}-3", str(wanted[-1][0])]
+    client.close()
 
 
 def test_page_is_told_of_a_gap_and_one_of_another_origin_of_nothing(make_cluster, pages, chromium):

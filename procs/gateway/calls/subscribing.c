@@ -56,8 +56,7 @@ bool subscribing_take_last(struct request *request, bool is_of_events, struct su
         return true;
     if (subscribing_parse_after(text, wish) && (is_of_events || wish->after_extra == 0))
         return true;
-    request_refuse(request, REPLY_BAD_REQUEST,
-                   "Last-Event-ID must be the index of an event");
+    request_refuse(request, REPLY_BAD_REQUEST, "Last-Event-ID must be the index of an event");
     return false;
 }
 

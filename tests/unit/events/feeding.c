@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/path.h"
+#include "base/version.h"
 #include "ipc/link_private.h"
 #include "procs/worker/snapshot_copy.h"
 #include "tests/unit/worker/rewriting.h"
@@ -29,6 +30,7 @@ static struct link links[GATEWAYS];
 static const struct worker_kind kind = {.proc = PROC_EVENTS,
                                         .map_kind = MAP_EVENTS,
                                         .load = events_load,
+                                        .rewind = events_rewind,
                                         .store = events_store,
                                         .apply = events_apply,
                                         .arg = &events};
@@ -161,7 +163,7 @@ static uint64_t apply(const struct command *command)
         commit();
     cr_assert_eq(applier_apply(&applier, &entry, &result), 0);
     last_error = result.error;
-    cr_assert_eq(result.detail.len, 0);
+    cr_assert(result.detail.len == 0 || command->operation == COMMAND_TRANSACTION);
     return last_index;
 }
 
@@ -187,9 +189,33 @@ uint64_t publish_at(const char *topic, const char *data, uint64_t date_ms)
                                    .created_ms = date_ms});
 }
 
+uint64_t publish_together(const char *topics, struct slice data)
+{
+    struct buf calls;
+    struct pack pack;
+    commit(); /* as the worker does, so that a refusal rolls back nothing else */
+    buf_init(&calls, LIMIT_ENTRY_BYTES);
+    pack_init(&pack, &calls);
+    for (uint64_t i = 0; topics[i] != '\0'; i++) {
+        const struct command call = {.operation = topics[i] == '!' ? COMMAND_VALUE_SET
+                                                                   : COMMAND_EVENT_PUBLISH_AT,
+                                     .scope = scope,
+                                     .key = slice_of(topics + i, 1),
+                                     .value = data,
+                                     .created_ms = 900000000 - i * 2 * EVENT_DATES_STEP_MS};
+        buf_clear(&encoded);
+        cr_assert_eq(command_encode(&encoded, &call), 0);
+        pack_bytes(&pack, buf_slice(&encoded));
+    }
+    apply(&(struct command){
+        .operation = COMMAND_TRANSACTION, .scope = scope, .value = buf_slice(&calls)});
+    buf_fini(&calls);
+    return last_index;
+}
+
 void raise_level(void)
 {
-    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = 1});
+    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
 }
 
 uint64_t other_entry(void)
@@ -246,6 +272,9 @@ static void take_event(struct gateway *gateway, struct unpack *body)
 {
     struct msg_event msg;
     cr_assert_eq(msg_event_decode(&msg, body), 0);
+    char text[1 + POSITION_TEXT_BYTES] = "e";
+    const struct position position = msg_event_position(&msg);
+    position_format(position, text + 1);
     gateway->messages++;
     gateway->owed += event_message_cost(&msg);
     size_t count = msg_event_recipient_count(&msg);
@@ -256,12 +285,13 @@ static void take_event(struct gateway *gateway, struct unpack *body)
              (const char *)msg.data.data, (int)msg.emitted_ms);
     for (size_t i = 0; i < count; i++) {
         struct client *client = client_of(gateway, msg_event_recipient(&msg, i));
-        cr_assert_gt(msg.index, client->last_index, "a subscriber gets each once, in order");
+        cr_assert(position_is_before(client->position, position), "each comes once, in order");
+        client->position = position;
         client->last_index = msg.index;
         client->events++;
         gateway->deliveries++;
         if (count < 100)
-            note_number(gateway, msg_event_recipient(&msg, i), 'e', msg.index);
+            note(client, text);
     }
 }
 

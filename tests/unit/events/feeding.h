@@ -15,7 +15,8 @@
 
 struct client {
     uint64_t events, last_index; /* of the last event */
-    char *text;                  /* what it was sent since `heard`, see there; NULL: nothing */
+    struct position position;
+    char *text; /* what it was sent since `heard`, see there; NULL: nothing */
 };
 
 struct gateway {
@@ -45,8 +46,11 @@ void feeding_reconnect(unsigned gateway);
 uint64_t publish(const char *topic, const char *data); /* in scope: its index */
 uint64_t publish_in(const struct scope *where, const char *topic, struct slice data);
 uint64_t publish_at(const char *topic, const char *data, uint64_t date_ms);
+/* A transaction with an event for each letter of `topics`, each with an earlier date. A '!' is a
+ * call that is refused. */
+uint64_t publish_together(const char *topics, struct slice data);
 uint64_t other_entry(void); /* another worker's */
-void raise_level(void);     /* to 1 */
+void raise_level(void);     /* to INSI_LEVEL */
 int purge(const struct scope *where, uint64_t step);
 extern int last_error; /* of the last one that was applied */
 void commit(void);     /* and what follows a commit: live connections are sent what is new */
@@ -67,7 +71,7 @@ void tell_reached(void); /* the timer */
 
 /* What a subscriber of gateway 0 was sent since the last time: "+5 e6 e7 g1-4 l4 b7 o7", for
  * SUBSCRIBED, EVENT, EVENT_GAP, EVENT_CAUGHT_UP, EVENT_BEHIND, EVENT_OUTRUN; "!" and the error of
- * a SUBSCRIBED. */
+ * a SUBSCRIBED. An EVENT shows its position, such as "e7-2". */
 const char *heard(uint64_t subscriber);
 const char *heard_by(unsigned gateway, uint64_t subscriber);
 extern char last_data[4096]; /* "topic=data@emitted" of the last EVENT */

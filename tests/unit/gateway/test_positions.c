@@ -15,6 +15,7 @@ static struct seats *seats;
 static struct subscribers *subscribers;
 static struct subscriber *subscriber;
 static uint64_t now_ns, number;
+static struct position asked; /* by the last SUBSCRIBE */
 static unsigned pings;
 static uint64_t told; /* by the last ping; 0: nothing */
 
@@ -22,6 +23,7 @@ static int on_subscribe(void *arg, const struct msg_subscribe *msg)
 {
     (void)arg;
     number = msg->subscriber;
+    asked = (struct position){msg->after, msg->after_extra};
     return 0;
 }
 
@@ -157,6 +159,31 @@ Test(positions, a_subscriber_of_a_quiet_topic_advances_with_the_worker)
     cr_assert_eq(ping(), 50);
     subscribers_on_caught_up(subscribers, &(struct msg_event_place){number, 61});
     cr_assert_eq(ping(), 61);
+}
+
+Test(positions, neither_a_ping_nor_a_new_link_goes_back_to_the_start_of_an_index)
+{
+    uint8_t recipient[EVENT_RECIPIENT_BYTES];
+    char text[POSITION_TEXT_BYTES];
+    start(false, 10);
+    bytes_put_u64(recipient, number);
+    const struct msg_event event = {.index = 20,
+                                    .extra = 3,
+                                    .topic = slice_text("t"),
+                                    .data = slice_text("1"),
+                                    .recipients = slice_of(recipient, sizeof(recipient))};
+    subscribers_on_event(subscribers, &event);
+    subscribers_on_reached(subscribers, &(struct msg_event_reached){19});
+    subscribers_on_batch_end(subscribers);
+    subscriber_written(subscriber);
+    cr_assert_eq(ping(), 0);
+    subscribers_on_down(subscribers);
+    subscribers_on_up(subscribers);
+    cr_assert_str_eq(position_format(asked, text), "20-3");
+    subscribers_on_subscribed(subscribers, &(struct msg_subscribed){number, 19, 0});
+    cr_assert_eq(ping(), 0);
+    subscribers_on_caught_up(subscribers, &(struct msg_event_place){number, 20});
+    cr_assert_eq(ping(), 20);
 }
 
 Test(positions, a_watcher_has_none_until_a_frame_brings_one)
