@@ -96,7 +96,8 @@ int map_meta_put_bytes(const struct map *map, MDB_txn *txn, const char *name, co
  * The size is roughly that of a snapshot. E_IO, E_CORRUPT. */
 int map_data_size(const struct map *map, MDB_txn *txn, uint64_t *bytes, uint64_t *records);
 
-/* For the writer: how far the map reaches into its file. The rest of the file takes no room. */
+/* For the writer: how far the map reaches into its file. The rest of the file takes no room, except
+ * for pages that an aborted transaction has written. */
 uint64_t map_end(const struct map *map);
 
 /* For the writer: moves the map's files into another folder of the same file system, and replaces

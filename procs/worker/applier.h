@@ -1,5 +1,7 @@
 /* applier.h - applies entries in transactions (I2, I4, I5), without links or loops.
  *
+ * Here, a transaction is LMDB's. A client's transaction is one entry (part.h).
+ *
  * A transaction takes entries until the caller commits: at the end of the loop's turn, or at any
  * other index, because no entry depends on where transactions end. The same transaction stores the
  * applied index, what sessions and keyed writes need, the changes for watchers, the log's lineage,
@@ -102,7 +104,9 @@ unsigned applier_siblings(const struct applier *applier, const struct msg_apply 
  * entry, and begins a transaction. Others may follow if applier_can_rehearse and no part was
  * refused. Then the caller rolls back, and must apply the same entries next. */
 int applier_rehearse(struct applier *applier, const struct msg_apply *entry);
+/* Whether a rollback restores everything that this command changes in memory. */
 bool applier_can_rehearse(struct slice command);
+/* Takes back all entries of the open transaction, in the map and in memory. */
 int applier_roll_back(struct applier *applier);
 
 /* Writes to the board which shared entries the map shows. Commits do that themselves. */

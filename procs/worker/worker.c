@@ -77,12 +77,24 @@ uint64_t worker_room_for_map(const struct worker *worker)
     return map_room_is_there() ? 0 : MAP_ROOM_LEAST_BYTES;
 }
 
+/* The pages that a rollback has left after the end of the map are used first. So they count for the
+ * commands, or an entry would wait for ever for the room that its own rehearsal took. */
+static bool worker_has_room(const struct worker *worker, uint64_t reserve_bytes, uint64_t bytes)
+{
+    uint64_t file_bytes, free_bytes;
+
+    if (map_has_room(worker->map, reserve_bytes + bytes))
+        return true;
+    return map_space(worker->map, &file_bytes, &free_bytes) == 0 && free_bytes >= reserve_bytes &&
+           file_bytes + free_bytes >= map_end(worker->map) + reserve_bytes + bytes;
+}
+
 bool worker_may_write(const struct worker *worker, uint64_t bytes)
 {
     if (worker->kind->is_volatile)
-        return map_has_room(worker->map, worker->kind->reserve_bytes + 2 * bytes);
+        return worker_has_room(worker, worker->kind->reserve_bytes, 2 * bytes);
     return map_room_is_there() &&
-           (bytes <= WORKER_SMALL_BYTES || map_has_room(worker->map, 2 * bytes));
+           (bytes <= WORKER_SMALL_BYTES || worker_has_room(worker, 0, 2 * bytes));
 }
 
 static void worker_settle(struct worker *worker)

@@ -1,6 +1,9 @@
 """Cache and queues on a tmpfs that is smaller than cache.maxBytes: what does not fit is 507, and all
 else goes on."""
 
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from harness.cache_load import KEYS, CacheLoad
@@ -128,6 +131,25 @@ def test_a_large_value_that_does_not_fit_is_refused(on_tmpfs, sizes):
     expect(client.cache_delete("small"), 200)
     cluster.wait_equal()
     assert not any(node.log.find("apply_held") for node in cluster.nodes)
+    client.close()
+
+
+def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs):
+    """The pages of an aborted transaction stay in the map's file, where the next one finds them."""
+    cluster, disks = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
+    node, client = cluster.nodes[0], cluster.tenant("tenant")
+    value = "v" * (40 << 20)
+    event = {"call": "/events", "topic": "t", "data": 1}
+    entry = {"call": "/cache/set", "key": "k", "value": value, "ttl": 600}
+    expect(client.publish("t", 0), 200)
+    node.signal_worker("events", signal.SIGSTOP)  # without its verdict, cacheq has to rehearse
+    with ThreadPoolExecutor(1) as pool:
+        answer = pool.submit(client.call, "POST", "/transaction", {"do": [event, entry]})
+        until(lambda: disks[0].free() < 2 * len(value), "cacheq rehearses", 20)
+        node.signal_worker("events", signal.SIGCONT)
+    assert not node.log.find("apply_held")
+    expect(answer.result(), 200)
+    expect(client.cache_delete("k"), 200)
     client.close()
 
 
