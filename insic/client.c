@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "base/token.h"
 #include "insic/input.h"
+#include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/url.h"
 
@@ -21,6 +22,8 @@
 #define CLIENT_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
 #define CLIENT_SHORT_BYTES 65536u /* of a body, which takes no time to send */
 #define CLIENT_PAUSE_MS 100       /* before a write is repeated */
+#define CLIENT_PLACE_BYTES 128
+#define CLIENT_PLACE_PATH_BYTES 64 /* a longer text is not a path */
 
 /* ---- opening ---- */
 
@@ -145,6 +148,25 @@ static bool client_lacks_path(const struct http_answer *answer, const char *mess
            strcmp(message + len - (sizeof(end) - 1), end) == 0;
 }
 
+/* Names the call that made a transaction fail: "call 1 (/set): ". Other refusals get "". */
+static void client_name_place(char out[CLIENT_PLACE_BYTES], const struct call *call,
+                              const json_t *refusal)
+{
+    const json_t *place = json_object_get(refusal, "call");
+    long long n = json_integer_value(place);
+    struct slice calls, refused, path;
+    if (!json_is_integer(place) || !call->text)
+        out[0] = '\0';
+    else if (json_text_member(buf_slice(call->text), "do", &calls) &&
+             json_text_element(calls, (uint64_t)n, &refused) &&
+             json_text_member(refused, "call", &path) && json_text_is_string(path) &&
+             path.len <= CLIENT_PLACE_PATH_BYTES)
+        snprintf(out, CLIENT_PLACE_BYTES, "call %lld (%.*s): ", n, (int)path.len - 2,
+                 (const char *)path.data + 1); /* without the quotes */
+    else
+        snprintf(out, CLIENT_PLACE_BYTES, "call %lld: ", n);
+}
+
 static int client_report_refusal(const struct call *call, const struct target *target,
                                  const struct http_answer *answer, const json_t *json)
 {
@@ -154,12 +176,15 @@ static int client_report_refusal(const struct call *call, const struct target *t
         print_error("Error", "%s has no path " CLIENT_API "%s (%s)", target->url, call->path, type);
         return E_IO;
     }
+    char place[CLIENT_PLACE_BYTES];
+    client_name_place(place, call, json);
     if (call->missing && answer->status == 404 && strcmp(type, "NOT_FOUND") == 0)
         print_error("Error", "%s", call->missing);
     else if (answer->status == 409 && strcmp(type, "CONFLICT") == 0)
-        print_error("Conflict", "%s", call->conflict ? call->conflict : message);
+        print_error("Conflict", "%s%s", place, call->conflict ? call->conflict : message);
     else
-        print_error(answer->status == 409 ? "Conflict" : "Error", "%s (%s)", message, type);
+        print_error(answer->status == 409 ? "Conflict" : "Error", "%s%s (%s)", place, message,
+                    type);
     return client_code_of(answer, type);
 }
 

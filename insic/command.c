@@ -183,6 +183,16 @@ const struct insic_command command_table[] = {
      "--of: watch 'values', 'atomics' (counters) or 'cache'. --exact: only this key. insic\n"
      "reconnects if the connection is lost, and runs until Ctrl-C.",
      .run = command_watch},
+    {"transaction", "<calls>", TOKEN,
+     "make several calls in one write: all or none\n"
+     "<calls> is a JSON array, the name of a file that has one, or '-' for stdin. Each of up to\n"
+     "1000 calls is the body of an HTTP call with its path, or a check:\n"
+     "  [{\"call\":\"/check\",\"key\":\"shop\",\"value\":\"open\"},\n"
+     "   {\"call\":\"/atomic/add\",\"key\":\"seats\",\"delta\":-1,\"exact\":true},\n"
+     "   {\"call\":\"/set\",\"key\":\"order:9\",\"value\":\"paid\"}]\n"
+     "insic prints a line for each call. If a call is refused, nothing happens, and the error\n"
+     "names that call, counted from 0.",
+     .run = command_transaction},
     {"ping", "", TOKEN, "show the status of a node and the owner of the token",
      .run = command_ping},
     {"ready", "[--wait 5m]", COMMAND_NEEDS_NONE,

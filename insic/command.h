@@ -80,6 +80,10 @@ int command_call(struct client *client, const struct insic_command *command,
 /* Checks that an item is {"key":"...","value":"..."}. Messages name the place: "a.json: item 3". */
 int command_check_item(const char *place, const json_t *item);
 
+/* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
+ * without newlines. Returns E_IO after reporting an incomplete response. */
+int command_print_popped(const json_t *answer, bool raw);
+
 /* The commands that do more than one call. */
 int command_iterate(struct client *client, struct arguments *arguments);
 int command_cache_iterate(struct client *client, struct arguments *arguments);
@@ -98,6 +102,7 @@ int command_holders(struct client *client, struct arguments *arguments);
 int command_publish(struct client *client, struct arguments *arguments);
 int command_subscribe(struct client *client, struct arguments *arguments);
 int command_watch(struct client *client, struct arguments *arguments);
+int command_transaction(struct client *client, struct arguments *arguments);
 int command_ping(struct client *client, struct arguments *arguments);
 int command_ready(struct client *client, struct arguments *arguments);
 int command_api_add(struct client *client, struct arguments *arguments);

@@ -33,11 +33,9 @@ static int batch_read(json_t **out, const char *path, const char *shape)
         *out = items;
         return 0;
     }
-    if (items)
-        print_error("Error", "%s must hold an array: %s", path, shape);
-    else
-        print_error("Error", "%s:%d:%d: not valid JSON: %s", path, problem.line, problem.column,
-                    problem.text);
+    if (!items)
+        return input_refuse_json(path, &problem);
+    print_error("Error", "%s must hold an array: %s", path, shape);
     json_decref(items);
     return E_INVALID;
 }
@@ -80,7 +78,7 @@ static int batch_check_items(const char *path, const json_t *items)
 
 int command_batchset(struct client *client, struct arguments *arguments)
 {
-    json_t *items;
+    json_t *items = NULL;
     int error = batch_read(&items, arguments->list[0], "[{\"key\":\"a\",\"value\":\"1\"}, ...]");
     if (error)
         return error;
@@ -97,7 +95,7 @@ int command_batchdelete(struct client *client, struct arguments *arguments)
 {
     size_t index;
     json_t *key, *answer = NULL;
-    json_t *keys;
+    json_t *keys = NULL;
     int error = batch_read(&keys, arguments->list[0], "[\"a\", \"b\", ...]");
     if (error)
         return error;

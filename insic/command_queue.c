@@ -123,7 +123,7 @@ static int queue_print_item(const json_t *item, bool raw)
     return 0;
 }
 
-static int queue_print_items(const json_t *answer, bool raw)
+int command_print_popped(const json_t *answer, bool raw)
 {
     const json_t *items = json_object_get(answer, "items");
     int error = 0;
@@ -165,7 +165,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     if (error)
         return error;
     if (!client->options->json)
-        error = queue_print_items(answer, arguments_flag(arguments, "--raw"));
+        error = command_print_popped(answer, arguments_flag(arguments, "--raw"));
     json_decref(answer);
     return error;
 }

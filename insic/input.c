@@ -38,6 +38,13 @@ int input_skip_mark(struct slice *text, const char *name)
     return 0;
 }
 
+int input_refuse_json(const char *name, const json_error_t *problem)
+{
+    print_error("Error", "%s:%d:%d: not valid JSON: %s", name, problem->line, problem->column,
+                problem->text);
+    return E_INVALID;
+}
+
 static void input_report(const char *message, void *arg)
 {
     (void)arg;

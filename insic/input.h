@@ -1,6 +1,8 @@
-/* input.h - files that insic reads: the configuration and batches. */
+/* input.h - files that insic reads: the configuration, batches and transactions. */
 #ifndef INSI_INSIC_INPUT_H
 #define INSI_INSIC_INPUT_H
+
+#include <jansson.h>
 
 #include "base/buf.h"
 #include "base/config.h"
@@ -13,6 +15,9 @@ int input_read(struct buf *out, const char *path);
 /* Removes a byte order mark from the front of a text. Returns E_INVALID after reporting that the
  * text is UTF-16; name says where it comes from. */
 int input_skip_mark(struct slice *text, const char *name);
+
+/* Reports the place at which a text is not valid JSON. Returns E_INVALID. */
+int input_refuse_json(const char *name, const json_error_t *problem);
 
 /* Reads the configuration: --config, else cluster.yaml, else insi-data/cluster.yaml (which `insid
  * --host` writes for a development node), else CONFIG_SYSTEM_FILE. *found is false if no file was

@@ -83,6 +83,19 @@ bool json_text_member(struct slice object, const char *name, struct slice *out)
     return false;
 }
 
+bool json_text_element(struct slice array, uint64_t n, struct slice *out)
+{
+    struct cursor cursor = {array.data, (const char *)array.data + array.len};
+    if (!cursor_take(&cursor, '['))
+        return false;
+    do {
+        *out = cursor_take_value(&cursor);
+        if (n-- == 0)
+            return out->len > 0;
+    } while (cursor_take(&cursor, ','));
+    return false;
+}
+
 bool json_text_u64(struct slice text, uint64_t *out)
 {
     const char *digits = text.data;
@@ -99,6 +112,12 @@ bool json_text_u64(struct slice text, uint64_t *out)
 bool json_text_is_string(struct slice text)
 {
     return text.len > 0 && *(const char *)text.data == '"';
+}
+
+bool json_text_is_array(struct slice text)
+{
+    struct cursor cursor = {text.data, (const char *)text.data + text.len};
+    return cursor_take(&cursor, '[');
 }
 
 /* ---- checking ---- */

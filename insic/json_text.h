@@ -17,10 +17,14 @@
  * member, or is not an object. The name must be written as in the text, escapes included. */
 bool json_text_member(struct slice object, const char *name, struct slice *out);
 
+/* The same for the n-th element of an array, counted from 0. */
+bool json_text_element(struct slice array, uint64_t n, struct slice *out);
+
 /* A number without sign, point or exponent. */
 bool json_text_u64(struct slice text, uint64_t *out);
 
 bool json_text_is_string(struct slice text);
+bool json_text_is_array(struct slice text);
 
 /* Whether a text is valid JSON of any type, with numbers of any size. If not, problem names the
  * place. */

@@ -38,6 +38,8 @@ def examples():
     for line in "".join(blocks).splitlines(keepends=True):
         if line.startswith("$ "):
             found.append([line[2:].strip(), ""])
+        elif line.startswith("> "):  # the command continues
+            found[-1][0] += "\n" + line[2:].rstrip()
         else:
             found[-1][1] += line
     return found
@@ -88,5 +90,5 @@ def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
         assert masked(printed, made) == masked(expected, shown), command
         run_commands.add(re.sub(r".*insic( --?\w+( json)?)* ", "", command).split()[0])
     assert run_commands >= {"get", "set", "delete", "setnx", "cas", "bump", "iterate", "batchset"}
-    assert run_commands >= {"cache", "atomic", "queue", "publish", "subscribe"}
+    assert run_commands >= {"cache", "atomic", "queue", "publish", "subscribe", "transaction"}
     assert run_commands >= {"batchdelete", "ping", "api", "cluster", "transfer", "remove", "join"}

@@ -239,6 +239,7 @@ COMMANDS = {
     "publish": "publish <topic> <data> [--json]",
     "subscribe": "subscribe <topic> [--after N]",
     "watch": "watch <prefix> [--after N] [--of cache] [--exact] [-- command]...",
+    "transaction": "transaction <calls>",
     "ping": "ping",
     "api add": "--root api add <name>",
     "api delete": "--root api delete <key>",
