@@ -238,6 +238,7 @@ EXPECTED = {  # a command of the README, and what it must print
     "insic --root atomic add hits 5": r"^5$",
     "insic --root queue pop jobs": r"^resize 7.png$",
     "insic --root lock report": r"^nobody else does this now$",
+    "insic --root transaction": r"^OK\n0\nOK$",
     "insic --root get before": r"^the crash$",
     "insid --check-config": r"valid configuration",
     "--target node2 get count": r"^300$",

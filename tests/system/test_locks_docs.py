@@ -20,10 +20,12 @@ def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
     with Shell(tmp_path, node, token) as shell:
         shell.run(prepare)
         shell.run(write)
-        fence, text = client.get("report").data.split(" ", 1)
-        assert text == "all is well"
-        client.set("report", f"{int(fence) + 1000} of a later holder")
+        report = tmp_path / "report"
+        fence, text = report.read_text().split(" ", 1)
+        assert text == "all is well\n"
+        report.write_text(f"{int(fence) + 1000} of a later holder\n")
         assert shell.start(write).wait(60) == 1
+        assert report.read_text().endswith("of a later holder\n")
 
         assert shell.run(limit).splitlines() == [
             "1: served",
