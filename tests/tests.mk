@@ -2,7 +2,7 @@
 
 .PHONY: test unit units sim core-pure system test-upgrade nemesis soak check check-ahead docs-check \
 	format format-check tidy cppcheck san leak-is-found fakes bench bench-apply bench-cacheq bench-publish \
-	bench-cluster bench-events bench-large bench-wakeups bench-watch
+	bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -292,6 +292,11 @@ bench-watch: deps-bench
 bench-large: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/large.py $(BENCH_ARGS)
+
+## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)
+bench-transactions: deps-bench
+	$(Q)$(MAKE) --no-print-directory all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/transactions.py $(BENCH_ARGS)
 
 ## make bench-wakeups  how many threads a SET and a GET wake in each process (BENCH_ARGS=--help)
 bench-wakeups: all

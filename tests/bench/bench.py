@@ -100,13 +100,15 @@ def fdatasync_ms(folder):
 
 
 class Load:
-    """The result of one run of wrk."""
+    """The result of one run of wrk. No request may fail; with refused, every request must."""
 
-    def __init__(self, text):
+    def __init__(self, text, refused=False):
         rate = re.search(r"Requests/sec:\s+([\d.]+)", text)
         latencies = dict(re.findall(r"(\d+)%\s+([\d.]+(?:us|ms|s|m))\b", text))
-        errors = re.search(r"Socket errors: (?!connect 0, read 0, write 0,).*|Non-2xx.*", text)
-        if not rate or not {"50", "99"} <= set(latencies) or errors:
+        errors = re.search(r"Socket errors: (?!connect 0, read 0, write 0,).*", text)
+        failed = re.findall(r"Non-2xx or 3xx responses: (\d+)", text)
+        expected = re.findall(r"(\d+) requests in", text) if refused else []
+        if not rate or not {"50", "99"} <= set(latencies) or errors or failed != expected:
             raise RuntimeError(f"wrk says:\n{text}")
         self.rate = float(rate.group(1))
         self.p50, self.p99 = milliseconds(latencies["50"]), milliseconds(latencies["99"])
@@ -134,9 +136,9 @@ def wrk(port, arguments, connections, seconds):
     ]
 
 
-def load(port, arguments, connections, seconds):
+def load(port, arguments, connections, seconds, refused=False):
     command = wrk(port, arguments, connections, seconds)
-    return Load(subprocess.run(command, capture_output=True, text=True, check=True).stdout)
+    return Load(subprocess.run(command, capture_output=True, text=True, check=True).stdout, refused)
 
 
 class RedisLoad:

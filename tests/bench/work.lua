@@ -3,10 +3,12 @@
 --   wrk ... -s work.lua URL -- <server> <call> <token> [<bytes of a value>]
 --
 -- call: get, set, cache/get, cache/set, atomic/add, or queue: a push and a pop in turn, of one queue.
+-- Also batchset, the transactions below, or mixed: two-workers and a set in turn.
 -- Keys are chosen at random from KEYS; values are 64 bytes unless told. etcd takes the same keys and values in
 -- base64 over its HTTP/JSON gateway.
 
 local KEYS = 10000
+local BATCH = 10
 local prepared = {}
 local count = 0
 
@@ -35,9 +37,42 @@ local posted = {
     ["queue/pop"] = '{"key":"queue"}',
 }
 
+local ITEM = '{"key":"$key","value":"$value"}'
+local SET = '{"call":"/set","key":"$key","value":"$value"}'
+local CACHE_SET = '{"call":"/cache/set","key":"$key","value":"$value","ttl":600}'
+local PUBLISH = '{"call":"/events","topic":"bench","data":"$value"}'
+local FAILING = '{"call":"/cache/cas","key":"$key","old_value":"never","new_value":"$value"}'
+
+-- Repeats an item BATCH times, each with a key of its own.
+local function batch(item)
+    local items = {}
+    for n = 1, BATCH do
+        items[n] = item:gsub("%$key", "$key." .. n)
+    end
+    return table.concat(items, ",")
+end
+
+local function transaction(...)
+    return {path = "transaction", body = '{"do":[' .. table.concat({...}, ",") .. ']}'}
+end
+
+local combined = {
+    ["batchset"] = {path = "batchset", body = '{"items":[' .. batch(ITEM) .. ']}'},
+    ["one-worker"] = transaction(batch(SET)),
+    ["two-workers"] = transaction(SET, CACHE_SET),
+    ["three-workers"] = transaction(SET, CACHE_SET, PUBLISH),
+    ["refused"] = transaction(SET, FAILING),
+}
+
 local function insi(call, key, value, headers, i)
     if call == "queue" then
         call = i % 2 == 1 and "queue/push" or "queue/pop"
+    elseif call == "mixed" then
+        call = i % 2 == 1 and "two-workers" or "set"
+    end
+    if combined[call] then
+        local body = combined[call].body:gsub("%$(%a+)", {key = key, value = value})
+        return wrk.format("POST", "/db/api/v1/" .. combined[call].path, headers, body)
     end
     if call == "get" or call == "cache/get" then
         return wrk.format("GET", "/db/api/v1/" .. call .. "?key=" .. key, headers)

@@ -1,0 +1,148 @@
+#!/usr/bin/python3
+"""What transactions cost next to plain writes on this machine: prints a table, leaves nothing.
+
+    make bench-transactions                   all of it
+    python3 tests/bench/transactions.py [--seconds N] [--turns N] [--only PART] [--against BUILD]
+
+The loads of a comparison run in turn, because the disk and other programs disturb all of them. Each
+ratio is the median of the ratios within the turns. work.lua has the requests. The parts:
+
+    batch    ten SETs as a transaction, next to /batchset of the same keys
+    latency  a transaction over two workers, next to a SET, at one connection
+    speed    transactions a second at 64 connections, on three nodes
+    plain    SETs, next to those of another build; only with --against
+"""
+
+import argparse
+import contextlib
+import os
+import statistics
+import sys
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "system"))
+
+from bench import TURNS, Table, fill, load  # noqa: E402
+from harness import binaries  # noqa: E402
+from harness.cluster import Cluster  # noqa: E402
+
+CONNECTIONS = 64
+SIZES = ((1, "one node"), (3, "three nodes"))
+SPEEDS = (  # what, call, the target
+    ("over two workers", "two-workers", ">= 8,000"),
+    ("over three workers", "three-workers", ""),
+    ("over two workers, in turn with SETs", "mixed", ""),
+    ("over two workers, one part refused", "refused", ""),
+)
+
+
+@contextlib.contextmanager
+def serving(options, count, insid=binaries.INSID):
+    """Starts a cluster. Yields a function that prepares a load of its leader."""
+    cluster = Cluster(count)
+    for node in cluster.nodes:
+        node.insid = insid
+
+    def prepare(call, connections):
+        port, arguments = cluster.wait_leader().http_port, ["insi", call, client.token]
+        return lambda: load(port, arguments, connections, options.seconds, call == "refused")
+
+    try:
+        cluster.start().wait_voters()
+        with contextlib.closing(cluster.tenant("bench")) as client:
+            fill(client)
+        yield prepare
+    finally:
+        for problem in cluster.finish():
+            print(problem, file=sys.stderr)
+
+
+def take_turns(options, attribute, *loads):
+    """Returns for each load this attribute of its runs. Every other turn has the reverse order, so
+    that no load always follows the same one."""
+    values = {run: [] for run in loads}
+    for turn in range(options.turns):
+        for run in reversed(loads) if turn % 2 else loads:
+            values[run].append(getattr(run(), attribute))
+    return values.values()
+
+
+def add_comparison(table, what, values, base, unit, target="", target_ratio=""):
+    ratios = [value / other for value, other in zip(values, base)]
+    spread = f"{min(ratios):.2f} to {max(ratios):.2f}"
+    table.add(f"  {what}", statistics.median(values), unit, target=target)
+    table.add(f"    ratio ({spread})", statistics.median(ratios), "", target=target_ratio)
+
+
+def measure_batch(table, options):
+    with serving(options, 1) as prepare:
+        loads = prepare("batchset", CONNECTIONS), prepare("one-worker", CONNECTIONS)
+        base, rates = take_turns(options, "rate", *loads)
+    what = f"/batchset of ten keys, one node, {CONNECTIONS} connections"
+    table.add(what, statistics.median(base), "/s")
+    add_comparison(table, "as a transaction", rates, base, "/s", target_ratio="~ 1")
+
+
+def measure_latency(table, options):
+    for count, size in SIZES:
+        with serving(options, count) as prepare:
+            base, times = take_turns(options, "p50", prepare("set", 1), prepare("two-workers", 1))
+        table.add(f"SET, {size}, 1 connection, p50", statistics.median(base), "ms")
+        what = "transaction over two workers"
+        add_comparison(table, what, times, base, "ms", target_ratio="<= 2")
+
+
+def measure_speed(table, options):
+    with serving(options, 3) as prepare:
+        loads = [prepare(call, CONNECTIONS) for _, call, _ in SPEEDS]
+        base, *others = take_turns(options, "rate", prepare("set", CONNECTIONS), *loads)
+    table.add(f"SET, three nodes, {CONNECTIONS} connections", statistics.median(base), "/s")
+    for (what, _, target), rates in zip(SPEEDS, others):
+        add_comparison(table, f"transaction {what}", rates, base, "/s", target)
+
+
+def measure_plain(table, options):
+    for count, size in SIZES:
+        with serving(options, count, options.against) as theirs, serving(options, count) as ours:
+            for connections, many in ((1, "connection"), (CONNECTIONS, "connections")):
+                loads = theirs("set", connections), ours("set", connections)
+                base, rates = take_turns(options, "rate", *loads)
+                what = f"SET of the other build, {size}, {connections} {many}"
+                table.add(what, statistics.median(base), "/s")
+                add_comparison(table, "of this build", rates, base, "/s", target_ratio="~ 1")
+
+
+PARTS = {
+    "batch": measure_batch,
+    "latency": measure_latency,
+    "speed": measure_speed,
+    "plain": measure_plain,
+}
+
+
+def insid_of(build):
+    insid = os.path.join(os.path.abspath(build), "insid")
+    if not os.access(insid, os.X_OK):
+        raise argparse.ArgumentTypeError(f"{build} has no program insid")
+    return insid
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--seconds", type=int, default=1, help="of each load in each turn (1)")
+    parser.add_argument("--turns", type=int, default=TURNS, help=f"of each comparison ({TURNS})")
+    parser.add_argument("--only", choices=PARTS)
+    parser.add_argument("--against", type=insid_of, metavar="BUILD", help="another build folder")
+    options = parser.parse_args()
+    if min(options.seconds, options.turns) < 1:
+        parser.error("--seconds and --turns must be at least 1")
+    if options.only == "plain" and not options.against:
+        parser.error("--only plain needs --against")
+    table = Table()
+    for name, measure in PARTS.items():
+        if options.only in (None, name) and (name != "plain" or options.against):
+            measure(table, options)
+    table.print()
+
+
+if __name__ == "__main__":
+    main()
