@@ -45,8 +45,12 @@ static struct transaction *transactions_parse(struct request *request)
         body_keep_raw(body, "data", TRANSACTIONS_CALL_DEPTH); /* of events */
         body->most_marks = TRANSACTIONS_MARKS;
     }
-    if (!params_parse(request, REPLY_BATCH_TOO_LARGE))
+    if (!params_parse(request, REPLY_BATCH_TOO_LARGE)) {
+        unsigned place;
+        if (body_is_wrong_in(body, "do", &place))
+            request_refuse_for_call(request, request, place);
         return NULL;
+    }
     const struct body_value *calls = params_array(request, body_root(body), "do");
     return calls != NULL ? transactions_new(request, calls) : NULL;
 }
@@ -118,6 +122,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             request_refuse_for_call(request, &call, transaction->count);
             return false;
         }
+        request->appending_bytes = call.appending_bytes;
         transaction->next = body_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;

@@ -3,7 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
-#include "ipc/command.h"
+#include "ipc/transaction.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/page.h"
 #include "procs/gateway/calls/polls.h"
@@ -100,11 +100,13 @@ static int values_look_at_length(struct map *map, MDB_txn *txn, void *arg)
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* A gateway takes a single append whatever the size of the value. */
-static bool values_has_room(const struct request_shared *shared, uint64_t bytes)
+/* A gateway takes a single request whatever the size of its values. */
+static bool values_has_room(const struct request *request, uint64_t bytes)
 {
+    const struct request_shared *shared = request->shared;
     uint64_t most_bytes = VALUES_APPENDING_BYTES / config_gateway_count(&shared->process->config);
-    return shared->appending_bytes == 0 || shared->appending_bytes + bytes <= most_bytes;
+    return shared->appending_bytes == request->appending_bytes ||
+           shared->appending_bytes + bytes <= most_bytes;
 }
 
 /* The length may be out of date, or unknown: it only serves as an estimate. */
@@ -112,11 +114,13 @@ static bool values_may_append(struct request *request, struct slice key)
 {
     struct request_shared *shared = request->shared;
     struct values_length length = {.scope = &request->who.scope, .key = key};
+    if (request->appending_bytes > TRANSACTION_TOUCHED_BYTES)
+        return true; /* storage refuses a transaction before it rewrites more */
     if (read_now(request_reads(shared, PROC_STORAGE), READ_STALE, 0, values_look_at_length,
                  &length) != 0 ||
         length.bytes < VALUES_LARGE_BYTES)
         return true;
-    if (!values_has_room(shared, length.bytes)) {
+    if (!values_has_room(request, length.bytes)) {
         request_refuse_later(
             request, "too many appends to large values are in progress; nothing was written", 0);
         return false;
@@ -125,6 +129,7 @@ static bool values_may_append(struct request *request, struct slice key)
         h2o_mem_alloc_shared(&request->http->pool, sizeof(*appending), values_on_append_gone);
     *appending = (struct values_appending){shared, length.bytes};
     shared->appending_bytes += length.bytes;
+    request->appending_bytes += length.bytes;
     return true;
 }
 

@@ -170,7 +170,8 @@ static bool body_open(struct body *body, bool is_object)
     }
     if (!body_take_mark(body, is_object ? EXPECT_NAME_OR_END : EXPECT_VALUE_OR_END))
         return false;
-    body->depth++;
+    if (++body->depth == 2)
+        body->place = 0;
     body->objects = body->objects << 1 | is_object;
     return true;
 }
@@ -369,9 +370,10 @@ static bool body_read_token(struct body *body)
         return *body->at == ':' ? body_take_mark(body, EXPECT_VALUE)
                                 : body_fail(body, "invalid syntax");
     case EXPECT_COMMA_OR_END:
-        if (*body->at == ',')
-            return body_take_mark(body, body_is_in_object(body) ? EXPECT_NAME : EXPECT_VALUE);
-        return body_close(body);
+        if (*body->at != ',')
+            return body_close(body);
+        body->place += body->depth == 2;
+        return body_take_mark(body, body_is_in_object(body) ? EXPECT_NAME : EXPECT_VALUE);
     default:
         return body_fail(body, "bytes after the end of the object");
     }
@@ -408,4 +410,13 @@ void body_reason(const struct body *body, char out[BODY_REASON_BYTES])
 {
     snprintf(out, BODY_REASON_BYTES, "the body is not a valid JSON object: %s at byte %zu",
              body->wrong, (size_t)(body->at - body->start));
+}
+
+bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place)
+{
+    if (body->wrong == NULL || body->depth < 2)
+        return false;
+    const struct body_value *array = &body->values[body->open[1]];
+    *place = body->place;
+    return array->kind == BODY_ARRAY && slice_equal(array[-1].text, slice_text(name));
 }

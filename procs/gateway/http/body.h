@@ -78,6 +78,7 @@ struct body {
     unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
     unsigned kept_depth;             /* of body_keep_raw; 0: none */
     const char *kept_name;
+    unsigned place; /* of the item that is being read, within the second bracket */
     struct body_member *members, *member; /* asked for; NULL: as values. Being read; NULL: none */
     unsigned member_count;
     struct body_value *values; /* in the order of the text: names stand before what they name */
@@ -98,6 +99,10 @@ enum body_verdict body_parse(struct body *body, size_t bytes);
 
 /* What is wrong with a body that was refused, without repeating what the client sent. */
 void body_reason(const struct body *body, char out[BODY_REASON_BYTES]);
+
+/* Whether a body that was read as values is wrong within the array `name` of the outermost object.
+ * Then *place is that of the item, from 0. */
+bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place);
 
 /* ---- what a body says; value may be NULL, which is nothing of anything ---- */
 

@@ -27,8 +27,8 @@ const struct body_value *params_array(struct request *request, const struct body
 /* Which data the text of "of" names. */
 bool params_of(struct request *request, struct slice text, enum change_of *out);
 
-/* Like params_body: the members that are asked for as they were written. members lasts as long as the
- * request. */
+/* Like params_body: the members that are asked for as they were written. members lasts as long
+ * as the request. */
 bool params_members(struct request *request, struct body_member *members, unsigned count);
 
 /* A key: a string of 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. */

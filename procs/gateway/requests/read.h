@@ -37,8 +37,8 @@
  * A stale read (?consistency=stale) consists of steps 2 and 4.
  *
  * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
- * may miss another. So a request for a client's data loads board_read_shared when it arrives, and in
- * every mode A must have reached that, too. The worker gets there without a leader. The index is
+ * may miss another. So a request for a client's data loads board_read_shared when it arrives, and
+ * in every mode A must have reached that, too. The worker gets there without a leader. The index is
  * loaded once, so later transactions cannot keep the read waiting.
  *
  * Two maps. Tokens are in storage's map. A request for data in another worker's map reads both

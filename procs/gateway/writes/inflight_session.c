@@ -102,7 +102,8 @@ void inflight_on_forgotten(struct inflight *inflight, struct slot *slot, unsigne
     if (!slot->is_open)
         return;
     bool was_only_copy = slot->alive <= 1 && !slot->is_lost && !slot->is_recalled;
-    if (was_only_copy && slot->waiting == slot->workers) {
+    bool is_unapplied = slot->waiting == slot->workers || slot->error == E_ABORTED;
+    if (was_only_copy && is_unapplied) {
         slot_set_alive(inflight, slot, 0);
         slot_park(inflight, slot, true);
     } else {

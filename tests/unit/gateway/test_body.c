@@ -470,3 +470,19 @@ Test(body, members_may_hold_any_number_of_values_and_names_twice)
     cr_assert_eq(members[1].raw.len, strlen(text) - strlen("{\"x\":0,\"x\":1,\"data\":}"));
     free(text);
 }
+
+Test(body, a_member_is_kept_raw_only_at_its_depth)
+{
+    const struct slice text =
+        TEXT("{\"raw\":1,\"o\":{\"raw\" : [ 1e999, {\"raw\":\"\\n\"} ],\"b\":\"\\n\"}}");
+    for (size_t piece = 1; piece <= text.len; piece++) {
+        body_begin(&body, &pool, copy(text), text.len);
+        body_keep_raw(&body, "raw", 2);
+        cr_assert_eq(parse_on(piece), BODY_OK);
+        const struct body_value *object = body_find(body_root(&body), "o");
+        cr_assert(body_is(body_find(body_root(&body), "raw"), BODY_INTEGER));
+        cr_assert(body_is(body_find(object, "raw"), BODY_RAW));
+        cr_assert(slice_equal(body_find(object, "raw")->text, TEXT("[1e999,{\"raw\":\"\\n\"}]")));
+        cr_assert(slice_equal(body_find(object, "b")->text, TEXT("\n")));
+    }
+}

@@ -357,3 +357,22 @@ Test(read_waits, the_number_of_waiting_reads_is_bounded)
         E_BUSY);
     free(waiters);
 }
+
+Test(read_waits, a_stale_read_waits_for_its_part_of_a_transaction_without_a_leader)
+{
+    struct waiter waiter = {.wait = {reading_on_wake, .arg = &waiter, .deadline_ns = UINT64_MAX}};
+    struct look look = {0};
+    reading_make_map();
+    reading_apply(3);
+    reads_on_worker_up(reading.reads);
+    cr_assert_eq(reading_try_read(READ_STALE, 5, &look), E_BUSY);
+    cr_assert_eq(read_wait_begin(reading.reads, &waiter.wait, READ_STALE, 5), 0);
+    reads_flush(reading.reads);
+    cr_assert_eq(reading.awaited[0], 5);
+    reading_apply_and_tell(4);
+    cr_assert_eq(waiter.woken, 0);
+    reading_apply_and_tell(5);
+    cr_assert_eq(waiter.woken, 1);
+    cr_assert_eq(reading_try_read(waiter.mode, waiter.index, &look), 0);
+    cr_assert_eq(reading.question_count, 0);
+}

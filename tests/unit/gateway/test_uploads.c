@@ -49,8 +49,9 @@ static struct {
     int applied[APPLIED_MAX]; /* error + 1 of each sequence */
     struct buf last;          /* the last command that was applied whole */
     unsigned run_count, dropped_count, whole_count, run_proposed;
-    bool is_full;   /* the worker has no room for another command */
-    uint32_t level; /* of the cluster */
+    bool is_full;          /* the worker has no room for another command */
+    uint32_t level;        /* of the cluster */
+    uint32_t needed_level; /* by the commands */
 } fake;
 
 /* ---- the worker ---- */
@@ -274,8 +275,12 @@ static int begin(struct buf bytes, struct told *told, struct upload **upload)
     cr_assert_eq(buf_append(&command.own, bytes.data, half), 0);
     loans_lend(&command, slice_of(bytes.data + half, bytes.len - half));
     const struct upload_command part = {PROC_STORAGE, &command};
-    const struct upload_wish wish = {
-        .commands = &part, .count = 1, .patience_ms = PATIENCE_MS, .done = on_done, .arg = told};
+    const struct upload_wish wish = {.commands = &part,
+                                     .count = 1,
+                                     .level = fake.needed_level,
+                                     .patience_ms = PATIENCE_MS,
+                                     .done = on_done,
+                                     .arg = told};
     *told = (struct told){.body = bytes};
     int error = upload_begin(fake.uploads, &wish, upload);
     cr_assert_eq(loans_len(&command), error == 0 ? 0 : bytes.len);
@@ -488,4 +493,15 @@ Test(uploads, too_large_for_one_entry_wait_for_the_upgrade)
     cr_assert_eq(begin(make_cas(LIMIT_BODY_MAX), &told, &upload), 0);
     pass_ms(1000);
     expect_told(&told, 0);
+}
+
+Test(uploads, never_run_a_command_that_the_cluster_does_not_know)
+{
+    struct told told;
+    fake.needed_level = 2;
+    begin_one(5 * COMMAND_PIECE_BYTES, 1, &told);
+    pass_ms(200);
+    expect_told(&told, E_UPGRADE_PENDING);
+    cr_assert_eq(fake.run_proposed, 0);
+    cr_assert_eq(fake.dropped_count, 1);
 }
