@@ -97,7 +97,7 @@
     X(PIECE_RUN, 4, 1, "pz", NULL, GROWS)   /* no scope */                                         \
     X(PIECE_DROP, 5, 1, "p", NULL, KEEPS)   /* no scope; pieces 0: what nobody goes on with */     \
     X(KEYED, 6, 1, "KBMC", NULL, GROWS)     /* no scope; room and level: see command_inner */      \
-    X(TRANSACTION, 7, 2, "T", NULL, GROWS)  /* room: that of its calls */                          \
+    X(TRANSACTION, 7, 2, "lT", NULL, GROWS) /* room: that of its calls */                          \
     X(VALUE_SET, 10, 0, "kv", NULL, GROWS)                                                         \
     X(VALUE_DELETE, 11, 0, "k", NULL, KEEPS)                                                       \
     X(VALUE_BATCH_SET, 12, 0, "", "kv", GROWS)                                                     \

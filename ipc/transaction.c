@@ -75,11 +75,13 @@ unsigned transaction_workers(const struct entry *entry)
     return workers;
 }
 
-void transaction_pack(struct pack *pack, const struct scope *scope, const struct loans *calls)
+void transaction_pack(struct pack *pack, const struct scope *scope, uint64_t limit_bytes,
+                      const struct loans *calls)
 {
-    pack_array(pack, 3);
+    pack_array(pack, 4);
     pack_u64(pack, COMMAND_TRANSACTION);
     pack_bytes(pack, slice_of(scope->id, SCOPE_BYTES));
+    pack_u64(pack, limit_bytes);
     pack_loans(pack, calls);
 }
 

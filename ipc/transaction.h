@@ -15,6 +15,11 @@
  *   - E_ABORTED: another part was refused.
  *   - An error of the session, of the idempotency key or of the pieces, as for any command.
  *
+ * A short part can cause a large result, and results take room in the map. So limit_bytes bounds
+ * both the stored data that a part moves (E_TRANSACTION_TOO_LARGE), and all large results that the
+ * worker remembers for idempotency keys (E_KEYS_FULL). Sessions remember a result of more than
+ * TRANSACTION_RECALL_BYTES only as E_OUTCOME_UNKNOWN.
+ *
  * An ack, nack or extend refuses a transaction with E_LEASE_LOST if any of its leases is lost or
  * was acked before. Otherwise the other calls could happen twice for one job.
  *
@@ -36,6 +41,7 @@
 /* The stored data that the calls of one part may return, move or rewrite. The call that exceeds it
  * is refused with E_TRANSACTION_TOO_LARGE. */
 #define TRANSACTION_TOUCHED_BYTES (16u << 20)
+#define TRANSACTION_RECALL_BYTES (32u << 10)
 
 /* The bits of command.conditions. A check passes if all of them hold. */
 enum transaction_condition {
@@ -54,7 +60,8 @@ bool transaction_is_possible(struct slice command);
 unsigned transaction_workers(const struct entry *entry);
 
 /* Packs a part without copying the long strings in its list of calls (pack_init_loans). */
-void transaction_pack(struct pack *pack, const struct scope *scope, const struct loans *calls);
+void transaction_pack(struct pack *pack, const struct scope *scope, uint64_t limit_bytes,
+                      const struct loans *calls);
 
 /* Takes the first element off a list. False: there is none; if the list is not empty then, it is
  * malformed. */

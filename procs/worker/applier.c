@@ -241,6 +241,7 @@ static int applier_run_keyed(struct applier *applier, const struct msg_apply *en
         keyed_judge(&applier->keyed, applier->txn, command, entry->stamp_ms, &is_new, result);
     if (error != 0 || !is_new)
         return error;
+    applier->part.is_keyed = true;
     error = applier_run_inner(applier, entry, command->value, result);
     if (error != 0)
         return error;
@@ -309,7 +310,9 @@ static int applier_decide(struct applier *applier, const struct msg_apply *entry
         return applier_complete(applier, applier->txn, result);
     applier->brief = slice_of(NULL, 0);
     int error = applier_perform(applier, entry, is_understood ? &command : NULL, result);
-    const struct session_result kept = applier_shorten(result, applier->brief);
+    struct session_result kept = applier_shorten(result, applier->brief);
+    if (kept.detail.len > TRANSACTION_RECALL_BYTES && transaction_is_possible(entry->command))
+        kept = (struct session_result){.index = entry->index, .error = E_OUTCOME_UNKNOWN};
     if (error == 0 && origin.session != 0)
         sessions_remember(applier->sessions, &origin, &kept);
     return error;

@@ -88,7 +88,7 @@ static void keyed_add(struct keyed *keyed, const struct keyed_result *result, si
         keyed_resize(keyed, keyed->capacity > 0 ? 2 * keyed->capacity : KEYED_FIRST_CAPACITY);
     *keyed_at(keyed, keyed->next) = *result;
     keyed_at(keyed, keyed->next)->details_before = keyed->detail_bytes;
-    keyed->detail_bytes += detail_len;
+    keyed->detail_bytes += detail_len > KEYED_SMALL_BYTES ? detail_len : 0;
     keyed_insert(keyed, keyed_value(keyed, keyed->next));
     keyed->next++;
 }
@@ -146,14 +146,11 @@ static uint64_t keyed_first_known(const struct keyed *keyed, uint64_t stamp_ms)
     return low;
 }
 
-/* Rule 3, for the results from this number on. */
-static bool keyed_is_full(const struct keyed *keyed, const struct command *command, uint64_t first)
+uint64_t keyed_large_bytes(const struct keyed *keyed, uint64_t stamp_ms)
 {
-    if (keyed->next - first >= command->most_keys)
-        return true;
-    return first < keyed->next &&
-           keyed->detail_bytes - keyed_at(keyed, first)->details_before >= KEYED_DETAIL_BYTES &&
-           command_operation(command->value) == COMMAND_TRANSACTION;
+    const uint64_t first = keyed_first_known(keyed, stamp_ms);
+
+    return first < keyed->next ? keyed->detail_bytes - keyed_at(keyed, first)->details_before : 0;
 }
 
 /* ---- records of the map -----------------------------------------------------------------------
@@ -308,8 +305,8 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
             return error;
         result->error = E_REPLAYED;
         result->detail = buf_slice(&keyed->replay);
-    } else if (keyed_is_full(keyed, command, keyed->first) &&
-               keyed_is_full(keyed, command, keyed_first_known(keyed, stamp_ms))) {
+    } else if (keyed->next - keyed->first >= command->most_keys &&
+               keyed->next - keyed_first_known(keyed, stamp_ms) >= command->most_keys) {
         result->error = E_KEYS_FULL;
     } else {
         *is_new = true;
@@ -320,7 +317,7 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
 static bool keyed_is_final(int error) /* rule 1 */
 {
     return error != E_STORAGE_FULL && error != E_QUEUE_EMPTY && error != E_BAD_COMMAND &&
-           error != E_ABORTED;
+           error != E_ABORTED && error != E_KEYS_FULL;
 }
 
 int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *command,

@@ -10,7 +10,7 @@
  *      result as detail. With another body it is E_KEY_REUSED.
  *   3. A key is forgotten KEYED_MS after the stamp of the entry that applied it, and never before.
  *      If as many keys as the command allows are known, a new one gets E_KEYS_FULL. So does a
- *      transaction, whose result can be large, if the known results have KEYED_DETAIL_BYTES.
+ *      transaction, if there is no room for its large result (part.h).
  *
  * All of this is replicated state, and depends only on the log. When the records of forgotten keys
  * are removed does not: that happens in steps of KEYED_STEP_RECORDS, with commits.
@@ -35,7 +35,7 @@
 #define KEYED_LATE_MS 1000       /* then records are removed, so that many go at a time */
 #define KEYED_STEP_RECORDS 64    /* of the map, for each commit */
 #define KEYED_RECORD_BYTES 1024u /* a record of the map is complete when it has reached this */
-#define KEYED_DETAIL_BYTES (64u << 20)
+#define KEYED_SMALL_BYTES 256    /* a longer detail is large */
 
 struct keyed_result;
 
@@ -45,7 +45,7 @@ struct keyed {
     uint64_t first, next;         /* numbers of the oldest result and of the next one */
     uint64_t capacity;            /* a power of two, or 0 */
     uint64_t *slots;              /* 2 * capacity, by hash: its tag, place in results + 1; or 0 */
-    uint64_t detail_bytes;        /* of all results that were added, forgotten ones too */
+    uint64_t detail_bytes;        /* of all large details, forgotten ones too */
     struct buf pending;           /* a record that is not in the map yet */
     uint64_t pending_index, pending_stamp_ms; /* of its first result */
     struct buf replay;                        /* the detail of the last answer */
@@ -60,6 +60,9 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
                 bool *is_new, struct session_result *result);
 int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *command,
                    uint64_t stamp_ms, const struct session_result *result);
+
+/* The size of the large details of all keys that are known at this stamp. */
+uint64_t keyed_large_bytes(const struct keyed *keyed, uint64_t stamp_ms);
 
 /* The transaction was aborted: forgets the results after this index. */
 void keyed_rewind(struct keyed *keyed, uint64_t applied_index);

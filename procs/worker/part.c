@@ -27,6 +27,7 @@ void part_free(struct part *part)
 
 void part_reset(struct part *part)
 {
+    part->is_keyed = false;
     if (part->state == PART_NONE)
         return;
     part->state = PART_NONE;
@@ -64,6 +65,18 @@ static int part_run_call(const struct worker_turn *turn, const struct scope *sco
     return 0;
 }
 
+static void part_check_room(struct part *part, const struct worker_turn *turn, uint64_t limit_bytes)
+{
+    const size_t len = part->detail.len;
+
+    if (!part->is_keyed || len <= KEYED_SMALL_BYTES)
+        return;
+    if (len > limit_bytes)
+        part_refuse(part, E_TRANSACTION_TOO_LARGE);
+    else if (len + keyed_large_bytes(&turn->applier->keyed, turn->stamp_ms) > limit_bytes)
+        part_refuse(part, E_KEYS_FULL);
+}
+
 static int part_run(struct part *part, const struct worker_turn *turn,
                     const struct command *command, size_t *kept_bytes)
 {
@@ -82,7 +95,8 @@ static int part_run(struct part *part, const struct worker_turn *turn,
         size_t returned_bytes =
             part->detail.len + result.detail.len + turn->applier->final_details.len;
         if (result.error == 0 &&
-            (returned_bytes > TRANSACTION_TOUCHED_BYTES || *kept_bytes > TRANSACTION_TOUCHED_BYTES))
+            (returned_bytes > TRANSACTION_TOUCHED_BYTES ||
+             *kept_bytes > TRANSACTION_TOUCHED_BYTES || *kept_bytes > command->limit_bytes))
             result = (struct worker_result){.error = E_TRANSACTION_TOO_LARGE};
         if (result.error != 0) {
             part_refuse(part, result.error);
@@ -95,6 +109,8 @@ static int part_run(struct part *part, const struct worker_turn *turn,
     CHECK(pack_result(&details) == 0);
     if (calls.len > 0)
         part_refuse(part, E_BAD_COMMAND);
+    else
+        part_check_room(part, turn, command->limit_bytes);
     return 0;
 }
 

@@ -17,6 +17,7 @@ enum part_state {
 
 struct part { /* of the entry that is being applied */
     enum part_state state;
+    bool is_keyed; /* its result will be remembered for an idempotency key */
     int error;
     struct buf detail;
     struct buf read; /* the detail of the last read */

@@ -197,3 +197,27 @@ def test_a_tmpfs_that_others_fill_is_told_and_waited_for(on_tmpfs):
     until(lambda: client.cache_set("k2", "v" * 1000).status == 200, "there is room again", 5)
     expect(client.cache_delete("k"), 200)
     client.close()
+
+
+def test_results_of_transactions_do_not_overfill_the_tmpfs(on_tmpfs):
+    cluster, _ = on_tmpfs([64])
+    node, client = cluster.nodes[0], cluster.tenant("tenant")
+    publish_all(node, client.token, "t", ["x" * 20_000] * 1000)
+    expect(client.call("POST", "/queue/new", {"key": "q"}), 200)
+    expect(client.cache_set("k", "v" * 500_000, 600), 200)
+    item = {"key": "q", "value": "v" * 500_000}
+    until(lambda: client.call("POST", "/queue/push", item).status == 507, "it is full", 30)
+    read, pop = {"call": "/cache/get", "key": "k"}, {"call": "/queue/pop", "key": "q", "lease": 60}
+
+    def status(calls, key=None):
+        body = {"do": calls + [{"call": "/set", "key": "a", "value": "b"}]}
+        headers = {"Idempotency-Key": key} if key else {}
+        return client.call("POST", "/transaction", body, headers=headers).status
+
+    assert [status([read] * 32) for _ in range(4)] == [200] * 4
+    assert [status([read], f"key{n}") for n in range(60)] == [200] * 3 + [429] * 57
+    assert status([pop] * 30) == 413
+    assert status([pop]) == 200
+    assert status([{"call": "/cache/delete", "key": "k"}], "small") == 200
+    assert not node.log.find("apply_held")
+    client.close()

@@ -12,6 +12,10 @@
 #define TRANSACTIONS_ITEMS 5000
 #define TRANSACTIONS_MARKS (3 * BODY_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
+#define TRANSACTIONS_DISK_BYTES (64u << 20)
+#define TRANSACTIONS_TMPFS_PART 16 /* of the limit of the cache, but at least ... */
+#define TRANSACTIONS_TMPFS_BYTES                                                                   \
+    (3u << 19) /* ... room for a value of 1 MiB, or a pop of 1000 items */
 
 _Static_assert(LIMIT_BATCH_ITEMS == TRANSACTION_CALLS, "params_array bounds the calls");
 
@@ -144,15 +148,25 @@ static bool transactions_pass_limiters(struct request *request,
 
 /* ---- the entry ------------------------------------------------------------------------------- */
 
+/* The limit_bytes of a part. On tmpfs they must fit next to a full cache (base/room.h). */
+static uint64_t transactions_limit(const struct request *request, enum proc worker)
+{
+    if (worker == PROC_STORAGE)
+        return TRANSACTIONS_DISK_BYTES;
+    uint64_t bytes = write_cache_limit(request->shared) / TRANSACTIONS_TMPFS_PART;
+    return bytes > TRANSACTIONS_TMPFS_BYTES ? bytes : TRANSACTIONS_TMPFS_BYTES;
+}
+
 /* Replaces a list of calls with the command that holds it. */
-static void transactions_make_part(const struct request *request, struct loans *list)
+static void transactions_make_part(const struct request *request, enum proc worker,
+                                   struct loans *list)
 {
     struct loans part;
     struct pack pack;
     loans_init(&part, LIMIT_COMMAND_BYTES);
     pack_init_loans(&pack, &part);
     request_pack_key(request, &pack);
-    transaction_pack(&pack, &request->who.scope, list);
+    transaction_pack(&pack, &request->who.scope, transactions_limit(request, worker), list);
     CHECK(pack_result(&pack) == 0);
     loans_fini(list);
     *list = part;
@@ -171,7 +185,7 @@ static void transactions_propose(struct request *request, struct transaction *tr
         struct loans *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
         if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
             continue;
-        transactions_make_part(request, list);
+        transactions_make_part(request, worker, list);
         parts[count++] = (struct upload_command){worker, list};
     }
     request_propose_all(request, parts, count);

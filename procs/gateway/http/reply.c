@@ -210,7 +210,7 @@ enum reply_error reply_of_outcome(int error, const char **message)
                    "or moved";
         return REPLY_LEASE_LOST;
     case E_TRANSACTION_TOO_LARGE:
-        *message = "the transaction returns or moves more than 16 MiB of stored data; "
+        *message = "the transaction returns or moves too much stored data, so split it; "
                    "nothing was written";
         return REPLY_PAYLOAD_TOO_LARGE;
     case E_VALUE_TOO_LARGE:
@@ -245,7 +245,8 @@ enum reply_error reply_of_outcome(int error, const char **message)
         *message = "a pop with an Idempotency-Key needs a 'lease'";
         return REPLY_BAD_REQUEST;
     case E_KEYS_FULL:
-        *message = "limits.maxIdempotencyKeys is reached; nothing was written";
+        *message = "limits.maxIdempotencyKeys is reached, or the results of keyed transactions "
+                   "fill their room; nothing was written";
         return REPLY_RATE_LIMITED;
     case E_OUTCOME_UNKNOWN:
     case E_SESSION_EXPIRED:

@@ -112,7 +112,6 @@ static int read_mebibytes(unsigned count)
     for (unsigned i = 0; i < count; i++)
         calls[i] = (struct command){COMMAND_VALUE_GET, .key = slice_text("k")};
     struct trio_entry *entry = trio_transaction(calls, count);
-    entry->session = 0;
     trio_add_key(entry, trio.last_index);
     cr_assert(trio_settle());
     return entry->errors[STORAGE];
@@ -125,8 +124,11 @@ Test(verdicts, results_are_bounded_and_so_are_all_remembered_ones)
     trio_write((struct command){COMMAND_VALUE_SET, .key = slice_text("k"),
                                 .value = {value, sizeof(value)}});
     cr_assert_eq(read_mebibytes(17), E_TRANSACTION_TOO_LARGE);
-    for (unsigned i = 0; i < KEYED_DETAIL_BYTES >> 22; i++)
-        cr_assert_eq(read_mebibytes(4), 0);
+    cr_assert_eq(read_mebibytes(9), E_TRANSACTION_TOO_LARGE);
+    cr_assert_eq(read_mebibytes(8), 0);
+    const struct trio_entry *copy = trio_repeat(&trio.log[trio.last_index]);
+    cr_assert(trio_settle());
+    cr_assert_eq(copy->errors[STORAGE], E_OUTCOME_UNKNOWN);
     cr_assert_eq(read_mebibytes(1), E_KEYS_FULL);
     trio_kill(STORAGE, false);
     cr_assert_eq(read_mebibytes(1), E_KEYS_FULL);

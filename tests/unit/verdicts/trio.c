@@ -124,8 +124,8 @@ struct trio_entry *trio_transaction(const struct command *calls, unsigned count)
             free((void *)call.data);
         }
         if (list.len > 0)
-            entry->parts[worker] =
-                encode((struct command){COMMAND_TRANSACTION, .value = buf_slice(&list)});
+            entry->parts[worker] = encode((struct command){
+                COMMAND_TRANSACTION, .value = buf_slice(&list), .limit_bytes = TRIO_LIMIT_BYTES});
         buf_fini(&list);
     }
     return entry;

@@ -12,7 +12,8 @@
 #include "procs/worker/verdicts.h"
 
 #define TRIO_ENTRIES 2048
-#define TRIO_WIRE 16 /* messages under way from one worker to another */
+#define TRIO_LIMIT_BYTES (9u << 20) /* of each part */
+#define TRIO_WIRE 16                /* messages under way from one worker to another */
 
 enum { STORAGE, CACHEQ, EVENTS }; /* PROC_WORKER_SLOT */
 
