@@ -52,13 +52,21 @@ void worker_streams_judge(struct worker_streams *streams)
 /* ---- stalled workers (E8) ---------------------------------------------------------------------
  */
 
-/* The worker may be copying stored values that raft knows nothing about. */
+/* The worker may be copying stored values that raft knows nothing about. With a shared entry, it
+ * may also be waiting for a sibling that has much to write or copy. */
 static uint64_t worker_stream_stalls_ns(const struct worker_stream *stream)
 {
     const struct worker_streams *streams = stream->owner;
     uint64_t copied_bytes =
         board_read_copying(streams->board, stream->worker, stream->cursor.applied_index);
 
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        const struct worker_stream *other = &streams->list[i];
+        if (other != stream && stream->cursor.applied_index < stream->shared_index)
+            copied_bytes +=
+                other->cursor.flying_heavy_bytes +
+                board_read_copying(streams->board, other->worker, other->cursor.applied_index);
+    }
     return worker_cursor_stalls_ns(&stream->cursor, streams->stall_ns, copied_bytes);
 }
 
@@ -279,9 +287,9 @@ static void worker_stream_send_part(struct worker_stream *stream, const struct w
                                   .floor = entry->floor,
                                   .command = part->command,
                                   .workers = transaction_workers(entry)};
-    uint64_t weight = 0;
-    for (uint32_t i = 0; i < entry->part_count; i++) /* it may have to wait for the other parts */
-        weight += command_weight(entry->parts[i].command);
+    uint64_t weight = command_weight(part->command);
+    if (msg.workers != 0)
+        stream->shared_index = from->index;
     worker_stream_check_sent(msg_apply_send(stream->link, &msg));
     stream->batch.bytes += part->command.len + STREAM_COMMAND_COST;
     stream->batch.heavy_bytes += weight > WORKER_HEAVY_BYTES ? weight : 0;

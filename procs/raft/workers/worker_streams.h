@@ -80,6 +80,7 @@ struct worker_stream {
     /* Gateways may wait for indexes between these. Meanwhile the worker is told of each step of the
      * stream, because new reads keep raising the last one. */
     uint64_t wanted_first, wanted_last;
+    uint64_t shared_index;         /* of the last shared entry that it was sent */
     uint64_t untold_bytes;         /* of the log, since it was told how far the stream is */
     uint64_t shown_from, shown_to; /* as the board has them */
 

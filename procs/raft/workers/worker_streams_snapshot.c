@@ -141,9 +141,17 @@ bool worker_streams_rebuild(struct worker_streams *streams, enum proc worker,
     struct worker_stream *stream = &streams->list[PROC_WORKER_SLOT(worker)];
     if (!stream->cursor.is_flowing || stream->checkpoint_index < checkpoint_index)
         return false;
-    worker_stream_check_sent(msg_rebuild_send(stream->link));
-    worker_cursor_down(&stream->cursor);
-    worker_stream_lose_part(stream);
+    /* Its siblings may have stored a wrong outcome because of it, and it would copy that again. */
+    const bool shares = board_read_shared(streams->board, worker) != 0;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        struct worker_stream *each = &streams->list[i];
+        bool has_state = each->cursor.is_flowing && each->cursor.reported_index > 0;
+        if (each != stream && !(shares && has_state))
+            continue;
+        worker_stream_check_sent(msg_rebuild_send(each->link));
+        worker_cursor_down(&each->cursor);
+        worker_stream_lose_part(each);
+    }
     worker_streams_judge(streams);
     return true;
 }

@@ -568,3 +568,29 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
             assert not node.log.find("state_differs", positions[node.id])
     wait_caught_up(three, token)
     client.close()
+
+
+def test_a_wrong_verdict_does_not_survive_in_a_sibling(make_three):
+    three = make_three()
+    three.allow("state_differs", "state_of_member_differs", "rebuild_ordered", "verdicts_differ")
+    three.allow("event=child_failed", "child_ended")
+    token = three.create_key("tenant")
+    leader = three.wait_leader()
+    odd, client = three.followers(leader)[0], leader.client(token)
+    calls = [{"call": "/check", "key": "guard", "value": "5"}]
+    calls += [{"call": path, "key": "counter", "value": 1} for path in ("/bump", "/cache/bump")]
+    expect(client.set("guard", "5"), 200)
+    expect(client.call("POST", "/transaction", {"do": calls}), 200)
+    three.wait_equal()
+    odd.stop()
+    overwrite(odd, "guard", "5", "7")
+    odd.start()
+    expect(client.call("POST", "/transaction", {"do": calls}), 200)
+    for turn in range(1100):
+        expect(client.set("many", str(turn)), 200)
+    until(lambda: len(odd.log.find("rebuild_ordered")) == 3, "all maps are discarded", 30)
+    reader = odd.client(token)
+    assert until(lambda: value_if_served(reader, "counter"), "it serves again", 30) == "2"
+    assert expect(reader.cache_get("counter"), 200).data == "2"
+    reader.close()
+    client.close()
