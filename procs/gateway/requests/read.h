@@ -38,8 +38,9 @@
  *
  * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
  * may miss another. So a request for a client's data loads board_read_shared when it arrives, and
- * in every mode A must have reached that, too. The worker gets there without a leader. The index is
- * loaded once, so later transactions cannot keep the read waiting.
+ * in every mode A must have reached that, too. The index is loaded once, so later transactions
+ * cannot keep the read waiting. After a crash, the worker may need a leader to get there. Without
+ * one, even a stale read ends with E_NO_LEADER.
  *
  * Two maps. Tokens are in storage's map. A request for data in another worker's map reads both
  * maps, one after the other, with the same answer of raft: an index that was taken after the read

@@ -94,7 +94,7 @@ static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t 
     request_run(request);
 }
 
-/* If the worker has yet to show its part of a transaction, raft cannot help. */
+/* If the worker has yet to show its part of a transaction, a read index cannot help. */
 static int request_begin_wait(struct request *request)
 {
     const struct request_shared *shared = request->shared;
