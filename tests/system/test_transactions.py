@@ -150,7 +150,9 @@ def test_a_check_passes_only_if_all_its_conditions_hold(api, of):
     for conditions in holds:
         assert results(api, call("/check", "a", of=of) | conditions) == [{}]
     for conditions in fails:
-        expect_refused(run(api, call("/check", "a", of=of) | conditions), 0, 409, "CONFLICT")
+        check = call("/check", "a", of=of) | conditions
+        answer = expect_refused(run(api, check), 0, 409, "CONFLICT")
+        assert f"key '{check['key']}'" in answer.json["message"]
 
 
 def test_the_data_of_an_event_stays_as_it_was_written(shared, token, api):

@@ -78,6 +78,13 @@ void call_check_key(struct request *request)
     write_propose(request, &command);
 }
 
+void call_check_failed(struct request *request, const struct inflight_outcome *outcome)
+{
+    (void)outcome;
+    request_refuse_about(request, REPLY_CONFLICT, "key '", request->kept,
+                         "' does not meet the conditions of the check");
+}
+
 void call_check_lock(struct request *request)
 {
     static const char *const known[] = {"call", "lock", "fence", NULL};

@@ -64,6 +64,7 @@ void call_transaction_ended(struct request *request, const struct inflight_outco
 
 /* checks.c */
 void call_check_key(struct request *request);
+void call_check_failed(struct request *request, const struct inflight_outcome *outcome);
 void call_check_lock(struct request *request);
 
 /* watch.c */

@@ -187,12 +187,12 @@ _Static_assert(sizeof(routes_table) / sizeof(routes_table[0]) <= METRICS_ROUTES,
 
 const struct route routes_key_checks[] = {
     [CHANGE_OF_VALUES] = {"/check", CHECKS, VALUES, COMMAND(VALUE_CHECK, KEY, IF_VALUE, IF_INDEX),
-                          .write = call_check_key},
+                          .write = call_check_key, .refused = call_check_failed},
     [CHANGE_OF_ATOMICS] = {"/check", CHECKS, ATOMICS,
-                           COMMAND(ATOMIC_CHECK, KEY, IF_NUMBER, IF_INDEX),
-                           .write = call_check_key},
+                           COMMAND(ATOMIC_CHECK, KEY, IF_NUMBER, IF_INDEX), .write = call_check_key,
+                           .refused = call_check_failed},
     [CHANGE_OF_CACHE] = {"/check", CHECKS, CACHE, COMMAND(CACHE_CHECK, KEY, IF_VALUE),
-                         .write = call_check_key},
+                         .write = call_check_key, .refused = call_check_failed},
 };
 const struct route routes_lock_check = {"/check", CHECKS, VALUES,
                                         COMMAND(LOCK_CHECK, FIELD("lock", WRITE_KEY, key), FENCE),
