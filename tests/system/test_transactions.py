@@ -342,6 +342,24 @@ def test_the_body_and_the_data_that_is_read_are_bounded(api):
     expect(api.get("a"), 404)
 
 
+@pytest.mark.parametrize("path", ["/get", "/cache/get", "/queue/peek"])
+def test_large_reads_that_are_under_way_together_are_bounded(make_cluster, path):
+    node = make_cluster(limits={"requestTimeout": "20s"}).start().nodes[0]
+    clients = [node.root() for _ in range(12)]
+    writes = [call(to, "a", value="x" * MIB) for to in ("/set", "/cache/set", "/queue/push")]
+    reads = [call(path, "a")] * 15
+    results(clients[0], call("/queue/new", "a"), *writes)
+    node.signal_worker("raft", signal.SIGSTOP)
+    with ThreadPoolExecutor(len(clients)) as pool:
+        answers = [pool.submit(run, client, *reads) for client in clients]
+        until(lambda: any(answer.done() for answer in answers), "one is refused")
+        node.signal_worker("raft", signal.SIGCONT)
+    assert {answer.result().status for answer in answers} == {200, 429}
+    results(clients[0], *reads)
+    for client in clients:
+        client.close()
+
+
 def test_each_call_counts_for_the_rate_limit_of_its_kind(make_cluster):
     rates = {kind: {"limit": 1, "burst": 50} for kind in ("cache", "values")}
     client = make_cluster(rateLimiters=rates).start().tenant("eager")

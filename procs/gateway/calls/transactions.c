@@ -106,6 +106,7 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
     pack_loans(&pack, &call->shared->command);
     CHECK(pack_result(&pack) == 0); /* a command may be twice as large as a body */
     transaction->workers |= PROC_WORKER_BIT(route->worker);
+    transaction->copied_bytes += copying_estimate(call, call->kept);
     transaction->rated[route->rate_class]++;
     transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
     transaction->calls[transaction->count++] =
@@ -126,7 +127,6 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             request_refuse_for_call(request, &call, transaction->count);
             return false;
         }
-        request->appending_bytes = call.appending_bytes;
         transaction->next = body_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;
@@ -144,6 +144,18 @@ static bool transactions_pass_limiters(struct request *request,
             return false;
     }
     return true;
+}
+
+/* Storage and cacheq each refuse a part before it copies more than their limit. */
+static bool transactions_may_copy(struct request *request, struct transaction *transaction)
+{
+    const uint64_t most_bytes = 2ull * TRANSACTION_TOUCHED_BYTES;
+    uint64_t bytes =
+        transaction->copied_bytes < most_bytes ? transaction->copied_bytes : most_bytes;
+    return copying_begin(
+        request, bytes * COPYING_TRANSACTION_FACTOR,
+        "too many transactions with large values are in progress; nothing was written",
+        &transaction->copying);
 }
 
 /* ---- the entry ------------------------------------------------------------------------------- */
@@ -201,7 +213,8 @@ void call_transaction(struct request *request)
         request->own = transactions_parse(request);
     struct transaction *transaction = request->own;
     if (transaction != NULL && transactions_take_calls(request, transaction)) {
-        if (transactions_pass_limiters(request, transaction))
+        if (transactions_pass_limiters(request, transaction) &&
+            transactions_may_copy(request, transaction))
             transactions_propose(request, transaction);
     } else if (request->verdict == REQUEST_ANSWERED) {
         request_pass_limiter(request, RATE_VALUES, 1); /* bad requests count, as for other calls */

@@ -7,7 +7,7 @@
 #ifndef INSI_GATEWAY_TRANSACTIONS_H
 #define INSI_GATEWAY_TRANSACTIONS_H
 
-#include "procs/gateway/requests/request.h"
+#include "procs/gateway/calls/copying.h"
 
 struct transaction_call { /* the members of its request that its answer needs */
     const struct route *route;
@@ -23,6 +23,8 @@ struct transaction {                       /* request->own */
     unsigned rated[RATE_CLASS_COUNT];      /* calls for each rate limit */
     unsigned items;                        /* of all batches, lists of ids and pops */
     bool writes;                           /* it has more than reads and checks */
+    uint64_t copied_bytes;                 /* an estimate */
+    struct copying *copying;
     unsigned count;
     struct transaction_call calls[];
 };

@@ -150,9 +150,11 @@ void call_transaction_ended(struct request *request, const struct inflight_outco
 {
     struct part_result results[PROC_WORKER_COUNT];
     const struct part_result *first = &results[0];
+    const struct transaction *transaction = request->own;
+    copying_end(transaction->copying); /* a client that reads slowly must not keep others out */
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
         results[i] =
-            transactions_read_result(request->own, (enum proc)(PROC_FIRST_WORKER + i), outcome);
+            transactions_read_result(transaction, (enum proc)(PROC_FIRST_WORKER + i), outcome);
         first = transactions_precedes(&results[i], first) ? &results[i] : first;
     }
     if (!transactions_is_certain(results, first)) {

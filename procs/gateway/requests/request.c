@@ -186,7 +186,6 @@ void request_init_call(struct request *call, const struct request *request,
     call->call = object;
     call->port = request->port;
     call->who = request->who;
-    call->appending_bytes = request->appending_bytes;
     call->age_ms = request->age_ms;
     call->is_counted = true; /* the transaction counts all its calls at once */
 }

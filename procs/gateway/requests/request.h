@@ -73,14 +73,13 @@ struct request {
     unsigned steps;                /* steps of the handler whose results are valid */
 
     struct reply reply;
-    void *own;                /* for the handler, in the request's memory */
-    struct slice kept;        /* the key of the command; in the body, or a copy */
-    bool is_list;             /* the answer has a list, even of one item */
-    unsigned items;           /* how many a batch, a list of ids or a pop asks for */
-    uint64_t appending_bytes; /* its transaction's share of shared->appending_bytes so far */
-    struct slice key;         /* the client's idempotency key; empty: none */
-    uint64_t body_hash;       /* with a key: of the body as it arrived */
-    uint64_t age_ms;          /* of what the log answered, if that was to an earlier request */
+    void *own;          /* for the handler, in the request's memory */
+    struct slice kept;  /* the key of the command; in the body, or a copy */
+    bool is_list;       /* the answer has a list, even of one item */
+    unsigned items;     /* how many a batch, a list of ids or a pop asks for */
+    struct slice key;   /* the client's idempotency key; empty: none */
+    uint64_t body_hash; /* with a key: of the body as it arrived */
+    uint64_t age_ms;    /* of what the log answered, if that was to an earlier request */
     struct query query;
     struct body body; /* of a write */
 };

@@ -31,7 +31,7 @@ struct request_shared {
     struct reads *reads[PROC_WORKER_COUNT]; /* of each worker's map, by PROC_WORKER_SLOT */
     struct inflight *inflight;              /* all writes except pops that wait */
     struct uploads *uploads;                /* large writes, which go in pieces */
-    uint64_t appending_bytes; /* of the large values to which requests append (calls/values.c) */
+    uint64_t copying_bytes;                 /* of calls/copying.h */
     struct pops *pops[POPS_KINDS];
     struct returns returns;                             /* of leased items */
     struct subscribers *subscribers[PROC_WORKER_COUNT]; /* of each worker's data */
