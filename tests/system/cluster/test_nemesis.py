@@ -3,7 +3,6 @@
 `make nemesis MINUTES=30` goes on for that long; INSI_TEST_NEMESIS_SEED chooses the same faults once
 more, though not the same moments."""
 
-import itertools
 import os
 import random
 import time
@@ -12,7 +11,7 @@ import pytest
 
 from harness import disk
 from harness.bank import Bank
-from harness.cache_load import KEYS, CacheLoad
+from harness.cache_load import CacheLoad
 from harness.client import expect
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
@@ -23,7 +22,6 @@ SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "20"))
 SEED = os.environ.get("INSI_TEST_NEMESIS_SEED")
 ROUND = 15.0  # seconds; then the history is judged and another begun
 DISK_MIB = 1024
-FEW_KEYS = 10  # fit into the smallest cache
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
 ALLOWED += ["event=(apply_held|map_has_no_room|map_mark_failed)"]  # of a tmpfs that others fill
 ALLOWED += ["event=log_waits_for_room"]  # of a disk that others fill
@@ -57,11 +55,10 @@ def wait_for_room(client):
     client.close()
 
 
-def run_round(cluster, nemesis, keys, end):
-    """keys: how many entries clients try to keep in the cache."""
+def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
     with Workload(cluster) as work, Bank(cluster) as bank:
-        with CacheLoad(cluster.nodes, token, 3, keys=keys) as cache:
+        with CacheLoad(cluster.nodes, token, 3) as cache:
             while time.monotonic() < end:
                 nemesis.step(work, bank, cache)
     wait_for_room(cluster.nodes[0].client(token))
@@ -86,7 +83,6 @@ def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, req
     nemesis = Nemesis(cluster, seed, tmpfs, disks)
     cluster.start()
     cluster.wait_leader()
-    keys = itertools.cycle([KEYS, FEW_KEYS])  # a full cache refuses many transactions
     ended = time.monotonic() + SECONDS
     while time.monotonic() < ended:
-        run_round(cluster, nemesis, next(keys), min(time.monotonic() + ROUND, ended))
+        run_round(cluster, nemesis, min(time.monotonic() + ROUND, ended))

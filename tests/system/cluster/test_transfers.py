@@ -24,6 +24,8 @@ from harness.wait import until
 FAILPOINTS = ("verdict_given", "verdict_heard", "shared_applied")
 SNAPSHOTS = {"snapshotLogSize": "64KiB"}
 MOVE = transfer("by-hand", "counter", "queue")
+OVERDRAFT = transfer("overdraft", "value", "queue", old=99)
+MANY_REFUSALS = 260  # more than a worker reports to its sibling in one message
 MOVED = Books().plus(counter=-1, queue=1, storage_moves=1, cacheq_moves=1, transfers=1)
 
 
@@ -160,7 +162,11 @@ def test_no_read_shows_half_while_a_worker_stands_still(make_cluster, stopped, o
 def test_workers_rebuild_their_maps_while_their_siblings_are_ahead(make_three, source):
     cluster = make_three(**({"raft": SNAPSHOTS} if source == "snapshot" else {}))
     losses = [some for size in (1, 2) for some in itertools.combinations(STATE_WORKERS, size)]
-    with Bank(cluster) as bank:
+    bank = Bank(cluster)
+    with bank.client(cluster.nodes[0]) as client:
+        for _ in range(MANY_REFUSALS):
+            expect(client.post("/transaction", {"do": OVERDRAFT}), 409, "CONFLICT")
+    with bank:
         bank.wait_moves()
         if source == "snapshot":
             drop_first_segments(bank)

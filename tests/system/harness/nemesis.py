@@ -10,7 +10,8 @@ import shutil
 import signal
 import time
 
-from .binaries import WORKERS
+from . import maps
+from .binaries import STATE_WORKERS, WORKERS
 from .clocks import Clock, reboot
 from .wait import until
 
@@ -77,7 +78,7 @@ class Nemesis:
         found = [self.killed_worker, self.killed_node, self.killed_supervisor, self.planned_stop]
         found += [self.stopped_worker, self.stopped_node, self.restarted_worker, self.transfer]
         if self.tmpfs:
-            found.append(self.filled_tmpfs)
+            found += [self.filled_tmpfs, self.lost_maps]
         if self.disks:
             found.append(self.filled_disk)
         if self.clocks:
@@ -167,6 +168,13 @@ class Nemesis:
         return lambda: node.start(wait=False)
 
     # ---- memory and disks
+
+    def lost_maps(self):
+        node = self.node()
+        workers = self.chance.sample(STATE_WORKERS, self.chance.choice([1, 2]))
+        if node:
+            self.tell(f"  {workers}")
+            maps.lose(node, *workers)
 
     def _fill(self, disks, left):
         """Another program takes what is free on the disk of a node, except for a few MiB."""
