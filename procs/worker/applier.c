@@ -90,6 +90,7 @@ void applier_close(struct applier *applier)
     pieces_free(&applier->pieces);
     keyed_free(&applier->keyed);
     changes_free(&applier->changes);
+    backlog_clear(&applier->redo);
     part_free(&applier->part);
     free(applier->finals);
     buf_fini(&applier->final_details);
@@ -330,8 +331,8 @@ static int applier_begin(struct applier *applier)
     return map_write_begin(applier->map, &applier->txn);
 }
 
-static int applier_try(struct applier *applier, const struct msg_apply *entry,
-                       struct session_result *result)
+int applier_try(struct applier *applier, const struct msg_apply *entry,
+                struct session_result *result)
 {
     *result = (struct session_result){0};
     applier->final_count = 0;
@@ -354,53 +355,6 @@ static int applier_try(struct applier *applier, const struct msg_apply *entry,
     applier->entries++;
     applier->bytes += weight + result->detail.len + applier->final_details.len;
     return 0;
-}
-
-static int applier_conclude(struct applier *applier, const struct msg_apply *entry, bool is_vetoed,
-                            struct session_result *result)
-{
-    struct part *part = &applier->part;
-
-    part_reset(part);
-    int error = applier_try(applier, entry, result);
-    if (is_vetoed)
-        part_veto(part);
-    if (error == 0 && part->state == PART_REFUSED) {
-        CHECK(applier->entries == 1);
-        error = applier_roll_back(applier);
-        part->state = PART_ROLLED_BACK;
-        if (error == 0)
-            error = applier_try(applier, entry, result);
-    }
-    if (error != 0 || entry->workers == 0 || result->index == 0)
-        return error;
-    return outcomes_add(&applier->outcomes, applier->txn, applier_siblings(applier, entry),
-                        entry->index, part->state == PART_ACCEPTED);
-}
-
-int applier_apply(struct applier *applier, const struct msg_apply *entry,
-                  struct session_result *result)
-{
-    return applier_conclude(applier, entry, false, result);
-}
-
-int applier_veto(struct applier *applier, const struct msg_apply *entry,
-                 struct session_result *result)
-{
-    return applier_conclude(applier, entry, true, result);
-}
-
-unsigned applier_siblings(const struct applier *applier, const struct msg_apply *entry)
-{
-    return entry->workers & ~PROC_WORKER_BIT(applier->kind->proc);
-}
-
-int applier_rehearse(struct applier *applier, const struct msg_apply *entry)
-{
-    struct session_result result;
-
-    part_reset(&applier->part);
-    return applier_try(applier, entry, &result);
 }
 
 void applier_advance(struct applier *applier, uint64_t index)
@@ -462,6 +416,7 @@ static int applier_commit_open(struct applier *applier)
         metric_size(&metrics->apply_batch_entries, applier->entries);
     }
     pieces_release(&applier->pieces);
+    backlog_clear(&applier->redo);
     applier->txn = NULL;
     applier->lineage_changed = false;
     applier->entries = 0;

@@ -29,6 +29,7 @@
 #define INSI_PROCS_WORKER_APPLIER_H
 
 #include "ipc/raft_worker.h"
+#include "procs/worker/backlog.h"
 #include "procs/worker/keyed.h"
 #include "procs/worker/outcomes.h"
 #include "procs/worker/part.h"
@@ -81,6 +82,7 @@ struct applier {
     unsigned entries; /* in the open transaction */
     uint64_t began_ns;
     struct applier_mark began;
+    struct backlog redo; /* all entries of the open transaction, or none */
     size_t bytes;
     struct board *board;    /* NULL: nobody waits for this applier */
     uint64_t copying_bytes; /* as on the board */
@@ -89,9 +91,11 @@ struct applier {
 int applier_open(struct applier *applier, struct map *map, const struct worker_kind *kind);
 void applier_close(struct applier *applier); /* abandons an open transaction; the map stays */
 
+/* Whether the caller must commit before this command, because a refusal could not be undone. */
+bool applier_must_commit(const struct applier *applier, struct slice command);
+
 /* Applies one entry. An entry at or below last_index is skipped: result->index is 0. Begins a
- * transaction if none is open. If the entry may be a client's transaction
- * (transaction_is_possible), none may be open, because a refusal rolls it back. */
+ * transaction if none is open. */
 int applier_apply(struct applier *applier, const struct msg_apply *entry,
                   struct session_result *result);
 /* The same for a shared entry that is refused, whatever this worker's verdict is. */
@@ -143,6 +147,9 @@ int applier_recall_all(struct applier *applier, uint64_t session, session_result
 
 /* ---- between the applier's files ---- */
 
+/* Applies an entry, and leaves the calls of a refused part in the map. */
+int applier_try(struct applier *applier, const struct msg_apply *entry,
+                struct session_result *result);
 bool applier_has_changes(const struct applier *applier);
 /* Shortens a result to what sessions have to remember. */
 struct session_result applier_shorten(const struct session_result *result, struct slice brief);

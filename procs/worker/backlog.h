@@ -1,7 +1,8 @@
-/* backlog.h - the messages of the worker stream that wait for the outcome of a shared entry.
+/* backlog.h - copies of messages of the worker stream, in order: those that wait for the outcome of
+ * a shared entry, or those that a rollback would have to redo.
  *
  * Raft sends at most RAFT_WORKER_WINDOW_BYTES beyond what the worker has applied, which bounds the
- * backlog. It is empty while no entry is shared, and then nothing is copied.
+ * backlog. It is empty while clients send no transactions, and then nothing is copied.
  */
 #ifndef INSI_PROCS_WORKER_BACKLOG_H
 #define INSI_PROCS_WORKER_BACKLOG_H

@@ -97,9 +97,12 @@ static bool stream_take(struct worker *worker, const struct backlog_item *item)
         worker->unreported.batches++;
         applier_advance(&worker->applier, item->end.last_index);
     } else {
+        const bool is_shared = stream_is_shared(worker, item);
+        if (is_shared && verdicts_will_rehearse(&worker->verdicts, &item->apply))
+            worker_commit(worker);
         if (!worker_prepare(worker, &item->apply))
             return true;
-        if (!stream_is_shared(worker, item))
+        if (!is_shared)
             worker_apply(worker, &item->apply, false);
         else if (!siblings_apply(worker, item))
             return false;

@@ -1,6 +1,7 @@
 /* verdicts.c - see verdicts.h, whose rules are cited by number. */
 #include "procs/worker/verdicts.h"
 
+#include "base/check.h"
 #include "procs/worker/map_room.h"
 
 #define VERDICTS_RUN_MIN 4
@@ -111,6 +112,7 @@ static int verdicts_rehearse(struct verdicts *verdicts, const struct backlog_ite
     const uint64_t end_index = verdicts_run_end(verdicts, first);
     struct applier *applier = verdicts->applier;
 
+    CHECK(applier->txn == NULL);
     for (const struct backlog_item *item = first; item != NULL; item = item->next) {
         if (item->type != MSG_APPLY)
             continue;
@@ -130,13 +132,19 @@ static int verdicts_rehearse(struct verdicts *verdicts, const struct backlog_ite
     return applier_roll_back(applier);
 }
 
+bool verdicts_will_rehearse(const struct verdicts *verdicts, const struct msg_apply *entry)
+{
+    return entry->index > verdicts->accepted_index &&
+           verdicts_count(verdicts, entry) == VERDICTS_WAIT;
+}
+
 int verdicts_decide(struct verdicts *verdicts, const struct backlog_item *first,
                     enum verdicts_step *step)
 {
     const struct msg_apply *entry = &first->apply;
 
     *step = verdicts_count(verdicts, entry);
-    if (*step != VERDICTS_WAIT || entry->index <= verdicts->accepted_index)
+    if (!verdicts_will_rehearse(verdicts, entry))
         return 0;
     int error = verdicts_rehearse(verdicts, first);
     if (entry->index > verdicts->accepted_index)

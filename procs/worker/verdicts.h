@@ -53,8 +53,9 @@ void verdicts_resume(struct verdicts *verdicts);
 /* The link to this sibling is new. */
 void verdicts_meet(struct verdicts *verdicts, unsigned sibling);
 
-/* Finds what to do with the first item of the backlog, which is a shared entry. No transaction of
- * the map may be open, and there must be room for one. */
+/* Finds what to do with the first item of the backlog, which is a shared entry. If it will
+ * rehearse, the caller must commit first, and make sure that there is room. */
+bool verdicts_will_rehearse(const struct verdicts *verdicts, const struct msg_apply *entry);
 int verdicts_decide(struct verdicts *verdicts, const struct backlog_item *first,
                     enum verdicts_step *step);
 /* To be called when the applier has applied or refused that entry. False: a sibling had another

@@ -13,7 +13,6 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "base/room.h"
-#include "ipc/transaction.h"
 #include "procs/worker/map_room.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker_private.h"
@@ -286,7 +285,7 @@ bool worker_prepare(struct worker *worker, const struct msg_apply *entry)
     uint64_t weight = command_weight(entry->command);
 
     if (applier_is_full(applier, weight) || map_room_is_short() ||
-        (applier->txn != NULL && transaction_is_possible(entry->command)))
+        applier_must_commit(applier, entry->command))
         worker_commit(worker);
     if (applier->txn != NULL || worker_may_write(worker, weight))
         return true;

@@ -271,7 +271,8 @@ void trio_apply(unsigned slot, unsigned items)
     for (; items > 0 && worker->backlog.first != NULL; items--) {
         const struct msg_apply *entry = &worker->backlog.first->apply;
         struct session_result result;
-        if (transaction_is_possible(entry->command))
+        if (applier_must_commit(applier, entry->command) ||
+            (entry->workers != 0 && verdicts_will_rehearse(&worker->verdicts, entry)))
             CHECK(applier_commit(applier) == 0);
         worker->step = VERDICTS_APPLY;
         if (entry->workers != 0)
