@@ -1,0 +1,64 @@
+/* inflow.h - the body of a request that its handler takes while it arrives.
+ *
+ * A route with streams_body gets its request as soon as the head has arrived. The handler checks
+ * what it can, and then calls inflow_start. Only then is the body read, and "100 Continue" sent.
+ * About INFLOW_WINDOW_BYTES wait here; the client can send more when the handler has taken some.
+ *
+ * The handler may answer at any time. The rest of the body is then dropped in a way that lets the
+ * client read the answer. If the client leaves, h2o frees the request, as with any other.
+ *
+ * Bounds. Each body that is being read has a window, or its length if that is less, of
+ * INFLOW_ROOM_BYTES; a body that does not fit fails with 429. A client may keep its handler waiting
+ * for HTTP_REQUEST_MS. It earns a second for each HTTP_BODY_BYTES_PER_S that it sends, and can save
+ * up INFLOW_PAUSE_MS. Time in which the client waits for the handler does not count.
+ */
+#ifndef INSI_GATEWAY_INFLOW_H
+#define INSI_GATEWAY_INFLOW_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <h2o.h>
+
+#include "base/slice.h"
+#include "procs/gateway/http/reply.h"
+
+#define INFLOW_WINDOW_BYTES (512u << 10)
+#define INFLOW_ROOM_BYTES (32u << 20)
+#define INFLOW_PAUSE_MS 60000
+#define INFLOW_UNKNOWN_LENGTH UINT64_MAX
+
+struct inflow;
+
+struct inflow_fault { /* what to refuse the request with */
+    enum reply_error error;
+    const char *message;
+};
+
+typedef void inflow_fn(void *arg);
+
+/* The body of a request, which may be empty. It is in the request's memory, and goes with it. */
+struct inflow *inflow_of(h2o_req_t *request);
+
+/* What the client has announced, or INFLOW_UNKNOWN_LENGTH. The handler limits the size. */
+uint64_t inflow_length(const struct inflow *inflow);
+
+/* Begins to read; call it once. The loop calls `ready` soon, and again whenever bytes have arrived,
+ * the body is complete, or it has failed. It is never called from within a function of this header,
+ * nor after the answer has begun. */
+void inflow_start(struct inflow *inflow, inflow_fn *ready, void *arg);
+
+/* The bytes that have arrived and were not taken. They are valid until the caller returns to the
+ * loop. A handler may leave up to half a window here while it waits for more. */
+struct slice inflow_peek(const struct inflow *inflow);
+
+/* Removes the first len of them; at any time, not only within `ready`. */
+void inflow_take(struct inflow *inflow, size_t len);
+
+/* Whether the whole body has arrived: nothing follows what inflow_peek shows. */
+bool inflow_is_complete(const struct inflow *inflow);
+
+/* NULL, or why the body will never be complete. Then the handler must answer. */
+const struct inflow_fault *inflow_fault(const struct inflow *inflow);
+
+#endif
