@@ -27,4 +27,9 @@ static inline bool slice_equal(struct slice a, struct slice b)
     return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
+static inline bool slice_begins_with(struct slice text, struct slice prefix)
+{
+    return text.len >= prefix.len && slice_equal(slice_of(text.data, prefix.len), prefix);
+}
+
 #endif

@@ -10,6 +10,15 @@
 #define TOKEN_APIKEY_PREFIX "insi_"
 #define TOKEN_RANDOM_BYTES 32
 
+const char *token_right_name(unsigned rights)
+{
+    if (rights & TOKEN_READ)
+        return "read";
+    if (rights & TOKEN_WRITE)
+        return "write";
+    return rights & TOKEN_PUBLISH ? "publish" : "subscribe";
+}
+
 void token_random(void *out, size_t len)
 {
     uint8_t *at = out;

@@ -19,6 +19,16 @@ struct scope {
     uint8_t id[SCOPE_BYTES];
 };
 
+/* What an API key may do. The numbers are stored. */
+enum token_right {
+    TOKEN_READ = 1,
+    TOKEN_WRITE = 2,
+    TOKEN_PUBLISH = 4,
+    TOKEN_SUBSCRIBE = 8,
+    TOKEN_ALL_RIGHTS = 15
+};
+const char *token_right_name(unsigned rights); /* of the first one: "read" */
+
 /* Fills out with random bytes from the kernel; aborts if the kernel cannot provide them. */
 void token_random(void *out, size_t len);
 

@@ -89,6 +89,20 @@ void call_events_publish(struct request *request)
 
 /* ---- what a subscription asks for ------------------------------------------------------------ */
 
+static bool events_narrow_pattern(struct request *request, struct slice *topic)
+{
+    if (!events_ends_in_star(*topic))
+        return params_check_reach(request, "topic", *topic);
+    struct slice prefix = slice_of(topic->data, topic->len - 1);
+    if (!params_narrow(request, "topic", &prefix))
+        return false;
+    char *pattern = h2o_mem_alloc_pool(&request->http->pool, prefix.len + 1);
+    memcpy(pattern, prefix.data, prefix.len);
+    pattern[prefix.len] = '*';
+    *topic = slice_of(pattern, prefix.len + 1);
+    return true;
+}
+
 static bool events_take_pattern(struct request *request, struct slice *topic)
 {
     if (!query_find(&request->query, "topic", topic) || topic->len == 0) {
@@ -97,7 +111,7 @@ static bool events_take_pattern(struct request *request, struct slice *topic)
         return false;
     }
     if (topic->len <= LIMIT_KEY_BYTES + (events_ends_in_star(*topic) ? 1 : 0))
-        return true;
+        return events_narrow_pattern(request, topic);
     request_refuse(request, REPLY_KEY_TOO_LONG, "'topic' is longer than 480 bytes");
     return false;
 }

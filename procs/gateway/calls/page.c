@@ -86,9 +86,11 @@ static bool page_take_query(struct page *page, struct request *request)
     page->prefix = page->after = slice_of("", 0);
     bool resumes = query_find(&request->query, "after", &page->after);
     if (query_find(&request->query, "prefix", &page->prefix) && page->prefix.len > 0 &&
-        !params_check_key(request, "prefix", page->prefix))
+        !params_check_form(request, "prefix", page->prefix))
         return false;
-    if (page->after.len > 0 && !params_check_key(request, "after", page->after))
+    if (!params_narrow(request, "prefix", &page->prefix))
+        return false;
+    if (page->after.len > 0 && !params_check_form(request, "after", page->after))
         return false;
     if (!params_limit(request, PAGE_LIMIT_OTHERWISE, &page->limit) ||
         !page_take_offset(page, request) || !params_flag(request, "values", &page->with_values))

@@ -28,7 +28,8 @@ static bool watch_take_key(struct request *request, struct feed_pattern *pattern
     if (is_one)
         return params_check_key(request, "key", pattern->key);
     pattern->key = prefix;
-    return prefix.len == 0 || params_check_key(request, "prefix", prefix);
+    return (prefix.len == 0 || params_check_form(request, "prefix", prefix)) &&
+           params_narrow(request, "prefix", &pattern->key);
 }
 
 static bool watch_take_pattern(struct request *request, struct feed_pattern *pattern)

@@ -59,6 +59,8 @@ void auth_root(const struct auth *auth, struct identity *out)
     out->scope = auth->root_scope;
     memcpy(out->name, name, sizeof(name));
     out->name_len = sizeof(name) - 1;
+    out->rights = TOKEN_ALL_RIGHTS;
+    out->prefix_len = 0;
 }
 
 int auth_find_apikey(struct map *map, MDB_txn *txn, const uint8_t hash[SHA256_BYTES],
@@ -75,5 +77,7 @@ int auth_find_apikey(struct map *map, MDB_txn *txn, const uint8_t hash[SHA256_BY
     memcpy(out->name, key.name.data, key.name.len);
     out->name[key.name.len] = '\0';
     out->name_len = key.name.len;
+    out->rights = TOKEN_ALL_RIGHTS;
+    out->prefix_len = 0;
     return 0;
 }

@@ -23,7 +23,15 @@ struct identity {
     struct scope scope;
     char name[LIMIT_APIKEY_NAME_BYTES + 1]; /* of the API key, or "root" */
     size_t name_len;
+    unsigned rights;              /* enum token_right */
+    char prefix[LIMIT_KEY_BYTES]; /* of all keys and topics that it may use (params.h) */
+    size_t prefix_len;
 };
+
+static inline struct slice auth_prefix(const struct identity *who)
+{
+    return slice_of(who->prefix, who->prefix_len);
+}
 
 void auth_init(struct auth *auth, const struct config *config);
 

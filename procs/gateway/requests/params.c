@@ -101,7 +101,7 @@ bool params_members(struct request *request, struct body_member *members, unsign
     return params_parse(request, REPLY_BAD_REQUEST);
 }
 
-bool params_check_key(struct request *request, const char *name, struct slice key)
+bool params_check_form(struct request *request, const char *name, struct slice key)
 {
     if (key.len == 0)
         request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
@@ -115,6 +115,29 @@ bool params_check_key(struct request *request, const char *name, struct slice ke
     else
         return true;
     return false;
+}
+
+bool params_check_reach(struct request *request, const char *name, struct slice key)
+{
+    char before[64];
+    if (slice_begins_with(key, auth_prefix(&request->who)))
+        return true;
+    snprintf(before, sizeof(before), "'%s' must begin with '", name);
+    request_refuse_about(request, REPLY_FORBIDDEN, before, auth_prefix(&request->who),
+                         "', the prefix of this API key");
+    return false;
+}
+
+bool params_narrow(struct request *request, const char *name, struct slice *prefix)
+{
+    if (slice_begins_with(auth_prefix(&request->who), *prefix))
+        *prefix = auth_prefix(&request->who);
+    return params_check_reach(request, name, *prefix);
+}
+
+bool params_check_key(struct request *request, const char *name, struct slice key)
+{
+    return params_check_form(request, name, key) && params_check_reach(request, name, key);
 }
 
 static bool params_text(struct request *request, const struct body_value *object, const char *name,

@@ -31,7 +31,19 @@ bool params_of(struct request *request, struct slice text, enum change_of *out);
  * as the request. */
 bool params_members(struct request *request, struct body_member *members, unsigned count);
 
-/* A key: a string of 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. */
+/* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
+ * is for text that gives access to nothing, such as the place at which a list resumes. */
+bool params_check_form(struct request *request, const char *name, struct slice key);
+
+/* Checks only that a key or topic begins with the token's prefix (403). */
+bool params_check_reach(struct request *request, const char *name, struct slice key);
+
+/* For the prefix of a list or a subscription, which may be empty. If it covers more than the
+ * token's prefix, it becomes that one. If the two have no key in common: 403. */
+bool params_narrow(struct request *request, const char *name, struct slice *prefix);
+
+/* A key: both its form and its reach are checked. Every key that a client names comes through one
+ * of these three, so a handler needs to know nothing about prefixes. */
 bool params_check_key(struct request *request, const char *name, struct slice key);
 bool params_key(struct request *request, const struct body_value *object, const char *name,
                 struct slice *out);
