@@ -1,11 +1,12 @@
 /* map_private.h - what the files of the map share: map.c (opening, transactions), map_write.c
- * (records), map_copy.c, map_build.c and map_compaction.c. */
+ * (records), map_file.c (names, sizes, moves), map_copy.c, map_build.c and map_compaction.c. */
 #ifndef INSI_SHM_MAP_PRIVATE_H
 #define INSI_SHM_MAP_PRIVATE_H
 
 #include "base/path.h"
 #include "shm/map.h"
 
+#define MAP_FILE_BYTES (PATH_BYTES + 16)
 #define MAP_HANDLES (MAP_DATABASE_COUNT + 10) /* LMDB counts two databases of its own */
 
 struct map_copy;
