@@ -154,11 +154,14 @@ static void config_walk_section(struct config_reader *reader, struct section *se
 }
 
 static void config_refuse_key(struct config_reader *reader, unsigned line, const char *shown,
-                              const char *key)
+                              const char *key, const char *advice)
 {
     const char *odd = config_odd_character(key);
-    config_report(reader, line, shown, "unknown key%s%s", odd ? "; it contains " : "",
-                  odd ? odd : "");
+    if (advice)
+        config_report(reader, line, shown, "a setting of the Go INSI: %s", advice);
+    else
+        config_report(reader, line, shown, "unknown key%s%s", odd ? "; it contains " : "",
+                      odd ? odd : "");
 }
 
 static void config_walk_pair(struct config_reader *reader, struct section *section,
@@ -182,7 +185,8 @@ static void config_walk_pair(struct config_reader *reader, struct section *secti
     else if (!dotted && config_is_section(section, path))
         config_walk_section(reader, section, value, path, shown, depth);
     else
-        config_refuse_key(reader, config_line(config_node_at(reader, pair->key)), shown, key);
+        config_refuse_key(reader, config_line(config_node_at(reader, pair->key)), shown, key,
+                          config_go_advice(section->settings, path));
 }
 
 // NOLINTNEXTLINE(misc-no-recursion): as deep as the table's paths

@@ -95,6 +95,10 @@ bool config_load_secret(struct config_reader *reader, char **secret, char **file
  * no-break space (U+00A0)"; NULL if the text has none. */
 const char *config_odd_character(const char *text);
 
+/* Returns what to do about a setting of the Go INSI; NULL if the path names none. settings: the
+ * table that lacks the path. */
+const char *config_go_advice(const struct setting *settings, const char *path);
+
 /* Returns false after reporting an origin that no browser sends. */
 bool config_check_origin(struct config_reader *reader, unsigned line, const char *path,
                          const char *text);
