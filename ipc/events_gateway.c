@@ -37,6 +37,7 @@ static void msg_subscribe_fields(const struct fields *fields, struct msg_subscri
     field_u64(fields, &msg->window);
     field_u64(fields, &msg->unpaid);
     field_extra(fields, &msg->after_extra);
+    field_u64(fields, &msg->owner);
     fields_refuse_unless(fields,
                          msg->topic.len <= LIMIT_KEY_BYTES || events_gateway_is_prefix(msg->topic));
     fields_refuse_unless(fields, msg->window != 0);
@@ -55,6 +56,13 @@ static void msg_event_credit_fields(const struct fields *fields, struct msg_even
     field_u64(fields, &msg->bytes);
 }
 LINK_MESSAGE(event_credit, MSG_EVENT_CREDIT)
+
+static void msg_dismiss_fields(const struct fields *fields, struct msg_dismiss *msg)
+{
+    field_u64(fields, &msg->id);
+    field_u64(fields, &msg->owner);
+}
+LINK_MESSAGE(dismiss, MSG_DISMISS)
 
 /* ---- events -> gateway ---- */
 
@@ -94,12 +102,20 @@ static void msg_event_reached_fields(const struct fields *fields, struct msg_eve
 }
 LINK_MESSAGE(event_reached, MSG_EVENT_REACHED)
 
+static void msg_dismiss_answer_fields(const struct fields *fields, struct msg_dismiss_answer *msg)
+{
+    field_u64(fields, &msg->id);
+    field_u64(fields, &msg->count);
+}
+LINK_MESSAGE(dismiss_answer, MSG_DISMISS_ANSWER)
+
 static void msg_event_place_fields(const struct fields *fields, struct msg_event_place *msg)
 {
     field_subscriber(fields, &msg->subscriber);
     field_u64(fields, &msg->index);
 }
 LINK_SEND(event_outrun, MSG_EVENT_OUTRUN, event_place)
+LINK_SEND(event_dismissed, MSG_EVENT_DISMISSED, event_place)
 LINK_SEND(event_caught_up, MSG_EVENT_CAUGHT_UP, event_place)
 LINK_SEND(event_behind, MSG_EVENT_BEHIND, event_place)
 LINK_DECODE(event_place)

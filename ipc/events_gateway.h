@@ -55,6 +55,9 @@
  * holds for it. So a gateway that does not read costs no memory; meanwhile its subscribers wait,
  * and may be outrun.
  *
+ * Dismissing. DISMISS ends all subscriptions of one token, at all gateways of the node. The worker
+ * sends EVENT_DISMISSED for each of them, and then DISMISS_ANSWER to the gateway that asked.
+ *
  * After the link was down, the worker knows no subscriber of this gateway, and both windows are
  * empty again. The gateway subscribes each one again, with `after` as the highest position that it
  * knows of: that of SUBSCRIBED, EVENT, EVENT_CAUGHT_UP, EVENT_BEHIND, `to` of EVENT_GAP, and that
@@ -85,6 +88,12 @@ static inline uint64_t event_cost(size_t topic_len, size_t data_len)
     return EVENT_COST_BYTES + (uint64_t)topic_len + data_len;
 }
 
+/* Names the token that a subscriber came with. token_hash: NULL for the root token. */
+static inline uint64_t event_owner(const uint8_t *token_hash)
+{
+    return token_hash != NULL ? bytes_get_u64(token_hash) : 0;
+}
+
 /* ---- gateway -> events ---- */
 
 struct msg_subscribe {
@@ -96,6 +105,7 @@ struct msg_subscribe {
     uint64_t window; /* never 0 */
     uint64_t unpaid;
     uint64_t after_extra; /* events of the index that follows `after` to skip, too */
+    uint64_t owner;       /* see event_owner */
 };
 int msg_subscribe_send(struct link *link, const struct msg_subscribe *msg);
 int msg_subscribe_decode(struct msg_subscribe *msg, struct unpack *body);
@@ -112,6 +122,12 @@ struct msg_event_credit {
 };
 int msg_event_credit_send(struct link *link, const struct msg_event_credit *msg);
 int msg_event_credit_decode(struct msg_event_credit *msg, struct unpack *body);
+
+struct msg_dismiss {
+    uint64_t id, owner;
+};
+int msg_dismiss_send(struct link *link, const struct msg_dismiss *msg);
+int msg_dismiss_decode(struct msg_dismiss *msg, struct unpack *body);
 
 /* ---- events -> gateway ---- */
 
@@ -167,12 +183,19 @@ struct msg_event_reached {
 int msg_event_reached_send(struct link *link, const struct msg_event_reached *msg);
 int msg_event_reached_decode(struct msg_event_reached *msg, struct unpack *body);
 
-/* About one subscriber: EVENT_OUTRUN, EVENT_CAUGHT_UP and EVENT_BEHIND. */
+struct msg_dismiss_answer {
+    uint64_t id, count;
+};
+int msg_dismiss_answer_send(struct link *link, const struct msg_dismiss_answer *msg);
+int msg_dismiss_answer_decode(struct msg_dismiss_answer *msg, struct unpack *body);
+
+/* About one subscriber: EVENT_OUTRUN, EVENT_DISMISSED, EVENT_CAUGHT_UP and EVENT_BEHIND. */
 struct msg_event_place {
     uint64_t subscriber;
     uint64_t index; /* it has been sent everything up to it */
 };
 int msg_event_outrun_send(struct link *link, const struct msg_event_place *msg);
+int msg_event_dismissed_send(struct link *link, const struct msg_event_place *msg);
 int msg_event_caught_up_send(struct link *link, const struct msg_event_place *msg);
 int msg_event_behind_send(struct link *link, const struct msg_event_place *msg);
 int msg_event_place_decode(struct msg_event_place *msg, struct unpack *body);

@@ -44,7 +44,7 @@
     X(SNAPSHOT_DROP, 42, 1, RAFT, WORKER)                                                          \
     X(SNAPSHOT_LOAD, 43, 5, RAFT, WORKER)                                                          \
     X(SNAPSHOT_LOADED, 44, 2, WORKER, RAFT)                                                        \
-    X(SUBSCRIBE, 50, 8, GATEWAY, EVENTS)                                                           \
+    X(SUBSCRIBE, 50, 9, GATEWAY, EVENTS)                                                           \
     X(UNSUBSCRIBE, 51, 1, GATEWAY, EVENTS)                                                         \
     X(EVENT_CREDIT, 52, 2, GATEWAY, EVENTS)                                                        \
     X(SUBSCRIBED, 53, 3, EVENTS, GATEWAY)                                                          \
@@ -53,7 +53,10 @@
     X(EVENT_REACHED, 56, 1, EVENTS, GATEWAY)                                                       \
     X(EVENT_OUTRUN, 57, 2, EVENTS, GATEWAY)                                                        \
     X(EVENT_CAUGHT_UP, 58, 2, EVENTS, GATEWAY)                                                     \
-    X(EVENT_BEHIND, 59, 2, EVENTS, GATEWAY)
+    X(EVENT_BEHIND, 59, 2, EVENTS, GATEWAY)                                                        \
+    X(DISMISS, 80, 2, GATEWAY, EVENTS)                                                             \
+    X(DISMISS_ANSWER, 81, 2, EVENTS, GATEWAY)                                                      \
+    X(EVENT_DISMISSED, 82, 2, EVENTS, GATEWAY)
 
 enum msg {
 #define X(name, number, elements, from, to) MSG_##name = number,

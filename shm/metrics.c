@@ -75,6 +75,11 @@ void metrics_count_recent(enum recent_kind kind, uint64_t now_ns, uint64_t took_
     recent_count(&metrics_own_gateway->recent, kind, now_ns, took_ns);
 }
 
+void metrics_count_service(enum recent_service service, uint64_t now_ns)
+{
+    recent_count_service(&metrics_own_gateway->recent, service, now_ns);
+}
+
 /* ---- scopes -----------------------------------------------------------------------------------
  */
 

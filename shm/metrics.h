@@ -192,6 +192,7 @@ void metrics_count_request(unsigned route, unsigned status, uint64_t ns);
 void metrics_count_scope(const struct scope *scope, uint64_t request_bytes,
                          uint64_t response_bytes);
 void metrics_count_recent(enum recent_kind kind, uint64_t now_ns, uint64_t took_ns);
+void metrics_count_service(enum recent_service service, uint64_t now_ns);
 
 /* For raft: replaces the list. */
 void metrics_show_peers(const struct metrics_peer *peers, unsigned count);

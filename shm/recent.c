@@ -34,18 +34,34 @@ static void recent_begin(struct recent_second *slot, uint64_t second)
     for (unsigned kind = 0; kind < RECENT_KINDS; kind++)
         for (unsigned i = 0; i < RECENT_BUCKETS; i++)
             atomic_store_explicit(&slot->answers[kind][i], 0, memory_order_relaxed);
+    for (unsigned i = 0; i < RECENT_SERVICES; i++)
+        atomic_store_explicit(&slot->requests[i], 0, memory_order_relaxed);
     atomic_store_explicit(&slot->second, second, memory_order_release);
 }
 
-void recent_count(struct recent *recent, enum recent_kind kind, uint64_t now_ns, uint64_t took_ns)
+static struct recent_second *recent_slot(struct recent *recent, uint64_t now_ns)
 {
     uint64_t second = now_ns / NS_PER_S;
     struct recent_second *slot = &recent->seconds[second % RECENT_SLOTS];
     if (atomic_load_explicit(&slot->second, memory_order_relaxed) != second)
         recent_begin(slot, second);
-    _Atomic uint32_t *counter = &slot->answers[kind][recent_bucket(took_ns / 1000)];
+    return slot;
+}
+
+static void recent_increment(_Atomic uint32_t *counter)
+{
     uint32_t count = atomic_load_explicit(counter, memory_order_relaxed);
     atomic_store_explicit(counter, count + 1, memory_order_relaxed);
+}
+
+void recent_count(struct recent *recent, enum recent_kind kind, uint64_t now_ns, uint64_t took_ns)
+{
+    recent_increment(&recent_slot(recent, now_ns)->answers[kind][recent_bucket(took_ns / 1000)]);
+}
+
+void recent_count_service(struct recent *recent, enum recent_service service, uint64_t now_ns)
+{
+    recent_increment(&recent_slot(recent, now_ns)->requests[service]);
 }
 
 /* ---- reading ----------------------------------------------------------------------------------
@@ -61,6 +77,8 @@ static void recent_add_second(struct recent_sum *sum, const struct recent_second
         for (unsigned i = 0; i < RECENT_BUCKETS; i++)
             with.answers[kind][i] +=
                 atomic_load_explicit(&slot->answers[kind][i], memory_order_relaxed);
+    for (unsigned i = 0; i < RECENT_SERVICES; i++)
+        with.requests[i] += atomic_load_explicit(&slot->requests[i], memory_order_relaxed);
     atomic_thread_fence(memory_order_acquire);
     if (atomic_load_explicit(&slot->second, memory_order_relaxed) == second)
         *sum = with;

@@ -20,9 +20,21 @@
 enum recent_kind { RECENT_READS, RECENT_WRITES };
 #define RECENT_KINDS 2
 
+/* Requests are also counted by the service that they use, without their latency. */
+enum recent_service {
+    RECENT_VALUES,
+    RECENT_CACHE,
+    RECENT_EVENTS,
+    RECENT_SUBSCRIPTIONS,
+    RECENT_BLOBS,
+    RECENT_SYSTEM
+};
+#define RECENT_SERVICES 6
+
 struct recent_second {
     _Atomic uint64_t second; /* of boot time; 0: nothing was counted */
     _Atomic uint32_t answers[RECENT_KINDS][RECENT_BUCKETS];
+    _Atomic uint32_t requests[RECENT_SERVICES];
 };
 
 struct recent { /* of one gateway process; zeroed before first use */
@@ -30,9 +42,11 @@ struct recent { /* of one gateway process; zeroed before first use */
 };
 
 void recent_count(struct recent *recent, enum recent_kind kind, uint64_t now_ns, uint64_t took_ns);
+void recent_count_service(struct recent *recent, enum recent_service service, uint64_t now_ns);
 
 struct recent_sum { /* zeroed before recent_add */
     uint64_t answers[RECENT_KINDS][RECENT_BUCKETS];
+    uint64_t requests[RECENT_SERVICES];
 };
 void recent_add(struct recent_sum *sum, const struct recent *recent, uint64_t now_ns);
 uint64_t recent_rate(const struct recent_sum *sum, enum recent_kind kind); /* per second, rounded */

@@ -2,6 +2,7 @@
 #include "procs/events/events.h"
 
 #include "base/error.h"
+#include "procs/events/fanout.h"
 
 void events_init(struct events *events)
 {
@@ -157,6 +158,18 @@ static void events_on_subscribe(struct events *events, struct feed *feed, struct
         unpack_refuse(body);
 }
 
+static void events_on_dismiss(struct events *events, struct feed *feed, struct unpack *body)
+{
+    struct msg_dismiss msg;
+
+    if (msg_dismiss_decode(&msg, body) != 0)
+        return;
+    struct msg_dismiss_answer answer = {.id = msg.id};
+    for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
+        answer.count += feed_dismiss(&events->feeds[i], msg.owner);
+    fanout_note(feed, msg_dismiss_answer_send(feed->link, &answer));
+}
+
 void events_on_message(struct events *events, unsigned gateway, enum msg type, struct unpack *body,
                        uint64_t applied_index)
 {
@@ -175,6 +188,9 @@ void events_on_message(struct events *events, unsigned gateway, enum msg type, s
     case MSG_UNSUBSCRIBE:
         if (msg_unsubscribe_decode(&unsubscribe, body) == 0)
             feed_unsubscribe(feed, unsubscribe.subscriber);
+        break;
+    case MSG_DISMISS:
+        events_on_dismiss(events, feed, body);
         break;
     case MSG_EVENT_CREDIT:
         if (msg_event_credit_decode(&credit, body) == 0)

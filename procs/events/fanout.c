@@ -21,6 +21,8 @@ void fanout_tell_place(struct feed *feed, enum msg type, uint64_t number, uint64
 
     if (type == MSG_EVENT_OUTRUN)
         fanout_note(feed, msg_event_outrun_send(feed->link, &place));
+    else if (type == MSG_EVENT_DISMISSED)
+        fanout_note(feed, msg_event_dismissed_send(feed->link, &place));
     else if (type == MSG_EVENT_CAUGHT_UP)
         fanout_note(feed, msg_event_caught_up_send(feed->link, &place));
     else

@@ -11,7 +11,7 @@
 bool fanout_send(struct feed *feed, const struct ring_event *event,
                  enum feed_subscriber_state state, uint64_t window_bytes);
 
-/* Sends EVENT_OUTRUN, EVENT_CAUGHT_UP or EVENT_BEHIND. */
+/* Sends EVENT_OUTRUN, EVENT_DISMISSED, EVENT_CAUGHT_UP or EVENT_BEHIND. */
 void fanout_tell_place(struct feed *feed, enum msg type, uint64_t number, uint64_t index);
 
 /* Handles the result of sending: if the link is full, the feed is broken. */

@@ -174,6 +174,7 @@ int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_
     struct feed_subscriber *subscriber = feed_subscribers_add(&feed->subscribers, msg->subscriber);
     subscriber->state = FEED_LIVE;
     subscriber->position = (struct position){answer.index, msg->from_now ? 0 : msg->after_extra};
+    subscriber->owner = msg->owner;
     subscriber->window = msg->window;
     subscriber->unpaid = msg->unpaid;
     topics_add(&feed->topics, subscriber, &msg->scope, msg->topic);
@@ -188,6 +189,33 @@ void feed_unsubscribe(struct feed *feed, uint64_t number)
 
     if (subscriber != NULL)
         feed_remove(feed, subscriber);
+}
+
+struct feed_owned {
+    struct feed *feed;
+    uint64_t owner;
+};
+
+static void feed_look_for_owned(struct table_entry *entry, void *arg)
+{
+    struct feed_subscriber *subscriber = (struct feed_subscriber *)entry;
+    const struct feed_owned *owned = arg;
+
+    if (subscriber->owner == owned->owner)
+        feed_subscriber_list_push(&owned->feed->found, subscriber);
+}
+
+unsigned feed_dismiss(struct feed *feed, uint64_t owner)
+{
+    feed->found.count = 0;
+    table_visit(&feed->subscribers, feed_look_for_owned, &(struct feed_owned){feed, owner});
+    for (unsigned i = 0; i < feed->found.count; i++) {
+        struct feed_subscriber *subscriber = feed->found.items[i];
+        fanout_tell_place(feed, MSG_EVENT_DISMISSED, subscriber->number,
+                          feed_place(feed, subscriber).index);
+        feed_remove(feed, subscriber);
+    }
+    return feed->found.count;
 }
 
 static void feed_pay(uint64_t *unpaid, uint64_t bytes)

@@ -57,6 +57,9 @@ int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_
 void feed_unsubscribe(struct feed *feed, uint64_t number);
 void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes);
 
+/* Ends the subscriptions of this owner, and returns their number. */
+unsigned feed_dismiss(struct feed *feed, uint64_t owner);
+
 /* Return whether the next two functions can send anything now. */
 bool feed_has_news(const struct feed *feed, uint64_t applied_index);
 bool feed_has_sweep(const struct feed *feed);

@@ -20,6 +20,7 @@ enum feed_subscriber_state {
 struct feed_subscriber {
     struct table_entry entry;
     uint64_t number;          /* chosen by the gateway */
+    uint64_t owner;           /* see event_owner */
     struct position position; /* it has been sent at least everything up to this; see feed_place */
     uint64_t window, unpaid;
     enum feed_subscriber_state state;

@@ -40,11 +40,13 @@ static struct subscribers *events_link_subscribers(const struct gateway *gateway
 void events_link_on_up(struct gateway *gateway)
 {
     subscribers_on_up(events_link_subscribers(gateway));
+    asks_on_up(&gateway->shared.dismissals);
 }
 
 void events_link_on_down(struct gateway *gateway)
 {
     subscribers_on_down(events_link_subscribers(gateway));
+    asks_on_down(&gateway->shared.dismissals);
 }
 
 static void events_link_on_place(struct gateway *gateway, struct unpack *body,
@@ -84,6 +86,13 @@ static void events_link_on_reached(struct gateway *gateway, struct unpack *body)
         subscribers_on_reached(events_link_subscribers(gateway), &msg);
 }
 
+static void events_link_on_dismiss_answer(struct gateway *gateway, struct unpack *body)
+{
+    struct msg_dismiss_answer msg;
+    if (msg_dismiss_answer_decode(&msg, body) == 0)
+        asks_on_dismissed(&gateway->shared.dismissals, &msg);
+}
+
 bool events_link_on_message(struct gateway *gateway, enum msg type, struct unpack *body)
 {
     switch (type) {
@@ -107,6 +116,12 @@ bool events_link_on_message(struct gateway *gateway, enum msg type, struct unpac
         return true;
     case MSG_EVENT_BEHIND:
         events_link_on_place(gateway, body, subscribers_on_behind);
+        return true;
+    case MSG_EVENT_DISMISSED:
+        events_link_on_place(gateway, body, subscribers_on_dismissed);
+        return true;
+    case MSG_DISMISS_ANSWER:
+        events_link_on_dismiss_answer(gateway, body);
         return true;
     default:
         return false;

@@ -106,6 +106,11 @@ static int gateway_send_backup_ask(void *arg, const struct msg_backup_ask *msg)
     return msg_backup_ask_send(links_find(arg, PROC_RAFT), msg);
 }
 
+static int gateway_send_dismiss(void *arg, const struct msg_dismiss *msg)
+{
+    return msg_dismiss_send(links_find(arg, PROC_EVENTS), msg);
+}
+
 /* ---- turns -----------------------------------------------------------------------------------
  */
 
@@ -158,6 +163,7 @@ static void gateway_on_asks_timer(void *arg)
 {
     struct gateway *gateway = arg;
     asks_tick(&gateway->shared.asks);
+    asks_tick(&gateway->shared.dismissals);
 }
 
 static void gateway_on_steps_timer(void *arg)
@@ -182,6 +188,7 @@ static void gateway_end_turn(struct gateway *gateway)
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         timer_set_by(&gateway->reads_timer, reads_due_ns(gateway->shared.reads[i]));
     timer_set_by(&gateway->asks_timer, asks_due_ns(&gateway->shared.asks));
+    timer_set_by(&gateway->asks_timer, asks_due_ns(&gateway->shared.dismissals));
     for (unsigned i = 0; i < POPS_KINDS; i++)
         timer_set_by(&gateway->pops_timer, pops_due_ns(gateway->shared.pops[i]));
     timer_set_by(&gateway->polls_timer, polls_due_ns(gateway->shared.polls));
@@ -312,6 +319,7 @@ static void gateway_open_tables(struct gateway *gateway)
     const struct asks_wire asks = {.ask_cluster = gateway_send_cluster_ask,
                                    .change = gateway_send_change,
                                    .ask_backup = gateway_send_backup_ask,
+                                   .dismiss = gateway_send_dismiss,
                                    .now_ns = gateway_now,
                                    .arg = gateway};
     struct pops_wire pops = {.writes = writes,
@@ -325,6 +333,7 @@ static void gateway_open_tables(struct gateway *gateway)
     gateway->shared.returns.inflight = gateway->shared.inflight;
     gateway->shared.returns.patience_ms = gateway->process.config.limits.request_timeout_ms;
     asks_init(&gateway->shared.asks, &asks);
+    asks_init(&gateway->shared.dismissals, &asks);
     steps_init(&gateway->shared.steps, clock_boot_ns);
     gateway->shared.polls = polls_new(clock_boot_ns);
     gateway_open_views(gateway);

@@ -52,7 +52,7 @@ static void links_on_raft_up(void *arg, const struct link_peer *peer)
 {
     struct link_host *host = arg;
     LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
-    asks_on_raft_up(&host->gateway->shared.asks);
+    asks_on_up(&host->gateway->shared.asks);
     /* Nothing else is sent until raft reports whether there is a leader, which it does on every
      * connect. */
 }
@@ -66,7 +66,7 @@ static void links_on_raft_down(void *arg)
         pops_on_raft_down(host->gateway->shared.pops[i]);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         reads_on_raft_down(host->gateway->shared.reads[i]);
-    asks_on_raft_down(&host->gateway->shared.asks);
+    asks_on_down(&host->gateway->shared.asks);
 }
 
 static void links_on_leader(struct gateway *gateway, struct unpack *body)

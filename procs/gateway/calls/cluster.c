@@ -195,17 +195,25 @@ void call_cluster_changed(struct request *request, const struct ask_answer *answ
         request_refuse(request, error, message);
 }
 
+static bool cluster_check_text(struct request *request, const char *name, struct slice text,
+                               size_t max)
+{
+    if (text.len > 0 && text.len < max && memchr(text.data, '\0', text.len) == NULL)
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                         "' must be a string, not empty, not too long and without NUL");
+    return false;
+}
+
 /* A text of 1 to max - 1 bytes without NUL, copied to the request's memory. */
 static bool cluster_take_text(struct request *request, const struct body_value *body,
                               const char *name, size_t max, struct slice *out)
 {
     struct slice text;
-    if (!body_text(body_find(body, name), &text) || text.len == 0 || text.len >= max ||
-        memchr(text.data, '\0', text.len) != NULL) {
-        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
-                             "' must be a string, not empty, not too long and without NUL");
+    if (!body_text(body_find(body, name), &text))
+        text = slice_text("");
+    if (!cluster_check_text(request, name, text, max))
         return false;
-    }
     char *copy = h2o_mem_alloc_pool(&request->http->pool, text.len);
     memcpy(copy, text.data, text.len);
     *out = slice_of(copy, text.len);
@@ -229,6 +237,24 @@ static void cluster_change(struct request *request, enum msg_change_kind kind)
 void call_cluster_join(struct request *request)
 {
     cluster_change(request, MSG_CHANGE_JOIN);
+}
+
+static bool cluster_take_parameter(struct request *request, const char *name, size_t max,
+                                   struct slice *out)
+{
+    if (!query_find(&request->query, name, out))
+        *out = slice_text("");
+    return cluster_check_text(request, name, *out, max);
+}
+
+void call_cluster_join_by_query(struct request *request)
+{
+    struct msg_change *change = &request->ask.change;
+    *change = (struct msg_change){.kind = MSG_CHANGE_JOIN};
+    request->ask.kind = ASK_CHANGE;
+    if (cluster_take_parameter(request, "followerId", LIMIT_NODE_ID_BYTES, &change->name) &&
+        cluster_take_parameter(request, "followerAddr", MSG_ADDRESS_BYTES, &change->raft_address))
+        request_ask(request);
 }
 
 void call_cluster_remove(struct request *request)

@@ -84,6 +84,7 @@ int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_cluster_show(struct request *request);
 void call_cluster_shown(struct request *request, const struct ask_answer *answer);
 void call_cluster_join(struct request *request);
+void call_cluster_join_by_query(struct request *request);
 void call_cluster_remove(struct request *request);
 void call_cluster_transfer(struct request *request);
 void call_cluster_changed(struct request *request, const struct ask_answer *answer);
@@ -94,6 +95,11 @@ void call_backup_ready(struct request *request, const struct ask_answer *answer)
 
 /* metrics.c */
 void call_metrics(struct request *request);
+
+/* go_node.c */
+void call_go_ops(struct request *request);
+void call_go_purge(struct request *request);
+void call_go_purged(struct request *request, const struct ask_answer *answer);
 
 /* system.c */
 void call_system_ping(struct request *request);

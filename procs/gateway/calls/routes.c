@@ -174,6 +174,16 @@ const struct route routes_table[] = {
     {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .subscribe = call_backup_begin,
      .asked = call_backup_ready},
 
+    /* For clients of the Go INSI (docs/moving.md). /join is of the kind that has a query, but does
+     * not answer HEAD. */
+    {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
+     .subscribe = call_cluster_join_by_query, .asked = call_cluster_changed},
+    {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_go_ops},
+    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
+     .asked = call_go_purged},
+    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
+     .asked = call_go_purged},
+
     {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .answer = call_system_healthz,
      .is_for_machines = true},
     {"/readyz", "GET", ROUTE_READ, ROUTE_ANYBODY, UNLIMITED, 500, .of_both = true,

@@ -28,6 +28,8 @@ static void ask_send(struct asks *asks, struct ask *ask)
     } else if (ask->kind == ASK_BACKUP) {
         error =
             asks->wire.ask_backup(asks->wire.arg, &(struct msg_backup_ask){ask->id, ask->index});
+    } else if (ask->kind == ASK_DISMISS) {
+        error = asks->wire.dismiss(asks->wire.arg, &(struct msg_dismiss){ask->id, ask->owner});
     } else {
         error = asks->wire.ask_cluster(asks->wire.arg, &(struct msg_cluster_ask){ask->id});
     }
@@ -90,7 +92,7 @@ static void asks_send_all(struct asks *asks)
     }
 }
 
-void asks_on_raft_up(struct asks *asks)
+void asks_on_up(struct asks *asks)
 {
     asks_send_all(asks);
 }
@@ -118,7 +120,7 @@ static void asks_end_over(struct asks *asks, bool is_lost)
     }
 }
 
-void asks_on_raft_down(struct asks *asks)
+void asks_on_down(struct asks *asks)
 {
     asks_end_over(asks, true);
     for (struct ask *ask = asks->first; ask != NULL; ask = ask->next)
@@ -147,6 +149,13 @@ void asks_on_backup(struct asks *asks, const struct msg_backup_answer *msg)
     const struct ask_answer answer = {.error = (int)msg->error, .index = msg->index};
     if (ask != NULL)
         ask_finish(asks, ask, &answer);
+}
+
+void asks_on_dismissed(struct asks *asks, const struct msg_dismiss_answer *msg)
+{
+    struct ask *ask = asks_find(asks, msg->id, ASK_DISMISS);
+    if (ask != NULL)
+        ask_finish(asks, ask, &(struct ask_answer){.count = msg->count});
 }
 
 void asks_tick(struct asks *asks)

@@ -6,6 +6,9 @@
  * then unknown (E_OUTCOME_UNKNOWN). A question that could not be sent yet waits for raft. At its
  * deadline, a question ends with E_NO_LEADER, or with E_OUTCOME_UNKNOWN if it is a change that was
  * sent. Only the loop's thread uses this module. It knows neither HTTP nor links.
+ *
+ * A second table has the questions to the events worker (DISMISS), which the gateway repeats, too.
+ * Any client may ask those, so they must not take the places of an operator's questions.
  */
 #ifndef INSI_GATEWAY_ASKS_H
 #define INSI_GATEWAY_ASKS_H
@@ -13,12 +16,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ipc/events_gateway.h"
 #include "ipc/gateway_raft.h"
 
 #define ASKS_MAX 64       /* open at a time; above that: E_BUSY */
 #define ASKS_RETRY_MS 100 /* after the link accepted no more */
 
-enum ask_kind { ASK_CLUSTER, ASK_CHANGE, ASK_BACKUP };
+enum ask_kind { ASK_CLUSTER, ASK_CHANGE, ASK_BACKUP, ASK_DISMISS };
 
 struct ask_answer { /* borrowed during the call */
     /* 0, an error of msg_change_answer or msg_backup_answer, E_NO_LEADER or E_OUTCOME_UNKNOWN */
@@ -26,6 +30,7 @@ struct ask_answer { /* borrowed during the call */
     const struct msg_cluster_answer *cluster; /* the answer to a CLUSTER_ASK, or NULL */
     struct slice detail;                      /* of a change: a text for people; may be empty */
     uint64_t index;                           /* of the snapshot for a backup */
+    uint64_t count;                           /* subscribers that were dismissed */
 };
 
 /* Called once, unless ask_end comes first, but never from within ask_begin. */
@@ -36,6 +41,7 @@ struct ask { /* embedded by its owner, zeroed before first use */
     enum ask_kind kind;
     struct msg_change change; /* ask_begin sets its id */
     uint64_t index;           /* the snapshot for a backup has to contain this entry */
+    uint64_t owner;           /* whose subscribers to dismiss */
     uint64_t deadline_ns;
     ask_done_fn *done;
     void *arg;
@@ -45,10 +51,11 @@ struct ask { /* embedded by its owner, zeroed before first use */
     bool is_open, is_sent;
 };
 
-struct asks_wire { /* to raft: 0, E_PEER_DOWN, E_BUSY */
+struct asks_wire { /* each returns 0, E_PEER_DOWN, E_BUSY */
     int (*ask_cluster)(void *arg, const struct msg_cluster_ask *msg);
     int (*change)(void *arg, const struct msg_change *msg);
     int (*ask_backup)(void *arg, const struct msg_backup_ask *msg);
+    int (*dismiss)(void *arg, const struct msg_dismiss *msg);
     uint64_t (*now_ns)(void *arg);
     void *arg;
 };
@@ -66,11 +73,12 @@ void asks_init(struct asks *asks, const struct asks_wire *wire);
 int ask_begin(struct asks *asks, struct ask *ask);
 void ask_end(struct asks *asks, struct ask *ask); /* may be called if it is not open */
 
-void asks_on_raft_up(struct asks *asks);
-void asks_on_raft_down(struct asks *asks);
+void asks_on_up(struct asks *asks);
+void asks_on_down(struct asks *asks);
 void asks_on_cluster(struct asks *asks, const struct msg_cluster_answer *msg);
 void asks_on_change(struct asks *asks, const struct msg_change_answer *msg);
 void asks_on_backup(struct asks *asks, const struct msg_backup_answer *msg);
+void asks_on_dismissed(struct asks *asks, const struct msg_dismiss_answer *msg);
 
 void asks_tick(struct asks *asks);
 uint64_t asks_due_ns(const struct asks *asks); /* when to tick next; UINT64_MAX: never */

@@ -174,7 +174,7 @@ void request_subscribe(struct request *request, enum proc worker,
 /* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */
 bool request_is_for_stream(const struct request *request);
 
-/* Sends request->ask to raft. The route's asked() gets the answer. */
+/* Sends request->ask (asks.h). The route's asked() gets the answer. */
 void request_ask(struct request *request);
 
 #endif

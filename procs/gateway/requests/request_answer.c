@@ -1,4 +1,6 @@
 /* request_answer.c - see request.h: builds answers, and sends them. */
+#include <string.h>
+
 #include "base/check.h"
 #include "base/clock.h"
 #include "procs/gateway/http/cors.h"
@@ -114,6 +116,19 @@ static void request_count_recent(const struct request *request, uint64_t now_ns)
                              now_ns - request->began_ns);
 }
 
+static enum recent_service request_service(const struct route *route)
+{
+    if (route->rate_class == RATE_SYSTEM)
+        return RECENT_SYSTEM;
+    if (strncmp(route->path, "/blob", strlen("/blob")) == 0)
+        return RECENT_BLOBS;
+    if (route->kind == ROUTE_SUBSCRIBE)
+        return RECENT_SUBSCRIPTIONS;
+    if (route->worker == PROC_EVENTS)
+        return RECENT_EVENTS;
+    return route->worker == PROC_CACHEQ ? RECENT_CACHE : RECENT_VALUES;
+}
+
 void request_count(const struct request *request, unsigned status, uint64_t response_bytes)
 {
     const struct route *route = request->route;
@@ -123,6 +138,8 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
     metrics_count_request(number, status, now_ns - request->began_ns);
     if (route != NULL)
         request_count_recent(request, now_ns);
+    if (route != NULL && route->right != ROUTE_ANYBODY && !route->is_for_machines)
+        metrics_count_service(request_service(route), now_ns);
     if (request->who.name_len > 0)
         metrics_count_scope(&request->who.scope, request->http->entity.len, response_bytes);
 }

@@ -270,6 +270,6 @@ void request_ask(struct request *request)
     request->ask.done = request_on_asked;
     request->ask.arg = request;
     request_hold(request);
-    if (ask_begin(&request->shared->asks, &request->ask) != 0)
-        request_refuse_later(request, "too many cluster requests are in progress", 0);
+    if (ask_begin(request_asks(request->shared, request->ask.kind), &request->ask) != 0)
+        request_refuse_later(request, "too many requests of this kind are in progress", 0);
 }

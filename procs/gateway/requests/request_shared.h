@@ -37,7 +37,7 @@ struct request_shared {
     struct subscribers *subscribers[PROC_WORKER_COUNT]; /* of each worker's data */
     struct feed *feeds[PROC_WORKER_COUNT]; /* of watchers and long polls (watch/feed.h) */
     struct polls *polls;                   /* reads that wait for a change (calls/polls.h) */
-    struct asks asks;
+    struct asks asks, dismissals;          /* questions to raft, and to the events worker */
     struct steps steps;
     struct buf answer;    /* to build answers in, one at a time (reply.h) */
     struct loans command; /* to pack commands in, one at a time */
@@ -55,6 +55,11 @@ static inline struct subscribers *request_subscribers(const struct request_share
                                                       enum proc worker)
 {
     return shared->subscribers[PROC_WORKER_SLOT(worker)];
+}
+
+static inline struct asks *request_asks(struct request_shared *shared, enum ask_kind kind)
+{
+    return kind == ASK_DISMISS ? &shared->dismissals : &shared->asks;
 }
 
 #endif

@@ -29,7 +29,7 @@ static void request_on_gone(void *memory)
         pop_leave(request->pop);
     if (request->subscriber != NULL)
         subscriber_leave(request->subscriber);
-    ask_end(&request->shared->asks, &request->ask);
+    ask_end(request_asks(request->shared, request->ask.kind), &request->ask);
     step_end(&request->shared->steps, &request->step);
 }
 

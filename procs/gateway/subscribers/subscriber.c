@@ -37,6 +37,7 @@ void subscriber_subscribe(struct subscriber *subscriber)
 {
     struct subscribers *subscribers = subscriber->subscribers;
     const struct subscribers_wire *wire = &subscribers->wire;
+    const uint8_t *token_hash = subscriber->key != NULL ? subscriber->key->hash : NULL;
     subscribers_number(subscriber);
     subscriber->outbox.due = 0; /* both sides count again from 0: it owes what still waits here */
     const struct msg_subscribe msg = {.subscriber = subscriber->number,
@@ -46,7 +47,8 @@ void subscriber_subscribe(struct subscriber *subscriber)
                                       .after = subscriber->position.index,
                                       .after_extra = subscriber->position.extra,
                                       .window = subscriber->window,
-                                      .unpaid = outbox_unpaid(&subscriber->outbox)};
+                                      .unpaid = outbox_unpaid(&subscriber->outbox),
+                                      .owner = event_owner(token_hash)};
     int error = wire->subscribe(wire->arg, &msg);
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
     subscriber->is_subscribed = error == 0;

@@ -226,6 +226,7 @@ void subscribers_on_event(struct subscribers *subscribers, const struct msg_even
 void subscribers_on_gap(struct subscribers *subscribers, const struct msg_event_gap *msg);
 void subscribers_on_reached(struct subscribers *subscribers, const struct msg_event_reached *msg);
 void subscribers_on_outrun(struct subscribers *subscribers, const struct msg_event_place *msg);
+void subscribers_on_dismissed(struct subscribers *subscribers, const struct msg_event_place *msg);
 void subscribers_on_caught_up(struct subscribers *subscribers, const struct msg_event_place *msg);
 void subscribers_on_behind(struct subscribers *subscribers, const struct msg_event_place *msg);
 

@@ -105,6 +105,15 @@ void subscribers_on_outrun(struct subscribers *subscribers, const struct msg_eve
     subscriber_close(subscriber, SUBSCRIBER_CODE_SLOW);
 }
 
+void subscribers_on_dismissed(struct subscribers *subscribers, const struct msg_event_place *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    subscriber->is_subscribed = false;
+    subscriber_close_soon(subscriber, SUBSCRIBER_CODE_NORMAL);
+}
+
 /* ---- events ---------------------------------------------------------------------------------- */
 
 void subscribers_on_event(struct subscribers *subscribers, const struct msg_event *msg)

@@ -123,7 +123,7 @@ Test(asks, what_cannot_be_sent_waits_for_raft)
     begin(&change, true);
     cr_assert_eq(asks_due_ns(&asks), now_ns + PATIENCE_NS); /* nothing polls */
     wire_error = 0;
-    asks_on_raft_up(&asks);
+    asks_on_up(&asks);
     cr_assert_eq(sent_count, 2);
     answer_cluster(sent[0]);
     answer_change(sent[1], 0, "");
@@ -152,14 +152,14 @@ Test(asks, with_the_connection_a_change_is_lost_and_a_question_asked_again)
     begin(&cluster, false);
     wire_error = E_PEER_DOWN;
     begin(&unsent, true);
-    asks_on_raft_down(&asks);
+    asks_on_down(&asks);
     cr_assert_eq(change.told, 1);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
     cr_assert_eq(cluster.told + unsent.told, 0);
     answer_cluster(sent[1]); /* of the connection that is over */
     cr_assert_eq(cluster.told, 0);
     wire_error = 0;
-    asks_on_raft_up(&asks);
+    asks_on_up(&asks);
     cr_assert_eq(sent_count, 4);
     answer_cluster(sent[2]);
     answer_change(sent[3], 0, "");

@@ -67,6 +67,8 @@ CONVERSATION(subscribed)
 CONVERSATION(event)
 CONVERSATION(event_gap)
 CONVERSATION(event_reached)
+CONVERSATION(dismiss)
+CONVERSATION(dismiss_answer)
 
 #define PLACE(name)                                                                                \
     static int send_##name(const union message *message)                                           \
@@ -76,6 +78,7 @@ CONVERSATION(event_reached)
 PLACE(event_outrun)
 PLACE(event_caught_up)
 PLACE(event_behind)
+PLACE(event_dismissed)
 
 static int decode_event_place(union message *message, struct unpack *body)
 {
@@ -178,7 +181,7 @@ const struct sample samples[] = {
     {MSG_SUBSCRIBE,
      send_subscribe,
      decode_subscribe,
-     {.subscribe = {BIG, {"0123456789abcde"}, BYTES("orders/*"), true, BIG + 1, 262144, 7, 3}}},
+     {.subscribe = {BIG, {"0123456789abcde"}, BYTES("orders/*"), true, BIG + 1, 262144, 7, 3, 9}}},
     {MSG_UNSUBSCRIBE, send_unsubscribe, decode_unsubscribe, {.unsubscribe = {BIG}}},
     {MSG_EVENT_CREDIT, send_event_credit, decode_event_credit, {.event_credit = {BIG, BIG + 1}}},
     {MSG_SUBSCRIBED, send_subscribed, decode_subscribed, {.subscribed = {BIG, BIG + 1, E_BUSY}}},
@@ -195,6 +198,9 @@ const struct sample samples[] = {
      decode_event_place,
      {.event_place = {BIG, BIG + 1}}},
     {MSG_EVENT_BEHIND, send_event_behind, decode_event_place, {.event_place = {BIG, BIG + 1}}},
+    {MSG_DISMISS, send_dismiss, decode_dismiss, {.dismiss = {7, BIG}}},
+    {MSG_DISMISS_ANSWER, send_dismiss_answer, decode_dismiss_answer, {.dismiss_answer = {BIG, 3}}},
+    {MSG_EVENT_DISMISSED, send_event_dismissed, decode_event_place, {.event_place = {BIG, 7}}},
 };
 const size_t sample_count = sizeof(samples) / sizeof(samples[0]);
 

@@ -53,6 +53,8 @@ union message {
     struct msg_event event;
     struct msg_event_gap event_gap;
     struct msg_event_reached event_reached;
+    struct msg_dismiss dismiss;
+    struct msg_dismiss_answer dismiss_answer;
     struct msg_event_place event_place;
 };
 

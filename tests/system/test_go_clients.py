@@ -1,0 +1,115 @@
+"""What docs/moving.md promises to users of the Go INSI. The requests are those of its client."""
+
+import pathlib
+import re
+import signal
+import subprocess
+
+import pytest
+
+from harness import binaries
+from harness.client import expect, query
+from harness.subscriber import Stream, Subscriber
+from harness.wait import until
+
+MANUAL = pathlib.Path(__file__).parents[2] / "docs/moving.md"
+
+
+def send(node, token, method, path, body=None, **parameters):
+    """The Go client sends a bare token, and a type even without a body."""
+    client = node.client()
+    headers = {"Authorization": token, "Content-Type": "application/json"}
+    try:
+        return client.call(method, query(path, **parameters), body, headers)
+    finally:
+        client.close()
+
+
+def test_check_config_has_the_manuals_advice_for_each_setting(make_cluster):
+    table = MANUAL.read_text().split("## Settings")[1].split("## Tokens")[0]
+    rows = re.findall(r"^\| `(\S+)` \| (?:`(\S+)`|none)", table.replace("<id>", "node0"), re.M)
+    cluster = make_cluster()
+    for theirs, _ in rows:
+        *sections, name = theirs.split(".")
+        values = cluster.settings.values
+        for section in sections:
+            values = values.setdefault(section, {})
+        values[name] = 1
+    cluster.rewrite(publicBinding=1)
+    command = [binaries.INSID, "--check-config", "--config", cluster.config_path]
+    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=30)
+    assert done.returncode == 2 and len(rows) == 11
+    for theirs, ours in rows:
+        advice = f"use {ours}" if ours else "remove it"
+        assert f" {theirs}: a setting of the Go INSI: {advice}" in done.stderr
+    assert " publicBinding: unknown key" in done.stderr
+
+
+def test_join_adds_a_removed_node_again(make_cluster):
+    cluster = make_cluster(2).start()
+    cluster.wait_voters()
+    leader = cluster.wait_leader()
+    other, root = cluster.followers(leader)[0], leader.root()
+    address = cluster.settings.values["nodes"][other.id]["raftBinding"]
+    cluster.allow("event=node_removed", "event=rebuild_ordered")
+    expect(root.remove(other.id), 200)
+    cluster.wait_voters([leader.id], leader)
+    expect(send(leader, root.token, "GET", "/join", followerId=other.id, followerAddr=address), 200)
+    cluster.wait_voters(node=leader)
+    root.close()
+
+
+def test_join_names_what_is_missing_and_takes_no_head(root):
+    assert "'followerId'" in expect(root.get_path("/join"), 400).json["message"]
+    assert "'followerAddr'" in expect(root.get_path("/join", followerId="n"), 400).json["message"]
+    assert root.call("HEAD", "/join").status == 405
+
+
+def test_admin_calls_need_the_root_token(api):
+    for path in "/join", "/admin/metrics/ops":
+        expect(api.get_path(path), 403, "FORBIDDEN")
+
+
+def test_rates_add_up_the_requests_of_all_gateways(make_cluster):
+    node = make_cluster(gateway={"processes": 2}).start().nodes[0]
+    token = node.root().token
+    wanted = {"op_vs": 2, "op_cache": 0.6, "op_events": 0.4, "op_subscribers": 0.2, "op_blobs": 0}
+    Subscriber(node, token, "t").close()
+    for _ in range(2):
+        expect(send(node, token, "POST", "/events", {"topic": "t", "data": 1}), 200)
+    for path in ["/get"] * 10 + ["/cache/get"] * 3:
+        expect(send(node, token, "GET", path, key="k"), 404)
+
+    def are_shown():
+        rates = expect(send(node, token, "GET", "/admin/metrics/ops"), 200).json
+        return rates.pop("op_system") > 0 and rates == wanted
+
+    until(are_shown, "the rates", pause=0.1)
+
+
+@pytest.mark.parametrize("path", ["/events/purge", "/events/shake"])
+def test_purge_ends_the_subscribers_of_one_token_at_all_gateways(make_cluster, path):
+    cluster = make_cluster(gateway={"processes": 3}).start()
+    node = cluster.nodes[0]
+    tokens = [cluster.create_key("first"), node.root().token, cluster.create_key("last")]
+    kinds = [Subscriber] * 9 + [Stream]
+    opened = {token: [kind(node, token, "t*") for kind in kinds] for token in tokens}
+    node.restart_worker("events", signal.SIGKILL)
+    for token, subscribers in opened.items():
+        expect(send(node, token, "POST", "/events", {"topic": "t", "data": 1}), 200)
+        for subscriber in subscribers:
+            subscriber.wait(1)
+        answer = expect(send(node, token, "POST", path), 200).json
+        assert (answer["success"], answer["disconnected_sessions"]) == (True, 10)
+        assert [subscriber.wait_closed() for subscriber in subscribers] == [1000] * 9 + [0]
+        assert send(node, token, "POST", path).json["disconnected_sessions"] == 0
+        for subscriber in subscribers:
+            subscriber.close()
+
+
+def test_purge_says_when_the_events_worker_does_not_answer(make_cluster):
+    node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
+    node.signal_worker("events", signal.SIGSTOP)
+    answer = send(node, node.root().token, "POST", "/events/purge")
+    node.signal_worker("events", signal.SIGCONT)
+    assert "events process" in expect(answer, 503, "NO_LEADER").json["message"]
