@@ -35,6 +35,8 @@
     X(ABORTED, 26, "another part of the transaction was refused")                                  \
     X(LEASE_LOST, 27, "the item was handed out again, or acknowledged before")                     \
     X(TRANSACTION_TOO_LARGE, 28, "the transaction touches too much data")                          \
+    X(QUOTA_EXCEEDED, 32, "a limit of the scope is reached")                                       \
+    X(QUOTA_COUNTING, 33, "the data of an older release is not counted yet")                       \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

@@ -101,6 +101,7 @@ static const struct command_operand command_operands['z' + 1] = {
     ['B'] = OPERAND(U64, body_hash, 0, UINT64_MAX),
     ['M'] = OPERAND(U64, most_keys, 0, UINT64_MAX),
     ['O'] = OPERAND(BYTES, value, 0, LOCK_OWNER_BYTES),
+    ['L'] = OPERAND(BYTES, value, COMMAND_LIMITS_BYTES, COMMAND_LIMITS_BYTES),
     ['F'] = OPERAND(U64, fence, 0, UINT64_MAX),
     ['T'] = OPERAND(BYTES, value, 0, LIMIT_COMMAND_BYTES),
     ['g'] = OPERAND(U64, conditions, 1, TRANSACTION_CONDITIONS),
@@ -138,7 +139,8 @@ static bool command_names_no_scope(enum command_operation operation)
            operation == COMMAND_LOCK_CANCEL || operation == COMMAND_LOCK_WAIT_RENEW ||
            operation == COMMAND_LOCK_WAKE || operation == COMMAND_LEVEL_RAISE ||
            operation == COMMAND_PIECE_PUT || operation == COMMAND_PIECE_RUN ||
-           operation == COMMAND_PIECE_DROP || operation == COMMAND_KEYED;
+           operation == COMMAND_PIECE_DROP || operation == COMMAND_QUOTA_COUNT ||
+           operation == COMMAND_KEYED;
 }
 
 /* ---- encoding ---- */

@@ -81,6 +81,7 @@
  *   u  uncounted                  O  owner (in value)    F  fence
  *   H  once                       g  conditions          I  index
  *   T  calls (in value)
+ *   L  limits (in value)
  *   K  hash of an idempotency     B  body_hash           M  most_keys
  *      key (in key)               C  the command itself: the rest of the bytes (in value)
  *
@@ -151,11 +152,14 @@
     X(LOCK_WAIT_RENEW, 94, 1, "", NULL, KEEPS)          /* no scope: as QUEUE_WAIT_RENEW */        \
     X(LOCK_WAKE, 95, 1, "", NULL, KEEPS)                /* no scope: locks whose time is over */   \
     X(LOCK_ACQUIRE_ONCE, 96, 1, "ktwmOHB", NULL, GROWS) /* a LOCK_ACQUIRE that may be repeated */  \
-    X(LOCK_CHECK, 97, 2, "kF", NULL, KEEPS)
+    X(LOCK_CHECK, 97, 2, "kF", NULL, KEEPS)                                                        \
+    X(QUOTA_SET, 100, 2, "L", NULL, KEEPS)  /* in a TRANSACTION of all workers */                  \
+    X(QUOTA_COUNT, 101, 2, "", NULL, KEEPS) /* no scope: procs/worker/ledger.h */
 
 #define COMMAND_PIECE_BYTES (256ul << 10) /* of the log's format: all but the last have as many */
 #define QUEUE_WAIT_LEASE_MS 2000          /* also of acquisitions that wait for a lock */
 #define LOCK_OWNER_BYTES 256
+#define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: likewise */
 #define KEYED_HASH_BYTES 16

@@ -46,6 +46,7 @@ bool transaction_allows(int operation)
     case COMMAND_LOCK_CHECK:
     case COMMAND_EVENT_PUBLISH:
     case COMMAND_EVENT_PUBLISH_AT:
+    case COMMAND_QUOTA_SET:
         return true;
     default:
         return false;

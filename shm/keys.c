@@ -162,12 +162,17 @@ int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct s
     return key_scan(txn, values, scope, prefix, after, value_walk_visit, &walk);
 }
 
+size_t value_stored_len(size_t len)
+{
+    return KEYS_INDEX_BYTES + len;
+}
+
 int value_put(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice key,
               const struct value_view *value, bool only_new)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val where = {key_scoped(bytes, scope, key), bytes};
-    MDB_val stored = {KEYS_INDEX_BYTES + value->data.len, NULL};
+    MDB_val stored = {value_stored_len(value->data.len), NULL};
 
     int error =
         map_put(txn, values, &where, &stored, MDB_RESERVE | (only_new ? MDB_NOOVERWRITE : 0));

@@ -15,6 +15,7 @@
  *     atomics   scope(16) key               -> index(8) number(8)
  *               locks, see shm/locks.h
  *     changes   see shm/changes.h
+ *     quotas    see shm/quota.h; the other maps have it, too
  *   volatile.mdb
  *     meta, sessions, pieces, keyed, refusals, doomed, changes as above;
  *     the rest see shm/volatile.h
@@ -58,6 +59,8 @@ enum map_database {
     MAP_TAKEN,
     MAP_RING,
     MAP_REFUSALS,
+    MAP_QUOTAS,
+    MAP_OWNERS,
     MAP_CHANGES, /* not part of the state: shm/changes.h */
     MAP_BEFORE,  /* not part of the state: shm/map_copy.h */
     MAP_DATABASE_COUNT
@@ -91,6 +94,9 @@ int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct s
  * not before key. The record is borrowed until the next write. Returns E_NOT_FOUND if there is
  * none. */
 int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, MDB_val *stored);
+
+/* The size of the record of a value with this many bytes; a counter has 8. */
+size_t value_stored_len(size_t len);
 
 struct value_view { /* borrowed from the map until the transaction ends */
     struct slice data;

@@ -69,6 +69,8 @@ static const struct {
     [MAP_TAKEN] = {"taken", MAP_IN(MAP_VOLATILE)},
     [MAP_RING] = {"ring", MAP_IN(MAP_EVENTS)},
     [MAP_REFUSALS] = {"refusals", MAP_IN_ALL},
+    [MAP_QUOTAS] = {"quotas", MAP_IN_ALL},
+    [MAP_OWNERS] = {"owners", MAP_IN(MAP_VOLATILE)},
     [MAP_CHANGES] = {"changes", MAP_IN(MAP_VALUES) | MAP_IN(MAP_VOLATILE)},
     [MAP_BEFORE] = {"before", 0}, /* the writer's own */
 };

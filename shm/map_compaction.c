@@ -394,6 +394,7 @@ void map_exchange(struct map *map, struct map *to)
     *map = *to;
     *to = old;
     map->is_fresh = old.is_fresh;
+    map->meter = old.meter;
     map->applied_index = old.applied_index;
     map->changed = 0;
     mdb_env_set_userctx(map->env, map);

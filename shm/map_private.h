@@ -5,6 +5,7 @@
 
 #include "base/path.h"
 #include "shm/map.h"
+#include "shm/map_write.h"
 
 #define MAP_FILE_BYTES (PATH_BYTES + 16)
 #define MAP_HANDLES (MAP_DATABASE_COUNT + 10) /* LMDB counts two databases of its own */
@@ -26,6 +27,7 @@ struct map {
     bool has_leftovers;                /* of a copy that ended: the next commit removes them */
     struct map_compaction *compaction; /* NULL: none is under way */
     uint64_t changed;                  /* records of the state, without "meta" */
+    struct map_meter meter;
     char folder[PATH_BYTES];
 };
 

@@ -22,15 +22,53 @@ static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
     return map->copy == NULL ? 0 : map_copy_keep(map->copy, txn, number, key);
 }
 
+void map_set_meter(struct map *map, struct map_meter meter)
+{
+    _Static_assert(MAP_DATABASE_COUNT <= 8 * sizeof(meter.databases), "a bit for each");
+    map->meter = meter;
+}
+
+static bool write_is_metered(MDB_txn *txn, MDB_dbi database)
+{
+    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
+
+    return (map->meter.databases >> map->numbers[database] & 1) != 0;
+}
+
+static int write_resize(MDB_cursor *cursor, const MDB_val *key, size_t old_len, size_t new_len)
+{
+    MDB_txn *txn = mdb_cursor_txn(cursor);
+    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
+
+    return map->meter.on_resize(map->meter.arg, txn, map->numbers[mdb_cursor_dbi(cursor)], key,
+                                old_len, new_len);
+}
+
+/* Reports a put to the meter. The cursor stays on the key's page, where the put searches first. */
+static int write_measure(MDB_cursor *cursor, const MDB_val *key, size_t len, unsigned flags)
+{
+    MDB_val wanted = *key, old;
+
+    int found =
+        (flags & MDB_APPEND) != 0 ? MDB_NOTFOUND : mdb_cursor_get(cursor, &wanted, &old, MDB_SET);
+    if (found == MDB_NOTFOUND)
+        return write_resize(cursor, key, 0, len);
+    if (found != 0)
+        return map_error_unless_done("cursor", found);
+    if ((flags & MDB_NOOVERWRITE) != 0)
+        return E_EXISTS;
+    return old.mv_size == len ? 0 : write_resize(cursor, key, old.mv_size, len);
+}
+
 /* LMDB reuses free pages. Their old content may have to come from the disk, although it is about to
  * be replaced. */
-static int write_value(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
+static int write_value(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned flags)
 {
     const MDB_val given = *data;
 
     if (data->mv_size < MAP_AHEAD_SHORT_BYTES)
-        return mdb_put(txn, database, key, data, flags);
-    int error = mdb_put(txn, database, key, data, flags | MDB_RESERVE);
+        return mdb_cursor_put(cursor, key, data, flags);
+    int error = mdb_cursor_put(cursor, key, data, flags | MDB_RESERVE);
     if (error != 0)
         return error;
     map_ahead_value(data->mv_data, data->mv_size);
@@ -41,31 +79,53 @@ static int write_value(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *da
     return 0;
 }
 
-int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
+static int write_put(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned flags)
 {
-    int error = write_prepare(txn, database, key);
-    if (error != 0)
-        return error;
-    error = write_value(txn, database, key, data, flags);
+    int error = write_value(cursor, key, data, flags);
     if (error != MDB_KEYEXIST)
         return map_error_unless_done("put", error);
     return (flags & MDB_NOOVERWRITE) != 0 ? E_EXISTS : E_CORRUPT;
 }
 
+int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    MDB_cursor *cursor;
+
+    int error = write_prepare(txn, database, key);
+    if (error == 0)
+        error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
+    if (error != 0)
+        return error;
+    if (write_is_metered(txn, database))
+        error = write_measure(cursor, key, data->mv_size, flags);
+    if (error == 0)
+        error = write_put(cursor, key, data, flags);
+    mdb_cursor_close(cursor);
+    return error;
+}
+
 int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key)
 {
-    int error = write_prepare(txn, database, key);
-    return error != 0 ? error : map_error_unless_done("del", mdb_del(txn, database, key, NULL));
+    bool was_there = false;
+
+    int error = map_delete_found(txn, database, key, &was_there);
+    return error != 0 || was_there ? error : map_error_unless_done("del", MDB_NOTFOUND);
 }
 
 int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_there)
 {
-    int error = write_prepare(txn, database, key);
+    MDB_cursor *cursor;
+    MDB_val old;
+
+    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
     if (error != 0)
         return error;
-    error = mdb_del(txn, database, key, NULL);
-    *was_there = error == 0;
-    return error == MDB_NOTFOUND ? 0 : map_error_unless_done("del", error);
+    int found = mdb_cursor_get(cursor, key, &old, MDB_SET);
+    *was_there = found == 0;
+    if (found != MDB_NOTFOUND)
+        error = found == 0 ? map_delete_at(cursor) : map_error_unless_done("del", found);
+    mdb_cursor_close(cursor);
+    return error;
 }
 
 int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key)
@@ -84,5 +144,7 @@ int map_delete_at(MDB_cursor *cursor)
         map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &data, MDB_GET_CURRENT));
     if (error == 0)
         error = write_prepare(txn, mdb_cursor_dbi(cursor), &key);
+    if (error == 0 && write_is_metered(txn, mdb_cursor_dbi(cursor)))
+        error = write_resize(cursor, &key, data.mv_size, 0);
     return error != 0 ? error : map_error_unless_done("cursor_del", mdb_cursor_del(cursor, 0));
 }

@@ -9,7 +9,18 @@
 
 #include <stdbool.h>
 
-#include <lmdb.h>
+#include "shm/map.h"
+
+/* Called before a record gets another size; 0 stands for no record. It may write to other
+ * databases. An error stops the write. */
+typedef int map_resize_fn(void *arg, MDB_txn *txn, enum map_database database, const MDB_val *key,
+                          size_t old_len, size_t new_len);
+struct map_meter {
+    uint64_t databases; /* a bit for each one whose records it measures */
+    map_resize_fn *on_resize;
+    void *arg;
+};
+void map_set_meter(struct map *map, struct map_meter meter);
 
 /* flags: LMDB's MDB_RESERVE, MDB_APPEND, MDB_NOOVERWRITE. E_EXISTS: there is such a key, and
  * MDB_NOOVERWRITE keeps it. E_IO; E_CORRUPT, also when MDB_APPEND does not find the key's place at

@@ -167,7 +167,7 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
     MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
     struct cache_old old;
     unsigned removed = 0;
-    bool fits;
+    bool fits, has_swept;
 
     int error = expiry_remove_due(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
@@ -178,6 +178,11 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
     result->error = condition(cacheq, turn, command, is_live ? &old : NULL);
     if (result->error != 0)
         return 0;
+    error = cacheq_limits_admit(cacheq, turn, command, result, &has_swept);
+    if (error == 0 && has_swept)
+        error = cache_look_up(cacheq, turn->txn, &key, &old);
+    if (error != 0 || result->error != 0)
+        return error;
     error = cache_make_room(cacheq, turn, command, &key, &old, &fits);
     if (error != 0 || fits)
         return error != 0 ? error : cache_replace(cacheq, turn, command, &key, &old);

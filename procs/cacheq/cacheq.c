@@ -65,6 +65,8 @@ static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = deleted_scopes_add(&cacheq->deleted_scopes, turn->txn, &command->scope, turn->index,
                                    turn->stamp_ms);
     if (error == 0)
+        error = ledger_remove_limits(turn, &command->scope);
+    if (error == 0)
         error = deleted_scopes_purge(&cacheq->deleted_scopes, turn->txn, &command->scope,
                                      command->step, &removed);
     if (error == 0)
@@ -190,8 +192,9 @@ static const struct cacheq_command cacheq_commands[] = {
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands,   expiry_commands, queues_commands, leases_commands,
-        waiters_commands, later_commands,  cacheq_commands, cacheq_reads_commands};
+        cache_commands,  expiry_commands,       queues_commands,
+        leases_commands, waiters_commands,      later_commands,
+        cacheq_commands, cacheq_reads_commands, cacheq_limits_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

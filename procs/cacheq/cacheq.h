@@ -12,6 +12,7 @@
 #include "base/buf.h"
 #include "ipc/popped.h"
 #include "procs/worker/deleted_scopes.h"
+#include "procs/worker/ledger.h"
 #include "procs/worker/number.h"
 #include "procs/worker/waiting.h"
 #include "procs/worker/worker.h"
@@ -86,7 +87,8 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], expiry_commands[], queues_commands[],
-    waiters_commands[], later_commands[], leases_commands[], cacheq_reads_commands[];
+    waiters_commands[], later_commands[], leases_commands[], cacheq_reads_commands[],
+    cacheq_limits_commands[];
 
 /* Hooks of struct worker_kind; arg is a struct cacheq. */
 int cacheq_load(void *arg, const struct map *map, MDB_txn *txn);
@@ -108,6 +110,13 @@ int cache_changed(const struct worker_turn *turn, enum change_kind kind, const M
 /* Removes an entry, but not its deadline: the caller must remove *due. The cursor belongs to the
  * database "cache". Returns E_NOT_FOUND if there is no entry. */
 int cache_erase(struct cacheq *cacheq, MDB_cursor *cursor, const MDB_val *key, uint64_t *due);
+
+/* cacheq_limits.c */
+/* Refuses a write to the cache unless its scope has room. If that takes the removal of expired
+ * entries, it sets *has_swept. The command's own entry may be one of them. */
+int cacheq_limits_admit(struct cacheq *cacheq, const struct worker_turn *turn,
+                        const struct command *command, struct worker_result *result,
+                        bool *has_swept);
 
 /* expiry.c */
 int expiry_load(struct cacheq *cacheq, MDB_txn *txn);
@@ -150,6 +159,7 @@ int queues_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* items.c. These functions change the queue's record in memory, but do not store it. */
 uint64_t items_cost(size_t item_len);
+uint64_t items_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
 /* The number of a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);
 /* The item that got the last number is not kept. Commit 41cd567 needs numbers without gaps. It also
@@ -205,6 +215,7 @@ int later_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, uin
 int later_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
                uint64_t time_ms, uint64_t number);
 uint64_t later_cost(const MDB_val *stored); /* as a part of used_bytes */
+uint64_t later_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
 static inline bool later_is_due(const struct queue_view *queue, const struct worker_turn *turn)
 {
     return queue->next_ms != 0 && queue->next_ms <= turn->stamp_ms;

@@ -15,6 +15,11 @@ uint64_t items_cost(size_t item_len)
     return item_len + QUEUE_ITEM_BYTES;
 }
 
+uint64_t items_quota_cost(size_t item_len)
+{
+    return ledger_cost(MAP_ITEMS, QUEUE_PART_BYTES, ITEMS_HEAD_BYTES + item_len);
+}
+
 uint64_t items_number(struct queue_view *queue)
 {
     queue->head++;

@@ -119,6 +119,11 @@ uint64_t later_cost(const MDB_val *stored)
                : 0;
 }
 
+uint64_t later_quota_cost(size_t item_len)
+{
+    return ledger_cost(MAP_LATER, LATER_KEY_BYTES, LATER_ITEM_HEAD_BYTES + item_len);
+}
+
 /* ---- what is due ---- */
 
 static int later_end_delay(struct cacheq *cacheq, const struct worker_turn *turn,

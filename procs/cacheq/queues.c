@@ -87,12 +87,21 @@ static uint64_t queues_cost(size_t key_len, const struct queue_view *queue)
     return key_len + queue->dead_len + QUEUE_BYTES;
 }
 
-static int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, size_t key_len,
-                         struct queue_view *queue)
+/* As a part of its scope's queue_bytes. */
+static uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue)
+{
+    uint8_t bytes[QUEUE_RECORD_BYTES];
+
+    return ledger_cost(MAP_QUEUES, SCOPE_BYTES + key_len, queue_record(bytes, queue));
+}
+
+static int queues_create(struct cacheq *cacheq, const struct worker_turn *turn,
+                         const struct scope *scope, size_t key_len, struct queue_view *queue)
 {
     *queue = (struct queue_view){0};
     cacheq->used_bytes += queues_cost(key_len, queue);
-    return queues_new_id(cacheq, turn, &queue->id);
+    int error = queues_new_id(cacheq, turn, &queue->id);
+    return error != 0 ? error : ledger_add_queue(turn, queue->id, scope);
 }
 
 /* ---- items that arrive ---- */
@@ -114,7 +123,7 @@ static int queues_bury(struct cacheq *cacheq, const struct worker_turn *turn,
 
     int error = queue_get(turn->txn, cacheq->queues, scope, key, &dead);
     if (error == E_QUEUE_NOT_FOUND)
-        error = queues_create(cacheq, turn, key.len, &dead);
+        error = queues_create(cacheq, turn, scope, key.len, &dead);
     if (error != 0)
         return error;
     const struct queue_item moved = {
@@ -149,6 +158,9 @@ static int queues_new(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = queues_find(cacheq, turn, command, &queue);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
+    error = ledger_admit_put(turn, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
+    if (error != 0 || result->error != 0)
+        return error;
     uint64_t bytes = queues_cost(command->key.len, &queue);
     error = expiry_make_room(cacheq, turn, bytes, command->limit_bytes, &fits);
     if (error != 0)
@@ -157,7 +169,7 @@ static int queues_new(struct cacheq *cacheq, const struct worker_turn *turn,
         result->error = E_STORAGE_FULL;
         return 0;
     }
-    error = queues_create(cacheq, turn, command->key.len, &queue);
+    error = queues_create(cacheq, turn, &command->scope, command->key.len, &queue);
     return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
 }
 
@@ -170,7 +182,7 @@ static int queues_prepare_dead(struct cacheq *cacheq, const struct worker_turn *
     int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->dead, &dead);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    error = queues_create(cacheq, turn, command->dead.len, &dead);
+    error = queues_create(cacheq, turn, &command->scope, command->dead.len, &dead);
     return error != 0 ? error
                       : queues_put(cacheq, turn->txn, &command->scope, command->dead, &dead);
 }
@@ -207,6 +219,27 @@ static void queues_configure(const struct command *command, struct queue_view *q
     memcpy(queue->dead, command->dead.data, command->dead.len);
 }
 
+/* Refuses a QUEUE_SET unless its scope has room for the settings, and for the queues it creates. */
+static int queues_admit_set(const struct cacheq *cacheq, const struct worker_turn *turn,
+                            const struct command *command, const struct queue_view *queue,
+                            bool is_new, struct worker_result *result)
+{
+    const uint64_t old_bytes = is_new ? 0 : queues_quota_cost(command->key.len, queue);
+    struct queue_view changed = *queue, dead = {0};
+    int error = 0;
+
+    queues_configure(command, &changed);
+    uint64_t bytes = queues_quota_cost(command->key.len, &changed);
+    if (command->dead.len > 0)
+        error = queue_get(turn->txn, cacheq->queues, &command->scope, command->dead, &dead);
+    if (error == E_QUEUE_NOT_FOUND)
+        bytes += queues_quota_cost(command->dead.len, &dead);
+    else if (error != 0)
+        return error;
+    return ledger_admit(turn, &command->scope, QUOTA_QUEUES,
+                        bytes > old_bytes ? bytes - old_bytes : 0, result);
+}
+
 static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
@@ -222,13 +255,16 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
     bool is_new = error == E_QUEUE_NOT_FOUND;
     if (error != 0 && !is_new)
         return error;
+    error = queues_admit_set(cacheq, turn, command, &queue, is_new, result);
+    if (error != 0 || result->error != 0)
+        return error;
     error = queues_growth(cacheq, turn, command, &queue, is_new, &bytes);
     if (error == 0 && bytes > 0)
         error = expiry_make_room(cacheq, turn, bytes, command->limit_bytes, &fits);
     if (error == 0 && !fits)
         result->error = E_STORAGE_FULL;
     if (error == 0 && fits && is_new)
-        error = queues_create(cacheq, turn, command->key.len, &queue);
+        error = queues_create(cacheq, turn, &command->scope, command->key.len, &queue);
     if (error == 0 && fits && command->dead.len > 0)
         error = queues_prepare_dead(cacheq, turn, command);
     if (error != 0 || !fits)
@@ -239,18 +275,39 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
     return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
 }
 
+/* An item needs room even if a pop waits for it, because that pop may lease it. The first delayed
+ * item also makes the queue's record longer. */
+static int queues_admit_item(const struct worker_turn *turn, const struct command *command,
+                             const struct queue_view *queue, bool is_later,
+                             struct worker_result *result)
+{
+    uint64_t bytes = items_quota_cost(command->value.len);
+
+    if (is_later) {
+        struct queue_view changed = *queue;
+        changed.delayed++;
+        bytes = later_quota_cost(command->value.len) + queues_quota_cost(0, &changed) -
+                queues_quota_cost(0, queue);
+    }
+    return ledger_admit(turn, &command->scope, QUOTA_QUEUES, bytes, result);
+}
+
 /* If delayed items are still due, more than this command could move, the item gets in line after
  * them. */
 static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *turn,
                             const struct command *command, struct queue_view *queue,
                             struct worker_result *result)
 {
-    const struct queue_item item = {
-        .number = items_number(queue), .index = turn->index, .data = command->value};
     bool is_later = command->delay_ms > 0, is_fed = false, fits;
     int error = is_later ? 0 : later_find_item(cacheq, turn, queue, &is_later);
 
-    if (error == 0 && !is_later)
+    if (error == 0)
+        error = queues_admit_item(turn, command, queue, is_later, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    const struct queue_item item = {
+        .number = items_number(queue), .index = turn->index, .data = command->value};
+    if (!is_later)
         error = waiters_feed(cacheq, turn, queue, &item, &is_fed);
     if (error == 0 && is_fed && turn->level == 0)
         items_forgo_number(queue);
@@ -379,7 +436,8 @@ static int queues_remove_part(struct cacheq *cacheq, const struct worker_turn *t
         return error;
     bytes_put_key_u64(id_bytes, id);
     cacheq->deleted_count--;
-    return map_delete(turn->txn, cacheq->deleted, &key);
+    error = ledger_remove_queue(turn, id);
+    return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
 }
 
 /* Removes the first part at once; QUEUE_PURGE removes the rest. A transaction leaves all of it to

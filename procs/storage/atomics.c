@@ -5,12 +5,16 @@
 #include "shm/map_write.h"
 
 static int atomics_put(const struct storage *storage, const struct worker_turn *turn,
-                       const struct command *command, int64_t value)
+                       const struct command *command, int64_t value, struct worker_result *result)
 {
     const struct atomic_view atomic = {.value = value, .index = turn->index};
     uint8_t number[8];
 
-    int error = atomic_put(turn->txn, storage->atomics, &command->scope, command->key, &atomic);
+    int error =
+        ledger_admit_put(turn, MAP_ATOMICS, command, value_stored_len(sizeof(number)), result);
+    if (error != 0 || result->error != 0)
+        return error;
+    error = atomic_put(turn->txn, storage->atomics, &command->scope, command->key, &atomic);
     if (error != 0)
         return error;
     bytes_put_u64(number, (uint64_t)value);
@@ -43,7 +47,7 @@ static int atomics_new(struct storage *storage, const struct worker_turn *turn,
         result->error = E_CONFLICT;
         return 0;
     }
-    return atomics_put(storage, turn, command, 0);
+    return atomics_put(storage, turn, command, 0, result);
 }
 
 static int atomics_add(struct storage *storage, const struct worker_turn *turn,
@@ -60,7 +64,7 @@ static int atomics_add(struct storage *storage, const struct worker_turn *turn,
     if (result->error != 0)
         return 0;
     result->detail = number_format(value, storage->detail);
-    return atomics_put(storage, turn, command, value);
+    return atomics_put(storage, turn, command, value, result);
 }
 
 /* Like an add, but a sum below 0 is refused. */

@@ -256,6 +256,38 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
+/* An acquisition that repeats no other one gets the lock, waits for it, or is refused. */
+static int locks_enter(struct storage *storage, const struct worker_turn *turn,
+                       const struct command *command, struct lock *lock,
+                       struct worker_result *result)
+{
+    const struct lock_wish wish = locks_wish(command);
+    const size_t len = storage->record.len + LOCK_HOLDER_BYTES + wish.owner.len + wish.once_len;
+    bool is_free =
+        !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, wish.limit);
+    bool may_wait =
+        command->wait_ms > 0 && turn->session != 0 && lock->view.waiters < LOCKS_WAITERS;
+
+    if (!is_free && !may_wait) {
+        result->error = E_CONFLICT;
+        result->detail = locks_describe(storage, turn);
+        return 0;
+    }
+    int error = ledger_admit_put(turn, MAP_LOCKS, command, len, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    if (is_free) {
+        result->detail = locks_give(storage, turn, lock, &wish);
+        return 0;
+    }
+    result->error = E_QUEUE_WAITING;
+    if (lock->view.waiters++ == 0) {
+        lock->view.line = turn->index;
+        lock->is_due = locks_has_room(storage, wish.limit); /* the entry served another one */
+    }
+    return locks_wait(storage, turn, command, lock, turn->index);
+}
+
 static int locks_acquire(struct storage *storage, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
@@ -268,23 +300,8 @@ static int locks_acquire(struct storage *storage, const struct worker_turn *turn
         error = locks_serve(storage, turn, &lock);
     if (error == 0 && !locks_repeat_holder(storage, turn, &wish, result))
         error = locks_repeat_waiter(storage, turn, command, &lock, result, &is_done);
-    if (error != 0)
-        return error;
-    if (is_done || result->error != 0) {
-        /* it was repeated */
-    } else if (!lock.is_given && lock.view.waiters == 0 && locks_has_room(storage, wish.limit)) {
-        result->detail = locks_give(storage, turn, &lock, &wish);
-    } else if (command->wait_ms > 0 && turn->session != 0 && lock.view.waiters < LOCKS_WAITERS) {
-        result->error = E_QUEUE_WAITING;
-        if (lock.view.waiters++ == 0) {
-            lock.view.line = turn->index;
-            lock.is_due = locks_has_room(storage, wish.limit); /* the entry served another one */
-        }
-        error = locks_wait(storage, turn, command, &lock, turn->index);
-    } else {
-        result->error = E_CONFLICT;
-        result->detail = locks_describe(storage, turn);
-    }
+    if (error == 0 && !is_done && result->error == 0)
+        error = locks_enter(storage, turn, command, &lock, result);
     return error != 0 ? error : locks_save(storage, turn, &lock);
 }
 

@@ -9,7 +9,9 @@ static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scop
 {
     struct storage *storage = arg;
 
-    int error = locks_remove_some(storage, txn, scope, step, is_empty);
+    int error = ledger_remove_limits(storage->purge, scope);
+    if (error == 0)
+        error = locks_remove_some(storage, txn, scope, step, is_empty);
     if (error == 0 && *is_empty)
         error = deleted_scopes_remove_keys(txn, storage->values, scope, step, is_empty);
     if (error == 0 && *is_empty)
@@ -47,9 +49,9 @@ void storage_free(struct storage *storage)
 
 static storage_apply_fn *storage_function(enum command_operation operation)
 {
-    static const struct storage_command *const lists[] = {values_commands, atomics_commands,
+    static const struct storage_command *const lists[] = {values_commands,  atomics_commands,
                                                           apikeys_commands, locks_commands,
-                                                          storage_reads_commands};
+                                                          limits_commands,  storage_reads_commands};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct storage_command *command = lists[i]; command->apply != NULL; command++) {
             if (command->operation == operation)

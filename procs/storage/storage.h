@@ -10,6 +10,7 @@
 
 #include "base/buf.h"
 #include "procs/worker/deleted_scopes.h"
+#include "procs/worker/ledger.h"
 #include "procs/worker/number.h"
 #include "procs/worker/waiting.h"
 #include "procs/worker/worker.h"
@@ -47,6 +48,12 @@ struct storage_command {
 };
 extern const struct storage_command values_commands[], atomics_commands[], apikeys_commands[],
     locks_commands[], storage_reads_commands[];
+
+/* limits.c */
+extern const struct storage_command limits_commands[];
+/* Refuses a VALUE_BATCH_SET unless the scope has room for what it leaves in the end. */
+int limits_admit_batch(const struct storage *storage, const struct worker_turn *turn,
+                       const struct command *command, struct worker_result *result);
 
 /* locks.c */
 int locks_load(struct storage *storage, const struct map *map, MDB_txn *txn);

@@ -4,17 +4,32 @@
 #include "shm/map_ahead.h"
 #include "shm/map_write.h"
 
-/* With only_new, returns E_EXISTS and writes nothing if the key exists. */
 static int values_put(const struct storage *storage, const struct worker_turn *turn,
-                      const struct scope *scope, struct slice key, struct slice value,
-                      bool only_new)
+                      const struct scope *scope, struct slice key, struct slice value)
 {
     const struct value_view view = {.data = value, .index = turn->index};
 
-    int error = value_put(turn->txn, storage->values, scope, key, &view, only_new);
+    int error = value_put(turn->txn, storage->values, scope, key, &view, false);
     return error != 0 ? error
                       : worker_turn_changed(
                             turn, &(struct change){.scope = *scope, .key = key, .value = value});
+}
+
+static int values_admit(const struct worker_turn *turn, const struct command *command, size_t len,
+                        struct worker_result *result)
+{
+    return ledger_admit_put(turn, MAP_VALUES_DB, command, value_stored_len(len), result);
+}
+
+/* Sets the command's key, unless the scope has no room for the value. */
+static int values_write(const struct storage *storage, const struct worker_turn *turn,
+                        const struct command *command, struct slice value,
+                        struct worker_result *result)
+{
+    int error = values_admit(turn, command, value.len, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    return values_put(storage, turn, &command->scope, command->key, value);
 }
 
 static int values_remove(const struct storage *storage, const struct worker_turn *turn,
@@ -34,8 +49,7 @@ static int values_remove(const struct storage *storage, const struct worker_turn
 static int values_set(struct storage *storage, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
-    (void)result;
-    return values_put(storage, turn, &command->scope, command->key, command->value, false);
+    return values_write(storage, turn, command, command->value, result);
 }
 
 static int values_delete(struct storage *storage, const struct worker_turn *turn,
@@ -50,11 +64,10 @@ static int values_batch_set(struct storage *storage, const struct worker_turn *t
                             struct command *command, struct worker_result *result)
 {
     struct slice key, value;
-    int error = 0;
 
-    (void)result;
-    while (error == 0 && command_item(command, &key, &value))
-        error = values_put(storage, turn, &command->scope, key, value, false);
+    int error = limits_admit_batch(storage, turn, command, result);
+    while (error == 0 && result->error == 0 && command_item(command, &key, &value))
+        error = values_put(storage, turn, &command->scope, key, value);
     return error;
 }
 
@@ -73,11 +86,13 @@ static int values_batch_delete(struct storage *storage, const struct worker_turn
 static int values_setnx(struct storage *storage, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
 {
-    int error = values_put(storage, turn, &command->scope, command->key, command->value, true);
-    if (error != E_EXISTS)
-        return error;
+    struct value_view old;
+
+    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
+    if (error == E_NOT_FOUND)
+        return values_write(storage, turn, command, command->value, result);
     result->error = E_CONFLICT;
-    return 0;
+    return error;
 }
 
 static int values_cas(struct storage *storage, const struct worker_turn *turn,
@@ -92,9 +107,7 @@ static int values_cas(struct storage *storage, const struct worker_turn *turn,
         result->error = E_CONFLICT;
         return 0;
     }
-    return error != 0
-               ? error
-               : values_put(storage, turn, &command->scope, command->key, command->value, false);
+    return error != 0 ? error : values_write(storage, turn, command, command->value, result);
 }
 
 /* An absent value counts as 0. Whatever cannot be done leaves the value as it is. */
@@ -114,7 +127,7 @@ static int values_bump(struct storage *storage, const struct worker_turn *turn,
     if (result->error != 0)
         return 0;
     result->detail = number_format(number, storage->detail);
-    return values_put(storage, turn, &command->scope, command->key, result->detail, false);
+    return values_write(storage, turn, command, result->detail, result);
 }
 
 /* An absent value counts as empty. What is written must not lie in the map, so it is joined
@@ -132,6 +145,9 @@ static int values_append(struct storage *storage, const struct worker_turn *turn
         result->error = E_VALUE_TOO_LARGE;
         return 0;
     }
+    error = values_admit(turn, command, old.data.len + command->value.len, result);
+    if (error != 0 || result->error != 0)
+        return error;
     worker_turn_copies(turn, old.data.len);
     map_ahead_value(old.data.data, old.data.len);
     buf_init(&joined, command->limit_bytes);
@@ -140,7 +156,7 @@ static int values_append(struct storage *storage, const struct worker_turn *turn
     buf_append(&joined, command->value.data, command->value.len);
     result->detail = number_format((int64_t)joined.len, storage->detail);
     result->kept_bytes = old.data.len;
-    error = values_put(storage, turn, &command->scope, command->key, buf_slice(&joined), false);
+    error = values_put(storage, turn, &command->scope, command->key, buf_slice(&joined));
     buf_fini(&joined);
     return error;
 }

@@ -58,6 +58,8 @@ static int applier_load(struct applier *applier, MDB_txn *txn)
         error = keyed_load(&applier->keyed, applier->map, txn);
     if (error == 0)
         error = outcomes_load(&applier->outcomes, applier->map, txn);
+    if (error == 0)
+        error = ledger_load(&applier->ledger, applier->map, txn);
     if (error == 0 && applier_has_changes(applier))
         error = changes_load(&applier->changes, applier->map, txn);
     if (error == 0 && kind->load != NULL)
@@ -194,7 +196,10 @@ static int applier_raise(struct applier *applier, uint32_t level)
     if (level <= applier->level)
         return 0;
     applier->level = level;
-    return map_meta_put(applier->map, applier->txn, applier_meta_level, level);
+    int error = map_meta_put(applier->map, applier->txn, applier_meta_level, level);
+    if (error != 0 || level < command_level(COMMAND_QUOTA_COUNT))
+        return error;
+    return ledger_count(&applier->ledger, applier->txn);
 }
 
 /* Only a raise of the level may come before its own level. */
@@ -210,6 +215,7 @@ static bool applier_is_for_kind(const struct command *command)
     switch (command->operation) {
     case COMMAND_SESSION_OPEN:
     case COMMAND_LEVEL_RAISE:
+    case COMMAND_QUOTA_COUNT:
     case COMMAND_PIECE_PUT:
     case COMMAND_PIECE_RUN:
     case COMMAND_PIECE_DROP:
@@ -277,6 +283,8 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
         return 0;
     case COMMAND_LEVEL_RAISE:
         return applier_raise(applier, command->level);
+    case COMMAND_QUOTA_COUNT:
+        return ledger_count(&applier->ledger, applier->txn);
     case COMMAND_PIECE_PUT:
         return pieces_put(&applier->pieces, applier->txn, command, entry->stamp_ms, &result->error);
     case COMMAND_PIECE_RUN:
@@ -390,6 +398,8 @@ static int applier_store(struct applier *applier)
         error = keyed_store(&applier->keyed, applier->txn, applier->last_stamp_ms);
     if (error == 0)
         error = outcomes_store(&applier->outcomes, applier->txn, log_start);
+    if (error == 0)
+        error = ledger_store(&applier->ledger, applier->txn);
     if (error == 0 && applier_has_changes(applier))
         error = changes_store(&applier->changes, applier->txn, applier->last_index);
     if (error == 0 && kind->store != NULL)

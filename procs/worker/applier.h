@@ -31,6 +31,7 @@
 #include "ipc/raft_worker.h"
 #include "procs/worker/backlog.h"
 #include "procs/worker/keyed.h"
+#include "procs/worker/ledger.h"
 #include "procs/worker/outcomes.h"
 #include "procs/worker/part.h"
 #include "procs/worker/pieces.h"
@@ -65,6 +66,7 @@ struct applier {
     struct keyed keyed;        /* results of keyed writes */
     struct changes changes;    /* for watchers; the maps of events have none */
     struct outcomes outcomes;  /* of shared entries */
+    struct ledger ledger;      /* use and limits of scopes */
     struct part part;          /* of the last entry */
     MDB_txn *txn;              /* NULL: none is open */
     uint64_t last_index;       /* applied, including the open transaction */

@@ -20,6 +20,7 @@ static int applier_rewind(struct applier *applier, MDB_txn *txn)
 {
     const struct worker_kind *kind = applier->kind;
 
+    ledger_rewind(&applier->ledger);
     keyed_rewind(&applier->keyed, applier->last_index);
     int error = sessions_rewind(applier->sessions, txn);
     if (error == 0 && applier->pieces.count != applier->began.piece_commands) {

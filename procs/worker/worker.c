@@ -265,6 +265,7 @@ void worker_commit(struct worker *worker)
         worker_set_sweep(worker);
     worker_watch_pieces(worker);
     worker_snapshots_on_committed(worker);
+    sweeper_on_committed(&worker->census, worker);
     if (worker->kind->committed != NULL)
         worker->kind->committed(worker->kind->arg, worker);
 }
@@ -517,6 +518,7 @@ static void worker_open_state(struct worker *worker)
 static void worker_open_links(struct worker *worker)
 {
     worker->loop = loop_new();
+    ledger_init_census(&worker->census, &worker->applier);
     worker->sweep_timer = (struct loop_timer){.fire = worker_on_sweep_timer, .arg = worker};
     worker->written_timer = (struct loop_timer){.fire = worker_on_written_timer, .arg = worker};
     worker->pieces_timer = (struct loop_timer){.fire = worker_on_pieces_timer, .arg = worker};

@@ -14,6 +14,7 @@
 #include "procs/worker/applier.h"
 #include "procs/worker/snapshot_copy.h"
 #include "procs/worker/snapshot_load.h"
+#include "procs/worker/sweeper.h"
 #include "procs/worker/verdicts.h"
 #include "procs/worker/worker.h"
 #include "shm/board.h"
@@ -106,6 +107,7 @@ struct worker {
     struct map *map;
     struct board *board;
     struct applier applier;
+    struct sweeper census;    /* proposes the steps of ledger.h */
     uint64_t retention_bytes; /* of changes for watchers */
 
     /* raft */

@@ -219,6 +219,12 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_STORAGE_FULL:
         *message = "cache.maxBytes is reached; nothing was written";
         return REPLY_STORAGE_FULL;
+    case E_QUOTA_EXCEEDED:
+        *message = "the write would exceed a limit of the scope; nothing was written";
+        return REPLY_QUOTA_EXCEEDED;
+    case E_QUOTA_COUNTING:
+        *message = "the cluster is still counting the data of an older release; try again soon";
+        return REPLY_UPGRADE_PENDING;
     case E_SCOPE_GONE:
         *message = "the token is missing or unknown";
         return REPLY_AUTHENTICATION_FAILED;

@@ -39,6 +39,7 @@
     X(TOO_MANY_SESSIONS, 503)                                                                      \
     X(OUTCOME_UNKNOWN, 503)                                                                        \
     X(UPGRADE_PENDING, 503)                                                                        \
+    X(QUOTA_EXCEEDED, 507)                                                                         \
     X(STORAGE_FULL, 507)
 
 enum reply_error {

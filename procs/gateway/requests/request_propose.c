@@ -51,6 +51,9 @@ void request_show_outcome(struct request *request, const struct inflight_outcome
         request_refuse(request, REPLY_STORAGE_FULL,
                        "the disk or tmpfs of a node is nearly full; nothing was written; "
                        "the leader's log names it (member_lacks_room, writes_refused)");
+    else if (outcome->error == E_QUOTA_EXCEEDED)
+        request_refuse_about(request, REPLY_QUOTA_EXCEEDED, "the write would exceed the scope's ",
+                             outcome->detail, "; nothing was written; see GET /limits");
     else if (request->route->refused != NULL &&
              (outcome->error == E_CONFLICT || outcome->error == E_QUEUE_EMPTY))
         request->route->refused(request, outcome);
