@@ -249,6 +249,18 @@ def test_a_list_of_queues_comes_in_pages(jobs):
     assert page == {"data": [{"key": "list/c"} | empty]}
 
 
+def test_a_list_of_queues_shows_settings_and_dead_letters(api):
+    dead = "\x01" * 480  # the longest name that JSON can have
+    settings = {"lease": 90.5, "max_attempts": 1, "dead": dead}
+    listed = {"key": "mail", "length": 0, "leased": 0, "delayed": 0} | settings
+    expect(api.queue_new("mail", **settings), 200)
+    expect(api.push("mail", "x"), 200)
+    expect(api.nack("mail", api.pop("mail").json["id"]), 200)
+    assert api.get_path("/queue/list", prefix="mail").data == [listed | {"dead_length": 1}]
+    expect(api.queue_delete(dead), 200)
+    assert api.get_path("/queue/list").data == [listed | {"dead_length": 0}]
+
+
 # ---- restarts
 
 

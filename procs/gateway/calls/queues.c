@@ -1,6 +1,5 @@
 /* queues.c - queues: first in, first out, each item to one pop. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -14,7 +13,7 @@
 #include "procs/gateway/requests/params.h"
 #include "shm/volatile.h"
 
-#define QUEUES_FIELDS_BYTES 128
+#define QUEUES_FIELDS_BYTES (256 + 6 * LIMIT_KEY_BYTES) /* numbers, and a name of escapes only */
 #define QUEUES_MS_PER_S 1000.0
 
 /* ---- reads ----------------------------------------------------------------------------------- */
@@ -35,22 +34,20 @@ static int call_queues_find(struct request *request, struct map *map, MDB_txn *t
 }
 
 /* What the answers say of a queue, after its name. */
-static void queues_describe(const struct queue_view *queue, char out[QUEUES_FIELDS_BYTES])
+static void queues_describe(struct buf *out, const struct queue_view *queue)
 {
-    snprintf(out, QUEUES_FIELDS_BYTES,
-             ",\"length\":%" PRIu64 ",\"leased\":%" PRIu64 ",\"delayed\":%" PRIu64 "}",
-             queue->tail - queue->head, queue->leased, queue->delayed);
+    buf_printf(out, ",\"length\":%" PRIu64 ",\"leased\":%" PRIu64 ",\"delayed\":%" PRIu64,
+               queue->tail - queue->head, queue->leased, queue->delayed);
 }
 
 static void queues_answer_length(struct request *request, struct slice key,
                                  const struct queue_view *queue)
 {
-    char fields[QUEUES_FIELDS_BYTES];
     struct buf *out = request_answer(request);
     buf_append_text(out, "{\"key\":");
     json_append_string(out, key);
-    queues_describe(queue, fields);
-    buf_append_text(out, fields);
+    queues_describe(out, queue);
+    buf_append_byte(out, '}');
     request_reply(request);
 }
 
@@ -74,23 +71,56 @@ void call_queues_measured(struct request *request, const struct inflight_outcome
     queues_answer_length(request, request->kept, &queue);
 }
 
+struct queues_list {
+    struct page page;
+    struct buf fields; /* of the queue that is listed next */
+    const struct identity *who;
+    MDB_txn *txn;
+    MDB_dbi queues;
+};
+
+/* Adds the name and length of the queue for dead letters, if the token may read that queue. */
+static int queues_describe_dead(struct queues_list *list, struct slice name)
+{
+    struct queue_view dead = {0};
+    if (name.len == 0 || !slice_begins_with(name, auth_prefix(list->who)))
+        return 0;
+    int error = queue_get(list->txn, list->queues, &list->who->scope, name, &dead);
+    if (error != 0 && error != E_QUEUE_NOT_FOUND)
+        return error;
+    buf_append_text(&list->fields, ",\"dead\":");
+    json_append_string(&list->fields, name);
+    buf_printf(&list->fields, ",\"dead_length\":%" PRIu64, dead.tail - dead.head);
+    return 0;
+}
+
 static bool queues_list_one(struct slice key, const struct queue_view *queue, void *arg)
 {
-    char fields[QUEUES_FIELDS_BYTES];
-    struct page *page = arg;
-    queues_describe(queue, fields);
-    page->fields = fields;
-    return page_on_key(key, &(struct value_view){0}, page);
+    struct queues_list *list = arg;
+    struct buf *fields = &list->fields;
+    buf_clear(fields);
+    queues_describe(fields, queue);
+    if (queue->lease_ms > 0)
+        buf_printf(fields, ",\"lease\":%.15g", (double)queue->lease_ms / QUEUES_MS_PER_S);
+    if (queue->max_attempts > 0)
+        buf_printf(fields, ",\"max_attempts\":%" PRIu64, queue->max_attempts);
+    list->page.error = queues_describe_dead(list, slice_of(queue->dead, queue->dead_len));
+    CHECK(buf_append(fields, "}", sizeof("}")) == 0);
+    list->page.fields = (const char *)fields->data;
+    return list->page.error == 0 && page_on_key(key, &(struct value_view){0}, &list->page);
 }
 
 int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct page page;
-    if (!page_begin(&page, request))
+    struct queues_list list = {
+        .who = &request->who, .txn = txn, .queues = map_database(map, MAP_QUEUES)};
+    if (!page_begin(&list.page, request))
         return 0;
-    int error = queue_scan(txn, map_database(map, MAP_QUEUES), &request->who.scope, page.prefix,
-                           page.after, queues_list_one, &page);
-    return page_end(&page, request, error);
+    buf_init(&list.fields, QUEUES_FIELDS_BYTES);
+    int error = queue_scan(txn, list.queues, &request->who.scope, list.page.prefix, list.page.after,
+                           queues_list_one, &list);
+    buf_fini(&list.fields);
+    return page_end(&list.page, request, error);
 }
 
 static int queues_answer_item(struct request *request, struct slice key,
