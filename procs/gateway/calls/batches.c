@@ -5,6 +5,7 @@
 #include "ipc/command.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/http/json.h"
+#include "procs/gateway/requests/encoding.h"
 #include "procs/gateway/requests/params.h"
 #include "procs/gateway/requests/stray.h"
 
@@ -21,9 +22,22 @@ static bool batch_item(struct request *request, const struct body_value *item,
     return false;
 }
 
+/* This may take several steps, and the command has to be packed within one. */
+static bool batch_decode_values(struct request *request, const struct body_value *array)
+{
+    const struct body_value *end = body_next(array);
+    for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
+        if (!encoding_decode_member(request, item, "value"))
+            return false;
+    }
+    return encoding_check_absent(request, params_object(request), "items");
+}
+
 static bool batch_encode(struct request *request, const struct body_value *array,
                          enum command_operation operation)
 {
+    if (operation == COMMAND_VALUE_BATCH_SET && !batch_decode_values(request, array))
+        return false;
     struct pack *pack = request_command(request);
     request->items = body_count(array);
     command_batch_begin(pack, operation, &request->who.scope, request->items);

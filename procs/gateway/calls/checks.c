@@ -64,7 +64,8 @@ static bool checks_take_conditions(struct request *request, struct command *comm
 
 void call_check_key(struct request *request)
 {
-    static const char *const known[] = {"call", "key", "of", "exists", "value", "index", NULL};
+    static const char *const known[] = {"call",  "key",      "of",    "exists",
+                                        "value", "encoding", "index", NULL};
     char number[CHECKS_NUMBER_BYTES];
     struct command command;
     if (!checks_has_only(request, known,

@@ -4,10 +4,19 @@
 #include "ipc/command.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/subscribing.h"
+#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/requests/encoding.h"
 #include "procs/gateway/requests/params.h"
 #include "procs/gateway/subscribers/websocket.h"
 
-#define EVENTS_MEMBERS 2
+enum events_field { EVENTS_TOPIC, EVENTS_DATA, EVENTS_ENCODING, EVENTS_FIELDS };
+
+static const char *const events_names[EVENTS_FIELDS] = {"topic", "data", ENCODING_FIELD};
+
+struct events_body { /* lasts for all steps of the request */
+    struct body_member members[EVENTS_FIELDS];
+    struct body_value values[EVENTS_FIELDS]; /* the members, once the body is parsed */
+};
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
@@ -27,43 +36,82 @@ static bool events_check_topic(struct request *request, struct slice topic)
     return false;
 }
 
-static bool events_check_data(struct request *request, struct slice data)
+static struct events_body *events_body_of(struct request *request)
 {
-    if (data.len > 0)
-        return params_check_value(request, "data", data);
-    request_refuse(request, REPLY_BAD_REQUEST,
-                   "'data' is missing; it can be any JSON value, even null");
-    return false;
-}
-
-/* They last for all steps of the request. */
-static struct body_member *events_members(struct request *request)
-{
-    static const struct body_member members[EVENTS_MEMBERS] = {{.name = "topic"}, {.name = "data"}};
     if (request->own == NULL) {
-        request->own = h2o_mem_alloc_pool(&request->http->pool, sizeof(members));
-        memcpy(request->own, members, sizeof(members));
+        struct events_body *body = h2o_mem_alloc_pool(&request->http->pool, sizeof(*body));
+        *body = (struct events_body){0};
+        for (unsigned i = 0; i < EVENTS_FIELDS; i++)
+            body->members[i].name = events_names[i];
+        request->own = body;
     }
     return request->own;
 }
 
-/* Takes the topic, and the data as the client wrote it. */
+/* A field that is missing becomes NULL. */
+static bool events_find_fields(struct request *request, const struct body_value **fields)
+{
+    if (request->call != NULL) {
+        for (unsigned i = 0; i < EVENTS_FIELDS; i++)
+            fields[i] = body_find(request->call, events_names[i]);
+        return true;
+    }
+    struct events_body *body = events_body_of(request);
+    if (!params_members(request, body->members, EVENTS_FIELDS))
+        return false;
+    for (unsigned i = 0; i < EVENTS_FIELDS; i++) {
+        struct slice raw = body->members[i].raw;
+        if (body->values[i].kind == BODY_NULL)
+            body->values[i] = (struct body_value){.kind = BODY_RAW, .span = 1, .text = raw};
+        fields[i] = raw.len > 0 ? &body->values[i] : NULL;
+    }
+    return true;
+}
+
+static void events_free_json(void *memory)
+{
+    buf_fini(memory);
+}
+
+/* An event is stored as the text that follows "data": in its frame. */
+static bool events_make_json(struct request *request, struct slice *data)
+{
+    struct buf *json = h2o_mem_alloc_shared(&request->http->pool, sizeof(*json), events_free_json);
+    buf_init(json, request->shared->process->config.limits.max_body_bytes);
+    if (value_json_append(json, *data) != 0) {
+        request_refuse(request, REPLY_PAYLOAD_TOO_LARGE,
+                       "'data' is text, and larger than limits.maxBody as a JSON string");
+        return false;
+    }
+    *data = buf_slice(json);
+    return true;
+}
+
+/* Without an encoding, the data stays as the client wrote it. */
+static bool events_take_data(struct request *request, const struct body_value *value,
+                             const struct body_value *encoding, struct slice *data)
+{
+    if (value == NULL) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'data' is missing; it can be any JSON value, even null");
+        return false;
+    }
+    if (!encoding_decode(request, encoding, value, "data"))
+        return false;
+    *data = value->text;
+    return params_check_value(request, "data", *data) &&
+           (value->kind == BODY_RAW || events_make_json(request, data));
+}
+
 static bool events_take(struct request *request, struct slice *topic, struct slice *data)
 {
-    bool has_topic;
-    if (request->call != NULL) {
-        const struct body_value *raw = body_find(request->call, "data");
-        has_topic = body_text(body_find(request->call, "topic"), topic);
-        *data = body_is(raw, BODY_RAW) ? raw->text : slice_of(NULL, 0);
-    } else {
-        struct body_member *members = events_members(request);
-        if (!params_members(request, members, EVENTS_MEMBERS))
-            return false;
-        has_topic = body_raw_text(members[0].raw, topic);
-        *data = members[1].raw;
-    }
-    if (has_topic)
-        return events_check_topic(request, *topic) && events_check_data(request, *data);
+    const struct body_value *fields[EVENTS_FIELDS];
+    if (!events_find_fields(request, fields))
+        return false;
+    body_unquote(fields[EVENTS_TOPIC]);
+    if (body_text(fields[EVENTS_TOPIC], topic))
+        return events_check_topic(request, *topic) &&
+               events_take_data(request, fields[EVENTS_DATA], fields[EVENTS_ENCODING], data);
     request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
     return false;
 }

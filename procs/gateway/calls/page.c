@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/http/json.h"
+#include "procs/gateway/http/value_json.h"
 #include "procs/gateway/requests/params.h"
 
 #define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */
@@ -19,7 +20,7 @@ static int page_append_item(struct page *page, struct slice key, struct slice va
     if (page->fields != NULL)
         return error != 0 ? error : buf_append_text(page->out, page->fields);
     error = error != 0 ? error : buf_append_text(page->out, ",\"value\":");
-    error = error != 0 ? error : json_append_string(page->out, value);
+    error = error != 0 ? error : value_json_append(page->out, value);
     return error != 0 ? error : buf_append_byte(page->out, '}');
 }
 

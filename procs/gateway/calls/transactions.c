@@ -6,12 +6,14 @@
 #include "ipc/transaction.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/routes.h"
+#include "procs/gateway/requests/encoding.h"
 #include "procs/gateway/requests/params.h"
 #include "shm/metrics.h"
 
 #define TRANSACTIONS_ITEMS 5000
 #define TRANSACTIONS_MARKS (3 * BODY_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
+#define TRANSACTIONS_PACKING_BYTES (1u << 20)    /* more than packing adds to all calls */
 #define TRANSACTIONS_DISK_BYTES (64u << 20)
 #define TRANSACTIONS_TMPFS_PART 16 /* of the limit of the cache, but at least ... */
 #define TRANSACTIONS_TMPFS_BYTES                                                                   \
@@ -55,6 +57,8 @@ static struct transaction *transactions_parse(struct request *request)
             request_refuse_for_call(request, request, place);
         return NULL;
     }
+    if (!encoding_check_absent(request, body_root(body), "do"))
+        return NULL;
     const struct body_value *calls = params_array(request, body_root(body), "do");
     return calls != NULL ? transactions_new(request, calls) : NULL;
 }
@@ -102,7 +106,15 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
                        "the batches, ids and pops of the transaction have more than 5000 items");
         return false;
     }
-    pack_init_loans(&pack, &transaction->lists[PROC_WORKER_SLOT(route->worker)]);
+    struct loans *list = &transaction->lists[PROC_WORKER_SLOT(route->worker)];
+    /* Only events can outgrow the body: text that arrives in base64 is stored with escapes. */
+    if (loans_len(list) + loans_len(&call->shared->command) >
+        call->shared->process->config.limits.max_body_bytes + TRANSACTIONS_PACKING_BYTES) {
+        request_refuse(call, REPLY_PAYLOAD_TOO_LARGE,
+                       "the events of the transaction are larger than limits.maxBody as JSON");
+        return false;
+    }
+    pack_init_loans(&pack, list);
     pack_loans(&pack, &call->shared->command);
     CHECK(pack_result(&pack) == 0); /* a command may be twice as large as a body */
     transaction->workers |= PROC_WORKER_BIT(route->worker);
@@ -124,6 +136,8 @@ static bool transactions_take_calls(struct request *request, struct transaction 
         call.route = transactions_find_route(&call);
         if (call.route == NULL || !request_pack_call(&call) ||
             !transactions_add(transaction, &call)) {
+            if (call.verdict == REQUEST_UNFINISHED)
+                break;
             request_refuse_for_call(request, &call, transaction->count);
             return false;
         }

@@ -5,17 +5,16 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/http/value_json.h"
 
-#define VALUE_ANSWER_PIECE_BYTES (64u << 10) /* copied between two looks at the clock */
-#define VALUE_ANSWER_AT_ONCE (1u << 20)      /* bytes of a value that need no steps */
-#define VALUE_ANSWER_TRIES 4                 /* of a value that others set again and again */
+#define VALUE_ANSWER_AT_ONCE (1u << 20) /* bytes of a value that need no steps */
+#define VALUE_ANSWER_TRIES 4            /* of a value that others set again and again */
 
 struct value_steps {
     unsigned steps; /* of the request: what is here was copied in them, and counts */
     unsigned tries;
     uint64_t version;
-    size_t done; /* bytes of the value */
+    struct value_json json;
     struct buf out;
 };
 
@@ -25,7 +24,6 @@ static void value_steps_fini(void *memory)
     buf_fini(&steps->out);
 }
 
-/* With the quote before the value. */
 static int value_answer_begin(struct value_steps *steps, const struct request *request,
                               const struct value_answer *answer)
 {
@@ -33,13 +31,12 @@ static int value_answer_begin(struct value_steps *steps, const struct request *r
     steps->steps = request->steps;
     steps->version = answer->version;
     steps->tries++;
-    steps->done = 0;
+    steps->json = (struct value_json){0};
     buf_clear(&steps->out);
     if (buf_reserve(&steps->out, before->len + answer->value.len + VALUE_ANSWER_AFTER_BYTES) ==
         NULL)
         return E_TOO_LARGE;
-    buf_append(&steps->out, before->data, before->len);
-    return buf_append_byte(&steps->out, '"');
+    return buf_append(&steps->out, before->data, before->len);
 }
 
 static struct value_steps *value_steps_of(struct request *request)
@@ -58,12 +55,8 @@ static int value_answer_copy(struct value_steps *steps, struct slice value)
 {
     uint64_t until_ns = clock_boot_ns() + STEP_NS;
     int error = 0;
-    while (steps->done < value.len && error == 0) {
-        size_t len = value.len - steps->done;
-        len = len < VALUE_ANSWER_PIECE_BYTES ? len : VALUE_ANSWER_PIECE_BYTES;
-        error =
-            json_append_escaped(&steps->out, slice_of((const char *)value.data + steps->done, len));
-        steps->done += len;
+    while (!steps->json.is_done && error == 0) {
+        error = value_json_continue(&steps->json, &steps->out, value);
         if (steps->tries < VALUE_ANSWER_TRIES && clock_boot_ns() >= until_ns)
             break;
     }
@@ -74,18 +67,18 @@ static int value_answer_in_steps(struct request *request, const struct value_ans
 {
     struct value_steps *steps = value_steps_of(request);
     int error = 0;
-    if (steps->tries == 0 || steps->steps != request->steps || steps->version != answer->version)
+    if (steps->tries == 0 || steps->json.is_done || steps->steps != request->steps ||
+        steps->version != answer->version)
         error = value_answer_begin(steps, request, answer);
     error = error != 0 ? error : value_answer_copy(steps, answer->value);
     if (error != 0)
         return error;
-    if (steps->done < answer->value.len) {
+    if (!steps->json.is_done) {
         steps->steps = request->steps + 1;
         request_again(request);
         return 0;
     }
-    error = buf_append_byte(&steps->out, '"');
-    error = error != 0 ? error : buf_append_text(&steps->out, answer->after);
+    error = buf_append_text(&steps->out, answer->after);
     if (error == 0)
         request_reply_with(request, &steps->out);
     return error;
@@ -98,7 +91,7 @@ int value_answer_send(struct request *request, const struct value_answer *answer
         return value_answer_in_steps(request, answer);
     /* at once, when nothing is escaped */
     buf_reserve(out, answer->value.len + VALUE_ANSWER_AFTER_BYTES);
-    int error = json_append_string(out, answer->value);
+    int error = value_json_append(out, answer->value);
     error = error != 0 ? error : buf_append_text(out, answer->after);
     if (error == 0)
         request_reply(request);

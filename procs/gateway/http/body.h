@@ -24,8 +24,9 @@
 #include "base/limits.h"
 #include "base/slice.h"
 
-#define BODY_VALUES_MAX 16384 /* brackets, commas and colons of one body */
-#define BODY_VALUES_FIRST 16  /* there is room for without another allocation */
+#define BODY_VALUES_MAX 16384                /* brackets, commas and colons of one body */
+#define BODY_VALUES_FIRST 16                 /* there is room for without another allocation */
+#define BODY_DECODE_BYTES ((size_t)48 << 10) /* the result of one piece of base64 */
 #define BODY_REASON_BYTES 160
 
 enum body_verdict {
@@ -44,12 +45,14 @@ enum body_kind {
     BODY_STRING,
     BODY_ARRAY,
     BODY_OBJECT,
-    BODY_RAW /* any value, as text: body_keep_raw */
+    BODY_BYTES, /* a string of base64, after body_decode */
+    BODY_RAW    /* any value, as text: body_keep_raw */
 };
 
 struct body_value {
     uint8_t kind;
-    uint32_t span; /* itself and all that is in it: the next value is that far on */
+    uint16_t pieces; /* that body_decode has done */
+    uint32_t span;   /* itself and all that is in it: the next value is that far on */
     union {
         struct slice text;
         int64_t integer;
@@ -136,5 +139,14 @@ bool body_number(const struct body_value *value, double *out);
 
 /* What the raw value of a member says, if it is a string, unescaped where it lies. */
 bool body_raw_text(struct slice raw, struct slice *out);
+
+/* ---- these two change a value, and its text where it lies ---- */
+
+/* If the value is BODY_RAW and holds a string, it becomes a BODY_STRING. */
+void body_unquote(const struct body_value *value);
+
+/* Decodes the next piece of a BODY_STRING of base64. After the last piece the value is BODY_BYTES.
+ * False: it is not base64. */
+bool body_decode(const struct body_value *value);
 
 #endif

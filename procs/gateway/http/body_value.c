@@ -1,4 +1,5 @@
 /* body_value.c - see body.h: what a body says. */
+#include "base/base64.h"
 #include "procs/gateway/http/body.h"
 #include "procs/gateway/http/body_string.h"
 
@@ -90,5 +91,32 @@ bool body_raw_text(struct slice raw, struct slice *out)
     struct body body = {.start = start, .at = start + 1, .to = start + 1, .end = start + raw.len};
     body_read_string(&body, body.end, false);
     *out = slice_of(start + 1, (size_t)(body.to - start - 1));
+    return true;
+}
+
+void body_unquote(const struct body_value *value)
+{
+    struct body_value *own = (struct body_value *)value;
+    if (body_is(own, BODY_RAW) && body_raw_text(own->text, &own->text))
+        own->kind = BODY_STRING;
+}
+
+_Static_assert(LIMIT_COMMAND_BYTES / BODY_DECODE_BYTES < UINT16_MAX, "a value counts its pieces");
+
+bool body_decode(const struct body_value *value)
+{
+    const size_t piece_len = BASE64_LEN(BODY_DECODE_BYTES);
+    struct body_value *own = (struct body_value *)value;
+    uint8_t *start = (uint8_t *)own->text.data;
+    size_t from = own->pieces * piece_len, to = own->pieces * BODY_DECODE_BYTES, len;
+    size_t left = own->text.len - from;
+    if (!base64_decode(slice_of(start + from, left < piece_len ? left : piece_len), start + to,
+                       &len))
+        return false;
+    own->pieces++;
+    if (left > piece_len)
+        return len == BODY_DECODE_BYTES; /* only the last piece may have padding */
+    own->kind = BODY_BYTES;
+    own->text.len = to + len;
     return true;
 }

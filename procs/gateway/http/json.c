@@ -5,24 +5,6 @@
 
 #include "base/error.h"
 
-/* ---- UTF-8 -----------------------------------------------------------------------------------
- */
-
-bool utf8_is_valid(struct slice text)
-{
-    const uint8_t *at = text.data;
-    for (size_t i = 0; i < text.len;) {
-        size_t len = utf8_sequence(at + i, text.len - i);
-        if (len == 0)
-            return false;
-        i += len;
-    }
-    return true;
-}
-
-/* ---- out -------------------------------------------------------------------------------------
- */
-
 /* Bytes are looked at by the block, with the compiler's vectors. */
 #define JSON_VECTOR_BYTES ((size_t)16)
 #define JSON_BLOCK_BYTES 64
@@ -105,6 +87,11 @@ size_t json_ascii_run(const char *at, size_t left)
 static const uint8_t json_shorts[256] = {['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r',
                                          ['\t'] = 't', ['"'] = '"',  ['\\'] = '\\'};
 
+static size_t json_escape_len(uint8_t byte)
+{
+    return json_shorts[byte] != 0 ? 2 : 6;
+}
+
 static uint8_t *json_put_escape(uint8_t *to, uint8_t byte)
 {
     static const char digits[] = "0123456789abcdef";
@@ -124,7 +111,7 @@ static size_t json_append_escapes(struct buf *out, const uint8_t *at, size_t lef
 {
     size_t count = 0, bytes = 0;
     for (; count < left && count < JSON_ROW_MAX && json_byte_needs_escape(at[count]); count++)
-        bytes += json_shorts[at[count]] != 0 ? 2 : 6;
+        bytes += json_escape_len(at[count]);
     uint8_t *to = buf_reserve(out, bytes);
     if (to == NULL)
         return 0;
@@ -152,6 +139,29 @@ int json_append_escaped(struct buf *out, struct slice text)
         i += run;
     }
     return 0;
+}
+
+/* How many bytes the escapes add to a block. The compiler turns this loop into vectors. */
+static unsigned json_block_growth(const uint8_t *at)
+{
+    uint8_t escapes = 0, long_ones = 0;
+    for (size_t i = 0; i < JSON_BLOCK_BYTES; i++) {
+        uint8_t is_control = at[i] < 0x20, is_short = (uint8_t)(at[i] - '\b') <= '\r' - '\b';
+        escapes += (uint8_t)(is_control + (at[i] == '"') + (at[i] == '\\'));
+        long_ones += (uint8_t)(is_control - is_short + (at[i] == '\v'));
+    }
+    return escapes + 4u * long_ones;
+}
+
+size_t json_escaped_len(struct slice text)
+{
+    const uint8_t *at = text.data;
+    size_t len = text.len, i = 0;
+    for (; text.len - i >= JSON_BLOCK_BYTES; i += JSON_BLOCK_BYTES)
+        len += json_block_growth(at + i);
+    for (; i < text.len; i++)
+        len += json_byte_needs_escape(at[i]) ? json_escape_len(at[i]) - 1 : 0;
+    return len;
 }
 
 int json_append_string(struct buf *out, struct slice text)

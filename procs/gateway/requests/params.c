@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "procs/gateway/requests/encoding.h"
 
 #define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two looks at the clock */
 #define PARAMS_MS_PER_S 1000.0
@@ -258,6 +259,18 @@ bool params_bool(struct request *request, const struct body_value *object, const
 
 bool params_value(struct request *request, const struct body_value *object, const char *name,
                   struct slice *out)
+{
+    const struct body_value *value = body_find(object, name);
+    if (!encoding_decode_member(request, object, name))
+        return false;
+    if (!body_is(value, BODY_BYTES))
+        return params_string(request, object, name, out);
+    *out = value->text;
+    return params_check_value(request, name, *out);
+}
+
+bool params_string(struct request *request, const struct body_value *object, const char *name,
+                   struct slice *out)
 {
     return params_text(request, object, name, out) && params_check_value(request, name, *out);
 }

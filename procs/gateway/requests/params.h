@@ -50,7 +50,12 @@ bool params_key(struct request *request, const struct body_value *object, const 
 
 bool params_query_key(struct request *request, const char *name, struct slice *out);
 
-/* A value: any string of at most limits.maxValue bytes. */
+/* Any string of at most limits.maxValue bytes. */
+bool params_string(struct request *request, const struct body_value *object, const char *name,
+                   struct slice *out);
+
+/* A value: such a string, or as many bytes in base64 (encoding.h). They may take several steps, as
+ * in params_body. */
 bool params_value(struct request *request, const struct body_value *object, const char *name,
                   struct slice *out);
 bool params_check_value(struct request *request, const char *name, struct slice value);

@@ -72,6 +72,9 @@ struct request {
     struct step step;              /* of steps.h: the handler's next step */
     unsigned steps;                /* steps of the handler whose results are valid */
 
+    size_t decoded_bytes;  /* from base64, in this step (encoding.h) */
+    uint32_t values_level; /* that the cluster needs for the values of this write; 0: any */
+
     struct reply reply;
     void *own;          /* for the handler, in the request's memory */
     struct slice kept;  /* the key of the command; in the body, or a copy */
@@ -98,7 +101,8 @@ bool request_client_has_left(void *arg);
  * stays in shared->command. */
 void request_init_call(struct request *call, const struct request *request,
                        const struct route *route, const struct body_value *object);
-/* Checks the token's right, and runs the row's write(). False: the call has a refusal. */
+/* Checks the token's right, and runs the row's write(). False: the call has a refusal, or is
+ * REQUEST_UNFINISHED and has to be made again in the next step. */
 bool request_pack_call(struct request *call);
 /* Refuses a transaction with the refusal of the call at this place. call may be request. */
 void request_refuse_for_call(struct request *request, const struct request *call, unsigned place);

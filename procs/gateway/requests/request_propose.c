@@ -30,6 +30,8 @@ void request_refuse_outcome(struct request *request, int error)
         message = request->route->conflict;
     if (error == E_NOT_FOUND && request->route->not_found != NULL)
         message = request->route->not_found;
+    if (error == E_UPGRADE_PENDING && request->values_level > 0)
+        message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
     if (type == REPLY_INTERNAL)
         LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
                   LOG_STR("error", error_name(error)));
@@ -105,13 +107,14 @@ static int request_upload(struct request *request, const struct upload_command *
                           unsigned count)
 {
     struct request_shared *shared = request->shared;
-    const struct upload_wish wish = {.commands = commands,
-                                     .count = count,
-                                     .level = command_level((int)request->route->command),
-                                     .patience_ms =
-                                         shared->process->config.limits.request_timeout_ms,
-                                     .done = request_on_outcome,
-                                     .arg = request};
+    uint32_t level = command_level((int)request->route->command);
+    const struct upload_wish wish = {
+        .commands = commands,
+        .count = count,
+        .level = level > request->values_level ? level : request->values_level,
+        .patience_ms = shared->process->config.limits.request_timeout_ms,
+        .done = request_on_outcome,
+        .arg = request};
     return upload_begin(shared->uploads, &wish, &request->upload);
 }
 
@@ -125,6 +128,7 @@ static int request_add(struct request *request, const struct upload_command *com
     }
     const struct inflight_write write = {.parts = parts,
                                          .part_count = count,
+                                         .level = request->values_level,
                                          .origin = request->http->conn->id,
                                          .deadline_ns = request->deadline_ns,
                                          .done = request_on_outcome,

@@ -5,7 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
-#include "procs/gateway/requests/request.h"
+#include "procs/gateway/requests/encoding.h"
 
 #define STRAY_TEXT_BYTES 64
 
@@ -45,6 +45,15 @@ static bool stray_refuse(struct request *request, const char *what, struct slice
     return false;
 }
 
+static bool stray_takes_value(const struct route *route)
+{
+    for (const struct write_field *field = route->fields; field->name != NULL; field++) {
+        if (field->kind == WRITE_VALUE)
+            return true;
+    }
+    return route->command == COMMAND_VALUE_BATCH_SET;
+}
+
 static bool stray_check_field(struct request *request, struct slice name)
 {
     const struct route *route = request->route;
@@ -58,6 +67,9 @@ static bool stray_check_field(struct request *request, struct slice name)
             (stray_is_near(name, field->name) || (is_ttl && stray_is_ttl(slice_text(field->name)))))
             return stray_refuse(request, "unknown field '", name, field->name);
     }
+    if (stray_is_near(name, ENCODING_FIELD) && !slice_equal(name, slice_text(ENCODING_FIELD)) &&
+        stray_takes_value(route))
+        return stray_refuse(request, "unknown field '", name, ENCODING_FIELD);
     if (!is_ttl || !route->keeps_for_ever)
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", name,

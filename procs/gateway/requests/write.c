@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "ipc/command.h"
 #include "procs/gateway/http/json.h"
+#include "procs/gateway/http/value_json.h"
 #include "procs/gateway/requests/params.h"
 #include "procs/gateway/requests/stray.h"
 
@@ -67,6 +68,7 @@ static void write_take_default(const struct request *request, const struct write
 {
     switch (field->kind) {
     case WRITE_KEY:
+    case WRITE_STRING:
     case WRITE_VALUE:
         break;
     case WRITE_FLAG:
@@ -94,6 +96,8 @@ static bool write_take_field(struct request *request, const struct write_field *
     switch (field->kind) {
     case WRITE_KEY:
         return params_key(request, body, field->name, out);
+    case WRITE_STRING:
+        return params_string(request, body, field->name, out);
     case WRITE_VALUE:
         return params_value(request, body, field->name, out);
     case WRITE_INTEGER:
@@ -176,7 +180,7 @@ static int write_say(struct buf *out, enum write_result says, struct slice key,
         return buf_append(out, outcome->detail.data, outcome->detail.len);
     default:
         CHECK(says == WRITE_SAYS_TEXT);
-        return json_append_string(out, outcome->detail);
+        return value_json_append(out, outcome->detail);
     }
 }
 

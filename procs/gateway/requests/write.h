@@ -18,7 +18,8 @@ struct request_shared;
 /* What the JSON field holds, and the type of its place in struct command. */
 enum write_kind {
     WRITE_KEY,     /* a string of 1 to LIMIT_KEY_BYTES bytes without NUL: a slice */
-    WRITE_VALUE,   /* any string of at most limits.maxValue bytes: a slice */
+    WRITE_STRING,  /* any string of at most limits.maxValue bytes: a slice */
+    WRITE_VALUE,   /* the same, or any bytes with "encoding": a slice */
     WRITE_INTEGER, /* a JSON integer of 64 bits, or a string of its digits: int64_t */
     WRITE_FLAG,    /* true or false: bool */
     WRITE_SECONDS, /* a number from `least` to `most` ms, fractions allowed: uint64_t, in ms */
@@ -39,7 +40,7 @@ enum write_result {
     WRITE_SAYS_INDEX,  /* of the log */
     WRITE_SAYS_KEY,    /* of the command */
     WRITE_SAYS_NUMBER, /* the detail of the result, which is a number in decimal */
-    WRITE_SAYS_TEXT    /* the same, as a string */
+    WRITE_SAYS_TEXT    /* the detail as a value (http/value_json.h) */
 };
 
 struct write_answer_field {

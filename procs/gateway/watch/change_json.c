@@ -2,30 +2,13 @@
 #include "procs/gateway/watch/change_json.h"
 
 #include <inttypes.h>
-#include <openssl/evp.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/gateway/http/json.h"
+#include "procs/gateway/http/value_json.h"
 
 #define CHANGE_JSON_MS_PER_S 1000.0
-#define CHANGE_JSON_BASE64_STEP (3u << 20) /* bytes; OpenSSL takes an int, and adds a NUL */
-
-static int change_json_base64(struct buf *out, struct slice value)
-{
-    const uint8_t *at = value.data;
-    int error = buf_append_byte(out, '"');
-    for (size_t left = value.len; left > 0 && error == 0;) {
-        size_t len = left < CHANGE_JSON_BASE64_STEP ? left : CHANGE_JSON_BASE64_STEP;
-        uint8_t *room = buf_reserve(out, (len + 2) / 3 * 4 + 1);
-        if (room == NULL)
-            return E_TOO_LARGE;
-        out->len += (size_t)EVP_EncodeBlock(room, at, (int)len);
-        at += len;
-        left -= len;
-    }
-    return error != 0 ? error : buf_append_text(out, "\",\"encoding\":\"base64\"");
-}
 
 /* As /atomic/get, /get and /cache/get say it. */
 static int change_json_value(struct buf *out, const struct change *change)
@@ -37,10 +20,7 @@ static int change_json_value(struct buf *out, const struct change *change)
         return buf_printf(out, ",\"value\":%" PRId64 ",\"text\":\"%" PRId64 "\"", number, number);
     }
     int error = buf_append_text(out, ",\"value\":");
-    if (error != 0)
-        return error;
-    return utf8_is_valid(change->value) ? json_append_string(out, change->value)
-                                        : change_json_base64(out, change->value);
+    return error != 0 ? error : value_json_append(out, change->value);
 }
 
 static int change_json_ttl(struct buf *out, const struct change *change, uint64_t now_ms)

@@ -188,6 +188,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
                          .done = write->done,
                          .arg = write->arg,
                          .origin = inflight_origin(write->origin),
+                         .level = write->level,
                          .may_wait = write->may_wait,
                          .is_open = true};
 

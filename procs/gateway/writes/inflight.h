@@ -100,6 +100,7 @@ struct inflight_wire {
 struct inflight_write {
     const struct entry_part *parts;
     uint32_t part_count;
+    uint32_t level;  /* that it needs, if that is more than its commands show; otherwise 0 */
     uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
     uint64_t deadline_ns;
     bool may_wait; /* a QUEUE_POP: E_QUEUE_WAITING is not final, and removes the deadline */

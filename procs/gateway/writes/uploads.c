@@ -135,6 +135,7 @@ static int upload_propose_entry(struct upload *upload, const struct entry_part *
     uint64_t ticket, patience_ms = upload->patience_ms + extra_ms;
     const struct inflight_write write = {.parts = parts,
                                          .part_count = count,
+                                         .level = upload->level,
                                          .origin = INFLIGHT_NO_ORIGIN,
                                          .deadline_ns =
                                              uploads_now(uploads) + patience_ms * NS_PER_MS,
@@ -267,13 +268,10 @@ static void upload_ask_again(struct upload *upload, struct upload_part *part, in
     upload->ask_ns = now_ns + UPLOADS_AGAIN_MS * NS_PER_MS;
 }
 
-/* A piece has an outcome. If it was applied, this node knows the cluster's level. */
+/* A piece has an outcome. */
 static void upload_go_on(struct upload *upload, struct upload_part *part, int error)
 {
-    const struct inflight_wire *wire = &upload->uploads->wire;
-    if (error == 0 && wire->level(wire->arg) < upload->level) {
-        upload_fail(upload, E_UPGRADE_PENDING);
-    } else if (error == 0 && upload->phase != UPLOAD_FAILED) {
+    if (error == 0 && upload->phase != UPLOAD_FAILED) {
         const struct upload_part *next = upload_next_part(upload);
         upload->phase = next != NULL && next->offset == 0 ? UPLOAD_ASKS : UPLOAD_SENDS;
         upload->deadline_ns = uploads_now(upload->uploads) + upload->patience_ms * NS_PER_MS;

@@ -51,7 +51,7 @@ struct upload_wish {
     void *arg;
 };
 
-/* wire provides the time and the level. inflight must outlive the uploads. */
+/* wire provides the time. inflight must outlive the uploads. */
 struct uploads *uploads_new(struct inflight *inflight, const struct inflight_wire *wire);
 void uploads_free(
     struct uploads **uploads); /* does not call done; no proposal may have an outcome later */

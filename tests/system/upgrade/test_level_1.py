@@ -64,6 +64,28 @@ def check_transactions_wait(node, token):
         expect(client.cache_get("early"), 404)
 
 
+@pytest.mark.parametrize("level", [0, 1])
+def test_bytes_wait_until_every_node_can_show_them(make_old, level):
+    upgrade = make_old(new=1, level=level)
+    new, *others = upgrade.nodes
+    item = {"key": "k", "value": "////" * 200_000, "encoding": "base64"}
+    writes = {
+        "/set": item,
+        "/batchset": {"items": [item] * 3},  # travels in pieces
+        "/events": {"topic": "t", "data": "/w==", "encoding": "base64"},
+    }
+    with closing(new.root()) as client:
+        expect(client.post("/set", item | {"value": "aGk="}), 200)
+        for path, body in writes.items():
+            expect(client.post(path, body), 503, "UPGRADE_PENDING")
+        assert client.get("k").data == "hi"
+        for node in others:
+            upgrade.install(node)
+        upgrade.wait_level()
+        for path, body in writes.items():
+            expect(client.post(path, body), 200)
+
+
 def test_node_by_node_under_writers(make_old):
     upgrade = make_old(level=1)
     cluster = upgrade.cluster

@@ -503,5 +503,6 @@ Test(uploads, never_run_a_command_that_the_cluster_does_not_know)
     pass_ms(200);
     expect_told(&told, E_UPGRADE_PENDING);
     cr_assert_eq(fake.run_proposed, 0);
-    cr_assert_eq(fake.dropped_count, 1);
+    cr_assert_eq(fake.whole_count, 0);
+    cr_assert_eq(fake.dropped_count, 0, "no piece was sent, so none has to be dropped");
 }

@@ -1,0 +1,20 @@
+/* base64.h - base64 as in RFC 4648, section 4: the standard alphabet, padding, no line breaks. */
+#ifndef INSI_BASE_BASE64_H
+#define INSI_BASE_BASE64_H
+
+#include <stdbool.h>
+
+#include "base/buf.h"
+
+/* How many characters stand for this many bytes. */
+#define BASE64_LEN(bytes) (((size_t)(bytes) + 2) / 3 * 4)
+
+/* Needs room for one byte more than it appends. Pieces can follow each other if all but the last
+ * have a multiple of 3 bytes. E_TOO_LARGE. */
+int base64_append(struct buf *out, struct slice bytes);
+
+/* Writes *len bytes, at most 3 for each 4 characters. `to` may point into the same memory, at or
+ * before the text. False: the text is not base64. */
+bool base64_decode(struct slice text, uint8_t *to, size_t *len);
+
+#endif

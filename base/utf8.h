@@ -1,0 +1,38 @@
+/* utf8.h - tells UTF-8 text from other bytes. */
+#ifndef INSI_BASE_UTF8_H
+#define INSI_BASE_UTF8_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/slice.h"
+
+/* How many bytes the UTF-8 sequence at `at` has; 0 when it is not one (Unicode 15, table 3-7). */
+static inline size_t utf8_sequence(const uint8_t *at, size_t left)
+{
+    uint8_t lead = at[0];
+    size_t len = lead < 0x80                    ? 1
+                 : lead >= 0xc2 && lead <= 0xdf ? 2
+                 : lead >= 0xe0 && lead <= 0xef ? 3
+                 : lead >= 0xf0 && lead <= 0xf4 ? 4
+                                                : 0;
+    if (len == 0 || len > left)
+        return 0;
+    for (size_t i = 1; i < len; i++) {
+        if ((at[i] & 0xc0) != 0x80)
+            return 0;
+    }
+    if ((lead == 0xe0 && at[1] < 0xa0) || (lead == 0xed && at[1] > 0x9f) ||
+        (lead == 0xf0 && at[1] < 0x90) || (lead == 0xf4 && at[1] > 0x8f))
+        return 0;
+    return len;
+}
+
+/* Whether these bytes are UTF-8: no overlong form, no surrogate, nothing beyond U+10FFFF. */
+bool utf8_is_valid(struct slice text);
+
+/* Returns the place at which the character with the byte at `place` begins. If a text is cut there,
+ * it is valid exactly if both parts are. */
+size_t utf8_boundary(struct slice text, size_t place);
+
+#endif

@@ -1,0 +1,154 @@
+"""Values that are not text: base64 in every call, response and frame."""
+
+import base64
+import random
+from contextlib import closing
+
+import pytest
+
+from harness.client import expect
+from harness.subscriber import Stream, Subscriber
+from harness.watcher import WatchStream
+
+MIB = 1 << 20
+NOISE = random.Random(1).randbytes(MIB)
+VALUES = {
+    "empty": b"",
+    "one": b"\xff",
+    "overlong": b"\xc0\x80",
+    "surrogate": b"\xed\xa0\x80",
+    "all": bytes(range(256)),
+    "text": bytes(range(128)) + "ü€𝄞".encode(),
+    "largest": NOISE,
+    "long-text": "a€𝄞ü\n".encode() * 40_000,
+    "last-byte": b"a" * 400_000 + b"\xc3",
+}
+each_value = pytest.mark.parametrize("value", VALUES.values(), ids=VALUES)
+
+
+def encoded(**values):
+    texts = {name: base64.b64encode(value).decode() for name, value in values.items()}
+    return texts | {"encoding": "base64"}
+
+
+def check(holder, name, value):
+    """The object shows the value as text if it is text, and otherwise in base64."""
+    try:
+        wanted = {name: value.decode()}
+    except UnicodeDecodeError:
+        wanted = encoded(**{name: value})
+    is_right = {key: holder[key] for key in holder.keys() & {name, "encoding"}} == wanted
+    assert is_right, str(holder)[:200]
+
+
+def write(client, path, key="k", **values):
+    return client.post(path, {"key": key} | encoded(**values))
+
+
+@each_value
+@pytest.mark.parametrize("base, of", [("", "values"), ("/cache", "cache")])
+def test_values_and_cache_entries(api, shared, token, base, of, value):
+    expect(write(api, f"{base}/setnx", value=b"\xfe"), 200)
+    expect(write(api, f"{base}/cas", old_value=value, new_value=value), 409)
+    expect(write(api, f"{base}/cas", old_value=b"\xfe", new_value=value), 200)
+    check(api.get_path(f"{base}/get", key="k").json, "data", value)
+    check(api.get_path(f"{base}/iterate/prefix", values="true").data[0], "value", value)
+    with WatchStream(shared, token, {"key": "k", "of": of}) as watcher:
+        watcher.wait(1)
+        check(watcher.frames[0]["changes"][0], "value", value)
+
+
+def test_each_item_of_a_batch_has_its_own_encoding(api):
+    items = [{"key": key} | encoded(value=value) for key, value in VALUES.items()]
+    items.append({"key": "plain", "value": "/w==", "encoding": None})
+    expect(api.post("/batchset", {"items": items}), 200)
+    for key, value in (VALUES | {"plain": b"/w=="}).items():
+        check(api.get(key).json, "data", value)
+
+
+def test_appended_bytes_can_complete_a_character(api):
+    assert write(api, "/append", value=b"\xc3").json["length"] == 1
+    check(api.get("k").json, "data", b"\xc3")
+    assert write(api, "/append", value=b"\xbc").json["length"] == 2
+    check(api.get("k").json, "data", "ü".encode())
+
+
+@each_value
+def test_queue_items(api, value):
+    expect(api.queue_new("k"), 200)
+    for _ in range(2):
+        expect(write(api, "/queue/push", value=value), 200)
+    check(api.queue_peek("k").json, "value", value)
+    check(api.pop("k").json, "value", value)
+    check(api.pop("k", count=2, lease=60).json["items"][0], "value", value)
+
+
+@each_value
+def test_events(api, shared, token, value):
+    event = {"topic": "a\nb"} | encoded(data=value)
+    with Stream(shared, token, "*") as live:
+        index = expect(api.post("/events", event), 200).index
+        expect(api.post("/transaction", {"do": [event | {"call": "/events"}]}), 200)
+        with Subscriber(shared, token, "*", after=index - 1) as late:
+            for subscriber in (live, late):
+                subscriber.wait(2)
+                for frame in subscriber.events:
+                    assert frame["topic"] == "a\nb"
+                    check(frame, "data", value)
+
+
+@each_value
+def test_transactions_and_checks(api, value):
+    expect(api.queue_new("k"), 200)
+    writes = ("/set", "/cache/set", "/queue/push", "/check")
+    reads = {"/get": "data", "/cache/get": "data", "/queue/peek": "value", "/queue/pop": "value"}
+    calls = [{"call": path, "key": "k"} | encoded(value=value) for path in writes]
+    calls += [{"call": path, "key": "k"} for path in reads]
+    results = expect(api.post("/transaction", {"do": calls}), 200).json["results"]
+    for result, name in zip(results[len(writes) :], reads.values(), strict=True):
+        check(result, name, value)
+    expect(api.post("/transaction", {"do": [calls[3] | encoded(value=b"\xfe")]}), 409)
+
+
+def test_values_of_many_steps_reach_every_node(make_cluster):
+    cluster = make_cluster(3, limits={"maxValue": "11MiB"}).start()
+    for value in (NOISE * 10, "€".encode() * MIB, b"a" * 2 * MIB + b"\x80"):
+        with closing(cluster.nodes[0].root()) as client:
+            expect(write(client, "/set", value=value), 200)
+        for node in cluster.nodes:
+            with closing(node.root()) as client:
+                check(client.get("k").json, "data", value)
+
+
+def test_limits_count_the_decoded_bytes(api):
+    expect(write(api, "/set", value=NOISE + b"x"), 400, "VALUE_TOO_LARGE")
+    expect(api.post("/events", {"topic": "t"} | encoded(data=NOISE + b"x")), 400, "VALUE_TOO_LARGE")
+    event = {"call": "/events", "topic": "t"} | encoded(data=bytes(MIB))
+    expect(api.post("/transaction", {"do": [event] * 2}), 413, "PAYLOAD_TOO_LARGE")
+
+
+def test_bad_base64_is_refused(api):
+    padded_piece = "A" * 65535 + "=AAAA"
+    for text in ("A", "/w", "A===", "====", "AA=A", "/w==/w==", "-_-_", "AAA\n", "AAü", 5, padded_piece):
+        body = {"key": "k", "topic": "t", "value": text, "data": text, "encoding": "base64"}
+        for path in ("/set", "/events"):
+            assert "string of base64" in expect(api.post(path, body), 400).json["message"]
+            calls = [{"call": "/set", "key": "k", "value": ""}, body | {"call": path}]
+            assert expect(api.post("/transaction", {"do": calls}), 400).json["call"] == 1
+    expect(api.get("k"), 404)
+
+
+def test_an_encoding_is_never_ignored(api):
+    item = {"key": "k", "value": "/w=="}
+    for path, body, message in (
+        ("/set", item | {"encoding": "hex"}, "must be 'base64'"),
+        ("/set", item | {"Encoding": "base64"}, "did you mean 'encoding'"),
+        ("/batchset", {"items": [item], "encoding": "base64"}, "each item of 'items'"),
+        ("/transaction", {"do": [item | {"call": "/set"}], "encoding": "base64"}, "each item of 'do'"),
+    ):
+        assert message in expect(api.post(path, body), 400).json["message"]
+
+
+def test_the_owner_of_a_lock_stays_text(api):
+    expect(write(api, "/lock/acquire", owner=b"\xff"), 200)
+    assert b'"owner":"/w=="' in api.lock_get("k").body
