@@ -129,11 +129,9 @@ static int arguments_read_stdin(struct arguments *arguments, json_t **out)
     buf_init(&bytes, LIMIT_BODY_MAX);
     int error = input_read(&bytes, "-");
     if (!error) {
-        *out = json_stringn(bytes.len > 0 ? (const char *)bytes.data : "", bytes.len);
-        error = *out ? 0 : E_INVALID;
+        *out = json_stringn_nocheck(bytes.len > 0 ? (const char *)bytes.data : "", bytes.len);
+        CHECK(*out);
     }
-    if (error == E_INVALID)
-        print_error("Error", "stdin is not UTF-8 text, and the server stores only text");
     buf_fini(&bytes);
     return error;
 }

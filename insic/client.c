@@ -15,11 +15,13 @@
 #include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/url.h"
+#include "insic/value.h"
 
 #define CLIENT_BODY_BYTES_MAX (512u << 20)
 #define CLIENT_QUERY_BYTES_MAX (1u << 20)
 #define CLIENT_KEY_BYTES 16       /* random */
 #define CLIENT_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
+#define CLIENT_BYTES_LEVEL 2      /* from which on it knows values that are not text */
 #define CLIENT_SHORT_BYTES 65536u /* of a body, which takes no time to send */
 #define CLIENT_PAUSE_MS 100       /* before a write is repeated */
 #define CLIENT_PLACE_BYTES 128
@@ -283,7 +285,9 @@ static int client_learn_level(struct client *client, const struct http_request *
     if (error)
         return error;
     json_t *json = client_parse(answer);
-    client->has_keys = json_integer_value(json_object_get(json, "level")) >= CLIENT_KEYS_LEVEL;
+    json_int_t level = json_integer_value(json_object_get(json, "level"));
+    client->has_keys = level >= CLIENT_KEYS_LEVEL;
+    client->has_bytes = level >= CLIENT_BYTES_LEVEL;
     client->knows_level = true;
     json_decref(json);
     http_answer_fini(answer);
@@ -308,8 +312,12 @@ static void client_try(struct client *client, const struct call *call, const str
                                    .body = body,
                                    .timeout_ms = rest_ms,
                                    .connect_ms = share_ms};
-    if (key && !client->knows_level) {
+    /* An older server would ignore "encoding", and store the base64 as text. */
+    bool needs_bytes = call->body && !client->has_bytes && value_is_encoded_in(buf_slice(body));
+    if (needs_bytes || (key && !client->knows_level)) {
         attempt->error = client_learn_level(client, &request, &attempt->answer);
+        if (!attempt->error && needs_bytes && !client->has_bytes)
+            attempt->error = E_UPGRADE_PENDING;
         if (attempt->error)
             return;
     }
@@ -414,8 +422,21 @@ static void client_repeat(struct client *client, const struct call *call, const 
     }
 }
 
+static int client_report_unsent(const struct client_round *round)
+{
+    for (unsigned i = 0; i < round->made; i++) {
+        if (round->attempts[i].error != E_UPGRADE_PENDING)
+            continue;
+        print_error("Error", "the value is not UTF-8, and the cluster takes only text until all "
+                             "nodes are upgraded (UPGRADE_PENDING)");
+        return E_IO;
+    }
+    return client_report_unreachable(round->attempts, round->made);
+}
+
 static void client_encode(struct buf *out, json_t *body)
 {
+    value_encode(body);
     char *text = json_dumps(body, JSON_COMPACT);
     CHECK(text);
     CHECK(buf_append_text(out, text) == 0);
@@ -458,7 +479,7 @@ int client_call(struct client *client, const struct call *call, json_t **out)
     if (call->refusal)
         error = client_take_quietly(call, round, out);
     else if (!counts)
-        error = client_report_unreachable(round->attempts, round->made);
+        error = client_report_unsent(round);
     else if (counts->error)
         error = client_report_unknown(counts);
     else
@@ -488,7 +509,7 @@ int client_call_member(struct client *client, const struct call *call, const cha
     if (error)
         return error;
     const json_t *value = json_object_get(answer, member);
-    if (!value || json_typeof(value) != type) {
+    if (!value || json_typeof(value) != type || !value_decode(answer)) {
         error = client_refuse_answer();
     } else if (!client->options->json) {
         print_json_value(stdout, value);

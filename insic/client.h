@@ -30,7 +30,8 @@ struct client {
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
     bool knows_level;
-    bool has_keys; /* the cluster knows idempotency keys */
+    bool has_keys;  /* the cluster knows idempotency keys */
+    bool has_bytes; /* it knows values that are not text */
 };
 
 /* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID

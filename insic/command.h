@@ -77,12 +77,13 @@ void command_end_on_signals(void);
 int command_call(struct client *client, const struct insic_command *command,
                  struct arguments *arguments);
 
-/* Checks that an item is {"key":"...","value":"..."}. Messages name the place: "a.json: item 3". */
-int command_check_item(const char *place, const json_t *item);
+/* Checks that an item is {"key":"...","value":"..."}, perhaps with "encoding", which stays only if
+ * the value needs it. Messages name the place: "a.json: item 3". */
+int command_take_item(const char *place, json_t *item);
 
 /* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
  * without newlines. Returns E_IO after reporting an incomplete response. */
-int command_print_popped(const json_t *answer, bool raw);
+int command_print_popped(json_t *answer, bool raw);
 
 /* The commands that do more than one call. */
 int command_iterate(struct client *client, struct arguments *arguments);

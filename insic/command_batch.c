@@ -10,6 +10,7 @@
 #include "insic/command.h"
 #include "insic/input.h"
 #include "insic/print.h"
+#include "insic/value.h"
 
 #define BATCH_MIB_MAX (LIMIT_BODY_MAX >> 20) /* no server takes more */
 
@@ -40,7 +41,7 @@ static int batch_read(json_t **out, const char *path, const char *shape)
     return E_INVALID;
 }
 
-int command_check_item(const char *place, const json_t *item)
+int command_take_item(const char *place, json_t *item)
 {
     static const char *const members[] = {"key", "value"};
     const char *name;
@@ -54,23 +55,32 @@ int command_check_item(const char *place, const json_t *item)
             print_error("Error", "%s: \"%s\" is missing or not a string", place, members[i]);
             return E_INVALID;
         }
-    if (json_object_size(item) == 2)
+    if (!value_decode(item)) {
+        print_error("Error", "%s: the value of key '%s' is not valid base64", place,
+                    json_string_value(json_object_get(item, "key")));
+        return E_INVALID;
+    }
+    if (json_object_size(item) == 2) {
+        value_encode(item);
         return 0;
-    json_object_foreach((json_t *)item, name, value)
+    }
+    json_object_foreach(item, name, value)
     {
-        if (strcmp(name, "key") != 0 && strcmp(name, "value") != 0)
+        if (strcmp(name, "encoding") == 0)
+            print_error("Error", "%s: \"encoding\" must be \"base64\"", place);
+        else if (strcmp(name, "key") != 0 && strcmp(name, "value") != 0)
             print_error("Error", "%s: unknown member \"%s\"", place, name);
     }
     return E_INVALID;
 }
 
-static int batch_check_items(const char *path, const json_t *items)
+static int batch_take_items(const char *path, const json_t *items)
 {
     int error = 0;
     for (size_t i = 0; i < json_array_size(items) && !error; i++) {
         char *place = NULL;
         CHECK(asprintf(&place, "%s: item %zu", path, i + 1) >= 0);
-        error = command_check_item(place, json_array_get(items, i));
+        error = command_take_item(place, json_array_get(items, i));
         free(place);
     }
     return error;
@@ -82,7 +92,7 @@ int command_batchset(struct client *client, struct arguments *arguments)
     int error = batch_read(&items, arguments->list[0], "[{\"key\":\"a\",\"value\":\"1\"}, ...]");
     if (error)
         return error;
-    error = batch_check_items(arguments->list[0], items);
+    error = batch_take_items(arguments->list[0], items);
     if (error) {
         json_decref(items);
         return error;

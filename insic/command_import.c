@@ -1,8 +1,6 @@
 /* command_import.c - import: sets the keys of a file, in batches. */
 #include <errno.h>
 #include <inttypes.h>
-#include <limits.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -43,43 +41,6 @@ static int import_send(struct import *import)
     return error;
 }
 
-/* Decodes base64 into text. Returns NULL after setting *problem. */
-static json_t *import_decode_text(const char *text, size_t len, const char **problem)
-{
-    static const char alphabet[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    size_t digits = strspn(text, alphabet), padding = len - digits;
-    *problem = "not valid base64";
-    if (len % 4 != 0 || padding > 2 || strspn(text + digits, "=") != padding || len > INT_MAX)
-        return NULL;
-    unsigned char *bytes = mem_alloc(len + 1);
-    int decoded = EVP_DecodeBlock(bytes, (const unsigned char *)text, (int)len);
-    CHECK(decoded >= (int)padding);
-    json_t *plain = json_stringn((char *)bytes, (size_t)decoded - padding);
-    free(bytes);
-    *problem = "not UTF-8 text, and the server stores only text";
-    return plain;
-}
-
-/* Replaces a value with "encoding":"base64" by its text. */
-static int import_decode(const char *place, json_t *item)
-{
-    const char *encoding = json_string_value(json_object_get(item, "encoding")), *problem;
-    const char *key = json_string_value(json_object_get(item, "key"));
-    const json_t *value = json_object_get(item, "value");
-    if (!key || !json_is_string(value) || !encoding || strcmp(encoding, "base64") != 0)
-        return 0; /* command_check_item reports what is wrong */
-    json_t *text =
-        import_decode_text(json_string_value(value), json_string_length(value), &problem);
-    if (!text) {
-        print_error("Error", "%s: the value of key '%s' is %s", place, key, problem);
-        return E_INVALID;
-    }
-    CHECK(json_object_set_new(item, "value", text) == 0);
-    CHECK(json_object_del(item, "encoding") == 0);
-    return 0;
-}
-
 static int import_take_line(struct import *import, struct slice text)
 {
     json_error_t problem;
@@ -91,8 +52,7 @@ static int import_take_line(struct import *import, struct slice text)
     json_t *item =
         json_loadb(text.data, text.len, JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &problem);
     if (item) {
-        error = import_decode(place, item);
-        error = error ? error : command_check_item(place, item);
+        error = command_take_item(place, item);
     } else {
         print_error("Error", "%s:%d: not valid JSON: %s", place, problem.column, problem.text);
         error = E_INVALID;

@@ -12,6 +12,7 @@
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/url.h"
+#include "insic/value.h"
 
 #define ITERATE_QUERY_BYTES_MAX (1u << 20)
 #define ITERATE_LIMIT_DEFAULT 100 /* of the API */
@@ -54,7 +55,8 @@ static void iterate_print_item(const struct iteration *iteration, const json_t *
     putchar('\n');
 }
 
-static bool iterate_is_page(const struct iteration *iteration, const json_t *items)
+/* Checks the items, and decodes their values unless they are printed as JSON. */
+static bool iterate_read_items(const struct iteration *iteration, const json_t *items)
 {
     size_t index;
     json_t *item;
@@ -64,7 +66,7 @@ static bool iterate_is_page(const struct iteration *iteration, const json_t *ite
         bool good = iteration->values ? json_is_string(json_object_get(item, "key")) &&
                                             (json_is_string(value) || json_is_integer(value))
                                       : json_is_string(item);
-        if (!good)
+        if (!good || (!iteration->exports && !value_decode(item)))
             return false;
     }
     return json_is_array(items);
@@ -105,7 +107,7 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     buf_fini(&query);
     if (error)
         return error;
-    if (iterate_is_page(iteration, json_object_get(answer, "data")))
+    if (iterate_read_items(iteration, json_object_get(answer, "data")))
         iterate_take_page(iteration, answer, iteration->exports || !client->options->json);
     else
         error = client_refuse_answer();

@@ -11,6 +11,7 @@
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/url.h"
+#include "insic/value.h"
 
 #define QUEUE_WAIT_FLAG "--wait"
 #define QUEUE_WAIT_MAX_MS 60000
@@ -108,10 +109,10 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
 /* ---- pop ------------------------------------------------------------------------------------- */
 
 /* The value; after the id and a tab if there is a lease. */
-static int queue_print_item(const json_t *item, bool raw)
+static int queue_print_item(json_t *item, bool raw)
 {
     const json_t *value = json_object_get(item, "value"), *id = json_object_get(item, "id");
-    if (!json_is_string(value))
+    if (!json_is_string(value) || !value_decode(item))
         return client_refuse_answer();
     if (json_is_string(id)) {
         print_json_value(stdout, id);
@@ -123,7 +124,7 @@ static int queue_print_item(const json_t *item, bool raw)
     return 0;
 }
 
-int command_print_popped(const json_t *answer, bool raw)
+int command_print_popped(json_t *answer, bool raw)
 {
     const json_t *items = json_object_get(answer, "items");
     int error = 0;

@@ -9,6 +9,7 @@
 #include "insic/input.h"
 #include "insic/json_text.h"
 #include "insic/print.h"
+#include "insic/value.h"
 
 #define TRANSACTION_BODY_BYTES_MAX (LIMIT_BODY_MAX + sizeof("{\"do\":}"))
 
@@ -66,10 +67,12 @@ static const json_t *transaction_value_of(const json_t *result)
     return value;
 }
 
-static int transaction_print_result(const json_t *result)
+static int transaction_print_result(json_t *result)
 {
     if (json_object_get(result, "id") || json_object_get(result, "items"))
         return command_print_popped(result, false);
+    if (!value_decode(result))
+        return client_refuse_answer();
     const json_t *value = transaction_value_of(result);
     if (value)
         print_json_value(stdout, value);

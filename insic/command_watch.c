@@ -17,6 +17,7 @@
 #include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/url.h"
+#include "insic/value.h"
 
 #define WATCH_QUERY_BYTES_MAX (1u << 20)
 #define WATCH_VARIABLE_BYTES_MAX (100u << 10) /* the system allows 128 KiB */
@@ -152,11 +153,11 @@ static int watch_take_end(struct watch *watch, const char *key, const char *kind
     return was_known || !watch->knows_all ? watch_report(watch, kind, key, slice_of("", 0)) : 0;
 }
 
-static int watch_take_change(struct watch *watch, const json_t *change)
+static int watch_take_change(struct watch *watch, json_t *change)
 {
     const char *key = json_string_value(json_object_get(change, "key"));
     const json_t *value = json_object_get(change, "value");
-    if (!key)
+    if (!key || !value_decode(change))
         return client_refuse_answer();
     if (json_is_true(json_object_get(change, "deleted")))
         return watch_take_end(
@@ -205,7 +206,7 @@ static int watch_end_reset(struct watch *watch)
 static int watch_take_frame(struct watch *watch, struct slice text, const json_t *frame)
 {
     const json_t *index = json_object_get(frame, "index");
-    const json_t *changes = json_object_get(frame, "changes"), *change;
+    json_t *changes = json_object_get(frame, "changes"), *change;
     size_t i;
     int error = json_is_array(changes) ? 0 : client_refuse_answer();
     if (json_is_true(json_object_get(frame, "reset")))

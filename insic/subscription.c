@@ -10,6 +10,7 @@
 #include "insic/json_text.h"
 #include "insic/print.h"
 #include "insic/url.h"
+#include "insic/value.h"
 
 #define SUBSCRIPTION_QUERY_BYTES_MAX (1u << 20)
 
@@ -42,6 +43,21 @@ static void subscription_print_value(struct slice value)
     CHECK(json_text_compact(&text, value) == 0);
     fwrite(text.data, 1, text.len, stdout);
     buf_fini(&text);
+}
+
+static int subscription_print_data(struct slice frame, struct slice data)
+{
+    struct slice encoding;
+    if (!json_text_member(frame, "encoding", &encoding)) {
+        subscription_print_value(data);
+        return 0;
+    }
+    json_t *event = json_loadb(frame.data, frame.len, 0, NULL);
+    int error = event && value_decode(event) ? 0 : client_refuse_answer();
+    if (!error)
+        print_json_value(stdout, json_object_get(event, "data"));
+    json_decref(event);
+    return error;
 }
 
 static int subscription_take_gap(struct subscription *subscription, struct slice frame,
@@ -90,7 +106,9 @@ static int subscription_take_frame(struct subscription *subscription, struct sli
         fputs("Received event on topic '", stdout);
         subscription_print_value(topic);
         fputs("': ", stdout);
-        subscription_print_value(data);
+        int error = subscription_print_data(frame, data);
+        if (error)
+            return error;
         putchar('\n');
     }
     subscription_printed(subscription, position);

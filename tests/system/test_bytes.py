@@ -1,6 +1,7 @@
 """Values that are not text: base64 in every call, response and frame."""
 
 import base64
+import json
 import random
 from contextlib import closing
 
@@ -8,6 +9,7 @@ import pytest
 
 from harness.client import expect
 from harness.subscriber import Stream, Subscriber
+from harness.wait import until
 from harness.watcher import WatchStream
 
 MIB = 1 << 20
@@ -152,3 +154,58 @@ def test_an_encoding_is_never_ignored(api):
 def test_the_owner_of_a_lock_stays_text(api):
     expect(write(api, "/lock/acquire", owner=b"\xff"), 200)
     assert b'"owner":"/w=="' in api.lock_get("k").body
+
+
+# ---- insic
+
+ALL = VALUES["all"]
+
+
+@pytest.fixture
+def run(insic, shared, token):
+    """Runs insic against the shared node, with ALL on stdin, and returns its stdout."""
+    insic.environment = {"INSI_ENDPOINT": f"http://127.0.0.1:{shared.http_port}", "INSI_API_KEY": token}
+
+    def run_one(words, stdin=ALL):
+        done = insic(*words.split(), stdin=stdin)
+        assert (done.status, done.err) == (0, b"")
+        return done.out
+
+    return run_one
+
+
+def test_insic_takes_and_prints_bytes(run):
+    for words in ("set k old", "cas k old -", "append k -", "cache set k -", "queue new k"):
+        run(words)
+    assert run("get k --raw") == ALL * 2 and run("cache get k") == ALL + b"\n"
+    check(json.loads(run("-o json get k")), "data", ALL * 2)
+    assert run("cache iterate k --values") == b"k\t" + ALL + b"\n"
+    assert run('transaction [{"call":"/cache/get","key":"k"}]') == ALL + b"\n"
+    run("cache cas k - new")
+    assert run("cache get k") == b"new\n"
+    for _ in range(3):
+        run("queue push k -")
+    assert run("queue peek k --raw") == run("queue pop k --raw") == ALL
+    assert run("queue pop k --count 2 --raw") == ALL * 2
+
+
+def test_insic_exports_and_imports_bytes(run):
+    items = [{"key": key} | encoded(value=value) for key, value in VALUES.items()]
+    run("batchset -", json.dumps(items).encode())
+    exported = run("export")
+    run("batchdelete -", json.dumps(list(VALUES)).encode())
+    run("import -", exported)
+    assert all(run(f"get {key} --raw") == value for key, value in VALUES.items())
+
+
+def test_insic_follows_bytes(run, insic):
+    run("set k -")
+    index = json.loads(run("-o json publish t -"))["index"]
+    for words, wanted in (
+        ("watch k", b"set\tk\t" + ALL + b"\n"),
+        ("watch k -- cat", ALL),
+        (f"subscribe t --after {index - 1}", b"Received event on topic 't': " + ALL + b"\n"),
+    ):
+        with insic.start(*words.split()) as running:
+            until(lambda: running.out == wanted, words)
+    assert insic("publish", "t", "-", "--json", stdin=b'"\xff"').status == 2

@@ -61,10 +61,8 @@ def test_base64_of_text_is_imported_as_text(insic):
 @pytest.mark.parametrize(
     "line, message",
     [
-        ('{"key":"a","value":"/w==","encoding":"base64"}',
-         "f:2: the value of key 'a' is not UTF-8 text, and the server stores only text"),
         ('{"key":"a","value":"/w== ","encoding":"base64"}', "f:2: the value of key 'a' is not valid base64"),
-        ('{"key":"a","value":"x","encoding":"hex"}', 'f:2: unknown member "encoding"'),
+        ('{"key":"a","value":"x","encoding":"hex"}', 'f:2: "encoding" must be "base64"'),
         ('{"key":"a"}', 'f:2: "value" is missing or not a string'),
         ('["a"]', 'f:2 must be {"key":"...","value":"..."}'),
         ('{"key":x}', "f:2:8: not valid JSON: "),

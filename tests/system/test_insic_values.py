@@ -54,7 +54,8 @@ def test_a_large_value_comes_from_stdin(insic):
 @pytest.mark.parametrize(
     "arguments, stdin, status, message",
     [
-        (["set", "k", "-"], b"\xff\0", 2, "stdin is not UTF-8 text, and the server stores only text"),
+        (["set", "k", "-"], b"\xff\0", 1, "the value is not UTF-8, and the cluster takes only text "
+         "until all nodes are upgraded (UPGRADE_PENDING)"),
         (["cas", "k", "-", "-"], b"v", 2, "only one argument can be '-'"),
         (["set", "k", "-"], b"x" * (65 << 20), 1, "stdin is larger than 64 MiB"),
     ],
