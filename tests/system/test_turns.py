@@ -10,7 +10,7 @@ import time
 import pytest
 
 from harness import processes
-from harness.client import expect
+from harness.client import BASE, expect
 from harness.cluster import Cluster
 from harness.raw import Raw, request
 from harness.turns import Turns
@@ -393,3 +393,29 @@ def test_a_large_value_is_read_whole_while_others_set_it(wide_node):
         thread.join()
     client.close()
     assert len(seen) == 2
+
+
+def test_the_response_to_a_transaction_is_made_while_it_is_read(make_cluster, turns, record_property):
+    """32 MB of control characters are 192 MB of JSON."""
+    node = make_cluster().start(environment=turns.environment).nodes[0]
+    client, value = node.root(), "\x01" * 1_000_000
+    expect(client.set("k", value), 200)
+    expect(client.cache_set("k", value, 600), 200)
+    body = {"do": [{"call": path, "key": "k"} for path in ("/get", "/cache/get")] * 16}
+    turns.reset()
+    results = expect(client.post("/transaction", body), 200).json["results"]
+    longest_ms = turns.longest_ms()
+    record_property("measured longest turn for a transaction's 192 MB", f"{longest_ms:.0f} ms")
+    assert [result["data"] == value for result in results] == [True] * 32
+    assert longest_ms < SLACK * 32 * len(value) / (256 << 10)  # to receive and copy the results
+
+    headers = {"Authorization": f"Bearer {client.token}"}
+    client.connection.request("POST", BASE + "/transaction", json.dumps(body), headers)
+    with client.connection.getresponse() as response:
+        assert len(response.read(10 << 20)) == 10 << 20
+        most_mib = max(processes.private_kib(one.pid) for one in node.workers("gateway")) >> 10
+        record_property("measured gateway's memory while they are read", f"{most_mib} MiB")
+        assert most_mib < 160
+    client.close()  # in the middle of the response
+    with contextlib.closing(node.root()) as other:
+        expect(other.ping(), 200)

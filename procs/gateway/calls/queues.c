@@ -10,7 +10,7 @@
 #include "procs/gateway/calls/page.h"
 #include "procs/gateway/calls/value_answer.h"
 #include "procs/gateway/http/json.h"
-#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/requests/long_answer.h"
 #include "procs/gateway/requests/params.h"
 #include "shm/volatile.h"
 
@@ -216,7 +216,7 @@ static void queues_say_item(const struct request *request, struct buf *out,
                             const struct popped *item, uint64_t index)
 {
     buf_append_text(out, "\"value\":");
-    value_json_append(out, item->value);
+    long_answer_add_value(request->long_answer, out, item->value);
     write_say_index(request, out, index);
     if (item->lease_ms == 0)
         return;

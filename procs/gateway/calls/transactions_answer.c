@@ -3,6 +3,7 @@
 #include "ipc/transaction.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/transactions.h"
+#include "procs/gateway/requests/long_answer.h"
 #include "shm/metrics.h"
 
 #define TRANSACTIONS_NO_CALL TRANSACTION_CALLS
@@ -124,6 +125,7 @@ static int transactions_say_result(struct buf *out, const struct request *reques
         return E_TRUNCATED;
     if (route->kind == ROUTE_READ && outcome.detail.len == 0)
         return buf_append_text(out, "null");
+    long_answer_begin_part(request->long_answer, out->len);
     transactions_answer_call(&call, request, place, &outcome);
     return buf_append(out, call.reply.body.base, call.reply.body.len);
 }
@@ -134,15 +136,18 @@ static void transactions_say_results(struct request *request, uint64_t index,
     const struct transaction *transaction = request->own;
     struct buf out;
     buf_init(&out, request->shared->answer.max);
+    request->long_answer = long_answer_new(request->http, &request->shared->steps);
     int error = buf_printf(&out, "{\"index\":%llu,\"results\":[", (unsigned long long)index);
     for (unsigned i = 0; i < transaction->count && error == 0; i++) {
         error = transactions_say_result(&out, request, i, results);
         error = error != 0 ? error : buf_append_text(&out, i + 1 < transaction->count ? "," : "]}");
     }
-    if (error == 0)
+    if (error == 0) {
         request_reply_with(request, &out);
-    else
+    } else {
+        request->long_answer = NULL;
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
+    }
     buf_fini(&out);
 }
 

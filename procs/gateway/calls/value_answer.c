@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/http/value_json.h"
+#include "procs/gateway/requests/long_answer.h"
 
 #define VALUE_ANSWER_AT_ONCE (1u << 20) /* bytes of a value that need no steps */
 #define VALUE_ANSWER_TRIES 4            /* of a value that others set again and again */
@@ -90,8 +91,9 @@ int value_answer_send(struct request *request, const struct value_answer *answer
     if (answer->value.len > VALUE_ANSWER_AT_ONCE && request->call == NULL)
         return value_answer_in_steps(request, answer);
     /* at once, when nothing is escaped */
-    buf_reserve(out, answer->value.len + VALUE_ANSWER_AFTER_BYTES);
-    int error = value_json_append(out, answer->value);
+    if (request->call == NULL)
+        buf_reserve(out, answer->value.len + VALUE_ANSWER_AFTER_BYTES);
+    int error = long_answer_add_value(request->long_answer, out, answer->value);
     error = error != 0 ? error : buf_append_text(out, answer->after);
     if (error == 0)
         request_reply(request);

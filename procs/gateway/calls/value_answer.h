@@ -17,7 +17,7 @@ struct value_answer {
 };
 
 /* From a look(), which has built the answer up to the value (request_answer): builds the rest, or
- * asks for another step. A call of a transaction takes no steps. 0, E_TOO_LARGE. */
+ * asks for another step. A call of a transaction leaves that to long_answer.h. 0, E_TOO_LARGE. */
 int value_answer_send(struct request *request, const struct value_answer *answer);
 
 /* For the detail of a result that is a number of 8 bytes and a value: returns the number. */

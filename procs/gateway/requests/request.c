@@ -186,6 +186,7 @@ void request_init_call(struct request *call, const struct request *request,
     call->call = object;
     call->port = request->port;
     call->who = request->who;
+    call->long_answer = request->long_answer;
     call->age_ms = request->age_ms;
     call->is_counted = true; /* the transaction counts all its calls at once */
 }

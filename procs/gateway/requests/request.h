@@ -76,6 +76,8 @@ struct request {
     uint32_t values_level; /* that the cluster needs for the values of this write; 0: any */
 
     struct reply reply;
+    struct long_answer *long_answer; /* the values that the reply leaves out; NULL: none */
+
     void *own;          /* for the handler, in the request's memory */
     struct slice kept;  /* the key of the command; in the body, or a copy */
     bool is_list;       /* the answer has a list, even of one item */

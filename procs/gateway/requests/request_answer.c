@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/requests/long_answer.h"
 #include "procs/gateway/requests/request_private.h"
 #include "shm/metrics.h"
 
@@ -152,8 +153,9 @@ void request_send(struct request *request)
     /* An open connection would delay the end of the process. */
     if (request->shared->process->stopping)
         request->reply.closes = true;
+    size_t bytes = request->reply.body.len + long_answer_extra_bytes(request->long_answer);
     if (request->guard != NULL)
-        http_awaited(request->http, request->reply.body.len > HTTP_ONE_WRITE_BYTES);
-    request_count(request, request->reply.status, request->reply.body.len);
-    reply_send(&request->reply, request->http);
+        http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
+    request_count(request, request->reply.status, bytes);
+    long_answer_send(request->long_answer, &request->reply, request->http);
 }

@@ -82,3 +82,16 @@ Test(json, utf_8_is_told_from_what_only_looks_like_it)
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++)
         cr_expect_eq(utf8_is_valid(slice_text(cases[i].text)), cases[i].ok, "%zu", i);
 }
+
+Test(json, the_length_of_every_escape_is_known_before)
+{
+    uint8_t bytes[64 + 3]; /* a block, and a rest */
+    for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
+        struct buf out;
+        const struct slice text = slice_of(memset(bytes, (int)byte, sizeof(bytes)), sizeof(bytes));
+        buf_init(&out, 6 * sizeof(bytes));
+        cr_assert_eq(json_append_escaped(&out, text), 0);
+        cr_expect_eq(json_escaped_len(text), out.len, "%u", byte);
+        buf_fini(&out);
+    }
+}
