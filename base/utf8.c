@@ -48,11 +48,15 @@ static bool utf8_block_is_valid(const uint8_t *at)
     return !utf8_has_high_bit(faults);
 }
 
-/* Checks the characters that begin in [from, to), one by one. */
+/* Checks the characters that begin in [from, to). */
 static bool utf8_range_is_valid(struct slice text, size_t from, size_t to)
 {
     const uint8_t *at = text.data;
     while (from < to) {
+        if (text.len - from >= UTF8_VECTOR_BYTES && !utf8_has_high_bit(utf8_load(at + from))) {
+            from += UTF8_VECTOR_BYTES;
+            continue;
+        }
         size_t len = at[from] < 0x80 ? 1 : utf8_sequence(at + from, text.len - from);
         if (len == 0)
             return false;
