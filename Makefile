@@ -157,7 +157,8 @@ $(BUILD)/sources: FORCE
 	$(call stamp,$(LDFLAGS_ALL) $(SOURCES))
 
 # <h2o/http2_internal.h> includes a khash.h that Debian does not package.
-$(BUILD)/obj/procs/gateway/http/http2.o $(BUILD)/tidy/procs/gateway/http/http2.ok: \
+$(foreach name,http2 http2_inflow,\
+	$(BUILD)/obj/procs/gateway/http/$(name).o $(BUILD)/tidy/procs/gateway/http/$(name).ok): \
 	CPPFLAGS_ALL += -iquote procs/gateway/http/klib
 
 $(BUILD)/obj/%.o: %.c $(BUILD)/flags

@@ -32,4 +32,13 @@ static inline bool slice_begins_with(struct slice text, struct slice prefix)
     return text.len >= prefix.len && slice_equal(slice_of(text.data, prefix.len), prefix);
 }
 
+/* Removes up to len bytes from the front of a slice, and returns them. */
+static inline struct slice slice_cut(struct slice *from, size_t len)
+{
+    struct slice front = slice_of(from->data, len < from->len ? len : from->len);
+    if (front.len > 0)
+        *from = slice_of((const char *)from->data + front.len, from->len - front.len);
+    return front;
+}
+
 #endif

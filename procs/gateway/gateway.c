@@ -220,12 +220,14 @@ static void gateway_on_sweep(void *arg)
 
 static void gateway_open_http(struct gateway *gateway)
 {
-    gateway->http = (struct http){
-        .process = &gateway->process,
-        .loop = gateway->loop,
-        .timers = gateway->timers,
-        .answer = &gateway->shared.answer,
-        .hooks = {.on_request = gateway_on_request, .on_sweep = gateway_on_sweep, .arg = gateway}};
+    gateway->http = (struct http){.process = &gateway->process,
+                                  .loop = gateway->loop,
+                                  .timers = gateway->timers,
+                                  .answer = &gateway->shared.answer,
+                                  .hooks = {.on_request = gateway_on_request,
+                                            .streams_body = routes_streams_body,
+                                            .on_sweep = gateway_on_sweep,
+                                            .arg = gateway}};
     http_open(&gateway->http);
 }
 

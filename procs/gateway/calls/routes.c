@@ -218,6 +218,21 @@ const struct route *routes_find_call(struct slice path)
     return NULL;
 }
 
+bool routes_streams_body(struct slice method, struct slice target)
+{
+    if (slice_equal(method, slice_text("GET")) ||
+        !slice_equal(slice_cut(&target, sizeof(ROUTES_BASE) - 1), slice_text(ROUTES_BASE)))
+        return false;
+    for (unsigned i = 0; i < routes_count; i++) {
+        const struct route *route = &routes_table[i];
+        struct slice rest = target;
+        if (route->streams_body && slice_equal(method, slice_text(route->method)) &&
+            slice_equal(slice_cut(&rest, strlen(route->path)), slice_text(route->path)))
+            return true;
+    }
+    return false;
+}
+
 static bool routes_answers_head(const struct route *route)
 {
     return strcmp(route->method, "GET") == 0 && route->kind != ROUTE_SUBSCRIBE;

@@ -15,6 +15,9 @@ extern const unsigned routes_count;
  * no such path exists. */
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow);
 
+/* Whether the target begins with the path of a row that has this method and streams_body. */
+bool routes_streams_body(struct slice method, struct slice target);
+
 /* Returns the row of a write or read that a transaction may have, or NULL. */
 const struct route *routes_find_call(struct slice path);
 

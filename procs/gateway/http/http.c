@@ -11,11 +11,15 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "procs/gateway/http/http1.h"
+#include "procs/gateway/http/http1_inflow.h"
 #include "procs/gateway/http/http2.h"
+#include "procs/gateway/http/http_accept.h"
 #include "procs/gateway/http/http_errors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/http_room.h"
 #include "procs/gateway/http/http_sweep.h"
+#include "procs/gateway/http/inflow_private.h"
 #include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
 
@@ -67,7 +71,9 @@ static int http_on_request(h2o_handler_t *super, h2o_req_t *request)
 {
     struct http_handler *handler = (struct http_handler *)super;
     struct http *http = handler->http;
-    if (http_is_version_2(request) && http2_answer_refused(http, request))
+    if (!http_is_version_2(request))
+        http1_inflow_open(request);
+    else if (http2_answer_refused(http, request))
         return 0;
     if (!http_must_yield(http, request)) {
         http->hooks.on_request(http->hooks.arg, request, handler->port);
@@ -100,7 +106,7 @@ static void http_on_yield_timer(void *arg)
 void http_end_turn(struct http *http)
 {
     http->turn_connection = 0;
-    http2_watch(http);
+    http1_end_turn(http);
     http_room_check(http);
 }
 
@@ -139,16 +145,17 @@ static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error
         connection->left(connection->left_arg);
 }
 
-static struct http_connection *http_connection_of(h2o_req_t *request)
+/* The socket of a streamed body belongs to http1_inflow.c. */
+static bool http_can_await(const h2o_req_t *request)
 {
-    return request->conn->callbacks->get_socket(request->conn)->on_close.data;
+    return !http_is_version_2(request) && http_connection_of(request)->hidden.head_len == 0;
 }
 
 void http_await(h2o_req_t *request)
 {
-    if (http_is_version_2(request))
+    if (!http_can_await(request))
         return;
-    h2o_socket_t *socket = request->conn->callbacks->get_socket(request->conn);
+    h2o_socket_t *socket = http_socket_of(request);
     http_connection_of(request)->is_deaf = false;
     h2o_socket_dont_read(socket, 1);
     h2o_socket_read_start(socket, http_on_ready_while_awaiting);
@@ -157,13 +164,12 @@ void http_await(h2o_req_t *request)
 bool http_client_has_left(h2o_req_t *request)
 {
     return !http_is_version_2(request) && http_connection_of(request)->is_deaf &&
-           http_socket_has_ended(request->conn->callbacks->get_socket(request->conn));
+           http_socket_has_ended(http_socket_of(request));
 }
 
 bool http_client_has_ended(h2o_req_t *request)
 {
-    return !http_is_version_2(request) &&
-           http_socket_has_ended(request->conn->callbacks->get_socket(request->conn));
+    return !http_is_version_2(request) && http_socket_has_ended(http_socket_of(request));
 }
 
 /* h2o calls an answer complete, too, when the connection broke while it was sent. A short answer
@@ -172,7 +178,7 @@ bool http_was_answered(h2o_req_t *request)
 {
     if (http_is_version_2(request))
         return request->bytes_sent >= request->res.content_length;
-    h2o_socket_t *socket = request->conn->callbacks->get_socket(request->conn);
+    h2o_socket_t *socket = http_socket_of(request);
     bool is_short = request->res.content_length <= HTTP_ONE_WRITE_BYTES;
     return request->timestamps.response_end_at.tv_sec != 0 &&
            (is_short || !http_socket_has(socket, 0)); /* POLLERR, POLLHUP */
@@ -180,7 +186,7 @@ bool http_was_answered(h2o_req_t *request)
 
 void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg)
 {
-    if (http_is_version_2(request))
+    if (!http_can_await(request))
         return;
     struct http_connection *connection = http_connection_of(request);
     connection->left = left;
@@ -198,9 +204,9 @@ void http_watch(h2o_req_t *request, http_left_fn *left, void *arg)
 
 void http_awaited(h2o_req_t *request, bool large)
 {
-    if (http_is_version_2(request))
+    if (!http_can_await(request))
         return;
-    h2o_socket_t *socket = request->conn->callbacks->get_socket(request->conn);
+    h2o_socket_t *socket = http_socket_of(request);
     http_connection_of(request)->left = NULL;
     h2o_socket_dont_read(socket, 0);
     if (large)
@@ -239,6 +245,8 @@ static void http_on_connection_closed(void *data)
 {
     struct http_connection *connection = data;
     struct http *http = connection->http;
+    if (h2o_linklist_is_linked(&connection->answered))
+        h2o_linklist_unlink(&connection->answered);
     SSL_CTX_free(connection->ssl);
     free(connection);
     CHECK(http->connections-- > 0);
@@ -267,16 +275,18 @@ static void http_serve(struct http_listener *listener, h2o_socket_t *client)
 {
     struct http *http = listener->http;
     struct http_connection *connection = mem_alloc(sizeof(*connection));
-    *connection = (struct http_connection){.http = http, .ssl = listener->accept.ssl_ctx};
+    *connection =
+        (struct http_connection){.http = http, .socket = client, .ssl = listener->accept.ssl_ctx};
     if (connection->ssl != NULL)
         SSL_CTX_up_ref(connection->ssl);
     h2o_linklist_init_anchor(&connection->refused);
+    h2o_linklist_init_anchor(&connection->inflows);
     client->on_close.cb = http_on_connection_closed;
     client->on_close.data = connection;
     http->connections++;
     metric_set(&metrics->http_connections, http->connections);
     timer_set_by(&http->sweep_timer, clock_boot_ns() + HTTP_SWEEP_MS * NS_PER_MS);
-    h2o_accept(&listener->accept, client);
+    http_accept(&listener->accept, client);
 }
 
 static void http_on_accept(h2o_socket_t *socket, const char *error)
@@ -324,6 +334,9 @@ static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_
     handler->super.on_req = http_on_request;
     handler->http = http;
     handler->port = port;
+    inflow_register(path);
+    http1_register(path);
+    http1_register(&host->fallback_path);
     http_errors_register(http, &host->fallback_path);
     return host;
 }
@@ -417,6 +430,7 @@ void http_open(struct http *http)
     timers_add(http->timers, &http->idle_timer, http_on_idle_timer, http);
     timers_add(http->timers, &http->stop_timer, http_on_stop_timer, http);
     h2o_linklist_init_anchor(&http->yielded);
+    h2o_linklist_init_anchor(&http->answered);
     http_count_descriptors(http);
     log_take_streams("skipping frame"); /* h2o prints that for HTTP/2 frames of unknown types */
     http_configure(http);

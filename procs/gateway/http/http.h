@@ -21,6 +21,8 @@
 
 #include "base/buf.h"
 #include "base/pace.h"
+#include "procs/gateway/http/http_framing.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/timers.h"
 #include "procs/process/process.h"
 
@@ -46,6 +48,8 @@ enum http_port { HTTP_PUBLIC, HTTP_ADMIN };
 struct http_hooks {
     /* A request has arrived. */
     void (*on_request)(void *arg, h2o_req_t *request, enum http_port port);
+    /* Whether on_request wants such a request before its body (inflow.h). */
+    bool (*streams_body)(struct slice method, struct slice target);
     /* Every HTTP_SWEEP_MS while there are connections. */
     void (*on_sweep)(void *arg);
     void *arg;
@@ -82,6 +86,8 @@ struct http {
     struct pace rest_pace;        /* of lines that say that no more can be accepted */
     h2o_timeout_t linger_timeout; /* http_errors.h */
     unsigned lingering;
+    h2o_linklist_t answered;          /* http1.c: connections to watch again */
+    size_t inflow_room, inflow_early; /* inflow.c: bytes for started bodies, and in the others */
 };
 
 #define HTTP_BODY_TOO_LARGE "the body is larger than limits.maxBody"
@@ -96,17 +102,31 @@ typedef ssize_t http2_expect_fn(struct st_h2o_http2_conn_t *conn, const uint8_t 
 
 struct http_connection { /* a socket's on_close.data */
     struct http *http;
+    h2o_socket_t *socket;
     SSL_CTX *ssl; /* held: h2o looks at it only when a client begins to speak, which may be after a
                      reload; NULL: clear text */
     http_left_fn *left; /* NULL: nobody wants to know */
     void *left_arg;
     bool discards;      /* nothing follows the present answer */
     bool is_deaf;       /* something came while a request waits: nothing more is heard */
-    h2o_socket_cb read; /* http_room.c: h2o's, while a request is refused */
+    h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
     uint64_t idle_since_ns, idle_written; /* http_sweep.c: when, and after how many bytes */
     http2_expect_fn *expect;              /* http2.c: h2o's */
     h2o_linklist_t refused;               /* http2.c: requests whose bodies are dropped */
+    struct timeval accepted_at;           /* http_accept.c */
+    h2o_timeout_entry_t handshake;        /* http_accept.c */
+    h2o_linklist_t answered;              /* http1.c: in http->answered */
+    struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
+    bool has_head;                        /* http1.c: it has looked at the present request */
+    bool has_preface;                     /* http2.c: frames follow */
+    bool has_cut_body;                    /* http2_inflow.c: an answer came before a body's end */
+    h2o_linklist_t inflows;               /* inflow.c */
 };
+
+static inline struct http_connection *http_connection_of(const h2o_req_t *request)
+{
+    return http_socket_of(request)->on_close.data;
+}
 
 /* Takes over the inherited sockets. Ends the process when there is none, or when the certificate
  * cannot be used. */

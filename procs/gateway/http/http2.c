@@ -7,6 +7,7 @@
 
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http.h"
+#include "procs/gateway/http/http2_inflow.h"
 #include "procs/gateway/http/http_room.h"
 #include "shm/metrics.h"
 
@@ -45,9 +46,7 @@ uint64_t http2_body_bytes(const h2o_req_t *request)
 
 static h2o_linklist_t *http2_refused_of(const h2o_req_t *request)
 {
-    struct http_connection *connection =
-        request->conn->callbacks->get_socket(request->conn)->on_close.data;
-    return &connection->refused;
+    return &http_connection_of(request)->refused;
 }
 
 static struct http2_refusal *http2_find_refusal(const h2o_req_t *request)
@@ -149,46 +148,64 @@ static void http2_look_at_data(struct http *http, h2o_http2_conn_t *connection,
         http2_refuse(&stream->req, REPLY_RATE_LIMITED);
 }
 
-/* RFC 9113, 4.1: 24 bits of length, a type, flags, and the stream. */
-static void http2_look(struct http *http, h2o_http2_conn_t *connection, const uint8_t *frame,
-                       size_t len)
+static h2o_http2_stream_t *http2_find_arriving(h2o_http2_conn_t *conn, uint32_t id)
 {
-    if (len < H2O_HTTP2_FRAME_HEADER_SIZE || frame[3] != H2O_HTTP2_FRAME_TYPE_DATA)
-        return;
-    size_t payload_len = (size_t)frame[0] << 16 | (size_t)frame[1] << 8 | frame[2];
-    uint32_t id = (uint32_t)(frame[5] & 0x7f) << 24 | (uint32_t)frame[6] << 16 |
-                  (uint32_t)frame[7] << 8 | frame[8];
-    h2o_http2_stream_t *stream = h2o_http2_conn_get_stream(connection, id);
-    if (len >= H2O_HTTP2_FRAME_HEADER_SIZE + payload_len && stream != NULL &&
-        http2_is_arriving(stream))
-        http2_look_at_data(http, connection, stream, payload_len);
+    h2o_http2_stream_t *stream = h2o_http2_conn_get_stream(conn, id);
+    return stream != NULL && http2_is_arriving(stream) ? stream : NULL;
 }
 
-/* Called for each frame, as soon as some of it has come. The connection outlives the call. */
-static ssize_t http2_on_frame(h2o_http2_conn_t *conn, const uint8_t *frame, size_t len,
-                              const char **error)
+static http2_expect_fn http2_on_bytes;
+
+/* Passes the preface or a frame to h2o. */
+static ssize_t http2_pass(h2o_http2_conn_t *conn, const uint8_t *bytes, size_t len,
+                          const char **error)
 {
     struct http_connection *connection = conn->sock->on_close.data;
-    http2_look(connection->http, conn, frame, len);
-    ssize_t taken = connection->expect(conn, frame, len, error);
-    if (conn->_read_expect != http2_on_frame) { /* h2o waits for something else now */
-        connection->expect = conn->_read_expect;
-        conn->_read_expect = http2_on_frame;
-    }
+    ssize_t taken = connection->expect(conn, bytes, len, error);
+    if (conn->_read_expect != http2_on_bytes) /* h2o waits for something else now */
+        http2_watch(conn->sock);
     return taken;
 }
 
-/* h2o adds new connections at the end. What one sends in its first turn has come before, and is
- * less than what a client may send before it has our settings. */
-void http2_watch(struct http *http)
+static ssize_t http2_on_frame(h2o_http2_conn_t *conn, const uint8_t *bytes, size_t len,
+                              const char **error)
 {
-    const h2o_linklist_t *all = &http->context.http2._conns;
-    for (h2o_linklist_t *at = all->prev; at != all; at = at->prev) {
-        h2o_http2_conn_t *conn = H2O_STRUCT_FROM_MEMBER(h2o_http2_conn_t, _conns, at);
-        if (conn->_read_expect == http2_on_frame)
-            return;
-        struct http_connection *connection = conn->sock->on_close.data;
-        connection->expect = conn->_read_expect;
-        conn->_read_expect = http2_on_frame;
-    }
+    const struct http_connection *connection = conn->sock->on_close.data;
+    h2o_http2_frame_t frame;
+    ssize_t taken = h2o_http2_decode_frame(&frame, bytes, len, &H2O_HTTP2_SETTINGS_HOST, error);
+    if (taken < 0)
+        return taken;
+    int streamed = http2_inflow_take(conn, &frame, error);
+    if (streamed != 0)
+        return streamed < 0 ? streamed : taken;
+    h2o_http2_stream_t *before = http2_find_arriving(conn, frame.stream_id);
+    if (before != NULL && frame.type == H2O_HTTP2_FRAME_TYPE_DATA)
+        http2_look_at_data(connection->http, conn, before, frame.length);
+    taken = http2_pass(conn, bytes, len, error);
+    h2o_http2_stream_t *after = http2_find_arriving(conn, frame.stream_id);
+    if (taken > 0 && before == NULL && after != NULL)
+        http2_inflow_on_headers(conn, after);
+    return taken;
+}
+
+/* Called as soon as some of the preface or a frame has come. The connection outlives the call. */
+static ssize_t http2_on_bytes(h2o_http2_conn_t *conn, const uint8_t *bytes, size_t len,
+                              const char **error)
+{
+    struct http_connection *connection = conn->sock->on_close.data;
+    if (connection->has_preface)
+        return http2_on_frame(conn, bytes, len, error);
+    ssize_t taken = http2_pass(conn, bytes, len, error);
+    connection->has_preface = taken > 0;
+    if (connection->has_preface)
+        http2_inflow_announce(conn);
+    return taken;
+}
+
+void http2_watch(h2o_socket_t *socket)
+{
+    struct http_connection *connection = socket->on_close.data;
+    h2o_http2_conn_t *conn = socket->data;
+    connection->expect = conn->_read_expect;
+    conn->_read_expect = http2_on_bytes;
 }

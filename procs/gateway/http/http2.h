@@ -18,8 +18,8 @@
 
 struct http;
 
-/* Begins with the connections that are new since the last call. At the end of each turn. */
-void http2_watch(struct http *http);
+/* h2o has accepted this connection, and has not seen a byte of it yet. */
+void http2_watch(h2o_socket_t *socket);
 
 /* Whether anything of the request has come: h2o also has one for a stream with a priority alone. */
 bool http2_has_begun(const h2o_req_t *request);

@@ -27,6 +27,8 @@ struct http_linger {
     struct http *http;
     h2o_socket_t *socket;
     h2o_timeout_entry_t timeout;
+    unsigned rounds; /* that are left */
+    bool has_read;   /* in this round */
 };
 
 static void http_linger_end(struct http_linger *linger)
@@ -39,19 +41,27 @@ static void http_linger_end(struct http_linger *linger)
 
 static void http_linger_on_timeout(h2o_timeout_entry_t *entry)
 {
-    http_linger_end(H2O_STRUCT_FROM_MEMBER(struct http_linger, timeout, entry));
+    struct http_linger *linger = H2O_STRUCT_FROM_MEMBER(struct http_linger, timeout, entry);
+    if (--linger->rounds == 0 || !linger->has_read) {
+        http_linger_end(linger);
+        return;
+    }
+    linger->has_read = false;
+    h2o_timeout_link(linger->http->loop, &linger->http->linger_timeout, entry);
 }
 
 static void http_linger_on_ready(h2o_socket_t *socket, const char *error)
 {
+    struct http_linger *linger = socket->data;
+    linger->has_read = true;
     /* MSG_TRUNC: thrown away in the kernel, not copied */
     ssize_t got =
         recv(h2o_socket_get_fd(socket), NULL, HTTP_LINGER_READ_BYTES, MSG_TRUNC | MSG_DONTWAIT);
     if (error != NULL || got == 0 || (got < 0 && errno != EAGAIN && errno != EINTR))
-        http_linger_end(socket->data);
+        http_linger_end(linger);
 }
 
-void http_linger(struct http *http, h2o_socket_t *client)
+void http_linger(struct http *http, h2o_socket_t *client, unsigned rounds)
 {
     if (http->lingering >= HTTP_LINGERING_MAX || http->process->stopping)
         return;
@@ -61,6 +71,7 @@ void http_linger(struct http *http, h2o_socket_t *client)
     struct http_linger *linger = mem_alloc(sizeof(*linger));
     http->lingering++;
     linger->http = http;
+    linger->rounds = rounds;
     linger->socket = h2o_evloop_socket_create(http->loop, copy, H2O_SOCKET_FLAG_DONT_READ);
     linger->socket->data = linger;
     linger->timeout.cb = http_linger_on_timeout;
@@ -118,7 +129,7 @@ static void http_errors_on_answer(h2o_filter_t *super, h2o_req_t *request, h2o_o
     stream->super.do_send = http_errors_send;
     stream->body = reply.body;
     if (!http_is_version_2(request))
-        http_linger(http, request->conn->callbacks->get_socket(request->conn));
+        http_linger(http, http_socket_of(request), 1);
     h2o_setup_next_ostream(request, &stream->super.next);
 }
 

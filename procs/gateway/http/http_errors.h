@@ -15,12 +15,14 @@
 #include <h2o.h>
 
 #define HTTP_LINGER_MS 3000
-#define HTTP_LINGERING_MAX 64 /* more are closed at once */
+#define HTTP_LINGER_UPLOAD_ROUNDS 20 /* some clients send a whole blob before they read */
+#define HTTP_LINGERING_MAX 64        /* more are closed at once */
 
 struct http;
 
-/* Keeps a second descriptor of the connection, so that h2o's closing its own does not end it. */
-void http_linger(struct http *http, h2o_socket_t *client);
+/* Keeps a second descriptor of the connection, so that h2o's closing its own does not end it.
+ * While the client keeps sending, that lasts for up to `rounds` times HTTP_LINGER_MS. */
+void http_linger(struct http *http, h2o_socket_t *client, unsigned rounds);
 
 void http_errors_register(struct http *http, h2o_pathconf_t *fallback);
 

@@ -1,4 +1,4 @@
-/* http_framing.h - requests whose length can be understood in two ways.
+/* http_framing.h - where the head and the body of an HTTP/1 request end.
  *
  * h2o takes the first Content-Length of several, and Transfer-Encoding before any of them. Whoever
  * stands in front of us may choose otherwise, and would then take part of a body for a request of
@@ -10,11 +10,30 @@
 
 #include <h2o.h>
 #include <stdbool.h>
+#include <stdint.h>
+
+#include "base/slice.h"
+
+struct http_framing { /* what a head says about its body */
+    size_t head_len;  /* 0: this struct says nothing */
+    uint64_t length;  /* unless it is chunked */
+    bool is_chunked, wants_continue;
+};
 
 bool http_framing_is_clear(const h2o_req_t *request);
 
 /* How long a request over HTTP/1 says that it is, head and body, while it arrives: bytes are what
  * its connection has read. 0: it does not say. */
 size_t http_framing_length(const char *bytes, size_t len);
+
+/* The length of the head at the front of bytes, with its empty line. 0: it is not complete. */
+size_t http_framing_head(const char *bytes, size_t len);
+
+/* The first two words of a head. False: it has none. */
+bool http_framing_target(struct slice head, struct slice *method, struct slice *target);
+
+/* Rewrites a head in place, so that it announces an empty body and expects nothing. *out is what it
+ * said before. A head without a body, or one that has to be refused, changes neither. */
+void http_framing_hide_body(char *head, size_t len, struct http_framing *out);
 
 #endif

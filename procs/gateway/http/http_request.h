@@ -19,6 +19,11 @@ static inline bool http_is_version_2(const h2o_req_t *request)
     return request->version >= HTTP_VERSION_2;
 }
 
+static inline h2o_socket_t *http_socket_of(const h2o_req_t *request)
+{
+    return request->conn->callbacks->get_socket(request->conn);
+}
+
 /* The first header of this name, in lower case; borrowed. Without data when there is none. */
 static inline struct slice http_header(const h2o_req_t *request, const char *name)
 {

@@ -30,7 +30,7 @@ static void http_room_on_refused(h2o_socket_t *socket, const char *error)
 {
     const struct http_connection *connection = socket->on_close.data;
     if (error == NULL)
-        http_linger(connection->http, socket);
+        http_linger(connection->http, socket, 1);
     connection->read(socket, "refused"); /* h2o closes it */
 }
 
@@ -40,8 +40,7 @@ static void http_room_refuse(struct http *http, h2o_req_t *request)
     static const char head[] =
         "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\n"
         "Retry-After: 1\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n";
-    h2o_socket_t *socket = request->conn->callbacks->get_socket(request->conn);
-    struct http_connection *connection = socket->on_close.data;
+    h2o_socket_t *socket = http_socket_of(request);
     struct buf *answer = http->answer;
     char text[sizeof(head) + 20];
     buf_clear(answer);
@@ -49,7 +48,6 @@ static void http_room_refuse(struct http *http, h2o_req_t *request)
     int len = snprintf(text, sizeof(text), head, answer->len);
     h2o_iovec_t bytes[] = {h2o_strdup(&request->pool, text, (size_t)len),
                            h2o_strdup(&request->pool, (char *)answer->data, answer->len)};
-    connection->read = socket->_cb.read;
     h2o_socket_read_stop(socket);
     h2o_socket_write(socket, bytes, 2, http_room_on_refused);
 }
@@ -92,7 +90,7 @@ static void http_room_make(struct http_room_look *look, h2o_socket_t *socket)
 static int http_room_look_1(h2o_req_t *request, void *arg)
 {
     struct http_room_look *look = arg;
-    h2o_socket_t *socket = request->conn->callbacks->get_socket(request->conn);
+    h2o_socket_t *socket = http_socket_of(request);
     bool is_being_refused = socket->_cb.write != NULL && socket->_cb.read == NULL;
     if (!is_being_refused && !http_room_takes(look, request, socket->input->size))
         http_room_refuse(look->http, request);

@@ -10,11 +10,7 @@
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
-
-static h2o_socket_t *http_socket_of(const h2o_req_t *request)
-{
-    return request->conn->callbacks->get_socket(request->conn);
-}
+#include "procs/gateway/http/inflow_private.h"
 
 static struct timeval http_now(struct http *http)
 {
@@ -74,6 +70,7 @@ static int http1_sweep(h2o_req_t *request, void *arg)
             http_shut(request, SHUT_RDWR);
         return 0;
     }
+    inflow_sweep(request);
     if (request->processed_at.at.tv_sec == 0
             ? http_is_late(arg, request, http_socket_of(request)->input->size)
             : http_is_not_taken(arg, request))
@@ -91,6 +88,7 @@ static int http2_sweep(h2o_req_t *request, void *arg)
         request->timestamps.request_begin_at = http_now(http);
     if (request->res.status != 0 && request->timestamps.response_start_at.tv_sec == 0)
         request->timestamps.response_start_at = http_now(http);
+    inflow_sweep(request);
     if (request->processed_at.at.tv_sec == 0
             ? http_is_late(http, request, http2_arrived_bytes(request))
             : http_is_not_taken(http, request))

@@ -61,4 +61,7 @@ bool inflow_is_complete(const struct inflow *inflow);
 /* NULL, or why the body will never be complete. Then the handler must answer. */
 const struct inflow_fault *inflow_fault(const struct inflow *inflow);
 
+/* The size so far of the body of any request, streamed or not. */
+uint64_t inflow_arrived_bytes(const h2o_req_t *request);
+
 #endif

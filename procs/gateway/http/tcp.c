@@ -22,3 +22,9 @@ void tcp_limit_unsent(int fd, uint64_t bytes)
     uint32_t limit = bytes < INT32_MAX ? (uint32_t)bytes : INT32_MAX;
     setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &limit, sizeof(limit));
 }
+
+void tcp_limit_unread(int fd, int bytes)
+{
+    int half = bytes / 2; /* the kernel doubles it */
+    setsockopt(fd, SOL_SOCKET, SO_RCVBUF, &half, sizeof(half));
+}

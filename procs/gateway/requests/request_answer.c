@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/inflow.h"
 #include "procs/gateway/requests/long_answer.h"
 #include "procs/gateway/requests/request_private.h"
 #include "shm/metrics.h"
@@ -142,7 +143,8 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
     if (route != NULL && route->right != ROUTE_ANYBODY && !route->is_for_machines)
         metrics_count_service(request_service(route), now_ns);
     if (request->who.name_len > 0)
-        metrics_count_scope(&request->who.scope, request->http->entity.len, response_bytes);
+        metrics_count_scope(&request->who.scope, inflow_arrived_bytes(request->http),
+                            response_bytes);
 }
 
 void request_send(struct request *request)

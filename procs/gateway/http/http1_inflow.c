@@ -1,0 +1,170 @@
+/* http1_inflow.c - see http1_inflow.h. The head stays at the front of the socket's buffer, because
+ * h2o removes it after the answer. The body is cut out after it, so that the next request follows
+ * the head as h2o expects. */
+#include "procs/gateway/http/http1_inflow.h"
+
+#include "procs/gateway/http/chunked.h"
+#include "procs/gateway/http/http_errors.h"
+#include "procs/gateway/http/inflow_private.h"
+#include "procs/gateway/http/tcp.h"
+
+struct http1_held { /* an answer that waits until "100 Continue" has been written */
+    h2o_ostream_t super;
+    h2o_iovec_t *pieces; /* NULL: none so far */
+    size_t count;
+    h2o_send_state_t state;
+};
+
+struct http1_inflow {
+    struct inflow super;
+    struct http_connection *connection;
+    struct chunked chunked;
+    struct http1_held *held;
+    bool has_begun;
+};
+
+static struct http1_inflow *http1_inflow_at(const h2o_socket_t *socket)
+{
+    const struct http_connection *connection = socket->on_close.data;
+    return H2O_STRUCT_FROM_MEMBER(struct http1_inflow, super.link, connection->inflows.next);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static void http1_inflow_add_chunks(struct http1_inflow *body, struct slice *input)
+{
+    for (struct slice run; (run = chunked_next(&body->chunked, input)).len > 0;)
+        inflow_add(&body->super, run);
+    if (body->chunked.state == CHUNKED_COMPLETE)
+        inflow_end(&body->super);
+    else if (body->chunked.state == CHUNKED_MALFORMED)
+        inflow_fail(&body->super, REPLY_BAD_REQUEST, "the body has a malformed chunk");
+}
+
+static void http1_inflow_add_plain(struct inflow *inflow, struct slice *input)
+{
+    inflow_add(inflow, slice_cut(input, inflow->length - inflow->arrived));
+    if (inflow->arrived == inflow->length)
+        inflow_end(inflow);
+}
+
+/* Moves what has arrived of the body out of the socket's buffer. */
+static void http1_inflow_drain(struct http1_inflow *body)
+{
+    const struct http_framing *framing = &body->connection->hidden;
+    h2o_buffer_t *buffer = body->connection->socket->input;
+    char *after_head = buffer->bytes + framing->head_len;
+    struct slice input = slice_of(after_head, buffer->size - framing->head_len);
+    if (framing->is_chunked)
+        http1_inflow_add_chunks(body, &input);
+    else
+        http1_inflow_add_plain(&body->super, &input);
+    memmove(after_head, input.data, input.len);
+    buffer->size = framing->head_len + input.len;
+}
+
+static void http1_inflow_on_read(h2o_socket_t *socket, const char *error);
+
+static void http1_inflow_pace(struct http1_inflow *body)
+{
+    h2o_socket_t *socket = body->connection->socket;
+    if (inflow_space(&body->super) >= INFLOW_WINDOW_BYTES / 2 && !h2o_socket_is_writing(socket))
+        h2o_socket_read_start(socket, http1_inflow_on_read);
+    else
+        h2o_socket_read_stop(socket);
+}
+
+static void http1_inflow_on_read(h2o_socket_t *socket, const char *error)
+{
+    struct http1_inflow *body = http1_inflow_at(socket);
+    if (error != NULL) {
+        body->connection->read(socket, error); /* h2o frees the request, and closes */
+        return;
+    }
+    http1_inflow_drain(body);
+    http1_inflow_pace(body);
+}
+
+static void http1_inflow_on_continued(h2o_socket_t *socket, const char *error)
+{
+    struct http1_inflow *body = http1_inflow_at(socket);
+    struct http1_held *held = body->held;
+    if (error == NULL && held != NULL && held->pieces != NULL)
+        h2o_ostream_send_next(&held->super, body->super.request, held->pieces, held->count,
+                              held->state);
+    else
+        http1_inflow_on_read(socket, error);
+}
+
+static void http1_inflow_begin(struct http1_inflow *body)
+{
+    h2o_iovec_t line = h2o_iovec_init(H2O_STRLIT("HTTP/1.1 100 Continue\r\n\r\n"));
+    h2o_socket_t *socket = body->connection->socket;
+    body->has_begun = true;
+    http1_inflow_drain(body);
+    if (body->super.is_complete)
+        return;
+    /* h2o reads all that the kernel has, which can be many megabytes. */
+    if (body->super.length > INFLOW_WINDOW_BYTES)
+        tcp_limit_unread(h2o_socket_get_fd(socket), INFLOW_WINDOW_BYTES);
+    if (body->super.wants_continue)
+        h2o_socket_write(socket, &line, 1, http1_inflow_on_continued);
+}
+
+static void http1_inflow_invite(struct inflow *inflow)
+{
+    struct http1_inflow *body = (struct http1_inflow *)inflow;
+    if (!body->has_begun)
+        http1_inflow_begin(body);
+    http1_inflow_pace(body);
+}
+
+/* ---- the answer ------------------------------------------------------------------------------ */
+
+/* One of h2o's sockets has one write at a time. */
+static void http1_inflow_hold(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *pieces,
+                              size_t count, h2o_send_state_t state)
+{
+    struct http1_held *held = (struct http1_held *)super;
+    if (!h2o_socket_is_writing(http_socket_of(request))) {
+        h2o_ostream_send_next(super, request, pieces, count, state);
+        return;
+    }
+    held->pieces = h2o_mem_alloc_pool(&request->pool, (count + 1) * sizeof(*pieces));
+    h2o_memcpy(held->pieces, pieces, count * sizeof(*pieces));
+    held->count = count;
+    held->state = state;
+}
+
+static void http1_inflow_on_answer(struct inflow *inflow, h2o_ostream_t **slot)
+{
+    struct http1_inflow *body = (struct http1_inflow *)inflow;
+    h2o_socket_t *socket = body->connection->socket;
+    h2o_socket_read_stop(socket);
+    http1_inflow_drain(body);
+    if (!inflow->is_complete) {
+        inflow->request->http1_is_persistent = 0;
+        http_linger(inflow->http, socket, HTTP_LINGER_UPLOAD_ROUNDS);
+    }
+    if (!h2o_socket_is_writing(socket))
+        return;
+    body->held = (struct http1_held *)h2o_add_ostream(inflow->request, sizeof(*body->held), slot);
+    body->held->super.do_send = http1_inflow_hold;
+    body->held->pieces = NULL;
+}
+
+void http1_inflow_open(h2o_req_t *request)
+{
+    static const struct inflow_source source = {.invite = http1_inflow_invite,
+                                                .on_answer = http1_inflow_on_answer};
+    struct http_connection *connection = http_connection_of(request);
+    const struct http_framing *framing = &connection->hidden;
+    if (framing->head_len == 0)
+        return;
+    uint64_t length = framing->is_chunked ? INFLOW_UNKNOWN_LENGTH : framing->length;
+    struct http1_inflow *body =
+        (struct http1_inflow *)inflow_new(request, &source, sizeof(*body), length);
+    body->connection = connection;
+    body->super.wants_continue = framing->wants_continue && request->version >= HTTP_VERSION_1_1;
+    connection->is_deaf = false;
+}

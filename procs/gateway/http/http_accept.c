@@ -1,0 +1,57 @@
+/* http_accept.c - see http_accept.h. */
+#include "procs/gateway/http/http_accept.h"
+
+#include <h2o/http1.h>
+#include <h2o/http2.h>
+
+#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/http1.h"
+#include "procs/gateway/http/http2.h"
+
+static void http_accept_as(h2o_accept_ctx_t *accept, h2o_socket_t *socket, bool is_version_2)
+{
+    const struct http_connection *connection = socket->on_close.data;
+    size_t arrived = socket->input->size;
+    socket->input->size = 0; /* hidden from h2o until we watch */
+    if (is_version_2) {
+        h2o_http2_accept(accept, socket, connection->accepted_at);
+        http2_watch(socket);
+    } else {
+        h2o_http1_accept(accept, socket, connection->accepted_at);
+        http1_watch(socket);
+    }
+    socket->input->size = arrived;
+    if (arrived > 0)
+        socket->_cb.read(socket, NULL);
+}
+
+static void http_accept_on_handshake(h2o_socket_t *socket, const char *error)
+{
+    struct http_connection *connection = socket->on_close.data;
+    h2o_timeout_unlink(&connection->handshake);
+    if (error != NULL) {
+        h2o_socket_close(socket);
+        return;
+    }
+    h2o_iovec_t protocol = h2o_socket_ssl_get_selected_protocol(socket);
+    http_accept_as(socket->data, socket, h2o_memis(protocol.base, protocol.len, H2O_STRLIT("h2")));
+}
+
+static void http_accept_on_timeout(h2o_timeout_entry_t *entry)
+{
+    h2o_socket_close(H2O_STRUCT_FROM_MEMBER(struct http_connection, handshake, entry)->socket);
+}
+
+void http_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
+{
+    struct http_connection *connection = socket->on_close.data;
+    connection->accepted_at = *h2o_get_timestamp(accept->ctx, NULL, NULL);
+    if (connection->ssl == NULL) {
+        http_accept_as(accept, socket, false);
+        return;
+    }
+    socket->data = accept;
+    connection->handshake.cb = http_accept_on_timeout;
+    h2o_timeout_link(accept->ctx->loop, &accept->ctx->handshake_timeout, &connection->handshake);
+    h2o_socket_ssl_handshake(socket, connection->ssl, NULL, http_accept_on_handshake);
+}
