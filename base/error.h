@@ -37,6 +37,7 @@
     X(TRANSACTION_TOO_LARGE, 28, "the transaction touches too much data")                          \
     X(QUOTA_EXCEEDED, 32, "a limit of the scope is reached")                                       \
     X(QUOTA_COUNTING, 33, "the data of an older release is not counted yet")                       \
+    X(NOT_INDEXED, 29, "the API keys of an earlier level are not all indexed yet")                 \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

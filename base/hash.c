@@ -134,3 +134,24 @@ void hash_hex(const void *data, size_t len, char *out)
     }
     *out = '\0';
 }
+
+static int hash_hex_digit(char digit)
+{
+    if (digit >= '0' && digit <= '9')
+        return digit - '0';
+    return digit >= 'a' && digit <= 'f' ? digit - 'a' + 10 : -1;
+}
+
+bool hash_parse_hex(struct slice text, void *out, size_t len)
+{
+    const char *digits = text.data;
+    if (text.len != 2 * len)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        int high = hash_hex_digit(digits[2 * i]), low = hash_hex_digit(digits[2 * i + 1]);
+        if (high < 0 || low < 0)
+            return false;
+        ((uint8_t *)out)[i] = (uint8_t)(high * 16 + low);
+    }
+    return true;
+}

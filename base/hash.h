@@ -37,5 +37,7 @@ bool hash_equal_constant_time(struct slice a, struct slice b);
 
 /* Writes lower-case hex; out holds 2 * len + 1 bytes. */
 void hash_hex(const void *data, size_t len, char *out);
+/* The reverse. False: the text is not 2 * len such digits. */
+bool hash_parse_hex(struct slice text, void *out, size_t len);
 
 #endif

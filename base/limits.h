@@ -8,8 +8,10 @@
 #define LIMIT_SCAN_ITEMS 1000         /* iterate; 400 */
 #define LIMIT_JSON_DEPTH 32           /* 400 BAD_REQUEST */
 #define LIMIT_HEADER_BYTES (16 << 10) /* request line and headers together; 400 BAD_REQUEST */
-#define LIMIT_APIKEY_NAME_BYTES 128   /* 400 BAD_REQUEST */
-#define LIMIT_QUEUE_WAIT_MS 60000     /* longest wait of a pop; 400 BAD_REQUEST */
+#define LIMIT_APIKEY_ALIASES 100
+#define LIMIT_APIKEY_LIFE_MS (3650 * 86400000ull)
+#define LIMIT_APIKEY_NAME_BYTES 128                     /* 400 BAD_REQUEST */
+#define LIMIT_QUEUE_WAIT_MS 60000                       /* longest wait of a pop; 400 BAD_REQUEST */
 #define LIMIT_LEASE_MS (24ull * 3600 * 1000)            /* longest lease; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_DELAY_MS (30ull * 24 * 3600 * 1000) /* longest delay; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ATTEMPTS 1000000                    /* largest max_attempts; 400 BAD_REQUEST */

@@ -8,7 +8,49 @@
 #include "base/check.h"
 
 #define TOKEN_APIKEY_PREFIX "insi_"
+#define TOKEN_ID_PREFIX "key_"
 #define TOKEN_RANDOM_BYTES 32
+
+struct token_id token_id_of(const void *hash)
+{
+    struct token_id id;
+    memcpy(id.bytes, hash, TOKEN_ID_BYTES);
+    return id;
+}
+
+struct token_id token_id_named(struct slice text)
+{
+    uint8_t hash[SHA256_BYTES];
+    struct token_id id;
+    if (token_id_parse(text, &id))
+        return id;
+    token_apikey_hash(text, hash);
+    return token_id_of(hash);
+}
+
+bool token_id_parse(struct slice text, struct token_id *out)
+{
+    const struct slice prefix = slice_text(TOKEN_ID_PREFIX);
+    return slice_begins_with(text, prefix) &&
+           hash_parse_hex(slice_of((const char *)text.data + prefix.len, text.len - prefix.len),
+                          out, TOKEN_ID_BYTES);
+}
+
+void token_id_format(struct token_id id, char out[TOKEN_ID_TEXT_BYTES])
+{
+    hash_hex(id.bytes, TOKEN_ID_BYTES, stpcpy(out, TOKEN_ID_PREFIX));
+}
+
+bool token_id_equal(const struct token_id *a, const struct token_id *b)
+{
+    return memcmp(a->bytes, b->bytes, TOKEN_ID_BYTES) == 0;
+}
+
+bool token_id_is_set(const struct token_id *id)
+{
+    static const struct token_id none;
+    return !token_id_equal(id, &none);
+}
 
 const char *token_right_name(unsigned rights)
 {

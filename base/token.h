@@ -19,6 +19,21 @@ struct scope {
     uint8_t id[SCOPE_BYTES];
 };
 
+/* An id names an API key, and is no secret. It is the beginning of the key's hash, so every key has
+ * one, whichever release stored it. As text it is "key_" and 24 hex digits. */
+#define TOKEN_ID_BYTES 12
+#define TOKEN_ID_TEXT_BYTES 29
+struct token_id {
+    uint8_t bytes[TOKEN_ID_BYTES];
+};
+
+struct token_id token_id_of(const void *hash);
+struct token_id token_id_named(struct slice text); /* by an id, or else by the key itself */
+bool token_id_parse(struct slice text, struct token_id *out);
+void token_id_format(struct token_id id, char out[TOKEN_ID_TEXT_BYTES]);
+bool token_id_equal(const struct token_id *a, const struct token_id *b);
+bool token_id_is_set(const struct token_id *id); /* not all zero */
+
 /* What an API key may do. The numbers are stored. */
 enum token_right {
     TOKEN_READ = 1,

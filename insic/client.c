@@ -371,13 +371,13 @@ static void client_end_round(struct client_round *round)
 
 /* ---- writes of unknown outcome ---- */
 
-/* Calls below /admin, pops that may delete their item, and acquisitions that wait take no key. */
+/* Calls below /admin and /alias, pops that may delete their item, and acquisitions that wait take no key. */
 static bool client_takes_key(const struct call *call)
 {
     if (call->is_leased)
         return true;
     return client_is_write(call) && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
-           strcmp(call->path, "/queue/pop") != 0;
+           strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
 }
 
 static void client_make_key(char out[2 * CLIENT_KEY_BYTES + 1])

@@ -201,17 +201,29 @@ const struct insic_command command_table[] = {
      "status\n"
      "is 0 if all nodes are ready. --wait: wait up to this long until they are.",
      .run = command_ready},
-    {"api add", "<name>", ADMIN,
-     "create an API key with its own key space\n"
-     "The key is shown only once, because the server stores only its hash.",
+    {"api add", "<name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]", ADMIN,
+     "create an API key\n"
+     "The key is shown only once, because the server stores only its hash. It gets a key space\n"
+     "of its own. --scope: it shares that of this id or scope instead. --rights: only these of\n"
+     "read,write,publish,subscribe. --prefix: only keys and topics that begin with this.",
      .run = command_api_add},
-    {"api delete", "<key>", ADMIN,
+    {"api revoke", "<key>", ADMIN,
+     "end an API key and keep its data\n<key> is the key itself or its id.",
+     .run = command_api_revoke},
+    {"api delete", "<key> [--data]", ADMIN,
      "delete an API key and all its data\n"
-     "The key stops working at once on every node.",
-     .path = "/admin/api/delete", BODY(KEY_FIELD), .missing = "no such API key"},
-    {"api list", "", ADMIN, "list the names of all API keys", .run = command_api_list},
+     "<key> is the key itself, its id, or a scope. The key stops working at once on every node.\n"
+     "--data: also if other keys use the data. They end, too.",
+     .run = command_api_delete},
+    {"api list", "", ADMIN, "list all API keys, and scopes without keys", .run = command_api_list},
     {"api verify", "<key>", COMMAND_NEEDS_NONE, "check whether an API key works",
      .run = command_api_verify},
+    {"alias add", "", TOKEN,
+     "create and print an alias of your API key\nIt can do the same as your key, and ends with it.",
+     .run = command_alias_add},
+    {"alias list", "", TOKEN, "print the ids of your aliases", .run = command_alias_list},
+    {"alias delete", "<alias>", TOKEN, "end an alias\n<alias> is the alias itself or its id.",
+     .path = "/alias/delete", BODY({"alias"})},
     {"cluster", "[--watch]", ADMIN,
      "list the members of the cluster\n"
      "Without a leader it shows the view of one node. --watch: show how busy each node is, every\n"

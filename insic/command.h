@@ -81,6 +81,10 @@ int command_call(struct client *client, const struct insic_command *command,
  * the value needs it. Messages name the place: "a.json: item 3". */
 int command_take_item(const char *place, json_t *item);
 
+/* Adds the seconds of a flag to a body, if it is given. The server knows the limits. E_USAGE. */
+int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
+                         const char *name);
+
 /* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
  * without newlines. Returns E_IO after reporting an incomplete response. */
 int command_print_popped(json_t *answer, bool raw);
@@ -107,6 +111,10 @@ int command_transaction(struct client *client, struct arguments *arguments);
 int command_ping(struct client *client, struct arguments *arguments);
 int command_ready(struct client *client, struct arguments *arguments);
 int command_api_add(struct client *client, struct arguments *arguments);
+int command_api_revoke(struct client *client, struct arguments *arguments);
+int command_api_delete(struct client *client, struct arguments *arguments);
+int command_alias_add(struct client *client, struct arguments *arguments);
+int command_alias_list(struct client *client, struct arguments *arguments);
 int command_api_list(struct client *client, struct arguments *arguments);
 int command_api_verify(struct client *client, struct arguments *arguments);
 int command_cluster(struct client *client, struct arguments *arguments);

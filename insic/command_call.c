@@ -43,6 +43,21 @@ static json_t *call_seconds(const char *text)
                                    : json_real((double)ms / CALL_MS_PER_S);
 }
 
+int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
+                         const char *name)
+{
+    const char *text = arguments_flag(arguments, flag);
+    uint64_t ms;
+    if (!text)
+        return 0;
+    if (config_parse_duration(slice_text(text), &ms) != 0) {
+        print_error("Error", "%s must be a duration such as 30s or 5m, not '%s'", flag, text);
+        return E_USAGE;
+    }
+    json_object_set_new(body, name, json_real((double)ms / CALL_MS_PER_S));
+    return 0;
+}
+
 /* The argument as JSON. NULL if it is invalid: *wanted says what is valid. */
 static json_t *call_parse(enum command_kind kind, const char *text, const char **wanted)
 {

@@ -20,22 +20,6 @@
 
 /* ---- flags ----------------------------------------------------------------------------------- */
 
-/* Adds the seconds of a flag to the body. The server knows the limits. */
-static int queue_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
-                              const char *name)
-{
-    const char *text = arguments_flag(arguments, flag);
-    uint64_t ms;
-    if (!text)
-        return 0;
-    if (config_parse_duration(slice_text(text), &ms) != 0) {
-        print_error("Error", "%s must be a duration such as 30s or 5m, not '%s'", flag, text);
-        return E_USAGE;
-    }
-    json_object_set_new(body, name, json_real((double)ms / QUEUE_MS_PER_S));
-    return 0;
-}
-
 static int queue_add_number(const struct arguments *arguments, const char *flag, json_t *body,
                             const char *name)
 {
@@ -59,7 +43,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     const char *dead = arguments_flag(arguments, "--dead");
-    int error = queue_add_duration(arguments, "--lease", body, "lease");
+    int error = command_add_duration(arguments, "--lease", body, "lease");
     if (!error)
         error = queue_add_number(arguments, "--max-attempts", body, "max_attempts");
     if (error) {
@@ -75,7 +59,7 @@ int command_queue_push(struct client *client, struct arguments *arguments)
 {
     json_t *answer = NULL, *value = NULL;
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
-    int error = queue_add_duration(arguments, "--delay", body, "delay");
+    int error = command_add_duration(arguments, "--delay", body, "delay");
     if (!error)
         error = arguments_value(arguments, 1, &value);
     if (error) {
@@ -98,7 +82,7 @@ int command_queue_push(struct client *client, struct arguments *arguments)
 int command_queue_nack(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_pack("{s:s, s:s}", "key", arguments->list[0], "id", arguments->list[1]);
-    int error = queue_add_duration(arguments, "--delay", body, "delay");
+    int error = command_add_duration(arguments, "--delay", body, "delay");
     if (error) {
         json_decref(body);
         return error;
@@ -149,7 +133,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     if (wait_ms > 0)
         json_object_set_new(body, "wait", json_real((double)wait_ms / QUEUE_MS_PER_S));
-    int error = queue_add_duration(arguments, "--lease", body, "lease");
+    int error = command_add_duration(arguments, "--lease", body, "lease");
     if (!error)
         error = queue_add_number(arguments, "--count", body, "count");
     if (error) {

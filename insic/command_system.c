@@ -1,14 +1,17 @@
 /* command_system.c - ping and the API keys. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/token.h"
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/target.h"
 #include "insic/url.h"
 
+#define API_LIST_FIXED_COLUMNS 3
 #define API_LIST_QUERY_BYTES 4096
 
 static void system_print_ping(const json_t *answer)
@@ -31,20 +34,135 @@ int command_ping(struct client *client, struct arguments *arguments)
     return 0;
 }
 
-int command_api_add(struct client *client, struct arguments *arguments)
+/* "read,write" as an array. The server knows the names. */
+static json_t *api_split_rights(const char *text)
+{
+    json_t *rights = json_array();
+    do {
+        size_t len = strcspn(text, ",");
+        json_array_append_new(rights, json_stringn(text, len));
+        text += len;
+    } while (*text++ == ',');
+    return rights;
+}
+
+/* A flag that is left out in silence would give the key more than it should have. */
+static int api_add_flag(const struct arguments *arguments, const char *flag, json_t *body,
+                        json_t *(*parse)(const char *text))
+{
+    const char *text = arguments_flag(arguments, flag);
+    if (!text || json_object_set_new(body, flag + strlen("--"), parse(text)) == 0)
+        return 0;
+    print_error("Error", "%s is not valid UTF-8", flag);
+    return E_USAGE;
+}
+
+static int api_add_flags(const struct arguments *arguments, json_t *body)
+{
+    int error = api_add_flag(arguments, "--scope", body, json_string);
+    if (!error)
+        error = api_add_flag(arguments, "--rights", body, api_split_rights);
+    if (!error)
+        error = api_add_flag(arguments, "--prefix", body, json_string);
+    return error ? error : command_add_duration(arguments, "--expires-in", body, "expires_in");
+}
+
+/* A release without ids has ignored the flags. Nobody gets to see the key that it made. */
+static int api_take_back(struct client *client, const char *key)
 {
     json_t *answer = NULL;
-    const struct call call = {.path = "/admin/api/create",
-                              .body = json_pack("{s:s}", "key_name", arguments->list[0])};
+    const struct call call = {
+        .path = "/admin/api/delete", .body = json_pack("{s:s}", "key", key), .keep_quiet = true};
+    print_error("Error", "the server is too old for these flags: upgrade all nodes first");
     int error = client_call(client, &call, &answer);
-    if (error)
-        return error;
+    json_decref(answer);
+    return error ? error : E_IO;
+}
+
+static int api_print_key(struct client *client, const json_t *answer, bool has_flags)
+{
     const char *name = json_string_value(json_object_get(answer, "key_name"));
     const char *key = json_string_value(json_object_get(answer, "key"));
+    const char *id = json_string_value(json_object_get(answer, "id"));
     if (!name || !key)
+        return client_refuse_answer();
+    if (has_flags && !id)
+        return api_take_back(client, key);
+    if (client->options->json) {
+        print_json_value(stdout, answer);
+        putchar('\n');
+        return 0;
+    }
+    printf("API Key Name: %s\nAPI Key:      %s\n", name, key);
+    if (id)
+        printf("ID:           %s\n", id);
+    puts("OK");
+    return 0;
+}
+
+int command_api_add(struct client *client, struct arguments *arguments)
+{
+    json_t *answer = NULL, *body = json_pack("{s:s}", "key_name", arguments->list[0]);
+    const struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
+    int error = api_add_flags(arguments, body);
+    if (error) {
+        json_decref(body);
+        return error;
+    }
+    error = client_call(client, &call, &answer);
+    if (!error)
+        error = api_print_key(client, answer, arguments->flag_count > 0);
+    json_decref(answer);
+    return error;
+}
+
+/* The form of the argument says what it is. */
+static const char *api_field_of(const char *argument)
+{
+    struct token_id id;
+    struct scope scope;
+    if (token_id_parse(slice_text(argument), &id))
+        return "id";
+    return hash_parse_hex(slice_text(argument), &scope, SCOPE_BYTES) ? "scope" : "key";
+}
+
+int command_api_revoke(struct client *client, struct arguments *arguments)
+{
+    json_t *body = json_pack("{s:s}", api_field_of(arguments->list[0]), arguments->list[0]);
+    return client_call_ok(client, &(struct call){.path = "/admin/api/revoke", .body = body});
+}
+
+int command_api_delete(struct client *client, struct arguments *arguments)
+{
+    const char *field = api_field_of(arguments->list[0]);
+    const struct call call = {
+        .path = "/admin/api/delete",
+        .body = json_pack("{s:s}", field, arguments->list[0]),
+        .missing = strcmp(field, "scope") == 0 ? "no such scope" : "no such API key",
+        .conflict = "other API keys use this data: 'api revoke' keeps it, --data ends them all"};
+    if (arguments_flag(arguments, "--data"))
+        json_object_set_new(call.body, "data", json_true());
+    return client_call_ok(client, &call);
+}
+
+int command_alias_add(struct client *client, struct arguments *arguments)
+{
+    (void)arguments;
+    return client_call_member(client, &(struct call){.path = "/alias/set"}, "alias", JSON_STRING);
+}
+
+int command_alias_list(struct client *client, struct arguments *arguments)
+{
+    json_t *answer = NULL;
+    (void)arguments;
+    int error = client_call(client, &(struct call){.path = "/alias/list"}, &answer);
+    const json_t *ids = json_object_get(answer, "aliases");
+    if (!error && !json_is_array(ids))
         error = client_refuse_answer();
-    else if (!client->options->json)
-        printf("API Key Name: %s\nAPI Key:      %s\nOK\n", name, key);
+    for (size_t i = 0; !client->options->json && i < json_array_size(ids); i++) {
+        print_json_value(stdout, json_array_get(ids, i));
+        putchar('\n');
+    }
     json_decref(answer);
     return error;
 }
@@ -78,11 +196,55 @@ static int api_list_page(struct client *client, json_t *keys, char **next)
     return error;
 }
 
+/* Turns the members of a row into what the table shows. */
+static void api_list_describe(json_t *row)
+{
+    const json_t *rights = json_object_get(row, "rights");
+    json_t *last = json_object_get(row, "last_key_name"), *text = json_string("");
+    for (size_t i = 0; json_is_string(json_array_get(rights, i)); i++) {
+        json_t *longer = json_sprintf("%s%s%s", json_string_value(text), i > 0 ? "," : "",
+                                      json_string_value(json_array_get(rights, i)));
+        json_decref(text);
+        text = longer;
+    }
+    json_object_set_new(row, "rights", text);
+    if (last) {
+        json_object_set(row, "key_name", last);
+        json_object_set_new(row, "id", json_string("(no keys)"));
+    }
+}
+
+static bool api_list_has(const json_t *rows, const char *member)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++) {
+        if (json_string_length(json_object_get(json_array_get(rows, i), member)) > 0)
+            return true;
+    }
+    return false;
+}
+
+/* Leaves out the optional columns that would be empty. */
+static void api_list_print(json_t *rows)
+{
+    const char *members[] = {"key_name", "scope",      "created_at",   "id",       "rights",
+                             "prefix",   "expires_at", "last_used_at", "alias_of", NULL};
+    const char *titles[] = {"NAME",   "SCOPE",   "CREATED", "ID",       "RIGHTS",
+                            "PREFIX", "EXPIRES", "USED",    "ALIAS OF", NULL};
+    unsigned count = API_LIST_FIXED_COLUMNS;
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        api_list_describe(json_array_get(rows, i));
+    for (unsigned i = count; members[i]; i++) {
+        members[count] = members[i];
+        titles[count] = titles[i];
+        count += api_list_has(rows, members[i]);
+    }
+    members[count] = titles[count] = NULL;
+    print_table(stdout, rows, members, titles);
+}
+
 /* Fetches the list page by page. A node of the first release sends all keys at once. */
 static int api_list_table(struct client *client)
 {
-    static const char *const members[] = {"key_name", "scope", "created_at", NULL};
-    static const char *const titles[] = {"NAME", "SCOPE", "CREATED", NULL};
     json_t *keys = json_array();
     char *next = NULL;
     int error;
@@ -90,7 +252,7 @@ static int api_list_table(struct client *client)
         error = api_list_page(client, keys, &next);
     } while (!error && next);
     if (!error)
-        print_table(stdout, keys, members, titles);
+        api_list_print(keys);
     json_decref(keys);
     return error;
 }

@@ -77,6 +77,11 @@ static const struct command_operand command_operands['z' + 1] = {
     ['o'] = OPERAND(BYTES, expected, 0, LIMIT_BODY_MAX),
     ['h'] = OPERAND(BYTES, value, SHA256_BYTES, SHA256_BYTES),
     ['n'] = OPERAND(BYTES, key, 1, LIMIT_APIKEY_NAME_BYTES),
+    ['A'] = OPERAND(U64, withheld, 0, TOKEN_ALL_RIGHTS),
+    ['D'] = OPERAND(BYTES, prefix, 0, LIMIT_KEY_BYTES),
+    ['E'] = OPERAND(U64, ttl_ms, 0, LIMIT_APIKEY_LIFE_MS),
+    ['G'] = OPERAND(BOOL, is_forced, 0, 0),
+    ['j'] = OPERAND(BYTES, target, 0, SCOPE_BYTES),
     ['d'] = OPERAND(I64, delta, 0, 0),
     ['b'] = OPERAND(BOOL, overwrite, 0, 0),
     ['t'] = OPERAND(U64, ttl_ms, 1, CACHE_TTL_MAX_MS),
@@ -133,6 +138,8 @@ static bool command_scope_is_zero(const struct scope *scope)
 /* These commands concern no scope, or all scopes. */
 static bool command_names_no_scope(enum command_operation operation)
 {
+    if (operation >= COMMAND_APIKEY_ALIAS && operation <= COMMAND_APIKEY_EXPIRE)
+        return true;
     return operation == COMMAND_APIKEY_DELETE || operation == COMMAND_CACHE_EXPIRE ||
            operation == COMMAND_QUEUE_POP_CANCEL || operation == COMMAND_QUEUE_WAIT_RENEW ||
            operation == COMMAND_QUEUE_PURGE || operation == COMMAND_QUEUE_WAKE ||

@@ -82,6 +82,8 @@
  *   H  once                       g  conditions          I  index
  *   T  calls (in value)
  *   L  limits (in value)
+ *   A  withheld                   D  prefix              E  ttl_ms, or 0
+ *   G  is_forced                  j  target
  *   K  hash of an idempotency     B  body_hash           M  most_keys
  *      key (in key)               C  the command itself: the rest of the bytes (in value)
  *
@@ -109,9 +111,16 @@
     X(VALUE_APPEND, 17, 1, "kvl", NULL, GROWS)                                                     \
     X(VALUE_GET, 18, 2, "k", NULL, KEEPS)                                                          \
     X(VALUE_CHECK, 19, 2, "kgIo", NULL, KEEPS)                                                     \
-    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS) /* the scope is the new key's */                   \
-    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)   /* no scope */                                     \
-    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)     /* removes the next part, unless it was done */    \
+    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS)  /* the scope is the new key's */                  \
+    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)    /* no scope */                                    \
+    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)      /* removes the next part, unless it was done */   \
+    X(APIKEY_ADD, 33, 2, "hncADEj", NULL, GROWS) /* a target replaces the scope */                 \
+    X(APIKEY_ALIAS, 34, 2, "hcj", NULL, GROWS)   /* no scope, as the next five */                  \
+    X(APIKEY_REVOKE, 35, 2, "jo", NULL, KEEPS)   /* expected: empty, or its parent's id */         \
+    X(APIKEY_REMOVE, 36, 2, "jG", NULL, KEEPS)   /* deletes the target's scope */                  \
+    X(APIKEY_USED, 37, 2, "vc", NULL, GROWS)     /* value: the ids of keys */                      \
+    X(APIKEY_INDEX, 38, 2, "h", NULL, GROWS)     /* the next keys after this hash */               \
+    X(APIKEY_EXPIRE, 39, 2, "", NULL, KEEPS)     /* revokes the next keys that are due */          \
     X(CACHE_SET, 40, 0, "kvtl", NULL, GROWS)                                                       \
     X(CACHE_DELETE, 41, 0, "k", NULL, KEEPS)                                                       \
     X(CACHE_SETNX, 42, 0, "kvtl", NULL, GROWS)                                                     \
@@ -200,6 +209,10 @@ struct command {
     uint64_t offset;       /* of a piece in it */
     uint64_t body_hash;    /* of a keyed command: of the body that the client sent */
     uint64_t most_keys;    /* limits.maxIdempotencyKeys of the node that the write came from */
+    struct slice target;   /* the id of an API key, or a scope: the length says which */
+    struct slice prefix;   /* of an API key */
+    uint64_t withheld;     /* the rights that an API key lacks: enum token_right */
+    bool is_forced;        /* a scope is deleted even if it has other API keys */
     bool overwrite;        /* atomic new: an existing counter is 0 again */
     bool is_exact;         /* only for the gateway: ATOMIC_ADD becomes ATOMIC_ADD_EXACT */
     bool uncounted;        /* nack: the attempt does not count, because its client had left */

@@ -15,7 +15,6 @@
 
 #define KEYS_INDEX_BYTES 8
 #define KEYS_NUMBER_BYTES 8
-#define KEYS_APIKEY_BYTES (SCOPE_BYTES + 16)
 
 size_t key_scoped(uint8_t out[KEY_SCOPED_BYTES], const struct scope *scope, struct slice key)
 {
@@ -240,83 +239,4 @@ int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct 
 
     bytes_put_u64(bytes, (uint64_t)atomic->value);
     return value_put(txn, atomics, scope, key, &view, false);
-}
-
-/* --- API keys ----------------------------------------------------------------------------------
- */
-
-static int apikey_view_of(const MDB_val *stored, struct apikey_view *out)
-{
-    const uint8_t *bytes = stored->mv_data;
-
-    if (stored->mv_size < KEYS_APIKEY_BYTES)
-        return E_CORRUPT;
-    memcpy(out->scope.id, bytes, SCOPE_BYTES);
-    out->created_ms = bytes_get_u64(bytes + SCOPE_BYTES);
-    out->index = bytes_get_u64(bytes + SCOPE_BYTES + 8);
-    out->name = slice_of(bytes + KEYS_APIKEY_BYTES, stored->mv_size - KEYS_APIKEY_BYTES);
-    return 0;
-}
-
-int apikey_put(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-               const struct apikey_view *key)
-{
-    uint8_t bytes[KEYS_APIKEY_BYTES + LIMIT_APIKEY_NAME_BYTES];
-    MDB_val where = {SHA256_BYTES, (void *)hash};
-    MDB_val stored = {KEYS_APIKEY_BYTES + key->name.len, bytes};
-
-    CHECK(key->name.len <= LIMIT_APIKEY_NAME_BYTES);
-    memcpy(bytes, key->scope.id, SCOPE_BYTES);
-    bytes_put_u64(bytes + SCOPE_BYTES, key->created_ms);
-    bytes_put_u64(bytes + SCOPE_BYTES + 8, key->index);
-    if (key->name.len > 0)
-        memcpy(bytes + KEYS_APIKEY_BYTES, key->name.data, key->name.len);
-    return map_put(txn, apikeys, &where, &stored, MDB_NOOVERWRITE);
-}
-
-int apikey_find(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-                struct apikey_view *out)
-{
-    MDB_val key = {SHA256_BYTES, (void *)hash};
-    MDB_val stored;
-
-    int error = map_error_of(mdb_get(txn, apikeys, &key, &stored));
-    return error != 0 ? error : apikey_view_of(&stored, out);
-}
-
-/* Moves the cursor to the first key after `after`. */
-static int apikey_seek(MDB_cursor *cursor, const uint8_t *after, MDB_val *key, MDB_val *stored)
-{
-    if (after == NULL)
-        return map_error_of(mdb_cursor_get(cursor, key, stored, MDB_FIRST));
-    *key = (MDB_val){SHA256_BYTES, (void *)after};
-    int error = map_error_of(mdb_cursor_get(cursor, key, stored, MDB_SET_RANGE));
-    if (error == 0 && key->mv_size == SHA256_BYTES &&
-        memcmp(key->mv_data, after, SHA256_BYTES) == 0)
-        error = map_error_of(mdb_cursor_get(cursor, key, stored, MDB_NEXT));
-    return error;
-}
-
-int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after, apikey_visit_fn *visit,
-                void *arg)
-{
-    MDB_cursor *cursor;
-    MDB_val key;
-    MDB_val stored;
-    bool more = true;
-
-    int error = map_error_of(mdb_cursor_open(txn, apikeys, &cursor));
-    if (error != 0)
-        return error;
-    error = apikey_seek(cursor, after, &key, &stored);
-    while (error == 0 && more) {
-        struct apikey_view view;
-        error = key.mv_size == SHA256_BYTES ? apikey_view_of(&stored, &view) : E_CORRUPT;
-        if (error == 0)
-            more = visit(key.mv_data, &view, arg);
-        if (error == 0 && more)
-            error = map_error_of(mdb_cursor_get(cursor, &key, &stored, MDB_NEXT));
-    }
-    mdb_cursor_close(cursor);
-    return error == E_NOT_FOUND ? 0 : error;
 }

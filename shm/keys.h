@@ -9,7 +9,7 @@
  *     keyed     see procs/worker/keyed.h (only for the writer)
  *     refusals  see procs/worker/outcomes.h (only for the writer)
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
- *     apikeys   sha256(32)                  -> scope(16) created_ms(8) index(8) name
+ *     apikeys   and their indexes, see shm/apikeys.h
  *     doomed    scope(16)                   -> index(8) stamp_ms(8) steps(8) is_empty(8)
  *               scopes of deleted API keys, see procs/worker/deleted_scopes.h (only for the writer)
  *     atomics   scope(16) key               -> index(8) number(8)
@@ -41,6 +41,10 @@ enum map_database {
     MAP_KEYED,
     MAP_VALUES_DB,
     MAP_APIKEYS,
+    MAP_KEY_ORDER,
+    MAP_SCOPE_KEYS,
+    MAP_KEY_EXPIRY,
+    MAP_KEYLESS,
     MAP_DOOMED,
     MAP_ATOMICS,
     MAP_LOCKS,
@@ -130,23 +134,5 @@ int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct
                 struct slice after, atomic_visit_fn *visit, void *arg);
 int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
                const struct atomic_view *atomic); /* for the writer; E_IO, E_CORRUPT, logged */
-
-struct apikey_view {
-    struct scope scope;
-    uint64_t created_ms, index;
-    struct slice name; /* borrowed */
-};
-int apikey_find(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-                struct apikey_view *out); /* E_NOT_FOUND, E_IO, E_CORRUPT */
-/* For the writer. Returns E_EXISTS, and changes nothing, if a key with this hash exists. Also
- * returns E_IO or E_CORRUPT, logged. */
-int apikey_put(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
-               const struct apikey_view *key);
-/* Visits the API keys in the order of their hashes, from the first one after `after` (NULL: from
- * the beginning), until visit returns false. Returns E_IO or E_CORRUPT. */
-typedef bool apikey_visit_fn(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
-                             void *arg);
-int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after, apikey_visit_fn *visit,
-                void *arg);
 
 #endif

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "ipc/worker_gateway.h"
+#include "procs/gateway/calls/polls.h"
 #include "procs/gateway/events_link.h"
 #include "procs/gateway/gateway.h"
 #include "procs/gateway/watch/feed.h"
@@ -32,17 +33,23 @@ static uint64_t audience_now(void *arg)
 
 /* ---- API keys -------------------------------------------------------------------------------- */
 
+struct audience_look {
+    const struct board *board;
+    struct subscriber_keys *keys;
+};
+
 static int audience_find_keys(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct subscriber_keys *keys = arg;
+    const struct audience_look *look = arg;
+    struct subscriber_keys *keys = look->keys;
     struct subscriber_key *key;
     uint64_t until_ns = clock_boot_ns() + STEP_NS;
     for (unsigned i = 1; (key = subscriber_keys_next(keys)) != NULL; i++) {
         struct identity who;
-        int error = auth_find_apikey(map, txn, key->hash, &who);
+        int error = auth_find_apikey(look->board, map, txn, key->hash, &who);
         if (error == E_NOT_FOUND)
             subscriber_key_set_gone(keys, key);
-        else if (error != 0)
+        else if (error != 0 && error != E_BUSY) /* the log will say when such a key expires */
             return error;
         if (i % AUDIENCE_LOOK_KEYS == 0 && clock_boot_ns() >= until_ns)
             break;
@@ -65,11 +72,23 @@ static bool audience_look_at_keys(void *arg, struct subscriber_keys *keys)
         subscriber_keys_begin_round(keys);
     }
     if (read_now(request_reads(shared, PROC_STORAGE), READ_AT_INDEX, shown_index,
-                 audience_find_keys, keys) != 0)
+                 audience_find_keys, &(struct audience_look){shared->board, keys}) != 0)
         keys->is_looking = false; /* the next round checks all keys */
     else if (!keys->is_looking)
         audience->keys_index = audience->keys_round_index;
     return keys->is_looking;
+}
+
+static void audiences_on_waiting_timer(void *arg)
+{
+    struct gateway *gateway = arg;
+    struct request_shared *shared = &gateway->shared;
+    if (audience_look_at_keys(&gateway->audiences.waiting, &shared->waiting_keys) ||
+        LIST_EMPTY(&shared->waiting_keys.gone))
+        return;
+    for (unsigned i = 0; i < POPS_KINDS; i++)
+        pops_end_left(shared->pops[i], request_key_has_ended);
+    polls_end(shared->polls, request_key_has_ended);
 }
 
 /* ---- watchers and their feeds ---------------------------------------------------------------- */
@@ -125,6 +144,10 @@ static void audiences_on_timer(void *arg)
 void audiences_end_turn(struct gateway *gateway)
 {
     struct timer *timer = &gateway->audiences.timer;
+    const struct subscriber_keys *keys = &gateway->shared.waiting_keys;
+    if (keys->count > 0)
+        timer_set_by(&gateway->audiences.waiting_timer,
+                     keys->is_looking ? 0 : clock_boot_ns() + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
         timer_set_by(timer, subscribers_due_ns(gateway->shared.subscribers[i]));
         if (gateway->shared.feeds[i] != NULL)
@@ -183,6 +206,9 @@ void audiences_open(struct gateway *gateway)
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         audience_open(gateway, worker);
     timers_add(gateway->timers, &gateway->audiences.timer, audiences_on_timer, gateway);
+    gateway->audiences.waiting = (struct audience){.gateway = gateway};
+    timers_add(gateway->timers, &gateway->audiences.waiting_timer, audiences_on_waiting_timer,
+               gateway);
 }
 
 void audiences_stop(struct gateway *gateway)

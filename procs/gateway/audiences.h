@@ -20,6 +20,8 @@ struct audience {
 struct audiences {
     struct audience of[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
     struct timer timer;
+    struct audience waiting; /* long polls and waiters, which also end with their API key */
+    struct timer waiting_timer;
 };
 
 /* Makes the subscribers and feeds of gateway->shared. Ends the process if the node's subscribers

@@ -215,7 +215,7 @@ static void gateway_on_sweep(void *arg)
     struct gateway *gateway = arg;
     for (unsigned i = 0; i < POPS_KINDS; i++)
         pops_end_left(gateway->shared.pops[i], request_client_has_left);
-    polls_end_left(gateway->shared.polls);
+    polls_end(gateway->shared.polls, request_client_has_left);
 }
 
 static void gateway_open_http(struct gateway *gateway)
@@ -332,6 +332,7 @@ static void gateway_open_tables(struct gateway *gateway)
     gateway->shared.uploads = uploads_new(gateway->shared.inflight, &writes);
     for (pops.kind = 0; pops.kind < POPS_KINDS; pops.kind++)
         gateway->shared.pops[pops.kind] = pops_new(&pops);
+    gateway->shared.key_uses.inflight = gateway->shared.inflight;
     gateway->shared.returns.inflight = gateway->shared.inflight;
     gateway->shared.returns.patience_ms = gateway->process.config.limits.request_timeout_ms;
     asks_init(&gateway->shared.asks, &asks);

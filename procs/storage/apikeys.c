@@ -1,43 +1,310 @@
-/* apikeys.c - creates and deletes API keys. A deleted key is invalid at once, and its data is
- * removed in steps. Only the SHA-256 of a key is stored. */
+/* apikeys.c - the commands that create and end API keys. A deleted key is invalid at once, and its
+ * data is removed in steps. Only the SHA-256 of a key is stored.
+ *
+ * The functions that do the work return a client's mistake like any error. apikeys_end turns it
+ * into the result of the command. */
+#include <string.h>
+
 #include "base/error.h"
 #include "procs/storage/storage.h"
 #include "shm/map_write.h"
 
-static int apikeys_create(struct storage *storage, const struct worker_turn *turn,
-                          struct command *command, struct worker_result *result)
-{
-    const struct apikey_view key = {.scope = command->scope,
-                                    .created_ms = command->created_ms,
-                                    .index = turn->index,
-                                    .name = command->key};
+#define APIKEYS_STEP_KEYS 256 /* that one command indexes, or removes after their deadline */
 
-    int error = apikey_put(turn->txn, storage->apikeys, command->value.data, &key);
-    if (error == E_EXISTS) {
+static int apikeys_end(struct storage *storage, const struct worker_turn *turn, int error,
+                       struct worker_result *result)
+{
+    switch (error) {
+    case E_EXISTS:
         result->error = E_CONFLICT;
         return 0;
+    case E_NOT_FOUND:
+    case E_CONFLICT:
+    case E_NOT_INDEXED:
+        result->error = error;
+        return 0;
+    default:
+        return error != 0 ? error : keyring_plan(&storage->keys, turn->txn);
     }
-    return error;
+}
+
+static bool apikeys_have_indexes(const struct worker_turn *turn)
+{
+    return turn->level >= command_level(COMMAND_APIKEY_INDEX);
+}
+
+/* ---- what a command names -------------------------------------------------------------------- */
+
+static int apikeys_check_alive(struct storage *storage, const struct worker_turn *turn,
+                               const struct scope *scope)
+{
+    int error = deleted_scopes_check(&storage->deleted_scopes, turn->txn, scope);
+    return error == E_SCOPE_GONE ? E_NOT_FOUND : error;
+}
+
+static int apikeys_find(struct storage *storage, const struct worker_turn *turn, struct slice id,
+                        struct apikey_view *out)
+{
+    if (id.len != TOKEN_ID_BYTES)
+        return E_NOT_FOUND;
+    int error = apikey_find_id(turn->txn, storage->keys.apikeys, id.data, out);
+    return error != 0 ? error : apikeys_check_alive(storage, turn, &out->scope);
+}
+
+static int apikeys_check_scope(struct storage *storage, const struct worker_turn *turn,
+                               const struct scope *scope)
+{
+    const struct keyring *ring = &storage->keys;
+    struct apikey_view found;
+    bool is_indexed;
+
+    int error = apikey_find_in_scope(turn->txn, ring->scope_keys, scope, NULL, &found.id);
+    if (error == E_NOT_FOUND)
+        error = apikey_find_keyless(turn->txn, ring->keyless, scope, &found);
+    if (error != E_NOT_FOUND)
+        return error != 0 ? error : apikeys_check_alive(storage, turn, scope);
+    error = apikey_all_are_indexed(turn->txn, ring->apikeys, ring->scope_keys, &is_indexed);
+    if (error != 0)
+        return error;
+    return is_indexed ? E_NOT_FOUND : E_NOT_INDEXED;
+}
+
+/* A key that is not indexed yet must be the only one of its scope. So this indexes the key before
+ * the caller adds another one. */
+int apikeys_find_scope(struct storage *storage, const struct worker_turn *turn, struct slice target,
+                       struct scope *out)
+{
+    struct apikey_view key;
+
+    if (target.len == SCOPE_BYTES) {
+        memcpy(out, target.data, SCOPE_BYTES);
+        return apikeys_check_scope(storage, turn, out);
+    }
+    int error = apikeys_find(storage, turn, target, &key);
+    if (error != 0)
+        return error;
+    *out = key.scope;
+    return keyring_index(&storage->keys, turn->txn, &key);
+}
+
+/* ---- new keys -------------------------------------------------------------------------------- */
+
+static int apikeys_store(struct storage *storage, const struct worker_turn *turn,
+                         const struct command *command, struct apikey_view *key)
+{
+    key->created_ms = command->created_ms;
+    key->index = turn->index;
+    memcpy(key->hash, command->value.data, SHA256_BYTES);
+    if (apikeys_have_indexes(turn))
+        return keyring_add(&storage->keys, turn->txn, key);
+    return apikey_put(turn->txn, storage->keys.apikeys, key->hash, key);
+}
+
+/* APIKEY_CREATE is an APIKEY_ADD whose other operands are zero. */
+static int apikeys_add(struct storage *storage, const struct worker_turn *turn,
+                       struct command *command, struct worker_result *result)
+{
+    struct apikey_view key = {.scope = command->scope,
+                              .name = command->key,
+                              .prefix = command->prefix,
+                              .withheld = (uint32_t)command->withheld};
+    int error = 0;
+
+    if (command->ttl_ms > 0) {
+        key.deadline_ms = turn->stamp_ms + command->ttl_ms;
+        key.expires_ms = command->created_ms + command->ttl_ms;
+    }
+    if (command->target.len > 0)
+        error = apikeys_find_scope(storage, turn, command->target, &key.scope);
+    if (error == 0)
+        error = apikeys_store(storage, turn, command, &key);
+    return apikeys_end(storage, turn, error, result);
+}
+
+static int apikeys_store_alias(struct storage *storage, const struct worker_turn *turn,
+                               const struct command *command, const struct apikey_view *parent)
+{
+    struct apikey_view alias = *parent;
+    struct apikey_aliases others;
+
+    int error =
+        apikey_aliases(turn->txn, storage->keys.scope_keys, &parent->scope, &parent->id, &others);
+    if (error != 0)
+        return error;
+    if (others.count == LIMIT_APIKEY_ALIASES || token_id_is_set(&parent->parent))
+        return E_CONFLICT;
+    alias.parent = parent->id;
+    alias.used_ms = 0;
+    error = apikeys_store(storage, turn, command, &alias);
+    return error != 0 ? error : keyring_index(&storage->keys, turn->txn, parent);
+}
+
+static int apikeys_alias(struct storage *storage, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    struct apikey_view parent;
+
+    int error = apikeys_find(storage, turn, command->target, &parent);
+    if (error == 0)
+        error = apikeys_store_alias(storage, turn, command, &parent);
+    return apikeys_end(storage, turn, error, result);
+}
+
+/* ---- the end of keys ------------------------------------------------------------------------- */
+
+static int apikeys_revoke(struct storage *storage, const struct worker_turn *turn,
+                          struct command *command, struct worker_result *result)
+{
+    struct apikey_view key;
+    unsigned removed = 0;
+
+    int error = apikeys_find(storage, turn, command->target, &key);
+    if (error == 0 && command->expected.len > 0 &&
+        !slice_equal(command->expected, slice_of(&key.parent, TOKEN_ID_BYTES)))
+        error = E_NOT_FOUND;
+    if (error == 0)
+        error = keyring_remove(&storage->keys, turn->txn, &key, &removed);
+    return apikeys_end(storage, turn, error, result);
+}
+
+/* The tombstone ends all keys of the scope at once, however many there are. */
+static int apikeys_delete_scope(struct storage *storage, const struct worker_turn *turn,
+                                const struct command *command, const struct scope *scope,
+                                const struct token_id *named)
+{
+    struct token_id other;
+
+    int error = apikey_find_in_scope(turn->txn, storage->keys.scope_keys, scope, named, &other);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    if (error == 0 && !command->is_forced)
+        return E_CONFLICT;
+    return deleted_scopes_add(&storage->deleted_scopes, turn->txn, scope, turn->index,
+                              turn->stamp_ms);
+}
+
+static int apikeys_delete_key(struct storage *storage, const struct worker_turn *turn,
+                              const struct command *command, struct apikey_view *key)
+{
+    unsigned removed = 0;
+
+    key->name = slice_text(""); /* it would not survive the next write, and nobody will see it */
+    int error = apikeys_delete_scope(storage, turn, command, &key->scope, &key->id);
+    if (error != 0)
+        return error;
+    if (apikeys_have_indexes(turn))
+        return keyring_remove(&storage->keys, turn->txn, key, &removed);
+    return map_delete(turn->txn, storage->keys.apikeys, &(MDB_val){SHA256_BYTES, key->hash});
 }
 
 static int apikeys_delete(struct storage *storage, const struct worker_turn *turn,
                           struct command *command, struct worker_result *result)
 {
-    MDB_val key = {command->value.len, (void *)command->value.data};
-    struct apikey_view view;
+    struct apikey_view key;
 
-    int error = apikey_find(turn->txn, storage->apikeys, command->value.data, &view);
-    if (error == E_NOT_FOUND) {
-        result->error = E_NOT_FOUND;
-        return 0;
+    int error = apikey_find(turn->txn, storage->keys.apikeys, command->value.data, &key);
+    if (error == 0 && apikeys_have_indexes(turn))
+        error = apikeys_check_alive(storage, turn, &key.scope);
+    if (error == 0)
+        error = apikeys_delete_key(storage, turn, command, &key);
+    return apikeys_end(storage, turn, error, result);
+}
+
+static int apikeys_remove(struct storage *storage, const struct worker_turn *turn,
+                          struct command *command, struct worker_result *result)
+{
+    struct apikey_view key;
+    int error;
+
+    if (command->target.len == SCOPE_BYTES) {
+        error = apikeys_find_scope(storage, turn, command->target, &key.scope);
+        if (error == 0)
+            error = apikeys_delete_scope(storage, turn, command, &key.scope, NULL);
+    } else {
+        error = apikeys_find(storage, turn, command->target, &key);
+        if (error == 0)
+            error = apikeys_delete_key(storage, turn, command, &key);
     }
-    if (error != 0)
-        return error;
-    error = map_delete(turn->txn, storage->apikeys, &key);
-    if (error != 0)
-        return error;
-    return deleted_scopes_add(&storage->deleted_scopes, turn->txn, &view.scope, turn->index,
-                              turn->stamp_ms);
+    return apikeys_end(storage, turn, error, result);
+}
+
+/* ---- commands that no client sends ----------------------------------------------------------- */
+
+static int apikeys_used(struct storage *storage, const struct worker_turn *turn,
+                        struct command *command, struct worker_result *result)
+{
+    const struct token_id *ids = command->value.data;
+
+    (void)result;
+    for (size_t i = 0; i < command->value.len / TOKEN_ID_BYTES; i++) {
+        struct apikey_view key;
+        int error = apikey_find_id(turn->txn, storage->keys.apikeys, &ids[i], &key);
+        if (error == 0 && key.used_ms != command->created_ms) {
+            key.used_ms = command->created_ms;
+            error = keyring_update(&storage->keys, turn->txn, &key);
+        }
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+    }
+    return 0;
+}
+
+static int apikeys_expire(struct storage *storage, const struct worker_turn *turn,
+                          struct command *command, struct worker_result *result)
+{
+    unsigned removed = 0;
+    int error = 0;
+
+    (void)command;
+    storage->keys.sweeps++;
+    while (error == 0 && removed < APIKEYS_STEP_KEYS) {
+        struct apikey_view key;
+        error = keyring_find_expiring(&storage->keys, turn->txn, &key);
+        if (error != 0 || key.deadline_ms > turn->stamp_ms)
+            break;
+        error = keyring_remove(&storage->keys, turn->txn, &key, &removed);
+    }
+    result->detail = number_format((int64_t)removed, storage->detail);
+    return apikeys_end(storage, turn, error == E_NOT_FOUND ? 0 : error, result);
+}
+
+struct apikeys_step {
+    struct apikey_view keys[APIKEYS_STEP_KEYS];
+    unsigned count;
+};
+
+static bool apikeys_collect(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
+                            void *arg)
+{
+    struct apikeys_step *step = arg;
+
+    (void)hash;
+    step->keys[step->count++] = *key;
+    return step->count < APIKEYS_STEP_KEYS;
+}
+
+static int apikeys_index(struct storage *storage, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    struct keyring *ring = &storage->keys;
+    struct apikeys_step step = {0};
+
+    ring->sweeps++;
+    int error = apikey_scan(turn->txn, ring->apikeys, command->value.data, apikeys_collect, &step);
+    for (unsigned i = 0; error == 0 && i < step.count; i++)
+        error = keyring_index(ring, turn->txn, &step.keys[i]);
+    memcpy(ring->indexed_hash, step.keys[APIKEYS_STEP_KEYS - 1].hash, SHA256_BYTES);
+    return apikeys_end(storage, turn, error, result);
+}
+
+uint64_t apikeys_next_sweep(const void *keyring, struct command *command)
+{
+    const struct keyring *ring = keyring;
+
+    *command = (struct command){.operation =
+                                    ring->is_indexed ? COMMAND_APIKEY_EXPIRE : COMMAND_APIKEY_INDEX,
+                                .value = slice_of(ring->indexed_hash, SHA256_BYTES)};
+    return ring->is_indexed ? ring->deadline_ms : 0;
 }
 
 /* The result says how much was removed, so that the state hash tells nodes that differ. */
@@ -58,7 +325,14 @@ static int apikeys_purge(struct storage *storage, const struct worker_turn *turn
 }
 
 const struct storage_command apikeys_commands[] = {
-    {COMMAND_APIKEY_CREATE, apikeys_create},
+    {COMMAND_APIKEY_CREATE, apikeys_add},
+    {COMMAND_APIKEY_ADD, apikeys_add},
+    {COMMAND_APIKEY_ALIAS, apikeys_alias},
+    {COMMAND_APIKEY_REVOKE, apikeys_revoke},
+    {COMMAND_APIKEY_REMOVE, apikeys_remove},
+    {COMMAND_APIKEY_USED, apikeys_used},
+    {COMMAND_APIKEY_INDEX, apikeys_index},
+    {COMMAND_APIKEY_EXPIRE, apikeys_expire},
     {COMMAND_APIKEY_DELETE, apikeys_delete},
     {COMMAND_SCOPE_PURGE, apikeys_purge},
     {0, NULL},

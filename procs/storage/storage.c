@@ -13,6 +13,8 @@ static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scop
     if (error == 0)
         error = locks_remove_some(storage, txn, scope, step, is_empty);
     if (error == 0 && *is_empty)
+        error = keyring_remove_some(&storage->keys, txn, scope, step, is_empty);
+    if (error == 0 && *is_empty)
         error = deleted_scopes_remove_keys(txn, storage->values, scope, step, is_empty);
     if (error == 0 && *is_empty)
         error = deleted_scopes_remove_keys(txn, storage->atomics, scope, step, is_empty);
@@ -26,8 +28,9 @@ int storage_load(void *arg, const struct map *map, MDB_txn *txn)
     storage_free(storage);
     storage->values = map_database(map, MAP_VALUES_DB);
     storage->atomics = map_database(map, MAP_ATOMICS);
-    storage->apikeys = map_database(map, MAP_APIKEYS);
     int error = locks_load(storage, map, txn);
+    if (error == 0)
+        error = keyring_load(&storage->keys, map, txn);
     if (error != 0)
         return error;
     return deleted_scopes_load(&storage->deleted_scopes, map, txn, storage_remove_some, storage);
@@ -66,6 +69,12 @@ static bool storage_needs_live_scope(enum command_operation operation)
 {
     switch (operation) {
     case COMMAND_APIKEY_DELETE:
+    case COMMAND_APIKEY_ALIAS:
+    case COMMAND_APIKEY_REVOKE:
+    case COMMAND_APIKEY_REMOVE:
+    case COMMAND_APIKEY_USED:
+    case COMMAND_APIKEY_INDEX:
+    case COMMAND_APIKEY_EXPIRE:
     case COMMAND_SCOPE_PURGE:
     case COMMAND_LOCK_CANCEL:
     case COMMAND_LOCK_WAIT_RENEW:

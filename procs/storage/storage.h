@@ -9,6 +9,7 @@
 #define INSI_PROCS_STORAGE_H
 
 #include "base/buf.h"
+#include "procs/storage/keyring.h"
 #include "procs/worker/deleted_scopes.h"
 #include "procs/worker/ledger.h"
 #include "procs/worker/number.h"
@@ -16,7 +17,8 @@
 #include "procs/worker/worker.h"
 
 struct storage {
-    MDB_dbi values, atomics, apikeys;
+    MDB_dbi values, atomics;
+    struct keyring keys;
     struct deleted_scopes deleted_scopes;
     char detail[NUMBER_TEXT_BYTES]; /* memory for the detail of the last result */
 
@@ -54,6 +56,12 @@ extern const struct storage_command limits_commands[];
 /* Refuses a VALUE_BATCH_SET unless the scope has room for what it leaves in the end. */
 int limits_admit_batch(const struct storage *storage, const struct worker_turn *turn,
                        const struct command *command, struct worker_result *result);
+
+/* apikeys.c */
+uint64_t apikeys_next_sweep(const void *keyring, struct command *command); /* of a sweeper_job */
+/* From level 2 on: finds the scope that a command's target names. E_NOT_FOUND, E_NOT_INDEXED. */
+int apikeys_find_scope(struct storage *storage, const struct worker_turn *turn, struct slice target,
+                       struct scope *out);
 
 /* locks.c */
 int locks_load(struct storage *storage, const struct map *map, MDB_txn *txn);

@@ -6,12 +6,14 @@
 #include "procs/worker/map_room.h"
 #include "procs/worker/sweeper.h"
 
+#define STORAGE_KEYS_PAUSE_MS 5
 #define STORAGE_WAKE_PAUSE_MS 1
 #define STORAGE_LEASE_LATE_MS 1000 /* a new leader may be late, and renewals with it */
 
 static struct storage storage;
 static struct purger purger;
 static struct sweeper waker;
+static struct sweeper key_sweeper;
 
 /* At the very time at which locks end, because somebody may wait for one. Also when waiters have to
  * leave, because their gateway has died. */
@@ -29,6 +31,7 @@ static void storage_on_committed(void *arg, struct worker *worker)
 {
     (void)arg;
     purger_on_committed(&purger, worker);
+    sweeper_on_committed(&key_sweeper, worker);
     sweeper_on_committed(&waker, worker);
 }
 
@@ -36,6 +39,7 @@ static void storage_on_role_changed(void *arg, struct worker *worker)
 {
     (void)arg;
     purger_on_role_changed(&purger, worker);
+    sweeper_on_role_changed(&key_sweeper, worker);
     sweeper_on_role_changed(&waker, worker);
 }
 
@@ -55,6 +59,8 @@ int main(int argc, char **argv)
     };
 
     purger_init(&purger, &storage.deleted_scopes);
+    sweeper_init(&key_sweeper, &(struct sweeper_job){apikeys_next_sweep, &storage.keys,
+                                                     &storage.keys.sweeps, STORAGE_KEYS_PAUSE_MS});
     sweeper_init(&waker, &(struct sweeper_job){storage_next_wake, &storage, &storage.lock_wakings,
                                                STORAGE_WAKE_PAUSE_MS});
     worker_run(&kind, argc, argv);

@@ -328,6 +328,11 @@ int worker_propose_to_all(struct worker *worker, struct slice command)
     return stream_propose(worker, &msg);
 }
 
+uint32_t worker_level(const struct worker *worker)
+{
+    return worker->applier.level;
+}
+
 bool worker_is_leader(const struct worker *worker)
 {
     return worker->is_leader;

@@ -40,7 +40,8 @@ static void sweeper_drive(struct sweeper *sweeper)
 
     sweeper_note_done(sweeper, now_ns);
     uint64_t due_ms = sweeper->job.next(sweeper->job.state, &command);
-    if (!worker_is_leader(sweeper->worker) || due_ms == UINT64_MAX) {
+    if (!worker_is_leader(sweeper->worker) || due_ms == UINT64_MAX ||
+        command_level((int)command.operation) > worker_level(sweeper->worker)) {
         sweeper->is_in_flight = false;
         loop_timer_clear(loop, &sweeper->timer);
         return;

@@ -25,6 +25,7 @@ int worker_propose(struct worker *worker, struct slice command);
 int worker_propose_to_all(struct worker *worker, struct slice command);
 
 bool worker_is_leader(const struct worker *worker); /* as this node's raft process last reported */
+uint32_t worker_level(const struct worker *worker); /* the cluster's, as far as it has applied */
 /* The current time, once it is known. */
 uint64_t worker_cluster_time_ms(const struct worker *worker);
 bool worker_has_cluster_time(const struct worker *worker);

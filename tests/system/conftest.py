@@ -5,6 +5,7 @@ import pytest
 from harness import binaries, scratch
 from harness.client import Client
 from harness.cluster import Cluster
+from harness.tenants import Tenant
 from insic_tool import Tool
 
 FAILED = pytest.StashKey()
@@ -128,6 +129,13 @@ def root(shared):
     client = shared.root()
     yield client
     client.close()
+
+
+@pytest.fixture
+def tenant(shared):
+    """A scope of the shared node, to make more keys for."""
+    with Tenant(shared) as made:
+        yield made
 
 
 @pytest.fixture(scope="session")

@@ -11,6 +11,7 @@ from insic_tool import Tool
 DOCUMENT = os.path.join(binaries.SOURCE, "docs/insic.md")
 KEY = re.compile(r"insi_[A-Za-z0-9_-]{43}")
 MASKS = [  # what differs from run to run
+    (r"key_[0-9a-f]{24}", "<id>"),
     (r"[0-9a-f]{32}", "<scope>"),
     (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", "<time>"),
     (r"uptime: \S+", "uptime: <uptime>"),

@@ -151,8 +151,10 @@ def test_half_a_command_shows_the_other_halves(insic, arguments):
     assert (run.status, run.out) == (2, b"")
     assert run.error == (
         "Error: 'api' needs a subcommand\n"
-        "Usage: insic --root api add <name>\n"
-        "       insic --root api delete <key>\n"
+        "Usage: insic --root api add <name> [--scope ID] [--rights read] [--prefix a/] "
+        "[--expires-in 24h]\n"
+        "       insic --root api revoke <key>\n"
+        "       insic --root api delete <key> [--data]\n"
         "       insic --root api list\n"
         "       insic api verify <key>\n"
     )
@@ -241,8 +243,10 @@ COMMANDS = {
     "watch": "watch <prefix> [--after N] [--of cache] [--exact] [-- command]...",
     "transaction": "transaction <calls>",
     "ping": "ping",
-    "api add": "--root api add <name>",
-    "api delete": "--root api delete <key>",
+    "api add": "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]",
+    "api revoke": "--root api revoke <key>",
+    "alias delete": "alias delete <alias>",
+    "api delete": "--root api delete <key> [--data]",
     "api list": "--root api list",
     "api verify": "api verify <key>",
     "cluster": "--root cluster [--watch]",
@@ -277,7 +281,7 @@ def test_help_of_a_command_shows_its_usage(insic, command):
 def test_help_of_half_a_command(insic):
     for how in (["help", "api"], ["api", "--help"]):
         run = insic(*how)
-        assert run.status == 0 and run.text.startswith("Usage: insic --root api add <name>\n")
+        assert run.status == 0 and run.text.startswith(f"Usage: insic {COMMANDS['api add']}\n")
 
 
 def test_version(insic):

@@ -75,7 +75,12 @@ void call_watch_begun(struct request *request, struct subscriber *subscriber);
 /* api_keys.c */
 void call_admin_create(struct request *request);
 void call_admin_created(struct request *request, const struct inflight_outcome *outcome);
+void call_admin_revoke(struct request *request);
 void call_admin_delete(struct request *request);
+void call_alias_create(struct request *request);
+void call_alias_created(struct request *request, const struct inflight_outcome *outcome);
+int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
+void call_alias_delete(struct request *request);
 
 /* api_key_list.c */
 int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);

@@ -7,36 +7,29 @@
 #include "base/check.h"
 
 #define KEY_LIST_FIRST 16
-#define KEY_LIST_NAMES_BYTES (1u << 30)
 #define KEY_LIST_SORTED 64 /* rows that one call of key_list_sort puts in their place */
 
-static int key_order(const struct key_place *a, const struct key_place *b)
+static bool key_is_before(const struct apikey_place *a, const struct apikey_place *b)
 {
     if (a->created_ms != b->created_ms)
-        return a->created_ms < b->created_ms ? -1 : 1;
-    return memcmp(a->scope.id, b->scope.id, SCOPE_BYTES);
+        return a->created_ms < b->created_ms;
+    int order = memcmp(&a->scope, &b->scope, SCOPE_BYTES);
+    return (order != 0 ? order : memcmp(&a->id, &b->id, TOKEN_ID_BYTES)) < 0;
 }
 
-static bool key_is_before(const struct key_row *a, const struct key_row *b)
-{
-    return key_order(&a->place, &b->place) < 0;
-}
-
-void key_list_init(struct key_list *list, const struct key_place *after, unsigned limit)
+void key_list_init(struct key_list *list, const struct apikey_place *after, unsigned limit)
 {
     *list = (struct key_list){.after = *after, .limit = limit};
-    buf_init(&list->names, KEY_LIST_NAMES_BYTES);
 }
 
 void key_list_fini(struct key_list *list)
 {
-    free(list->rows);
-    list->rows = NULL;
-    buf_fini(&list->names);
+    free(list->places);
+    list->places = NULL;
 }
 
 /* Puts a row where it belongs in a heap of `count` rows whose top is free. */
-static void key_heap_sink(struct key_row *heap, unsigned count, struct key_row row)
+static void key_heap_sink(struct apikey_place *heap, unsigned count, struct apikey_place row)
 {
     unsigned at = 0;
     for (;;) {
@@ -51,7 +44,7 @@ static void key_heap_sink(struct key_row *heap, unsigned count, struct key_row r
     heap[at] = row;
 }
 
-static void key_heap_rise(struct key_row *heap, unsigned at, struct key_row row)
+static void key_heap_rise(struct apikey_place *heap, unsigned at, struct apikey_place row)
 {
     while (at > 0 && key_is_before(&heap[(at - 1) / 2], &row)) {
         heap[at] = heap[(at - 1) / 2];
@@ -60,38 +53,31 @@ static void key_heap_rise(struct key_row *heap, unsigned at, struct key_row row)
     heap[at] = row;
 }
 
-int key_list_add(struct key_list *list, const struct apikey_view *key)
+void key_list_add(struct key_list *list, const struct apikey_place *place)
 {
-    struct key_row row = {.place = {key->created_ms, key->scope},
-                          .name_at = (uint32_t)list->names.len,
-                          .name_len = (uint32_t)key->name.len};
-    if (key_order(&row.place, &list->after) <= 0)
-        return 0;
+    if (!key_is_before(&list->after, place))
+        return;
     bool is_full = list->limit > 0 && list->count == list->limit;
     list->is_cut = list->is_cut || is_full;
-    if (is_full && !key_is_before(&row, &list->rows[0]))
-        return 0;
-    int error = buf_append(&list->names, key->name.data, key->name.len);
-    if (error != 0)
-        return error;
+    if (is_full && !key_is_before(place, &list->places[0]))
+        return;
     if (is_full) {
-        key_heap_sink(list->rows, list->count, row);
-        return 0;
+        key_heap_sink(list->places, list->count, *place);
+        return;
     }
     if (list->count == list->room)
-        list->rows = mem_grow(list->rows, &list->room, sizeof(*list->rows), KEY_LIST_FIRST);
-    key_heap_rise(list->rows, list->count++, row);
+        list->places = mem_grow(list->places, &list->room, sizeof(*list->places), KEY_LIST_FIRST);
+    key_heap_rise(list->places, list->count++, *place);
     list->unsorted = list->count;
-    return 0;
 }
 
 bool key_list_sort(struct key_list *list)
 {
     for (unsigned i = 0; i < KEY_LIST_SORTED && list->unsorted > 1; i++) {
-        struct key_row last = list->rows[0];
+        struct apikey_place last = list->places[0];
         list->unsorted--;
-        key_heap_sink(list->rows, list->unsorted, list->rows[list->unsorted]);
-        list->rows[list->unsorted] = last;
+        key_heap_sink(list->places, list->unsorted, list->places[list->unsorted]);
+        list->places[list->unsorted] = last;
     }
     return list->unsorted <= 1;
 }

@@ -157,30 +157,20 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
 
 /* ---- all of them ----------------------------------------------------------------------------- */
 
-static void polls_end(struct polls *polls, bool (*ends)(const struct poll *poll))
+void polls_end(struct polls *polls, bool (*ends)(void *request))
 {
     for (struct poll *poll = TAILQ_FIRST(&polls->waiting), *next; poll != NULL; poll = next) {
         next = TAILQ_NEXT(poll, next);
-        if (!ends(poll))
+        if (!ends(poll->request))
             continue;
         poll->is_over = true;
         poll_wake(poll);
     }
 }
 
-static bool poll_has_left(const struct poll *poll)
+static bool poll_always_ends(void *request)
 {
-    return request_client_has_left(poll->request);
-}
-
-void polls_end_left(struct polls *polls)
-{
-    polls_end(polls, poll_has_left);
-}
-
-static bool poll_always_ends(const struct poll *poll)
-{
-    (void)poll;
+    (void)request;
     return true;
 }
 

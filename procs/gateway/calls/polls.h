@@ -34,8 +34,8 @@ bool poll_waits(struct request *request, const struct poll_finding *found);
 
 /* ---- for the loop ---- */
 
-void polls_end_left(struct polls *polls); /* those whose clients have left */
-void polls_stop(struct polls *polls);     /* all of them, and later ones do not wait */
+void polls_end(struct polls *polls, bool (*ends)(void *request));
+void polls_stop(struct polls *polls); /* all of them, and later ones do not wait */
 void polls_tick(struct polls *polls);
 uint64_t polls_due_ns(const struct polls *polls); /* UINT64_MAX: never */
 

@@ -16,6 +16,7 @@
 /* The columns after the path: method, kind, right; then limiter and worker. */
 #define READS "GET", ROUTE_READ, ROUTE_MAY_READ
 #define WRITES "POST", ROUTE_WRITE, ROUTE_MAY_WRITE
+#define POPS "POST", ROUTE_WRITE, ROUTE_MAY_TAKE
 #define PUBLISHES "POST", ROUTE_WRITE, ROUTE_MAY_PUBLISH
 #define SUBSCRIBES "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_SUBSCRIBE
 #define CHECKS "POST", ROUTE_WRITE, ROUTE_MAY_READ
@@ -127,7 +128,7 @@ const struct route routes_table[] = {
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
      ANSWER(ITS_KEY, NUMBER("new_length"), ITS_INDEX), .write = call_queues_push},
-    {"/queue/pop", WRITES, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
+    {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
      ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .write = call_queues_pop,
      .applied = call_queues_popped,
      .conflict = "a request with the same Idempotency-Key waits instead of this one"},
@@ -158,10 +159,20 @@ const struct route routes_table[] = {
      .write = call_transaction, .ended = call_transaction_ended},
 
     {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .answer = call_system_ping},
+    {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .write = call_alias_create,
+     .applied = call_alias_created, .not_found = "this API key has just ended",
+     .conflict = "this API key has 100 aliases; delete one first"},
+    {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .look = call_alias_list},
+    {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .write = call_alias_delete,
+     .not_found = "this API key has no such alias"},
     {"/admin/api/create", ROOT_WRITES, SYSTEM, .write = call_admin_create,
-     .applied = call_admin_created},
-    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .write = call_admin_delete,
+     .applied = call_admin_created, .not_found = "'scope' names no API key and no scope"},
+    {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .write = call_admin_revoke,
      .not_found = "no such API key"},
+    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .write = call_admin_delete,
+     .not_found = "no such API key or scope",
+     .conflict = "other API keys use this scope: revoke a key to keep the data, or send "
+                 "'data':true to delete the data and all its keys"},
     {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_admin_list, TAKES("limit", "after")},
     {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_cluster_show,
      .asked = call_cluster_shown},
@@ -235,7 +246,8 @@ bool routes_streams_body(struct slice method, struct slice target)
 
 static bool routes_answers_head(const struct route *route)
 {
-    return strcmp(route->method, "GET") == 0 && route->kind != ROUTE_SUBSCRIBE;
+    return strcmp(route->method, "GET") == 0 && route->kind != ROUTE_SUBSCRIBE &&
+           route->kind != ROUTE_WRITE;
 }
 
 static bool routes_method_fits(const struct route *route, struct slice method)

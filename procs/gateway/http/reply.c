@@ -235,6 +235,9 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_UPGRADE_PENDING:
         *message = "some nodes do not know this call yet: upgrade them; nothing was written";
         return REPLY_UPGRADE_PENDING;
+    case E_NOT_INDEXED:
+        *message = "the cluster is still indexing its API keys after the upgrade; try again";
+        return REPLY_UPGRADE_PENDING;
     case E_LEASES_ONLY: /* a node asks so before it knows the cluster's level */
         *message = "this node has just started; try again";
         return REPLY_UPGRADE_PENDING;

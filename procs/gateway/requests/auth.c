@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "shm/apikeys.h"
 
 static const char auth_scheme[] = "Bearer";
 
@@ -63,21 +64,29 @@ void auth_root(const struct auth *auth, struct identity *out)
     out->prefix_len = 0;
 }
 
-int auth_find_apikey(struct map *map, MDB_txn *txn, const uint8_t hash[SHA256_BYTES],
-                     struct identity *out)
+int auth_find_apikey(const struct board *board, struct map *map, MDB_txn *txn,
+                     const uint8_t hash[SHA256_BYTES], struct identity *out)
 {
     struct apikey_view key;
     int error = apikey_find(txn, map_database(map, MAP_APIKEYS), hash, &key);
+    if (error == 0)
+        error = apikey_check_scope(map, txn, &key.scope);
     if (error != 0)
         return error;
-    if (key.name.len > LIMIT_APIKEY_NAME_BYTES)
-        return E_CORRUPT;
+    out->expires = key.deadline_ms != 0;
+    if (out->expires && !board_has_cluster_time(board))
+        return E_BUSY;
+    if (out->expires && board_cluster_time_ms(board) >= key.deadline_ms)
+        return E_NOT_FOUND;
     out->is_root = false;
     out->scope = key.scope;
     memcpy(out->name, key.name.data, key.name.len);
     out->name[key.name.len] = '\0';
     out->name_len = key.name.len;
-    out->rights = TOKEN_ALL_RIGHTS;
-    out->prefix_len = 0;
+    out->rights = TOKEN_ALL_RIGHTS & ~key.withheld;
+    memcpy(out->prefix, key.prefix.data, key.prefix.len);
+    out->prefix_len = key.prefix.len;
+    out->is_alias = token_id_is_set(&key.parent);
+    out->used_ms = key.used_ms;
     return 0;
 }

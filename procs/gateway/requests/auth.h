@@ -11,6 +11,7 @@
 #include <stdbool.h>
 
 #include "base/config.h"
+#include "shm/board.h"
 #include "shm/map.h"
 
 struct auth {
@@ -26,6 +27,9 @@ struct identity {
     unsigned rights;              /* enum token_right */
     char prefix[LIMIT_KEY_BYTES]; /* of all keys and topics that it may use (params.h) */
     size_t prefix_len;
+    bool is_alias;
+    bool expires;
+    uint64_t used_ms; /* as in struct apikey_view */
 };
 
 static inline struct slice auth_prefix(const struct identity *who)
@@ -42,8 +46,9 @@ bool auth_hash_of_header(struct slice header, uint8_t hash[SHA256_BYTES]);
 bool auth_is_root(const struct auth *auth, const uint8_t hash[SHA256_BYTES]);
 void auth_root(const struct auth *auth, struct identity *out);
 
-/* E_NOT_FOUND: the map has no such key in this transaction. E_IO, E_CORRUPT. */
-int auth_find_apikey(struct map *map, MDB_txn *txn, const uint8_t hash[SHA256_BYTES],
-                     struct identity *out);
+/* E_NOT_FOUND: the map has no such key in this transaction, or it has expired. E_BUSY: the key
+ * expires, and this node does not know cluster time yet (I8). E_IO, E_CORRUPT. */
+int auth_find_apikey(const struct board *board, struct map *map, MDB_txn *txn,
+                     const uint8_t hash[SHA256_BYTES], struct identity *out);
 
 #endif

@@ -29,7 +29,8 @@ static int request_look(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
     if (!request_knows_token(request)) {
-        int error = auth_find_apikey(map, txn, request->token_hash, &request->who);
+        int error =
+            auth_find_apikey(request->shared->board, map, txn, request->token_hash, &request->who);
         if (error == E_NOT_FOUND)
             request->verdict = REQUEST_UNKNOWN_TOKEN;
         if (error != 0)
@@ -84,7 +85,18 @@ static int request_decide(struct request *request)
         error = request_read(request, PROC_CACHEQ, request_look_there);
     if (error == 0 && route->kind == ROUTE_SUBSCRIBE && request->verdict == REQUEST_ADMITTED)
         error = request_read(request, request->worker, request_look_at_nothing);
+    if (error == 0 && request->verdict == REQUEST_ADMITTED && request_checks_dead(request))
+        error = request_read(request, PROC_CACHEQ, request_look_at_nothing);
     return error;
+}
+
+/* Whether a verdict that comes from a stale read needs a linearizable one. */
+static bool request_is_in_doubt(const struct request *request)
+{
+    if (request->mode != READ_STALE || request->is_stale)
+        return false;
+    return request->verdict == REQUEST_UNKNOWN_TOKEN ||
+           (request->verdict == REQUEST_ADMITTED && request_needs_fresh_maps(request));
 }
 
 static void request_write(struct request *request)
@@ -97,6 +109,7 @@ static void request_handle(struct request *request)
 {
     if (request->verdict == REQUEST_PAUSED) {
         request_hold(request);
+        request_follow_key(request);
         request->pause(request);
         return;
     }
@@ -122,13 +135,13 @@ void request_run(struct request *request)
     int error;
     for (unsigned tries = 0;; tries++) {
         error = request_decide(request);
-        if (error == 0 && request->verdict == REQUEST_UNKNOWN_TOKEN && !request->is_stale &&
-            request->mode == READ_STALE)
+        if (error == 0 && request_is_in_doubt(request))
             request->mode = READ_LINEARIZABLE;
         else if (error != E_BUSY || tries >= REQUEST_TRIES)
             break;
     }
     if (error == 0) {
+        request_note_key(request);
         request_handle(request);
     } else if (error == E_BUSY) {
         request_wait_to_read(request);

@@ -44,6 +44,7 @@ struct request {
     uint64_t began_ns; /* when it had arrived completely */
     uint8_t token_hash[SHA256_BYTES];
     struct identity who;
+    struct subscriber_key *followed_key; /* in shared->waiting_keys; NULL: none */
     uint64_t deadline_ns;
 
     enum read_mode mode;
@@ -96,6 +97,7 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
 
 /* arg: a request that waits. */
 bool request_client_has_left(void *arg);
+bool request_key_has_ended(void *arg); /* it was deleted or revoked, or has expired */
 
 /* ---- for transactions ---- */
 
@@ -136,6 +138,10 @@ void request_again(struct request *request);
  * then has to call request_resume, but not from within begin. */
 void request_pause(struct request *request, void (*begin)(struct request *request));
 void request_resume(struct request *request);
+
+/* A write to a queue can move items to its `dead` queue, so the token's prefix must cover that one,
+ * whoever has set it. False after a refusal. Other calls always pass. */
+bool request_check_dead(struct request *request, struct slice key);
 
 /* An empty buffer to build an answer in, one at a time. Then call request_reply. */
 struct buf *request_answer(struct request *request);

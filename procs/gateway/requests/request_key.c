@@ -13,8 +13,8 @@
 static bool request_may_have_key(const struct route *route)
 {
     return route->kind == ROUTE_WRITE &&
-           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_PUBLISH ||
-            route->right == ROUTE_BY_CALL);
+           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_TAKE ||
+            route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
 }
 
 static bool request_key_is_valid(struct slice key)
@@ -54,10 +54,13 @@ bool request_take_key(struct request *request)
 }
 
 /* The hash covers scope and path, so the same key means another write in another place. The path
- * ends with a NUL, so no path and key look like another pair. */
+ * ends with a NUL, so no path and key look like another pair.
+ *
+ * It also covers the restrictions of an API key. Only a checksum compares the bodies, so a key could
+ * otherwise get the answer to a request that it may not make. */
 void request_hash_key(const struct request *request, uint8_t out[KEYED_HASH_BYTES])
 {
-    uint8_t bytes[SCOPE_BYTES + 64 + KEY_BYTES_MAX], hash[SHA256_BYTES];
+    uint8_t bytes[SCOPE_BYTES + 64 + KEY_BYTES_MAX + 2 + LIMIT_KEY_BYTES], hash[SHA256_BYTES];
     size_t path_len = strlen(request->route->path) + 1, len = SCOPE_BYTES;
     CHECK(path_len <= 64);
     memcpy(bytes, request->who.scope.id, SCOPE_BYTES);
@@ -65,6 +68,12 @@ void request_hash_key(const struct request *request, uint8_t out[KEYED_HASH_BYTE
     len += path_len;
     memcpy(bytes + len, request->key.data, request->key.len);
     len += request->key.len;
+    if (request->who.rights != TOKEN_ALL_RIGHTS || request->who.prefix_len > 0) {
+        bytes[len++] = '\0';
+        bytes[len++] = (uint8_t)request->who.rights;
+        memcpy(bytes + len, request->who.prefix, request->who.prefix_len);
+        len += request->who.prefix_len;
+    }
     hash_sha256(slice_of(bytes, len), hash);
     memcpy(out, hash, KEYED_HASH_BYTES);
 }

@@ -4,6 +4,7 @@
  *   request_check.c      what is refused before the token is looked up
  *   request_key.c        the idempotency key of a write
  *   request_token.c      the token, its rights, and the rate limit
+ *   request_apikey.c     keys that end, their last use, and dead letters beyond a prefix
  *   request_wait.c       waiting, and the end of it
  *   request_steps.c      handlers that take several steps
  *   request_propose.c    commands, pops that wait, and questions to raft
@@ -34,6 +35,12 @@ bool request_has_token(struct request *request);    /* takes its hash */
 void request_refuse_token(struct request *request); /* it is missing or unknown */
 bool request_knows_token(struct request *request);  /* without a look-up in the map */
 void request_admit(struct request *request);        /* sets the verdict of a valid token */
+
+/* request_apikey.c */
+bool request_needs_fresh_maps(const struct request *request); /* a stale read was not enough */
+bool request_checks_dead(const struct request *request);      /* it will read the map of cacheq */
+void request_note_key(struct request *request);               /* after the reads have succeeded */
+void request_follow_key(struct request *request); /* after request_hold, for a long wait */
 
 /* request_wait.c */
 /* The answer comes later. If the client leaves before, the request leaves the tables. */

@@ -70,7 +70,9 @@ static void request_on_outcome(void *arg, const struct inflight_outcome *outcome
     request->ticket = 0;
     request->upload = NULL;
     request->pop = NULL;
-    if (request->route->ended != NULL) {
+    if (outcome->error == E_QUEUE_EMPTY && request_key_has_ended(request)) {
+        request_refuse_token(request);
+    } else if (request->route->ended != NULL) {
         request->route->ended(request, outcome);
     } else {
         bool is_replay = request_take_replay(outcome, &first, &request->age_ms);
@@ -192,6 +194,7 @@ static void request_wait_in_line(struct request *request, const struct command *
         return;
     request->may_wait = true;
     request_hold(request);
+    request_follow_key(request);
     int error = pop_begin(request->shared->pops[kind], &wish, &request->pop);
     if (error != 0)
         request_refuse_outcome(request, error);

@@ -9,8 +9,10 @@
 #include "procs/gateway/requests/auth.h"
 #include "procs/gateway/requests/read.h"
 #include "procs/gateway/requests/steps.h"
+#include "procs/gateway/subscribers/subscriber_keys.h"
 #include "procs/gateway/subscribers/subscribers.h"
 #include "procs/gateway/writes/inflight.h"
+#include "procs/gateway/writes/key_uses.h"
 #include "procs/gateway/writes/pops.h"
 #include "procs/gateway/writes/returns.h"
 #include "procs/gateway/writes/uploads.h"
@@ -28,6 +30,9 @@ struct request_shared {
     struct board *board;
     struct rate *rate;
     struct auth auth;
+    uint64_t keys_fresh_ns;              /* the map shows all that was revoked before this time */
+    struct subscriber_keys waiting_keys; /* of long polls and waiters (audiences.h) */
+    struct key_uses key_uses;
     struct reads *reads[PROC_WORKER_COUNT]; /* of each worker's map, by PROC_WORKER_SLOT */
     struct inflight *inflight;              /* all writes except pops that wait */
     struct uploads *uploads;                /* large writes, which go in pieces */

@@ -70,16 +70,48 @@ bool request_pass_limiter(struct request *request, enum rate_class class, unsign
     return false;
 }
 
+static unsigned request_needed_rights(enum route_right right)
+{
+    switch (right) {
+    case ROUTE_MAY_READ:
+        return TOKEN_READ;
+    case ROUTE_MAY_WRITE:
+        return TOKEN_WRITE;
+    case ROUTE_MAY_TAKE:
+        return TOKEN_READ | TOKEN_WRITE;
+    case ROUTE_MAY_PUBLISH:
+        return TOKEN_PUBLISH;
+    case ROUTE_MAY_SUBSCRIBE:
+        return TOKEN_SUBSCRIBE;
+    default:
+        return 0;
+    }
+}
+
+static bool request_check_right(struct request *request)
+{
+    const struct identity *who = &request->who;
+    const enum route_right right = request->route->right;
+    unsigned missing = request_needed_rights(right) & ~who->rights;
+    bool is_for_root =
+        right == ROUTE_ROOT || (right == ROUTE_ROOT_OR_ADMIN && request_needs_token(request));
+    if (is_for_root && !who->is_root)
+        request_refuse(request, REPLY_FORBIDDEN, "this call needs the root token");
+    else if (right == ROUTE_MAIN_KEY && (who->is_root || who->is_alias))
+        request_refuse(request, REPLY_FORBIDDEN, "this call needs an API key that is not an alias");
+    else if (missing != 0)
+        request_refuse_about(request, REPLY_FORBIDDEN, "this API key lacks the right '",
+                             slice_text(token_right_name(missing)), "'");
+    else
+        return true;
+    return false;
+}
+
 /* The token is valid. Checks its right to make this call, and the rate limit. */
 void request_admit(struct request *request)
 {
-    bool is_for_root =
-        request->route->right == ROUTE_ROOT ||
-        (request->route->right == ROUTE_ROOT_OR_ADMIN && request_needs_token(request));
-    if (is_for_root && !request->who.is_root) {
-        request_refuse(request, REPLY_FORBIDDEN, "this call needs the root token");
+    if (!request_check_right(request))
         return;
-    }
     request->verdict = REQUEST_ADMITTED;
     if (request->is_counted || request->route->rate_class == ROUTE_UNLIMITED)
         return;

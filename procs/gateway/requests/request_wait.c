@@ -29,6 +29,7 @@ static void request_on_gone(void *memory)
         pop_leave(request->pop);
     if (request->subscriber != NULL)
         subscriber_leave(request->subscriber);
+    subscriber_key_release(&request->shared->waiting_keys, &request->followed_key);
     ask_end(request_asks(request->shared, request->ask.kind), &request->ask);
     step_end(&request->shared->steps, &request->step);
 }
@@ -83,7 +84,8 @@ static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t 
     if (error != 0) {
         if (!request_is_of_outcast(request))
             request_refuse_no_leader(request, read_wait_obstacle(request->waits_at, &request->wait),
-                                     "");
+                                     request->route->kind == ROUTE_WRITE ? "; nothing was written"
+                                                                         : "");
         request_send(request);
         return;
     }
@@ -115,7 +117,7 @@ void request_wait_to_read(struct request *request)
     request->wait.wake = request_on_wake;
     request->wait.arg = request;
     request->wait.deadline_ns = request->deadline_ns;
-    request->wait.needs_time = request->route->needs_time;
+    request->wait.needs_time = request->route->needs_time || request->who.expires;
     request->waits_at = request->obstacle;
     if (request_begin_wait(request) == 0)
         return;

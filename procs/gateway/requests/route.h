@@ -21,15 +21,17 @@ enum route_kind {
     ROUTE_SUBSCRIBE /* subscribe(), when this node is up to date; the answer may last */
 };
 
-/* The right that a token needs. Every API key has all rights except ROUTE_ROOT. */
+/* The right that a token needs. docs/http.md has a table of them. */
 enum route_right {
     ROUTE_ANYBODY, /* no token is needed */
     ROUTE_ANY_TOKEN,
     ROUTE_MAY_READ,
     ROUTE_MAY_WRITE,
+    ROUTE_MAY_TAKE, /* read and write: the call returns stored data, and removes it */
     ROUTE_MAY_PUBLISH,
     ROUTE_MAY_SUBSCRIBE,
-    ROUTE_BY_CALL, /* a transaction: each of its calls needs the right of its own row */
+    ROUTE_BY_CALL,  /* a transaction: each of its calls needs the right of its own row */
+    ROUTE_MAIN_KEY, /* an API key that is not an alias */
     ROUTE_ROOT,
     ROUTE_ROOT_OR_ADMIN /* the root token; on adminBinding none is needed */
 };
@@ -39,7 +41,7 @@ enum route_right {
 
 struct route {
     const char *path;   /* below /db/api/v1 */
-    const char *method; /* GET answers HEAD too, unless it is for a subscription */
+    const char *method; /* GET answers HEAD too, unless it writes or subscribes */
     enum route_kind kind;
     enum route_right right;
     int rate_class;       /* enum rate_class, or ROUTE_UNLIMITED */

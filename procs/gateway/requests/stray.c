@@ -1,6 +1,7 @@
 /* stray.c - see stray.h. */
 #include "procs/gateway/requests/stray.h"
 
+#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -107,6 +108,70 @@ bool stray_check_query(struct request *request)
         const char *meant = stray_find_parameter(request->route, name);
         if (meant != NULL)
             return stray_refuse(request, "unknown parameter '", name, meant);
+    }
+    return true;
+}
+
+/* ---- new API keys ---------------------------------------------------------------------------- */
+
+static const struct stray_restriction {
+    const char *field;
+    const char *words[9]; /* that other names for it contain; ends with NULL */
+} stray_restrictions[] = {
+    {"scope", {"scope"}},
+    {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
+    {"prefix", {"prefix", "topic"}},
+    {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
+};
+#define STRAY_RESTRICTIONS (sizeof(stray_restrictions) / sizeof(stray_restrictions[0]))
+
+static bool stray_is_shuffled(struct slice name, const char *wanted)
+{
+    if (name.len != strlen(wanted))
+        return false;
+    for (size_t i = 0; i < name.len; i++) {
+        if (strchr(wanted, tolower(((const uint8_t *)name.data)[i])) == NULL)
+            return false;
+    }
+    return true;
+}
+
+static bool stray_resembles(struct slice name, const struct stray_restriction *restriction)
+{
+    char text[STRAY_TEXT_BYTES] = "";
+    memcpy(text, name.data, name.len < sizeof(text) ? name.len : sizeof(text) - 1);
+    for (const char *const *word = restriction->words; *word != NULL; word++) {
+        if (strcasestr(text, *word) != NULL)
+            return true;
+    }
+    return stray_is_near(name, restriction->field) || stray_is_shuffled(name, restriction->field) ||
+           (stray_is_ttl(name) && stray_is_ttl(slice_text(restriction->field)));
+}
+
+static bool stray_check_restriction(struct request *request, struct slice name, bool is_strict)
+{
+    for (size_t i = 0; i < STRAY_RESTRICTIONS; i++) {
+        const char *field = stray_restrictions[i].field;
+        if (stray_resembles(name, &stray_restrictions[i]))
+            return slice_equal(name, slice_text(field)) ||
+                   stray_refuse(request, "unknown field '", name, field);
+    }
+    if (!is_strict || slice_equal(name, slice_text("key_name")))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "unknown field '", name, "'");
+    return false;
+}
+
+bool stray_check_new_key(struct request *request, const struct body_value *object)
+{
+    const struct body_value *end = body_next(object);
+    bool is_strict = false;
+    for (size_t i = 0; i < STRAY_RESTRICTIONS; i++)
+        is_strict = is_strict || body_find(object, stray_restrictions[i].field) != NULL;
+    for (const struct body_value *name = body_first(object); name < end;
+         name = body_next(body_next(name))) {
+        if (!stray_check_restriction(request, name->text, is_strict))
+            return false;
     }
     return true;
 }

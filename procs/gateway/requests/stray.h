@@ -22,4 +22,8 @@ struct request;
 bool stray_check_body(struct request *request, const struct body_value *object);
 bool stray_check_query(struct request *request);
 
+/* A new API key with an ignored field could do more than it should. So this also refuses other
+ * words for its restrictions, and any unknown field beside one of them. */
+bool stray_check_new_key(struct request *request, const struct body_value *object);
+
 #endif

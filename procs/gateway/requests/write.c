@@ -138,6 +138,8 @@ bool write_take(struct request *request, struct command *command)
         if (!write_take_field(request, field, body, (char *)command + field->place))
             return false;
     }
+    if (!request_check_dead(request, command->key))
+        return false;
     if (request->call == NULL || command->wait_ms == 0)
         return true;
     request_refuse(request, REPLY_BAD_REQUEST, "'wait' must be 0: a transaction cannot wait");

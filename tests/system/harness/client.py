@@ -215,8 +215,11 @@ class Client:
     def ping(self):
         return self.get_path("/ping")
 
-    def create_key(self, name):
-        return self.post("/admin/api/create", {"key_name": name})
+    def create_key(self, name, **fields):
+        return self.post("/admin/api/create", {"key_name": name} | fields)
+
+    def revoke_key(self, key):
+        return self.post("/admin/api/revoke", {"key": key})
 
     def delete_key(self, key):
         return self.post("/admin/api/delete", {"key": key})

@@ -7,6 +7,7 @@
 #include "ipc/command.h"
 #include "ipc/entry.h"
 #include "procs/gateway/calls/page.h"
+#include "shm/apikeys.h"
 #include "shm/volatile.h"
 #include "tests/unit/gateway/fake_node.h"
 

@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "shm/apikeys.h"
 #include "shm/map.h"
 
 static char folder[64];

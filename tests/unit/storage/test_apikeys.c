@@ -35,7 +35,7 @@ static int find(const uint8_t *hash, struct apikey_view *view)
     MDB_txn *txn;
     storing_commit();
     cr_assert_eq(map_write_begin(applier.map, &txn), 0);
-    int error = apikey_find(txn, storage.apikeys, hash, view);
+    int error = apikey_find(txn, storage.keys.apikeys, hash, view);
     map_write_abort(applier.map);
     return error;
 }
@@ -273,4 +273,72 @@ Test(apikeys, purging_is_a_function_of_the_log)
     cr_assert_eq(hashes[0], hashes[1]);
     cr_assert_eq(left[0], left[1]);
     cr_assert_gt(left[0], 0);
+}
+
+/* ---- indexes ---- */
+
+static size_t records(enum map_database database)
+{
+    MDB_txn *txn;
+    MDB_stat stat;
+    storing_commit();
+    cr_assert_eq(map_write_begin(applier.map, &txn), 0);
+    cr_assert_eq(mdb_stat(txn, map_database(applier.map, database), &stat), 0);
+    map_write_abort(applier.map);
+    return stat.ms_entries;
+}
+
+static int add_to_scope(unsigned number)
+{
+    uint8_t hash[SHA256_BYTES];
+    hash_sha256(slice_of(&number, sizeof(number)), hash);
+    return apply(&(struct command){.operation = COMMAND_APIKEY_ADD,
+                                   .value = slice_of(hash, SHA256_BYTES),
+                                   .key = slice_text("more"),
+                                   .ttl_ms = LIMIT_APIKEY_LIFE_MS,
+                                   .target = slice_of(&scope, SCOPE_BYTES)});
+}
+
+Test(apikeys, keys_of_an_earlier_level_are_indexed_in_steps_whatever_restarts)
+{
+    struct command command;
+    unsigned steps = 0;
+    applier.level = 1;
+    for (unsigned i = 0; i < 1000; i++) {
+        uint8_t hash[SHA256_BYTES];
+        struct scope own;
+        hash_sha256(slice_of(&i, sizeof(i)), hash);
+        memcpy(&own, hash, SCOPE_BYTES);
+        cr_assert_eq(create(hash, i == 0 ? &scope : &own, "old"), 0);
+    }
+    cr_assert_eq(records(MAP_KEY_ORDER) + records(MAP_SCOPE_KEYS), 0);
+    applier.level = 2;
+    cr_assert_eq(add_to_scope(1000), E_NOT_INDEXED);
+    while (apikeys_next_sweep(&storage.keys, &command) == 0) {
+        cr_assert_eq(apply(&command), 0);
+        storing_commit();
+        if (++steps == 2)
+            storing_restart();
+    }
+    cr_assert_eq(steps, 2 + 4, "after the restart it begins again");
+    cr_assert_eq(records(MAP_KEY_ORDER), 1000);
+    cr_assert_eq(add_to_scope(1000), 0);
+}
+
+Test(apikeys, the_keys_of_a_deleted_scope_leave_no_records)
+{
+    create(hash_one, &scope, "shop");
+    for (unsigned i = 0; i < SCOPE_PURGE_KEYS + 10; i++)
+        cr_assert_eq(add_to_scope(i), 0);
+    cr_assert_eq(delete_key(hash_one), E_CONFLICT);
+    cr_assert_eq(apply(&(struct command){.operation = COMMAND_APIKEY_REMOVE,
+                                         .target = slice_of(hash_one, TOKEN_ID_BYTES),
+                                         .is_forced = true}),
+                 0);
+    cr_assert_eq(add_to_scope(5000), E_NOT_FOUND);
+    cr_assert_eq(purge(&scope, 0), 0);
+    cr_assert_eq(records(MAP_APIKEYS), 10);
+    cr_assert_eq(purge(&scope, 1), 0);
+    for (enum map_database database = MAP_APIKEYS; database <= MAP_KEYLESS; database++)
+        cr_assert_eq(records(database), 0, "database %d", database);
 }

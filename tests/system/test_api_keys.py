@@ -1,0 +1,206 @@
+"""The life of API keys and aliases: create, list, revoke, expire, delete."""
+
+import json
+import signal
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
+
+import pytest
+
+from harness.client import expect
+from harness.shell import Shell, scripts
+from harness.subscriber import Subscriber
+from harness.tenants import Tenant
+from harness.wait import until
+from harness.watcher import WatchSocket
+
+MISTAKES = {
+    "rights": [None, [], "read", ["Read"], ["read", 1]],
+    "prefix": [None, "", 1, "a/*", "a\0", "x" * 481],
+    "expires_in": [None, 0, -1, "60", 1e12],
+    "scope": [None, "", "owner", "key_12"],
+}
+MISSPELT = "right Rights rigths permissions readOnly prefx perfix key_prefix expires_at ttl ex scopes"
+
+
+def delete(tenant, **body):
+    return tenant.root.post("/admin/api/delete", body)
+
+
+def test_a_mistake_creates_no_key(root):
+    count = len(root.list_keys().data)
+    for name, values in (MISTAKES | dict.fromkeys(MISSPELT.split(), ["x"])).items():
+        for value in values:
+            assert name in expect(root.create_key("n", **{name: value}), 400).json["message"]
+    expect(root.create_key("n", rights=["read"], below="a/"), 400)
+    for scope in ("1" * 32, "key_" + "1" * 24):
+        expect(root.create_key("n", scope=scope), 404)
+    assert len(root.list_keys().data) == count
+    expect(root.create_key("n", comment="other fields are still ignored"), 200)
+
+
+def test_the_list_describes_a_key_and_its_last_use(tenant):
+    client = tenant.key(rights=["subscribe", "read"], prefix='ä"' * 160, expires_in=90)
+    row = tenant.row(client)
+    assert (row["rights"], row["prefix"]) == (["read", "subscribe"], 'ä"' * 160)
+    created = datetime.fromisoformat(row["created_at"])
+    assert datetime.fromisoformat(row["expires_at"]) - created == timedelta(seconds=90)
+    assert row["last_used_at"] is None
+    client.ping()
+    used = until(lambda: tenant.row(client)["last_used_at"], "the use is recorded")
+    assert used.endswith(":00:00.000Z")
+    assert abs(datetime.fromisoformat(used) - created) < timedelta(hours=1)
+    assert tenant.row(client) == row | {"last_used_at": used}
+
+
+def test_the_data_outlives_its_last_key(tenant):
+    tenant.owner.set("k", "v")
+    expect(delete(tenant, id=tenant.owner.id, data=False), 400)
+    expect(tenant.root.post("/admin/api/revoke", {"id": tenant.owner.id}), 200)
+    expect(tenant.owner.set("k", "w"), 401)
+    expect(tenant.root.revoke_key(tenant.owner.token), 404)
+    assert [(row["id"], row["last_key_name"]) for row in tenant.rows()] == [(None, "owner")]
+    heir = tenant.key()
+    assert heir.get("k").data == "v" and [row["id"] for row in tenant.rows()] == [heir.id]
+    expect(tenant.root.revoke_key(heir.token), 200)
+    expect(delete(tenant, scope=tenant.scope), 200)
+    assert tenant.rows() == []
+    expect(delete(tenant, scope=tenant.scope), 404)
+    expect(tenant.root.create_key("late", scope=tenant.scope), 404)
+
+
+@pytest.mark.parametrize("by", ["key", "id", "scope"])
+def test_shared_data_is_deleted_only_on_purpose(tenant, by):
+    other = tenant.key()
+    named = {by: {"key": other.token, "id": other.id, "scope": tenant.scope}[by]}
+    expect(delete(tenant, **named), 409, "CONFLICT")
+    expect(other.set("k", "v"), 200)
+    expect(delete(tenant, **named, data=True), 200)
+    assert [client.get("k").status for client in (tenant.owner, other)] == [401, 401]
+    assert tenant.rows() == []
+
+
+@pytest.mark.parametrize("end", ["revoked", "expired"])
+def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
+    key = tenant.key(**({"expires_in": 2 * patience} if end == "expired" else {}))
+    polling, popping, locking = (tenant.alias(key) for _ in range(3))
+    owner = tenant.owner
+    owner.queue_new("q")
+    owner.acquire("lock", ttl=600)
+    with (
+        ThreadPoolExecutor() as pool,
+        Subscriber(shared, key.token, "t") as events,
+        WatchSocket(shared, key.token, {"prefix": ""}) as watcher,
+        Subscriber(shared, owner.token, "t") as other,
+    ):
+        waits = [
+            pool.submit(polling.get, "k", after=owner.set("k", "v").index, wait=60),
+            pool.submit(popping.pop, "q", wait=60),
+            pool.submit(locking.acquire, "lock", wait=60),
+        ]
+        for client in (polling, popping, locking):
+            until(lambda client=client: tenant.row(client)["last_used_at"], "it has arrived")
+        if end == "revoked":
+            expect(tenant.root.revoke_key(key.token), 200)
+        assert [wait.result().status for wait in waits] == [401] * 3
+        assert events.wait_closed() == watcher.wait_closed() == 1008
+        owner.publish("t", 1)
+        other.wait(1)
+    assert owner.push("q", "x").json["new_length"] == 1
+    assert owner.lock_get("lock").json["waiting"] == 0
+    until(lambda: len(tenant.rows()) == 1, "only the owner is left")
+
+
+def test_a_node_that_is_behind_stops_trusting_its_keys(make_cluster):
+    cluster = make_cluster(3, limits={"requestTimeout": "1s"}).start()
+    cluster.wait_voters()
+    leader = cluster.wait_leader()
+    follower = cluster.followers(leader)[0]
+    with Tenant(leader) as tenant:
+        client = tenant.key(follower)
+        expect(client.cache_set("k", "v"), 200)
+        follower.signal_worker("storage", signal.SIGSTOP)
+        try:
+            expect(tenant.root.revoke_key(client.token), 200)
+            trusted_until = time.monotonic() + 1
+            until(lambda: time.monotonic() > trusted_until, "the second is over")
+            assert client.cache_set("k", "late").status in (401, 503)
+        finally:
+            follower.signal_worker("storage", signal.SIGCONT)
+        until(lambda: client.cache_set("k", "late").status == 401, "the node has caught up")
+        assert tenant.owner.cache_get("k").data == "v"
+    cluster.wait_equal()
+
+
+def test_a_deadline_survives_a_restart(node):
+    with Tenant(node) as tenant:
+        brief, lasting = tenant.key(expires_in=1), tenant.key(expires_in=600, rights=["read"])
+        tenant.root.close()
+        node.kill()
+        node.start()
+        until(lambda: len(tenant.rows()) == 2, "the key has expired")
+        assert [client.set("k", "v").status for client in (brief, lasting)] == [401, 403]
+
+
+# ---- aliases
+
+
+def test_an_alias_can_do_no_more_than_its_key(tenant):
+    key = tenant.key(rights=["read"], prefix="in/", expires_in=600)
+    alias = tenant.alias(key)
+    tenant.owner.set("in/a", "v")
+    assert alias.get("in/a").data == "v"
+    assert alias.get("out").status == alias.set("in/a", "w").status == 403
+    row = tenant.row(alias)
+    assert (row["alias_of"], row["expires_at"]) == (key.id, tenant.row(key)["expires_at"])
+    for client in (alias, tenant.root):
+        assert client.get_path("/alias/set").status == client.get_path("/alias/list").status == 403
+        expect(client.post("/alias/delete", {"alias": alias.id}), 403)
+    for client, other in ((tenant.owner, alias), (key, tenant.owner), (key, key)):
+        expect(client.post("/alias/delete", {"alias": other.id}), 404)
+    assert key.call("HEAD", "/alias/set").status == 405
+
+
+def test_aliases_are_bounded_and_end_with_their_key(tenant):
+    owner = tenant.owner
+    first, second, *rest = (tenant.alias(owner) for _ in range(100))
+    expect(owner.get_path("/alias/set"), 409)
+    expect(delete(tenant, id=first.id), 409)
+    for name in (first.id, second.token):
+        expect(owner.post("/alias/delete", {"alias": name}), 200)
+    assert owner.get_path("/alias/list").json["aliases"] == sorted(alias.id for alias in rest)
+    assert [client.ping().status for client in (first, second, rest[0])] == [401, 401, 200]
+    listed, page = [], {"next": ""}
+    while "next" in page:
+        page = tenant.root.get_path("/admin/api/list", limit=3, after=page["next"]).json
+        listed += [row["id"] for row in page["data"]]
+    assert listed == [row["id"] for row in tenant.root.list_keys().data]
+    expect(delete(tenant, key=owner.token), 200)
+    expect(rest[0].ping(), 401)
+
+
+# ---- insic
+
+
+def test_insic_manages_aliases_and_scopes(shared, tenant, insic):
+    def run(client, *words):
+        return insic("--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", client.token, *words)
+
+    owner, root = tenant.owner, tenant.root
+    made = json.loads(run(owner, "-o", "json", "alias", "add").text)
+    assert run(owner, "alias", "list").text == made["id"] + "\n"
+    assert run(owner, "alias", "delete", made["alias"]).text == "OK\n"
+    assert run(root, "api", "revoke", owner.token).text == "OK\n"
+    assert "(no keys)" in run(root, "api", "list").text.split(tenant.scope)[1].splitlines()[0]
+    add = ("-o", "json", "api", "add", "n", "--scope", tenant.scope)
+    assert run(root, *add, "--right", "read").status == 2
+    made = json.loads(run(root, *add, "--rights", "read,publish").text)
+    assert [(row["id"], row["rights"]) for row in tenant.rows()] == [(made["id"], ["read", "publish"])]
+    assert "--data" in run(root, "api", "delete", tenant.scope).error
+    assert run(root, "api", "delete", tenant.scope, "--data").text == "OK\n"
+
+
+def test_the_guide_does_what_it_says(shared, root, tmp_path):
+    printed = Shell(tmp_path, shared, root.token).run("".join(scripts("tenants.md")[:3]))
+    assert printed == "OK\nit cannot read\nit gets no other topics\nOK\nhello\nthe old key has ended\n"

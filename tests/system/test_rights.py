@@ -1,0 +1,194 @@
+"""Rights and prefixes of API keys. The first tests take their calls from routes.c, so they also try
+a call that is added later. If it has new kinds of fields, add them to `fields` or `send`."""
+
+import pathlib
+import re
+
+import pytest
+
+from harness import binaries
+from harness.client import expect, query
+from harness.subscriber import Refused, Stream, Subscriber
+from harness.watcher import WatchSocket
+
+SOURCE = pathlib.Path(binaries.SOURCE)
+RIGHTS = ["read", "write", "publish", "subscribe"]
+NEEDS = {
+    "MAY_READ": "read",
+    "MAY_WRITE": "write",
+    "MAY_TAKE": "read and write",
+    "MAY_PUBLISH": "publish",
+    "MAY_SUBSCRIBE": "subscribe",
+    "BY_CALL": "the rights of its calls",
+    "ANY_TOKEN": "any token",
+    "MAIN_KEY": "a key that is not an alias",
+    "ROOT": "the root token",
+    "ROOT_OR_ADMIN": "the root token, or `adminBinding`",
+    "ANYBODY": "no token",
+}
+
+
+def routes():
+    """(method, path, what it needs) for each row."""
+    text = (SOURCE / "procs/gateway/calls/routes.c").read_text()
+    macros = dict(re.findall(r'^#define (\w+) ("[A-Z]+", .*)', text, re.M))
+    for path, rest in re.findall(r'\{"(/[^"]*)",\s+([^}]*)', text):
+        rest = macros.get(rest.split(",")[0], rest)
+        method, right = re.match(r'"(\w+)",\s+ROUTE_\w+,\s+ROUTE_(\w+)', rest).groups()
+        yield method, path, NEEDS[right]
+
+
+ROUTES = sorted(set(routes()))
+OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS]
+
+
+def is_list(path):
+    return path.endswith(("/prefix", "/list"))
+
+
+def fields(path, name):
+    """A body that is valid for the call, with this name wherever a key or topic can be."""
+    if path == "/check":
+        return {"key": name, "exists": False}
+    names = {"key": name, "topic": name, "keys": ["in/a", name]}
+    names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
+    values = {"value": "1", "old_value": "1", "new_value": "1", "delta": 1, "data": 1}
+    return names | values | {"fence": 1, "id": "1-1-1", "lease": 1}
+
+
+def subscribe(node, client, path, name):
+    kind = {"/watch": WatchSocket, "/events/subscribe": Subscriber, "/events/stream": Stream}[path]
+    try:
+        with kind(node, client.token, {"key": name} if path == "/watch" else name):
+            return 200
+    except Refused as refused:
+        return refused.status
+
+
+def send(client, method, path, name):
+    if method == "GET":
+        return client.call(method, query(path, **{"prefix" if is_list(path) else "key": name}))
+    return client.call(method, path, fields(path, name))
+
+
+def statuses(node, client, method, path, name):
+    """Of the call alone, and in a transaction if it can be in one."""
+    if path in ("/watch", "/events/subscribe", "/events/stream"):
+        return {subscribe(node, client, path, name)}
+    found = set() if path == "/check" else {send(client, method, path, name).status}
+    answer = client.post("/transaction", {"do": [{"call": path} | fields(path, name)]})
+    return found if b"is not a call" in answer.body else found | {answer.status}
+
+
+# ---- every call
+
+
+def test_the_table_of_rights_agrees_with_the_routes():
+    section = (SOURCE / "docs/http.md").read_text().split("### Rights\n")[1].split("\n#")[0]
+    table = {
+        (call, needs)
+        for needs, calls in re.findall(r"^\| (.*?) \| (.*) \|$", section, re.M)
+        for call in re.findall(r"`(.*?)`", calls)
+    }
+    paths = [path for _, path, _ in ROUTES]
+    assert table == {
+        (f"{method} {path}" if paths.count(path) > 1 else re.sub("(?<=^/admin/).*", "…", path), needs)
+        for method, path, needs in ROUTES
+    }
+
+
+def test_every_call_needs_its_rights_and_no_others(shared, tenant):
+    without = {right: tenant.key(rights=list(set(RIGHTS) - {right})) for right in RIGHTS}
+    for method, path, needs in OF_DATA:
+        for right, client in without.items():
+            found = statuses(shared, client, method, path, "a")
+            assert found == {403} if right in needs else found <= {200, 404, 409}, (path, right)
+    assert "'read'" in expect(without["read"].pop("a"), 403, "FORBIDDEN").json["message"]
+
+
+def test_every_call_stays_within_the_prefix(shared, tenant):
+    client = tenant.key(prefix="in/")
+    for method, path, _ in OF_DATA:
+        assert statuses(shared, client, method, path, "in/a") <= {200, 404, 409}, path
+        for name in ["out/a", "IN/a", "in0"] + ([] if is_list(path) else ["in"]):
+            assert statuses(shared, client, method, path, name) == {403}, (path, name)
+
+
+def test_every_list_shows_only_the_prefix(tenant):
+    client = tenant.key(prefix="in/")
+    for name in ("a", "in", "in/a", "in/b", "in0", "z"):
+        for method, path, needs in OF_DATA:
+            if needs == "write" and "delete" not in (method + path).lower():
+                send(tenant.owner, method, path, name)
+    for path in [path for _, path, _ in OF_DATA if is_list(path)]:
+        inside = tenant.owner.get_path(path, prefix="in/").json
+        assert len(inside["data"]) == 2 and len(tenant.owner.get_path(path).data) == 6, path
+        for parameters in ({}, {"prefix": ""}, {"prefix": "i"}, {"after": "0"}, {"limit": 2}):
+            assert client.get_path(path, **parameters).json == inside, (path, parameters)
+        assert client.get_path(path, after="in0").data == [], path
+
+
+# ---- other ways to a key
+
+
+@pytest.mark.parametrize("of", [{"of": "cache"}, {"of": "atomics"}, None])
+def test_checks_of_every_kind_are_bounded(tenant, of):
+    check = of | {"key": "out", "exists": False} if of else {"lock": "out", "fence": 1}
+    calls = [{"call": "/set", "key": "in/a", "value": "1"}, {"call": "/check"} | check]
+    for client in (tenant.key(prefix="in/"), tenant.key(rights=["write"])):
+        assert expect(client.post("/transaction", {"do": calls}), 403).json["call"] == 1
+    expect(tenant.owner.get("in/a"), 404)
+
+
+def test_wide_patterns_get_the_part_within_the_prefix(shared, tenant):
+    token = tenant.key(prefix="in/").token
+    first = tenant.owner.publish("old", "old").index
+    tenant.owner.set("old", "1")
+    with Subscriber(shared, token, "*", first - 1) as events:
+        with WatchSocket(shared, token, {"prefix": ""}) as watcher:
+            for name in ("in", "out", "in/a"):
+                tenant.owner.publish(name, name)
+                tenant.owner.set(name, "1")
+            watcher.wait_map({"in/a": "1"})
+        events.wait(1)
+        assert events.data == ["in/a"]
+    for kind, pattern in ((Subscriber, "out*"), (WatchSocket, {"prefix": "out"})):
+        with pytest.raises(Refused) as refused:
+            kind(shared, token, pattern)
+        assert refused.value.status == 403
+
+
+def test_dead_letters_cannot_leave_the_prefix(tenant):
+    client = tenant.key(prefix="in/")
+    expect(client.queue_new("in/q", max_attempts=1, dead="out"), 403)
+    expect(client.queue_new("in/q", lease=60, max_attempts=1, dead="in/dead"), 200)
+    expect(client.push("in/q", "x"), 200)
+    lease = client.pop("in/q").json["id"]
+    expect(tenant.owner.queue_new("in/q", dead="secret"), 200)
+    push = {"call": "/queue/push", "key": "in/q", "value": "x"}
+    for answer in (
+        client.nack("in/q", lease),
+        client.push("in/q", "x"),
+        client.pop("in/q", wait=5),
+        client.post("/transaction", {"do": [push]}),
+    ):
+        assert b"'dead'" in expect(answer, 403).body and b"secret" not in answer.body
+    assert tenant.owner.queue_length("secret").json["length"] == 0
+
+
+def test_the_id_of_a_lease_reaches_no_other_queue(tenant):
+    for name in ("in/q", "out"):
+        tenant.owner.queue_new(name, lease=60)
+    tenant.owner.push("out", "x")
+    expect(tenant.key(prefix="in/").ack("in/q", tenant.owner.pop("out").json["id"]), 409)
+
+
+def test_only_equal_keys_replay_each_other(tenant):
+    def bump(client, name="in/n"):
+        return client.post("/bump", {"key": name, "value": 1}, key="once")
+
+    assert bump(tenant.owner, "out").json == bump(tenant.key(), "out").json
+    expect(bump(tenant.key(prefix="in/"), "out"), 403)
+    expect(bump(tenant.key(rights=["read"]), "out"), 403)
+    assert [bump(tenant.key(prefix="in/")).json["value"] for _ in range(2)] == ["1", "1"]
+    assert bump(tenant.key(rights=["write"])).json["value"] == "2"
