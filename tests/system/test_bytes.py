@@ -3,11 +3,13 @@
 import base64
 import json
 import random
+import subprocess
 from contextlib import closing
 
 import pytest
 
-from harness.client import expect
+from harness.certificates import Authority
+from harness.client import BASE, expect
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
 from harness.watcher import WatchStream
@@ -110,6 +112,24 @@ def test_transactions_and_checks(api, value):
     for result, name in zip(results[len(writes) :], reads.values(), strict=True):
         check(result, name, value)
     expect(api.post("/transaction", {"do": [calls[3] | encoded(value=b"\xfe")]}), 409)
+
+
+def test_large_results_over_http2(make_cluster, tmp_path):
+    tls = Authority(tmp_path / "ca").sign()
+    cluster = make_cluster(tls=tls).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    with closing(node.client(token)) as client:
+        expect(write(client, "/set", value=NOISE), 200)
+    curl = ["curl", "-s", "--http2", "--cacert", tls["ca"], "-H", f"Authorization: Bearer {token}"]
+    curl += ["-d", json.dumps({"do": [{"call": "/get", "key": "k"}] * 8}), "-w", "%{stderr}%{http_version}"]
+    curl.append(f"https://localhost:{node.http_port}{BASE}/transaction")
+    leaving = subprocess.run([*curl, "--max-filesize", "1"], capture_output=True, timeout=30, check=False)
+    assert leaving.returncode == 63, "it leaves after the headers"
+    staying = subprocess.run(curl, capture_output=True, timeout=30, check=True)
+    results = json.loads(staying.stdout)["results"]
+    assert (staying.stderr, len(results)) == (b"2", 8)
+    for result in results:
+        check(result, "data", NOISE)
 
 
 def test_values_of_many_steps_reach_every_node(make_cluster):
