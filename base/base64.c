@@ -1,4 +1,4 @@
-/* base64.c - see base64.h. The decoder of OpenSSL is of no use here: it accepts padding anywhere. */
+/* base64.c - see base64.h. OpenSSL does not decode here: it accepts padding anywhere. */
 #include "base/base64.h"
 
 #include <limits.h>

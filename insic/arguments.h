@@ -44,7 +44,7 @@ int arguments_check_command(const struct arguments *arguments, const char *name)
 const char *arguments_flag(const struct arguments *arguments, const char *name);
 
 /* The n-th argument as a JSON string. '-' stands for the bytes of stdin, unless it came after "--".
- * They may be any bytes (value.h). Returns E_USAGE, E_IO or E_TOO_LARGE after reporting the error. */
+ * They may be binary (value.h). Returns E_USAGE, E_IO or E_TOO_LARGE after reporting the error. */
 int arguments_value(struct arguments *arguments, unsigned n, json_t **out);
 
 #endif

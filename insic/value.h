@@ -15,7 +15,7 @@
 /* If a value of the object is not UTF-8, encodes all its values, and adds "encoding". */
 void value_encode(json_t *object);
 
-/* If the object has "encoding":"base64", removes that, and decodes its values. False: one of them is
+/* If the object has "encoding":"base64", removes that, and decodes its values. False: a value is
  * not base64. */
 bool value_decode(json_t *object);
 
