@@ -90,6 +90,7 @@ struct config {
     } cors;
     struct {
         uint64_t max_body_bytes, max_value_bytes, request_timeout_ms, max_idempotency_keys;
+        uint64_t max_blob_bytes;
     } limits;
     struct {
         struct config_rate values, cache, atomics, queues, events, system;

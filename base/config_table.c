@@ -67,6 +67,8 @@ const struct setting config_settings[] = {
      NULL},
     {"limits.maxValue", SETTING_SIZE, AT(limits.max_value_bytes), false, 1, LIMIT_BODY_MAX, "1MiB",
      NULL},
+    {"limits.maxBlob", SETTING_SIZE, AT(limits.max_blob_bytes), false, 1, LIMIT_BLOB_MAX, "1GiB",
+     NULL},
     {"limits.requestTimeout", SETTING_DURATION, AT(limits.request_timeout_ms), false, 10, 600000,
      "5s", NULL},
     {"limits.maxIdempotencyKeys", SETTING_NUMBER, AT(limits.max_idempotency_keys), false, 1,

@@ -26,6 +26,7 @@ static const char config_template_settings[] =
     "limits:\n"
     "  maxBody: 8MiB             # largest request body; at least 8 times maxValue\n"
     "  maxValue: 1MiB            # largest value\n"
+    "  maxBlob: 1GiB             # largest blob\n"
     "  requestTimeout: 5s        # answer 503 after waiting this long for a leader and a quorum\n"
     "  maxIdempotencyKeys: 1000000 # remembered for ten minutes each; above it 429\n"
     "\n"

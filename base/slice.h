@@ -41,4 +41,15 @@ static inline struct slice slice_cut(struct slice *from, size_t len)
     return front;
 }
 
+/* Whether all bytes are ASCII, and none is a control character. */
+static inline bool slice_is_printable(struct slice text)
+{
+    const char *bytes = text.data;
+    for (size_t i = 0; i < text.len; i++) {
+        if (bytes[i] < ' ' || bytes[i] > '~')
+            return false;
+    }
+    return true;
+}
+
 #endif

@@ -84,6 +84,8 @@
  *   L  limits (in value)
  *   A  withheld                   D  prefix              E  ttl_ms, or 0
  *   G  is_forced                  j  target
+ *   V  if_match                   W  if_none_match       R  content_type
+ *   S  blob_bytes                 P  a piece of a blob (in value)
  *   K  hash of an idempotency     B  body_hash           M  most_keys
  *      key (in key)               C  the command itself: the rest of the bytes (in value)
  *
@@ -162,8 +164,14 @@
     X(LOCK_WAKE, 95, 1, "", NULL, KEEPS)                /* no scope: locks whose time is over */   \
     X(LOCK_ACQUIRE_ONCE, 96, 1, "ktwmOHB", NULL, GROWS) /* a LOCK_ACQUIRE that may be repeated */  \
     X(LOCK_CHECK, 97, 2, "kF", NULL, KEEPS)                                                        \
-    X(QUOTA_SET, 100, 2, "L", NULL, KEEPS)  /* in a TRANSACTION of all workers */                  \
-    X(QUOTA_COUNT, 101, 2, "", NULL, KEEPS) /* no scope: procs/worker/ledger.h */
+    X(QUOTA_SET, 100, 2, "L", NULL, KEEPS)       /* in a TRANSACTION of all workers */             \
+    X(QUOTA_COUNT, 101, 2, "", NULL, KEEPS)      /* no scope: procs/worker/ledger.h */             \
+    X(BLOB_BEGIN, 110, 2, "kVWRSt", NULL, GROWS) /* see procs/storage/blobs.c */                   \
+    X(BLOB_PIECE, 111, 2, "pSPt", NULL, GROWS)                                                     \
+    X(BLOB_PUT, 112, 2, "kVWRpSP", NULL, GROWS) /* pieces 0: this is the only one */               \
+    X(BLOB_DROP, 113, 2, "p", NULL, KEEPS)                                                         \
+    X(BLOB_DELETE, 114, 2, "kVW", NULL, KEEPS)                                                     \
+    X(BLOB_SWEEP, 115, 2, "", NULL, KEEPS) /* no scope: removes the next part of what is due */
 
 #define COMMAND_PIECE_BYTES (256ul << 10) /* of the log's format: all but the last have as many */
 #define QUEUE_WAIT_LEASE_MS 2000          /* also of acquisitions that wait for a lock */
@@ -218,6 +226,11 @@ struct command {
     bool uncounted;        /* nack: the attempt does not count, because its client had left */
     uint32_t item_count;   /* batches; the items follow in .items, to be walked with command_item */
     struct unpack items;
+
+    /* Blobs. Their `pieces` is the index of the upload's BLOB_BEGIN. */
+    struct slice if_match, if_none_match; /* tags as in shm/blobs.h; empty: no condition */
+    struct slice content_type;
+    uint64_t blob_bytes; /* begin: the announced length; otherwise where the piece ends */
 };
 
 enum command_room { COMMAND_KEEPS, COMMAND_GROWS };

@@ -13,7 +13,7 @@
  *     doomed    scope(16)                   -> index(8) stamp_ms(8) steps(8) is_empty(8)
  *               scopes of deleted API keys, see procs/worker/deleted_scopes.h (only for the writer)
  *     atomics   scope(16) key               -> index(8) number(8)
- *               locks, see shm/locks.h
+ *               locks, see shm/locks.h; blobs, see shm/blobs.h
  *     changes   see shm/changes.h
  *     quotas    see shm/quota.h; the other maps have it, too
  *   volatile.mdb
@@ -49,6 +49,10 @@ enum map_database {
     MAP_ATOMICS,
     MAP_LOCKS,
     MAP_LOCK_WAKES,
+    MAP_BLOBS,
+    MAP_BLOB_PIECES,
+    MAP_BLOB_LOOSE,
+    MAP_BLOB_DUES,
     MAP_CACHE,
     MAP_DEADLINES,
     MAP_QUEUES,

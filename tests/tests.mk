@@ -2,7 +2,7 @@
 
 .PHONY: test unit units sim core-pure system test-upgrade nemesis soak check check-ahead docs-check \
 	format format-check tidy cppcheck san leak-is-found fakes bench bench-apply bench-cacheq bench-publish \
-	bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
+	bench-blobs bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
@@ -292,6 +292,10 @@ bench-watch: deps-bench
 bench-large: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/large.py $(BENCH_ARGS)
+
+## make bench-blobs   1 GiB up and down on three nodes, beside other clients (BENCH_ARGS=--help)
+bench-blobs: all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/blobs.py $(BENCH_ARGS)
 
 ## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)
 bench-transactions: deps-bench

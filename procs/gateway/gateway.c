@@ -137,6 +137,7 @@ static void gateway_on_uploads_timer(void *arg)
 {
     struct gateway *gateway = arg;
     uploads_tick(gateway->shared.uploads);
+    blob_uploads_tick(gateway->shared.blob_uploads);
 }
 
 static void gateway_on_reads_timer(void *arg)
@@ -185,6 +186,7 @@ static void gateway_end_turn(struct gateway *gateway)
                                              ? 0
                                              : inflight_due_ns(gateway->shared.inflight));
     timer_set_by(&gateway->uploads_timer, uploads_due_ns(gateway->shared.uploads));
+    timer_set_by(&gateway->uploads_timer, blob_uploads_due_ns(gateway->shared.blob_uploads));
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         timer_set_by(&gateway->reads_timer, reads_due_ns(gateway->shared.reads[i]));
     timer_set_by(&gateway->asks_timer, asks_due_ns(&gateway->shared.asks));
@@ -330,6 +332,7 @@ static void gateway_open_tables(struct gateway *gateway)
                              .arg = gateway};
     gateway->shared.inflight = inflight_new(gateway->process.start_id, &writes);
     gateway->shared.uploads = uploads_new(gateway->shared.inflight, &writes);
+    gateway->shared.blob_uploads = blob_uploads_new(gateway->shared.inflight, &writes);
     for (pops.kind = 0; pops.kind < POPS_KINDS; pops.kind++)
         gateway->shared.pops[pops.kind] = pops_new(&pops);
     gateway->shared.key_uses.inflight = gateway->shared.inflight;

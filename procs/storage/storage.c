@@ -18,6 +18,8 @@ static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scop
         error = deleted_scopes_remove_keys(txn, storage->values, scope, step, is_empty);
     if (error == 0 && *is_empty)
         error = deleted_scopes_remove_keys(txn, storage->atomics, scope, step, is_empty);
+    if (error == 0 && *is_empty)
+        error = blobs_remove_some(storage, txn, scope, step, is_empty);
     return error;
 }
 
@@ -31,6 +33,8 @@ int storage_load(void *arg, const struct map *map, MDB_txn *txn)
     int error = locks_load(storage, map, txn);
     if (error == 0)
         error = keyring_load(&storage->keys, map, txn);
+    if (error == 0)
+        error = blobs_load(storage, map, txn);
     if (error != 0)
         return error;
     return deleted_scopes_load(&storage->deleted_scopes, map, txn, storage_remove_some, storage);
@@ -52,9 +56,9 @@ void storage_free(struct storage *storage)
 
 static storage_apply_fn *storage_function(enum command_operation operation)
 {
-    static const struct storage_command *const lists[] = {values_commands,  atomics_commands,
-                                                          apikeys_commands, locks_commands,
-                                                          limits_commands,  storage_reads_commands};
+    static const struct storage_command *const lists[] = {
+        values_commands, atomics_commands, apikeys_commands,      locks_commands,
+        limits_commands, blobs_commands,   storage_reads_commands};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct storage_command *command = lists[i]; command->apply != NULL; command++) {
             if (command->operation == operation)
@@ -79,6 +83,8 @@ static bool storage_needs_live_scope(enum command_operation operation)
     case COMMAND_LOCK_CANCEL:
     case COMMAND_LOCK_WAIT_RENEW:
     case COMMAND_LOCK_WAKE:
+    case COMMAND_BLOB_DROP:
+    case COMMAND_BLOB_SWEEP:
         return false;
     default:
         return true;

@@ -30,6 +30,11 @@ struct storage {
     struct buf replay;      /* detail of a repeated acquisition */
     uint8_t lock_detail[8 + LOCK_OWNER_BYTES]; /* as `detail` */
     const struct worker_turn *purge;           /* the SCOPE_PURGE that is being applied */
+
+    const struct map *map;
+    MDB_dbi blob_loose, blob_dues;
+    uint64_t blob_due_ms; /* when the first loose content is due; UINT64_MAX: there is none */
+    uint64_t blob_sweeps; /* how many BLOB_SWEEP were applied */
 };
 
 typedef int storage_apply_fn(struct storage *storage, const struct worker_turn *turn,
@@ -49,7 +54,13 @@ struct storage_command {
     storage_apply_fn *apply;
 };
 extern const struct storage_command values_commands[], atomics_commands[], apikeys_commands[],
-    locks_commands[], storage_reads_commands[];
+    locks_commands[], blobs_commands[], storage_reads_commands[];
+
+/* blobs.c */
+int blobs_load(struct storage *storage, const struct map *map, MDB_txn *txn);
+/* Deletes as many blobs of a deleted scope as the step allows. Sweeps then remove their pieces. */
+int blobs_remove_some(struct storage *storage, MDB_txn *txn, const struct scope *scope,
+                      struct scope_purge *step, bool *is_empty);
 
 /* limits.c */
 extern const struct storage_command limits_commands[];

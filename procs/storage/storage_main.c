@@ -8,12 +8,14 @@
 
 #define STORAGE_KEYS_PAUSE_MS 5
 #define STORAGE_WAKE_PAUSE_MS 1
+#define STORAGE_SWEEP_PAUSE_MS 2
 #define STORAGE_LEASE_LATE_MS 1000 /* a new leader may be late, and renewals with it */
 
 static struct storage storage;
 static struct purger purger;
 static struct sweeper waker;
 static struct sweeper key_sweeper;
+static struct sweeper blob_sweeper;
 
 /* At the very time at which locks end, because somebody may wait for one. Also when waiters have to
  * leave, because their gateway has died. */
@@ -27,12 +29,21 @@ static uint64_t storage_next_wake(const void *state, struct command *command)
     return due_ms < of->lock_wake_ms ? due_ms : of->lock_wake_ms;
 }
 
+static uint64_t storage_next_sweep(const void *state, struct command *command)
+{
+    const struct storage *of = state;
+
+    *command = (struct command){.operation = COMMAND_BLOB_SWEEP};
+    return of->blob_due_ms;
+}
+
 static void storage_on_committed(void *arg, struct worker *worker)
 {
     (void)arg;
     purger_on_committed(&purger, worker);
     sweeper_on_committed(&key_sweeper, worker);
     sweeper_on_committed(&waker, worker);
+    sweeper_on_committed(&blob_sweeper, worker);
 }
 
 static void storage_on_role_changed(void *arg, struct worker *worker)
@@ -41,6 +52,7 @@ static void storage_on_role_changed(void *arg, struct worker *worker)
     purger_on_role_changed(&purger, worker);
     sweeper_on_role_changed(&key_sweeper, worker);
     sweeper_on_role_changed(&waker, worker);
+    sweeper_on_role_changed(&blob_sweeper, worker);
 }
 
 int main(int argc, char **argv)
@@ -63,5 +75,8 @@ int main(int argc, char **argv)
                                                      &storage.keys.sweeps, STORAGE_KEYS_PAUSE_MS});
     sweeper_init(&waker, &(struct sweeper_job){storage_next_wake, &storage, &storage.lock_wakings,
                                                STORAGE_WAKE_PAUSE_MS});
+    sweeper_init(&blob_sweeper,
+                 &(struct sweeper_job){storage_next_sweep, &storage, &storage.blob_sweeps,
+                                       STORAGE_SWEEP_PAUSE_MS});
     worker_run(&kind, argc, argv);
 }

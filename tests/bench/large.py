@@ -85,18 +85,18 @@ class Small:
         return answer
 
 
-def run_small(nodes, token, seconds, out):
-    """Puts {kind: [latencies]} and {kind + status: count} of all small clients."""
+def run_small(nodes, token, end, out):
+    """Puts {kind: [latencies]} and {kind + status: count} of all small clients. They run until
+    the time end.value, which another process may change."""
     clients = [Small(nodes[n % len(nodes)], token, n) for n in range(SMALL_CLIENTS)]
     by_fd = {client.socket.fileno(): client for client in clients}
     poll = select.epoll()
     for fd in by_fd:
         poll.register(fd, select.EPOLLIN)
     latencies, statuses = collections.defaultdict(list), collections.Counter()
-    end = time.monotonic() + seconds
-    while (now := time.monotonic()) < end or any(client.sent for client in clients):
+    while (now := time.monotonic()) < end.value or any(client.sent for client in clients):
         for client in clients:
-            if client.sent is None and client.due <= now < end:
+            if client.sent is None and client.due <= now < end.value:
                 client.ask(now)
         due = min((client.due for client in clients if client.sent is None), default=now + 1)
         for fd, _ in poll.poll(max(0.0, min(due - time.monotonic(), 0.1))):
@@ -142,8 +142,9 @@ def at(values, part):
 
 def measure(nodes, token, seconds, large, size):
     out = multiprocessing.Queue()
-    small = multiprocessing.Process(target=run_small, args=(nodes, token, seconds, out))
-    results, until = [], time.monotonic() + seconds
+    end = multiprocessing.RawValue("d", time.monotonic() + seconds)
+    small = multiprocessing.Process(target=run_small, args=(nodes, token, end, out))
+    results, until = [], end.value
     threads = [
         threading.Thread(
             target=run_large, args=(nodes[n % len(nodes)], token, n, size, until, results)

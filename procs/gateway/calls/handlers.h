@@ -27,6 +27,14 @@ void call_atomics_got(struct request *request, const struct inflight_outcome *ou
 int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_atomics_add(struct request *request);
 
+/* blobs.c, blob_download.c, blob_put.c */
+int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn);
+int call_blobs_list(struct request *request, struct map *map, MDB_txn *txn);
+int call_blobs_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_blobs_put(struct request *request);
+void call_blobs_stored(struct request *request, const struct inflight_outcome *outcome);
+void call_blobs_delete(struct request *request);
+
 /* locks.c */
 int call_locks_get(struct request *request, struct map *map, MDB_txn *txn);
 void call_locks_acquire(struct request *request);

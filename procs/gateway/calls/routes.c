@@ -126,6 +126,18 @@ const struct route routes_table[] = {
     {"/lock/release", WRITES, VALUES, COMMAND(LOCK_RELEASE, KEY, FENCE)},
     {"/lock/get", READS, VALUES, .look = call_locks_get, .needs_time = true},
 
+    {"/blobs/", READS, VALUES, .has_key_in_path = true, .look = call_blobs_get},
+    {"/blobs/", "PUT", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .has_key_in_path = true,
+     .streams_body = true, .command = COMMAND_BLOB_PUT, .write = call_blobs_put,
+     .applied = call_blobs_stored},
+    {"/blobs/", "DELETE", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .has_key_in_path = true,
+     .command = COMMAND_BLOB_DELETE, .write = call_blobs_delete},
+    {"/blobs", READS, VALUES, .look = call_blobs_list, TAKES("prefix", "limit", "after")},
+    {"/blob/get", READS, VALUES, .look = call_blobs_get},
+    {"/blob/delete", WRITES, VALUES, COMMAND(BLOB_DELETE, KEY)},
+    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate,
+     TAKES("prefix", "limit", "after", "offset")},
+
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
      ANSWER(ITS_KEY, NUMBER("new_length"), ITS_INDEX), .write = call_queues_push},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
@@ -256,25 +268,49 @@ static bool routes_method_fits(const struct route *route, struct slice method)
            (routes_answers_head(route) && slice_equal(method, slice_text("HEAD")));
 }
 
+static const char *routes_methods(const struct route *route)
+{
+    if (route->has_key_in_path)
+        return "GET, HEAD, PUT, DELETE";
+    return routes_answers_head(route) ? "GET, HEAD" : route->method;
+}
+
+static bool routes_path_fits(const struct route *route, struct slice path)
+{
+    const struct slice own = slice_text(route->path);
+    return route->has_key_in_path ? slice_begins_with(path, own) : slice_equal(path, own);
+}
+
+static struct slice routes_path(const h2o_req_t *http)
+{
+    size_t query_at = http->input.query_at;
+    return slice_of(http->input.path.base, query_at != SIZE_MAX ? query_at : http->input.path.len);
+}
+
+struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http)
+{
+    const struct slice path = routes_path(http);
+    const size_t before = strlen(ROUTES_BASE) + strlen(route->path);
+    return slice_of((const char *)path.data + before, path.len - before);
+}
+
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow)
 {
     const size_t base = sizeof(ROUTES_BASE) - 1;
     const struct slice method = slice_of(http->input.method.base, http->input.method.len);
-    struct slice path = slice_of(http->input.path.base, http->input.path.len);
-    if (http->input.query_at != SIZE_MAX)
-        path.len = http->input.query_at;
+    struct slice path = routes_path(http);
     bool is_below = path.len > base && memcmp(path.data, ROUTES_BASE, base) == 0;
     *allow = NULL;
     if (is_below)
         path = slice_of((const char *)path.data + base, path.len - base);
     for (unsigned i = 0; i < routes_count; i++) {
         const struct route *route = &routes_table[i];
-        if (!slice_equal(path, slice_text(route->path)) ||
+        if (!routes_path_fits(route, path) ||
             !(route->is_for_machines || (is_below && port == HTTP_PUBLIC)))
             continue;
         if (routes_method_fits(route, method))
             return route;
-        *allow = routes_answers_head(route) ? "GET, HEAD" : route->method;
+        *allow = routes_methods(route);
     }
     return NULL;
 }

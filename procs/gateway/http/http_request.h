@@ -24,6 +24,11 @@ static inline h2o_socket_t *http_socket_of(const h2o_req_t *request)
     return request->conn->callbacks->get_socket(request->conn);
 }
 
+static inline bool http_is_head(const h2o_req_t *request)
+{
+    return h2o_memis(request->input.method.base, request->input.method.len, H2O_STRLIT("HEAD"));
+}
+
 /* The first header of this name, in lower case; borrowed. Without data when there is none. */
 static inline struct slice http_header(const h2o_req_t *request, const char *name)
 {

@@ -14,14 +14,15 @@ static int query_hex(char digit)
     return digit >= 'A' && digit <= 'F' ? digit - 'A' + 10 : -1;
 }
 
-/* Decodes one name or value to *space and moves it on. */
-static const char *query_decode(const char *at, const char *end, char **space, struct slice *out)
+/* Decodes one name or value to *space and moves it on. plus: what a '+' stands for. */
+static const char *query_decode(const char *at, const char *end, char plus, char **space,
+                                struct slice *out)
 {
     char *start = *space, *to = start;
     while (at < end) {
         char byte = *at++;
         if (byte == '+') {
-            byte = ' ';
+            byte = plus;
         } else if (byte == '%') {
             int high = end - at >= 2 ? query_hex(at[0]) : -1;
             int low = end - at >= 2 ? query_hex(at[1]) : -1;
@@ -39,6 +40,12 @@ static const char *query_decode(const char *at, const char *end, char **space, s
     return utf8_is_valid(*out) ? NULL : "the query is not valid UTF-8";
 }
 
+bool query_decode_path(struct slice text, char *space, struct slice *out)
+{
+    const char *at = text.data;
+    return query_decode(at, at + text.len, '+', &space, out) == NULL;
+}
+
 static bool query_has(const struct query *query, struct slice name)
 {
     for (unsigned i = 0; i < query->count; i++) {
@@ -54,9 +61,10 @@ static const char *query_add(struct query *query, const char *at, const char *en
         return "the query has too many parameters";
     struct query_parameter *parameter = &query->parameters[query->count];
     const char *equals = memchr(at, '=', (size_t)(end - at));
-    const char *wrong = query_decode(at, equals != NULL ? equals : end, space, &parameter->name);
+    const char *wrong =
+        query_decode(at, equals != NULL ? equals : end, ' ', space, &parameter->name);
     if (wrong == NULL)
-        wrong = query_decode(equals != NULL ? equals + 1 : end, end, space, &parameter->value);
+        wrong = query_decode(equals != NULL ? equals + 1 : end, end, ' ', space, &parameter->value);
     if (wrong == NULL && query_has(query, parameter->name))
         wrong = "the query has a duplicate parameter";
     query->count += wrong == NULL;

@@ -28,6 +28,9 @@ struct query {
  * the query. NULL, or what is wrong, as a static text. */
 const char *query_parse(struct query *query, struct slice text, char *space);
 
+/* Decodes a part of a path by the same rules, except that '+' is a plus. False: it is refused. */
+bool query_decode_path(struct slice text, char *space, struct slice *out);
+
 /* False when there is no such parameter. */
 bool query_find(const struct query *query, const char *name, struct slice *value);
 

@@ -41,6 +41,10 @@ static const char *reply_reason(unsigned status)
     switch (status) {
     case 200:
         return "OK";
+    case 206:
+        return "Partial Content";
+    case 304:
+        return "Not Modified";
     case 400:
         return "Bad Request";
     case 401:
@@ -53,8 +57,12 @@ static const char *reply_reason(unsigned status)
         return "Method Not Allowed";
     case 409:
         return "Conflict";
+    case 412:
+        return "Precondition Failed";
     case 413:
         return "Payload Too Large";
+    case 416:
+        return "Range Not Satisfiable";
     case 422:
         return "Unprocessable Entity";
     case 426:
@@ -108,6 +116,15 @@ static void reply_add_header(h2o_req_t *http, const h2o_token_t *name, const cha
     h2o_add_header(&http->pool, &http->res.headers, name, NULL, value, strlen(value));
 }
 
+static void reply_add_number(h2o_req_t *http, const h2o_token_t *name, uint64_t number,
+                             const char *quote)
+{
+    const size_t room = sizeof(H2O_UINT64_LONGEST_STR) + 2 * strlen(quote);
+    char *text = h2o_mem_alloc_pool(&http->pool, room);
+    snprintf(text, room, "%s%llu%s", quote, (unsigned long long)number, quote);
+    reply_add_header(http, name, text);
+}
+
 void reply_describe(const struct reply *reply, h2o_req_t *http)
 {
     CHECK(reply->status != 0);
@@ -135,12 +152,12 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     if (reply->is_replay)
         h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("idempotency-replayed"),
                               0, NULL, H2O_STRLIT("true"));
-    if (reply->retry_after_s != 0) {
-        char *text = h2o_mem_alloc_pool(&http->pool, sizeof(H2O_UINT64_LONGEST_STR));
-        snprintf(text, sizeof(H2O_UINT64_LONGEST_STR), "%llu",
-                 (unsigned long long)reply->retry_after_s);
-        reply_add_header(http, H2O_TOKEN_RETRY_AFTER, text);
-    }
+    if (reply->retry_after_s != 0)
+        reply_add_number(http, H2O_TOKEN_RETRY_AFTER, reply->retry_after_s, "");
+    if (reply->etag != 0)
+        reply_add_number(http, H2O_TOKEN_ETAG, reply->etag, "\"");
+    if (reply->range != NULL)
+        reply_add_header(http, H2O_TOKEN_CONTENT_RANGE, reply->range);
 }
 
 /* ---- sending ---------------------------------------------------------------------------------
@@ -167,7 +184,7 @@ static void reply_proceed(h2o_generator_t *super, h2o_req_t *http)
 void reply_send(struct reply *reply, h2o_req_t *http)
 {
     static h2o_generator_t whole; /* nothing follows */
-    bool is_head = h2o_memis(http->input.method.base, http->input.method.len, H2O_STRLIT("HEAD"));
+    bool is_head = http_is_head(http);
 
     reply_describe(reply, http);
     if (is_head || reply->body.len <= REPLY_PIECE_BYTES) {
@@ -190,6 +207,9 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_CONFLICT:
         *message = "the condition is not met";
         return REPLY_CONFLICT;
+    case E_BLOB_CONDITION:
+        *message = "the blob does not meet If-Match or If-None-Match";
+        return REPLY_PRECONDITION_FAILED;
     case E_NOT_A_NUMBER:
         *message = "the stored value is not an integer";
         return REPLY_NOT_A_NUMBER;

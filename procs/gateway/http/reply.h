@@ -30,7 +30,9 @@
     X(NOT_A_NUMBER, 409)                                                                           \
     X(LEASE_LOST, 409)                                                                             \
     X(LOCK_LOST, 409)                                                                              \
+    X(PRECONDITION_FAILED, 412)                                                                    \
     X(PAYLOAD_TOO_LARGE, 413)                                                                      \
+    X(RANGE_NOT_SATISFIABLE, 416)                                                                  \
     X(KEY_REUSED, 422)                                                                             \
     X(UPGRADE_REQUIRED, 426)                                                                       \
     X(RATE_LIMITED, 429)                                                                           \
@@ -58,6 +60,8 @@ struct reply {
     const char *allow;        /* of 405, else NULL */
     const char *upgrade;      /* of 426: the version of WebSocket; else NULL */
     uint64_t retry_after_s;   /* of 429, else 0 */
+    uint64_t etag;            /* the index of a blob, else 0 */
+    const char *range;        /* Content-Range of 206 and 416, else NULL */
     bool wants_authorization; /* of 401 */
     bool is_replay;           /* the answer to an earlier request with this idempotency key */
     bool closes;              /* the connection, afterwards */

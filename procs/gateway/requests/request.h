@@ -62,6 +62,8 @@ struct request {
     struct reads *obstacle;                 /* the map that could not be read last time */
     uint64_t ticket;                        /* of inflight.h; 0: none */
     struct upload *upload;                  /* of uploads.h; NULL: none */
+    struct blob_upload *blob;               /* of blob_uploads.h; NULL: none */
+    uint64_t streamed_bytes;                /* that were pushed to it */
     struct pop *pop;                        /* of pops.h; NULL: none */
     struct poll *poll;                      /* of calls/polls.h; NULL: none */
     void (*pause)(struct request *request); /* of request_pause */
@@ -94,6 +96,9 @@ struct request {
  * methods of the path, or is NULL if no such path exists. */
 void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_port port,
                    const struct route *route, const char *allow);
+
+/* For a request that lasts: whether its token is no longer valid, as far as this node knows. */
+bool request_token_has_ended(struct request *request);
 
 /* arg: a request that waits. */
 bool request_client_has_left(void *arg);
@@ -135,7 +140,7 @@ void request_show_outcome(struct request *request, const struct inflight_outcome
 void request_again(struct request *request);
 
 /* The same for a look() that has to wait. begin is called when what it has read is valid. Something
- * then has to call request_resume, but not from within begin. */
+ * then has to call request_resume, but not from within begin. Or begin sends the response. */
 void request_pause(struct request *request, void (*begin)(struct request *request));
 void request_resume(struct request *request);
 
@@ -167,6 +172,13 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
  * request's memory as long as the request exists. */
 struct pack *request_command(struct request *request);
 void request_propose(struct request *request, enum proc worker);
+
+/* Begins the upload request->blob, whose outcome becomes the answer. ready gets the request. False:
+ * it has built a refusal. */
+bool request_begin_blob(struct request *request, const struct command *blob,
+                        void (*ready)(void *arg));
+/* After the handler has returned: ends the upload, if any, and sends the refusal that was built. */
+void request_abandon_blob(struct request *request);
 
 /* Proposes a QUEUE_POP, QUEUE_TAKE or LOCK_ACQUIRE, which may wait. With an idempotency
  * key it becomes a QUEUE_TAKE_ONCE or LOCK_ACQUIRE_ONCE. */

@@ -9,22 +9,17 @@
 #define KEY_HEADER "idempotency-key"
 #define KEY_BYTES_MAX 128
 
-/* Admin calls take no key, and ignore the header like any other. */
+/* Admin calls, PUT and DELETE take no key, and ignore the header like any other. */
 static bool request_may_have_key(const struct route *route)
 {
-    return route->kind == ROUTE_WRITE &&
+    return route->kind == ROUTE_WRITE && !route->has_key_in_path &&
            (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_TAKE ||
             route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
 }
 
 static bool request_key_is_valid(struct slice key)
 {
-    const char *bytes = key.data;
-    for (size_t i = 0; i < key.len; i++) {
-        if (bytes[i] < ' ' || bytes[i] > '~')
-            return false;
-    }
-    return key.len >= 1 && key.len <= KEY_BYTES_MAX;
+    return key.len >= 1 && key.len <= KEY_BYTES_MAX && slice_is_printable(key);
 }
 
 bool request_take_key(struct request *request)

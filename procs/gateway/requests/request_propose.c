@@ -69,6 +69,7 @@ static void request_on_outcome(void *arg, const struct inflight_outcome *outcome
     struct inflight_outcome first;
     request->ticket = 0;
     request->upload = NULL;
+    request->blob = NULL;
     request->pop = NULL;
     if (outcome->error == E_QUEUE_EMPTY && request_key_has_ended(request)) {
         request_refuse_token(request);
@@ -162,6 +163,35 @@ void request_propose(struct request *request, enum proc worker)
     const struct upload_command command = {worker, &request->shared->command};
     if (request->call == NULL)
         request_propose_all(request, &command, 1);
+}
+
+bool request_begin_blob(struct request *request, const struct command *blob,
+                        void (*ready)(void *arg))
+{
+    const struct request_shared *shared = request->shared;
+    const struct blob_upload_wish wish = {.blob = *blob,
+                                          .patience_ms =
+                                              shared->process->config.limits.request_timeout_ms,
+                                          .ready = ready,
+                                          .done = request_on_outcome,
+                                          .arg = request};
+    if (request_is_of_outcast(request) || request_finds_it_broken(request, PROC_STORAGE) ||
+        request_finds_no_room(request, PROC_STORAGE))
+        return false;
+    request->may_wait = true; /* for its client, so its time says nothing about the node */
+    request_hold(request);
+    int error = blob_upload_begin(shared->blob_uploads, &wish, &request->blob);
+    if (error != 0)
+        request_refuse_outcome(request, error);
+    return error == 0;
+}
+
+void request_abandon_blob(struct request *request)
+{
+    if (request->blob != NULL)
+        blob_upload_leave(request->blob);
+    request->blob = NULL;
+    request_send(request);
 }
 
 /* The guard needs the key when the body may be freed already. */

@@ -11,6 +11,7 @@
 #include "procs/gateway/requests/steps.h"
 #include "procs/gateway/subscribers/subscriber_keys.h"
 #include "procs/gateway/subscribers/subscribers.h"
+#include "procs/gateway/writes/blob_uploads.h"
 #include "procs/gateway/writes/inflight.h"
 #include "procs/gateway/writes/key_uses.h"
 #include "procs/gateway/writes/pops.h"
@@ -37,6 +38,7 @@ struct request_shared {
     struct inflight *inflight;              /* all writes except pops that wait */
     struct uploads *uploads;                /* large writes, which go in pieces */
     uint64_t copying_bytes;                 /* of calls/copying.h */
+    struct blob_uploads *blob_uploads;
     struct pops *pops[POPS_KINDS];
     struct returns returns;                             /* of leased items */
     struct subscribers *subscribers[PROC_WORKER_COUNT]; /* of each worker's data */

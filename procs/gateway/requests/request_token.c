@@ -1,6 +1,7 @@
 /* request_token.c - see request.h: the token of a request, its right to make this call, and the
  * rate limit. */
 #include "base/clock.h"
+#include "base/error.h"
 #include "procs/gateway/requests/request_private.h"
 
 /* Browsers cannot set headers on a WebSocket, so the query of a subscription may have the token. */
@@ -46,6 +47,22 @@ bool request_knows_token(struct request *request)
         return false;
     auth_root(&request->shared->auth, &request->who);
     return true;
+}
+
+static int request_look_for_token(struct map *map, MDB_txn *txn, void *arg)
+{
+    const struct request *request = arg;
+    struct identity who;
+    return auth_find_apikey(request->shared->board, map, txn, request->token_hash, &who);
+}
+
+/* A map that is being rebuilt may lack the key, so it must have reached all that it has shown. */
+bool request_token_has_ended(struct request *request)
+{
+    const struct request_shared *shared = request->shared;
+    return !request->who.is_root && read_now(request_reads(shared, PROC_STORAGE), READ_STALE,
+                                             board_read_shown(shared->board, PROC_STORAGE),
+                                             request_look_for_token, request) == E_NOT_FOUND;
 }
 
 bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count)

@@ -25,6 +25,8 @@ static void request_on_gone(void *memory)
         returns_release(&request->shared->returns, &place, request->fence);
     if (request->upload != NULL)
         upload_leave(request->upload);
+    if (request->blob != NULL)
+        blob_upload_leave(request->blob);
     if (request->pop != NULL)
         pop_leave(request->pop);
     if (request->subscriber != NULL)

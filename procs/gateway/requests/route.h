@@ -49,6 +49,7 @@ struct route {
     unsigned patience_ms; /* how long it waits for a leader; 0: limits.requestTimeout */
     bool has_two_values;  /* the body may have twice limits.maxBody */
     bool streams_body;    /* the handler runs before the body has arrived (http/inflow.h) */
+    bool has_key_in_path; /* the path ends with a slash, and a key follows */
     bool of_both;         /* look() reads both maps, to show that both can be read now */
     bool needs_time;      /* a read that compares deadlines */
     bool is_stream;       /* answers with Server-Sent Events, see request_is_for_stream */

@@ -8,8 +8,7 @@
 #include "base/error.h"
 #include "base/token.h"
 #include "ipc/command.h"
-
-#define UPLOADS_FORGET_NS (10 * NS_PER_S) /* the quickest answer counts for this long */
+#include "procs/gateway/writes/window.h"
 
 enum upload_phase {
     UPLOAD_ASKS,  /* the first piece of each part asks its worker for room */
@@ -47,8 +46,7 @@ struct upload {
 struct upload_piece { /* one that is under way */
     struct upload *upload;
     struct upload_part *part;
-    size_t bytes;
-    uint64_t sent_ns;
+    struct window_piece paced;
 };
 
 struct uploads {
@@ -56,10 +54,8 @@ struct uploads {
     struct inflight_wire wire;
     struct upload *last; /* the upload after this one has the next turn; NULL: there is none */
     uint64_t bytes;      /* of all commands */
-    size_t flying_bytes, window;
-    uint64_t quickest_ns, quickest_since_ns;
-    uint64_t narrowed_ns; /* when the window was last halved */
-    uint64_t again_ns;    /* when to repeat a proposal that was not accepted; 0: never */
+    struct window window;
+    uint64_t again_ns; /* when to repeat a proposal that was not accepted; 0: never */
     struct buf scratch;
     uint8_t *piece; /* COMMAND_PIECE_BYTES */
 };
@@ -67,29 +63,6 @@ struct uploads {
 static uint64_t uploads_now(const struct uploads *uploads)
 {
     return uploads->wire.now_ns(uploads->wire.arg);
-}
-
-/* ---- how much may be under way ---------------------------------------------------------------
- */
-
-static void uploads_note_answer(struct uploads *uploads, const struct upload_piece *piece)
-{
-    uint64_t now_ns = uploads_now(uploads), taken_ns = now_ns - piece->sent_ns;
-    if (taken_ns <= uploads->quickest_ns ||
-        now_ns - uploads->quickest_since_ns > UPLOADS_FORGET_NS) {
-        uploads->quickest_ns = taken_ns;
-        uploads->quickest_since_ns = now_ns;
-    }
-    if (taken_ns <= uploads->quickest_ns + UPLOADS_SLOW_MS * NS_PER_MS) {
-        uploads->window += piece->bytes / 2;
-    } else if (piece->sent_ns >= uploads->narrowed_ns) {
-        uploads->window /= 2;
-        uploads->narrowed_ns = now_ns;
-    }
-    if (uploads->window < UPLOADS_WINDOW_MIN)
-        uploads->window = UPLOADS_WINDOW_MIN;
-    if (uploads->window > UPLOADS_WINDOW_MAX)
-        uploads->window = UPLOADS_WINDOW_MAX;
 }
 
 /* ---- the ring --------------------------------------------------------------------------------
@@ -290,9 +263,7 @@ static void upload_on_piece(void *arg, const struct inflight_outcome *outcome)
     struct upload *upload = piece->upload;
     struct uploads *uploads = upload->uploads;
     upload->flying--;
-    uploads->flying_bytes -= piece->bytes;
-    if (outcome->error == 0)
-        uploads_note_answer(uploads, piece);
+    window_on_outcome(&uploads->window, &piece->paced, outcome->error, uploads_now(uploads));
     upload_go_on(upload, piece->part, outcome->error);
     free(piece);
     uploads_pump(uploads);
@@ -302,26 +273,24 @@ static int upload_send(struct upload *upload, struct upload_part *part)
 {
     struct uploads *uploads = upload->uploads;
     size_t rest = part->len - part->offset;
+    size_t bytes = rest < COMMAND_PIECE_BYTES ? rest : COMMAND_PIECE_BYTES;
     struct upload_piece *piece = mem_alloc(sizeof(*piece));
-    *piece = (struct upload_piece){.upload = upload,
-                                   .part = part,
-                                   .bytes = rest < COMMAND_PIECE_BYTES ? rest : COMMAND_PIECE_BYTES,
-                                   .sent_ns = uploads_now(uploads)};
+    *piece = (struct upload_piece){upload, part, {bytes, uploads_now(uploads)}};
     const struct command put = {.operation = COMMAND_PIECE_PUT,
                                 .pieces = upload->id,
                                 .total_bytes = part->len,
                                 .offset = part->offset,
-                                .value = slice_of(uploads->piece, piece->bytes)};
-    loans_read(&part->command, part->offset, uploads->piece, piece->bytes);
+                                .value = slice_of(uploads->piece, bytes)};
+    loans_read(&part->command, part->offset, uploads->piece, bytes);
     int error = upload_propose(upload, part->worker, &put, upload_on_piece, piece);
     if (error != 0) {
         free(piece);
         return error;
     }
     upload->ask_ns = 0;
-    part->offset += piece->bytes;
+    part->offset += bytes;
     upload->flying++;
-    uploads->flying_bytes += piece->bytes;
+    window_on_sent(&uploads->window, &piece->paced);
     return 0;
 }
 
@@ -350,7 +319,7 @@ static bool upload_has_work(struct upload *upload)
     case UPLOAD_WHOLE:
         return true;
     case UPLOAD_SENDS:
-        return has_sent_all ? upload->flying == 0 : uploads->flying_bytes < uploads->window;
+        return has_sent_all ? upload->flying == 0 : window_is_open(&uploads->window);
     default:
         return false;
     }
@@ -387,8 +356,8 @@ struct uploads *uploads_new(struct inflight *inflight, const struct inflight_wir
     struct uploads *uploads = mem_alloc(sizeof(*uploads));
     uploads->inflight = inflight;
     uploads->wire = *wire;
-    uploads->window = UPLOADS_WINDOW_MIN;
-    uploads->quickest_ns = UINT64_MAX;
+    window_init(&uploads->window, UPLOADS_WINDOW_MIN, UPLOADS_WINDOW_MAX,
+                UPLOADS_SLOW_MS * NS_PER_MS);
     buf_init(&uploads->scratch, 2 * COMMAND_PIECE_BYTES);
     uploads->piece = mem_alloc(COMMAND_PIECE_BYTES);
     return uploads;

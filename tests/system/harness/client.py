@@ -100,6 +100,11 @@ class Client:
         """key: an idempotency key."""
         return self.call("POST", path, body, key and {"Idempotency-Key": key})
 
+    # blobs; if_match="*" stands for the header If-Match
+    def blob(self, method, key, content=None, **headers):
+        headers = {name.replace("_", "-"): value for name, value in headers.items()}
+        return self.call(method, "/blobs/" + urllib.parse.quote(key), content, headers)
+
     # values
     def set(self, key, value):
         return self.post("/set", {"key": key, "value": value})

@@ -34,11 +34,13 @@ def test_a_node_alone_opens_its_data(make_old, boot):
     upgrade.install(node, kill=True, environment={"INSI_TEST_BOOT_ID": boot} if boot else {})
     upgrade.wait_level()
     everything.check(node)
+    expect(node.root().blob("PUT", "new", bytes(400_000)), 200)
     upgrade.cluster.allow(*TOO_OLD)
     upgrade.install(node, RELEASES[1], wait=False)
     assert node.wait_exit() != 0, "there is no way back"
     upgrade.install(node)
     everything.check(node)
+    assert node.root().blob("GET", "new").body == bytes(400_000)
 
 
 def test_its_backup_is_restored(make_old, tmp_path):
@@ -54,12 +56,15 @@ def test_its_backup_is_restored(make_old, tmp_path):
 
 
 def check_transactions_wait(node, token):
-    """A large one would travel in pieces, and a keyed one in a command, that level 1 knows."""
+    """A large transaction would travel in pieces, and a keyed one in a command, of level 1."""
     with closing(node.client(token)) as client:
         for count, key in ((1, None), (1, "key"), (3, None)):
             calls = [{"call": "/set", "key": "early", "value": "x" * 400_000}] * count
             calls.append({"call": "/cache/set", "key": "early", "value": "x"})
             expect(client.post("/transaction", {"do": calls}, key), 503, "UPGRADE_PENDING")
+        for size in (1, 400_000):
+            expect(client.blob("PUT", "early", bytes(size)), 503, "UPGRADE_PENDING")
+        expect(client.blob("GET", "early"), 404)
         expect(client.get("early"), 404)
         expect(client.cache_get("early"), 404)
 

@@ -1,0 +1,73 @@
+/* blob_put.c - passes the body of a request to an upload (writes/blob_uploads.h). */
+#include "base/error.h"
+#include "procs/gateway/calls/blobs.h"
+#include "procs/gateway/calls/handlers.h"
+#include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/inflow.h"
+
+static bool blob_put_fits(struct request *request, uint64_t bytes)
+{
+    if (bytes <= request->shared->process->config.limits.max_blob_bytes)
+        return true;
+    request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, "the blob is larger than limits.maxBlob");
+    return false;
+}
+
+bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
+{
+    if (request_token_has_ended(request)) {
+        request_refuse_outcome(request, E_SCOPE_GONE);
+        return false;
+    }
+    if (!blob_put_fits(request, request->streamed_bytes + bytes.len))
+        return false;
+    *taken = blob_upload_push(request->blob, bytes);
+    request->streamed_bytes += *taken;
+    return true;
+}
+
+/* More of the body has arrived, or the upload has room again. */
+static void blob_put_on_ready(void *arg)
+{
+    struct request *request = arg;
+    struct inflow *inflow = inflow_of(request->http);
+    const struct inflow_fault *fault = inflow_fault(inflow);
+    size_t taken;
+    if (blob_upload_is_finished(request->blob))
+        return;
+    if (fault != NULL)
+        request_refuse(request, fault->error, fault->message);
+    if (fault != NULL || !blob_put_push(request, inflow_peek(inflow), &taken)) {
+        request_abandon_blob(request);
+        return;
+    }
+    inflow_take(inflow, taken);
+    if (inflow_is_complete(inflow) && inflow_peek(inflow).len == 0)
+        blob_upload_finish(request->blob);
+}
+
+/* Such a body is not the content, and would be stored as if it were. */
+static bool blob_put_is_plain(struct request *request)
+{
+    struct slice encoding = http_header(request->http, "content-encoding");
+    if (http_header(request->http, "content-range").len == 0 &&
+        (encoding.len == 0 || slice_equal(encoding, slice_text("identity"))))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "send the whole blob as it is, without Content-Range or Content-Encoding");
+    return false;
+}
+
+void call_blobs_put(struct request *request)
+{
+    struct inflow *inflow = inflow_of(request->http);
+    struct command blob;
+    if (!blobs_take(request, &blob) || !blob_put_is_plain(request) ||
+        !blobs_take_type(request, http_header(request->http, "content-type"), &blob))
+        return;
+    if (inflow_length(inflow) != INFLOW_UNKNOWN_LENGTH)
+        blob.blob_bytes = inflow_length(inflow);
+    if (blob_put_fits(request, blob.blob_bytes) &&
+        request_begin_blob(request, &blob, blob_put_on_ready))
+        inflow_start(inflow, blob_put_on_ready, request);
+}

@@ -1,0 +1,84 @@
+/* conditions.c - see conditions.h. */
+#include "procs/gateway/http/conditions.h"
+
+#include <string.h>
+#include <strings.h>
+
+#include "base/bytes.h"
+#include "shm/blobs.h"
+
+#define CONDITIONS_HUGE (UINT64_MAX / 16) /* above any size and any index */
+
+static bool conditions_take(struct slice *text, const char *word)
+{
+    size_t len = strlen(word);
+    if (text->len < len || strncasecmp(text->data, word, len) != 0)
+        return false;
+    slice_cut(text, len);
+    return true;
+}
+
+/* A number above CONDITIONS_HUGE stops growing, so it cannot overflow. */
+static bool conditions_take_number(struct slice *text, uint64_t *out)
+{
+    const char *digits = text->data;
+    size_t len = 0;
+    for (*out = 0; len < text->len && digits[len] >= '0' && digits[len] <= '9'; len++) {
+        if (*out < CONDITIONS_HUGE)
+            *out = *out * 10 + (uint64_t)(digits[len] - '0');
+    }
+    slice_cut(text, len);
+    return len > 0;
+}
+
+static bool conditions_take_tag(struct slice *text, bool takes_weak, uint64_t *tag)
+{
+    *tag = BLOB_TAG_ANY;
+    if (conditions_take(text, "*"))
+        return true;
+    bool is_weak = conditions_take(text, "W/");
+    const char *quote = conditions_take(text, "\"") ? memchr(text->data, '"', text->len) : NULL;
+    if (quote == NULL)
+        return false;
+    struct slice inner = slice_of(text->data, (size_t)(quote - (const char *)text->data));
+    slice_cut(text, inner.len + 1);
+    if ((is_weak && !takes_weak) || conditions_take(&inner, "0") ||
+        !conditions_take_number(&inner, tag) || inner.len > 0)
+        *tag = 0;
+    return true;
+}
+
+bool conditions_add_tags(struct conditions_tags *tags, struct slice text, bool takes_weak)
+{
+    uint64_t tag;
+    while (text.len > 0) {
+        if (conditions_take(&text, ",") || conditions_take(&text, " ") ||
+            conditions_take(&text, "\t"))
+            continue;
+        if (tags->len == sizeof(tags->bytes) || !conditions_take_tag(&text, takes_weak, &tag))
+            return false;
+        bytes_put_u64(tags->bytes + tags->len, tag);
+        tags->len += sizeof(tag);
+    }
+    return tags->len > 0;
+}
+
+enum conditions_range conditions_range(struct slice text, uint64_t bytes, uint64_t *first,
+                                       uint64_t *end)
+{
+    uint64_t from, to;
+    if (!conditions_take(&text, "bytes="))
+        return CONDITIONS_WHOLE;
+    bool has_from = conditions_take_number(&text, &from);
+    bool has_dash = conditions_take(&text, "-");
+    bool has_to = conditions_take_number(&text, &to);
+    if (!has_dash || text.len > 0 || (has_to ? to < from : !has_from))
+        return CONDITIONS_WHOLE;
+    if (has_from ? from >= bytes : to == 0)
+        return CONDITIONS_UNSATISFIABLE;
+    if (bytes == 0) /* Content-Range cannot describe an empty part */
+        return CONDITIONS_WHOLE;
+    *first = has_from || to > bytes ? from : bytes - to;
+    *end = has_from && has_to && to < bytes ? to + 1 : bytes;
+    return CONDITIONS_PART;
+}

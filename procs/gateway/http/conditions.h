@@ -1,0 +1,29 @@
+/* conditions.h - the headers of conditional and partial requests (RFC 9110, sections 13 and 14).
+ * Our entity tags are log indexes in quotes. */
+#ifndef INSI_GATEWAY_CONDITIONS_H
+#define INSI_GATEWAY_CONDITIONS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/limits.h"
+#include "base/slice.h"
+
+struct conditions_tags { /* for blob_tags_match (shm/blobs.h) */
+    uint8_t bytes[LIMIT_BLOB_TAGS * sizeof(uint64_t)];
+    size_t len;
+};
+
+/* Adds the tags of an If-Match or If-None-Match header. One that cannot match becomes 0: a tag of
+ * another server, or a weak one without takes_weak. False: the text is not a list of tags, or there
+ * are too many. */
+bool conditions_add_tags(struct conditions_tags *tags, struct slice text, bool takes_weak);
+
+enum conditions_range { CONDITIONS_WHOLE, CONDITIONS_PART, CONDITIONS_UNSATISFIABLE };
+
+/* Applies a Range header to a content of this size. Anything but one valid range of bytes asks for
+ * the whole. Only CONDITIONS_PART sets first and end, which is exclusive. */
+enum conditions_range conditions_range(struct slice text, uint64_t bytes, uint64_t *first,
+                                       uint64_t *end);
+
+#endif

@@ -1,0 +1,266 @@
+/* blob_uploads.c - see blob_uploads.h. Outcomes and the owners' calls only change the state of an
+ * upload. The next tick acts on it. */
+#include "procs/gateway/writes/blob_uploads.h"
+
+#include <stdlib.h>
+#include <sys/queue.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "procs/gateway/writes/uploads.h"
+#include "procs/gateway/writes/window.h"
+
+#define BLOB_UPLOADS_SLOW_NS NS_PER_MS
+
+struct blob_upload {
+    struct blob_uploads *uploads;
+    TAILQ_ENTRY(blob_upload) line;
+    struct blob_upload_wish wish; /* without done: the owner has left, or knows the outcome */
+    uint64_t content;             /* the index of its BLOB_BEGIN; 0: storage has no such upload */
+    uint64_t offset;              /* of the piece */
+    struct buf piece;
+    bool has_more; /* the owner has bytes that did not fit into the piece */
+    bool is_finished;
+    unsigned flying;  /* entries that are under way */
+    uint64_t sent_ns; /* when the last of them was proposed */
+    uint64_t busy_ns; /* since when inflight has had no room for the next one; 0: it had */
+};
+
+struct blob_entry { /* one that is under way */
+    struct blob_upload *upload;
+    enum command_operation operation;
+    struct window_piece paced; /* no bytes: the window does not count it */
+};
+
+struct blob_uploads {
+    struct inflight *inflight;
+    struct inflight_wire wire;
+    TAILQ_HEAD(, blob_upload) line; /* in the order of their turns */
+    unsigned count;
+    struct window window;
+    uint64_t due_ns;
+    struct buf scratch;
+};
+
+static uint64_t blob_uploads_now(const struct blob_uploads *uploads)
+{
+    return uploads->wire.now_ns(uploads->wire.arg);
+}
+
+static void blob_uploads_tick_by(struct blob_uploads *uploads, uint64_t due_ns)
+{
+    if (due_ns < uploads->due_ns)
+        uploads->due_ns = due_ns;
+}
+
+static void blob_upload_end(struct blob_upload *upload, const struct inflight_outcome *outcome)
+{
+    inflight_done_fn *done = upload->wish.done;
+    blob_upload_leave(upload);
+    if (done != NULL)
+        done(upload->wish.arg, outcome);
+}
+
+static void blob_upload_on_outcome(void *arg, const struct inflight_outcome *outcome)
+{
+    const struct blob_entry entry = *(struct blob_entry *)arg;
+    struct blob_upload *upload = entry.upload;
+    struct blob_uploads *uploads = upload->uploads;
+    free(arg);
+    upload->flying--;
+    blob_uploads_tick_by(uploads, 0);
+    if (entry.paced.bytes > 0)
+        window_on_outcome(&uploads->window, &entry.paced, outcome->error,
+                          blob_uploads_now(uploads));
+    if (outcome->error == 0 && entry.operation != COMMAND_BLOB_PIECE)
+        upload->content = entry.operation == COMMAND_BLOB_BEGIN ? outcome->index : 0;
+    /* Without its BLOB_PUT, a blob is certainly not written. */
+    bool is_unknown = outcome->error == E_OUTCOME_UNKNOWN || outcome->error == E_SESSION_EXPIRED;
+    if (is_unknown && entry.operation != COMMAND_BLOB_PUT)
+        blob_upload_end(upload, &(struct inflight_outcome){.error = E_NO_LEADER});
+    else if (outcome->error != 0 || entry.operation == COMMAND_BLOB_PUT)
+        blob_upload_end(upload, outcome);
+}
+
+/* Without an entry, nobody gets the outcome. */
+static int blob_upload_propose(const struct blob_upload *upload, enum command_operation operation,
+                               struct slice piece, struct blob_entry *entry)
+{
+    struct blob_uploads *uploads = upload->uploads;
+    struct command command = upload->wish.blob;
+    uint64_t ticket, patience_ms = upload->wish.patience_ms;
+    command.operation = operation;
+    command.pieces = upload->content;
+    command.value = piece;
+    command.ttl_ms = BLOB_UPLOADS_TTL_TIMES * patience_ms;
+    if (operation != COMMAND_BLOB_BEGIN)
+        command.blob_bytes = upload->offset + piece.len;
+    buf_clear(&uploads->scratch);
+    CHECK(command_encode(&uploads->scratch, &command) == 0);
+    const struct entry_part part = {PROC_STORAGE, buf_slice(&uploads->scratch)};
+    const struct inflight_write write = {.parts = &part,
+                                         .part_count = 1,
+                                         .origin = INFLIGHT_NO_ORIGIN,
+                                         .deadline_ns =
+                                             blob_uploads_now(uploads) + patience_ms * NS_PER_MS,
+                                         .done = entry != NULL ? blob_upload_on_outcome : NULL,
+                                         .arg = entry};
+    return inflight_add(uploads->inflight, &write, &ticket);
+}
+
+static void blob_upload_on_refusal(struct blob_upload *upload, int error, uint64_t now_ns)
+{
+    if (upload->busy_ns == 0)
+        upload->busy_ns = now_ns;
+    if (error == E_BUSY && now_ns - upload->busy_ns < upload->wish.patience_ms * NS_PER_MS)
+        blob_uploads_tick_by(upload->uploads, now_ns + UPLOADS_AGAIN_MS * NS_PER_MS);
+    else
+        blob_upload_end(upload, &(struct inflight_outcome){.error = error});
+}
+
+/* False: the entry was not accepted. The upload then has ended, or tries again later. */
+static bool blob_upload_send(struct blob_upload *upload, enum command_operation operation,
+                             size_t bytes)
+{
+    uint64_t now_ns = blob_uploads_now(upload->uploads);
+    struct blob_entry *entry = mem_alloc(sizeof(*entry));
+    *entry = (struct blob_entry){
+        upload, operation, {operation == COMMAND_BLOB_PIECE ? bytes : 0, now_ns}};
+    int error = blob_upload_propose(upload, operation, slice_of(upload->piece.data, bytes), entry);
+    if (error != 0) {
+        free(entry);
+        blob_upload_on_refusal(upload, error, now_ns);
+        return false;
+    }
+    window_on_sent(&upload->uploads->window, &entry->paced);
+    upload->flying++;
+    upload->sent_ns = now_ns;
+    upload->busy_ns = 0;
+    return true;
+}
+
+static void blob_upload_send_piece(struct blob_upload *upload)
+{
+    if (!blob_upload_send(upload, COMMAND_BLOB_PIECE, upload->piece.len))
+        return;
+    TAILQ_REMOVE(&upload->uploads->line, upload, line);
+    TAILQ_INSERT_TAIL(&upload->uploads->line, upload, line);
+    upload->offset += upload->piece.len;
+    upload->has_more = false;
+    buf_clear(&upload->piece);
+    upload->wish.ready(upload->wish.arg);
+}
+
+static void blob_upload_renew(struct blob_upload *upload)
+{
+    uint64_t due_ns = upload->sent_ns + upload->wish.patience_ms * NS_PER_MS;
+    if (due_ns <= blob_uploads_now(upload->uploads))
+        blob_upload_send(upload, COMMAND_BLOB_PIECE, 0);
+    else
+        blob_uploads_tick_by(upload->uploads, due_ns);
+}
+
+/* If the BLOB_DROP is lost, storage removes the upload when its time is over. */
+static void blob_upload_free(struct blob_upload *upload)
+{
+    if (upload->content != 0)
+        (void)blob_upload_propose(upload, COMMAND_BLOB_DROP, slice_of(NULL, 0), NULL);
+    TAILQ_REMOVE(&upload->uploads->line, upload, line);
+    upload->uploads->count--;
+    buf_fini(&upload->piece);
+    free(upload);
+}
+
+static void blob_upload_take_turn(struct blob_upload *upload)
+{
+    bool has_ended = upload->wish.done == NULL, has_begun = upload->content != 0;
+    if (!has_ended && has_begun && upload->has_more && window_is_open(&upload->uploads->window))
+        blob_upload_send_piece(upload);
+    else if (upload->flying > 0)
+        return;
+    else if (has_ended)
+        blob_upload_free(upload);
+    else if (upload->is_finished)
+        blob_upload_send(upload, COMMAND_BLOB_PUT, upload->piece.len);
+    else if (has_begun)
+        blob_upload_renew(upload);
+    else if (upload->has_more || upload->wish.blob.blob_bytes > BLOB_UPLOADS_PIECE_BYTES)
+        blob_upload_send(upload, COMMAND_BLOB_BEGIN, 0);
+}
+
+struct blob_uploads *blob_uploads_new(struct inflight *inflight, const struct inflight_wire *wire)
+{
+    struct blob_uploads *uploads = mem_alloc(sizeof(*uploads));
+    uploads->inflight = inflight;
+    uploads->wire = *wire;
+    uploads->due_ns = UINT64_MAX;
+    TAILQ_INIT(&uploads->line);
+    window_init(&uploads->window, BLOB_UPLOADS_PIECE_BYTES, UPLOADS_WINDOW_MAX,
+                BLOB_UPLOADS_SLOW_NS);
+    buf_init(&uploads->scratch, 2 * COMMAND_PIECE_BYTES);
+    return uploads;
+}
+
+int blob_upload_begin(struct blob_uploads *uploads, const struct blob_upload_wish *wish,
+                      struct blob_upload **out)
+{
+    *out = NULL;
+    if (uploads->count == BLOB_UPLOADS_MAX)
+        return E_BUSY;
+    struct blob_upload *upload = mem_alloc(sizeof(*upload));
+    upload->uploads = uploads;
+    upload->wish = *wish;
+    buf_init(&upload->piece, BLOB_UPLOADS_PIECE_BYTES);
+    TAILQ_INSERT_TAIL(&uploads->line, upload, line);
+    uploads->count++;
+    blob_uploads_tick_by(uploads, 0);
+    *out = upload;
+    return 0;
+}
+
+size_t blob_upload_push(struct blob_upload *upload, struct slice bytes)
+{
+    size_t room = BLOB_UPLOADS_PIECE_BYTES - upload->piece.len;
+    if (bytes.len > room) {
+        bytes.len = room;
+        upload->has_more = true;
+        blob_uploads_tick_by(upload->uploads, 0);
+    }
+    CHECK(!upload->is_finished && buf_append(&upload->piece, bytes.data, bytes.len) == 0);
+    return bytes.len;
+}
+
+void blob_upload_finish(struct blob_upload *upload)
+{
+    CHECK(!upload->has_more);
+    upload->is_finished = true;
+    blob_uploads_tick_by(upload->uploads, 0);
+}
+
+bool blob_upload_is_finished(const struct blob_upload *upload)
+{
+    return upload->is_finished;
+}
+
+void blob_upload_leave(struct blob_upload *upload)
+{
+    upload->wish.done = NULL;
+    blob_uploads_tick_by(upload->uploads, 0);
+}
+
+void blob_uploads_tick(struct blob_uploads *uploads)
+{
+    struct blob_upload *next = TAILQ_FIRST(&uploads->line);
+    uploads->due_ns = UINT64_MAX;
+    for (unsigned left = uploads->count; left > 0 && next != NULL; left--) {
+        struct blob_upload *upload = next;
+        next = TAILQ_NEXT(upload, line);
+        blob_upload_take_turn(upload);
+    }
+}
+
+uint64_t blob_uploads_due_ns(const struct blob_uploads *uploads)
+{
+    return uploads->due_ns;
+}

@@ -1,0 +1,97 @@
+#!/usr/bin/python3
+"""A large blob on three nodes: prints a table, leaves nothing.
+
+    make bench-blobs
+    python3 tests/bench/blobs.py [--mib N] [--follower]
+
+curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
+values at all nodes: first alone, then beside each transfer. Private memory is the largest RssAnon
+of a process, so it leaves out the page cache."""
+
+import argparse
+import collections
+import filecmp
+import multiprocessing
+import os
+import re
+import subprocess
+import tempfile
+import time
+
+from large import BASE, Cluster, Table, at, run_small
+
+ALONE_S = 10
+SAMPLE_S = 0.1
+
+
+class Bench:
+    def __init__(self, cluster):
+        self.nodes, self.token = cluster.nodes, cluster.create_key("bench")
+        self.pids = [process.pid for node in self.nodes for process in node.all_processes()]
+        self.private_kib = collections.Counter()
+
+    def sample_memory(self):
+        for pid in self.pids:
+            with open(f"/proc/{pid}/status", encoding="ascii") as file:
+                name, kib = re.search(r"Name:\s+(\S+).*RssAnon:\s+(\d+)", file.read(), re.S).groups()
+            self.private_kib[name] = max(self.private_kib[name], int(kib))
+
+    def beside(self, *command):
+        """Returns the seconds that the command takes, and the latencies of the small clients."""
+        out, end = multiprocessing.Queue(), multiprocessing.RawValue("d", float("inf"))
+        small = multiprocessing.Process(target=run_small, args=(self.nodes, self.token, end, out))
+        small.start()
+        begin = time.monotonic()
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+            while process.poll() is None:
+                self.sample_memory()
+                time.sleep(SAMPLE_S)
+        end.value = time.monotonic()
+        latencies, statuses = out.get()
+        small.join()
+        assert process.returncode == 0, "the transfer failed"
+        assert set(statuses) <= {"get 200", "get 404", "set 200"}, statuses
+        return end.value - begin, latencies
+
+
+def measure(table, cluster, node, content, mib):
+    bench = Bench(cluster)
+    url = f"http://{node.http_host}:{node.http_port}{BASE}/blobs/bench"
+    curl = ["curl", "-fsS", "-H", f"Authorization: {bench.token}", url]
+    _, alone = bench.beside("sleep", str(ALONE_S))
+    for name, options in (("upload", ["-T", content]), ("download", [])):
+        seconds, latencies = bench.beside(*curl, *options)
+        table.add(f"{name} of {mib} MiB", seconds, "s", target="60 s for 1 GiB")
+        for kind in ("get", "set"):
+            p99, before = at(latencies[kind], 0.99), at(alone[kind], 0.99)
+            table.add(f"  others' {kind.upper()} p99", p99, "ms", before, "ratio 2")
+    for name, kib in sorted(bench.private_kib.items()):
+        table.add(f"private memory of {name}", kib / 1024, "MiB", target="64 MiB")
+    with tempfile.NamedTemporaryFile() as copy:
+        subprocess.run(curl, stdout=copy, check=True)
+        assert filecmp.cmp(content, copy.name, shallow=False), "the download differs"
+
+
+def main():
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--mib", type=int, default=1024)
+    parser.add_argument("--follower", action="store_true", help="transfer through a follower")
+    options = parser.parse_args()
+    table, cluster = Table("alone"), Cluster(3, limits={"maxBlob": f"{options.mib}MiB"})
+    try:
+        with tempfile.NamedTemporaryFile(buffering=0) as content:
+            for _ in range(options.mib):
+                content.write(os.urandom(1 << 20))
+            os.fsync(content.fileno())
+            leader = cluster.start().wait_leader()
+            cluster.wait_voters()
+            node = cluster.followers(leader)[0] if options.follower else leader
+            measure(table, cluster, node, content.name, options.mib)
+    finally:
+        for problem in cluster.finish():
+            print(problem)
+    table.print()
+
+
+if __name__ == "__main__":
+    main()

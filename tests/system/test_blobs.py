@@ -1,0 +1,198 @@
+"""Blobs on one node (docs/blobs.md)."""
+
+import os
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from harness.blobs import PIECE, Download, Upload, stored, wait_stored
+from harness.client import expect
+from harness.disk import Disk, Unavailable
+from harness.raw import Closed, Raw, request
+from harness.wait import until
+
+CONTENT = os.urandom(8 * PIECE)
+LARGE = os.urandom(8 << 20)  # more than the buffers of sockets hold
+
+
+def announce(node, token, length, *headers):
+    """The answer to a PUT whose body is never sent."""
+    with Raw(node.http_port) as raw:
+        raw.send(request("PUT", "/blobs/k", token, None, [f"Content-Length: {length}", *headers]))
+        return raw.answer()
+
+
+def put_chunked(node, token, content):
+    with Raw(node.http_port) as raw:
+        raw.send(request("PUT", "/blobs/k", token, None, ["Transfer-Encoding: chunked"]))
+        raw.send(b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content))
+        return raw.answer()
+
+
+@pytest.mark.parametrize("size", [0, 1, 65537, PIECE, PIECE + 1, 2 * PIECE, 1_000_000])
+def test_a_blob_comes_back_as_it_was_stored(api, size):
+    put = expect(api.blob("PUT", "k", CONTENT[:size], content_type="text/html"), 200)
+    for method, body in (("HEAD", b""), ("GET", CONTENT[:size])):
+        got = expect(api.blob(method, "k"), 200)
+        assert got.body == body
+        assert got.headers["etag"] == put.headers["etag"] == f'"{put.index}"'
+        assert got.headers["content-length"] == str(size)
+        assert got.headers["content-type"] == "text/html"
+        assert got.headers["content-security-policy"] == "sandbox"
+        assert got.headers["x-content-type-options"] == "nosniff"
+    expect(api.get("k"), 404)
+    for _ in range(2):
+        expect(api.blob("DELETE", "k"), 200)
+        expect(api.blob("GET", "k"), 404, "NOT_FOUND")
+
+
+def test_lists_and_the_calls_of_the_go_client(api, root):
+    keys = ["a+b", "dir/../ä ?%", "dir//x"]
+    first = expect(api.call("PUT", "/blobs/a+b", b"123"), 200).index
+    for key in keys[1:]:
+        expect(api.blob("PUT", key, key.encode(), content_type='a/b; c="d"'), 200)
+    item = {"key": "a+b", "bytes": 3, "content_type": "application/octet-stream", "index": first}
+    assert api.get_path("/blobs", limit=1).json == {"data": [item], "next": "a+b"}
+    [last] = api.get_path("/blobs", prefix="dir/", after=keys[1]).data
+    assert (last["key"], last["content_type"]) == (keys[2], 'a/b; c="d"')
+    assert api.get_path("/blob/iterate/prefix", offset=1, values="true").data == keys[1:]
+    assert api.get_path("/blob/get", key=keys[1]).body == keys[1].encode()
+    expect(root.blob("GET", keys[1]), 404)
+    expect(api.post("/blob/delete", {"key": keys[1]}), 200)
+    expect(api.get_path("/blob/get", key=keys[1]), 404)
+
+
+def test_bad_requests_name_their_cause(api):
+    for key, headers, cause in [
+        ("", {}, "empty"),
+        ("k" * 481, {}, "480"),
+        *[(key, {}, "percent-encoded") for key in ("%", "%00", "%ff")],
+        *[("k", {"If-Match": tags}, "if-match") for tags in ("", "7", '"7', '"7",' * 33)],
+        *[("k", {"Content-Type": text}, "Content-Type") for text in ("x" * 256, "ä")],
+        ("k", {"Content-Range": "bytes 1-1/2"}, "Content-Range"),
+        ("k", {"Content-Encoding": "gzip"}, "Content-Encoding"),
+    ]:
+        assert cause in expect(api.call("PUT", f"/blobs/{key}", b"x", headers), 400).json["message"]
+    assert api.get_path("/blobs").data == []
+    assert expect(api.blob("POST", "k"), 405).headers["allow"] == "GET, HEAD, PUT, DELETE"
+
+
+def test_ranges(api):
+    size, huge = len(CONTENT), 1 << 70
+    tag = expect(api.blob("PUT", "k", CONTENT), 200).headers["etag"]
+    for text, first, end in [
+        ("0-0", 0, 1),
+        (f"{PIECE - 1}-{3 * PIECE}", PIECE - 1, 3 * PIECE + 1),
+        (f"{PIECE}-", PIECE, size),
+        (f"5-{huge}", 5, size),
+        ("-3", size - 3, size),
+        (f"-{huge}", 0, size),
+    ]:
+        got = expect(api.blob("GET", "k", range=f"bytes={text}", if_range=tag), 206)
+        assert got.headers["content-range"] == f"bytes {first}-{end - 1}/{size}"
+        assert got.body == CONTENT[first:end]
+    for text in (f"{size}-", f"{huge}-", "-0"):
+        got = expect(api.blob("GET", "k", range=f"bytes={text}"), 416, "RANGE_NOT_SATISFIABLE")
+        assert got.headers["content-range"] == f"bytes */{size}"
+    for text in ("bytes=2-1", "bytes=-", "bytes=0-1,4-5", "lines=0-1"):
+        assert expect(api.blob("GET", "k", range=text), 200).body == CONTENT
+    assert expect(api.blob("GET", "k", range="bytes=0-0", if_range='"1"'), 200).body == CONTENT
+
+
+def test_conditions(api, shared, token):
+    expect(api.blob("PUT", "k", b"0", if_match="*"), 412, "PRECONDITION_FAILED")
+    tag = expect(api.blob("PUT", "k", b"1", if_none_match="*"), 200).headers["etag"]
+    expect(announce(shared, token, 1 << 30, "If-None-Match: *"), 412)
+    for method in ("GET", "PUT", "DELETE"):
+        expect(api.blob(method, "k", if_match=f'"other", W/{tag}'), 412)
+    assert expect(api.blob("GET", "k", if_none_match=f"W/{tag}"), 304).headers["etag"] == tag
+    new = expect(api.blob("PUT", "k", b"2", if_match=f'"x", {tag}'), 200).headers["etag"]
+    assert expect(api.blob("GET", "k", if_none_match=tag), 200).body == b"2"
+    expect(api.blob("DELETE", "k", if_match=new), 200)
+
+
+def test_uploads_at_the_same_time_are_never_mixed(shared, token):
+    def put_and_get(number):
+        client = shared.client(token)
+        expect(client.blob("PUT", "k", bytes([number]) * 3 * PIECE), 200)
+        body = expect(client.blob("GET", "k"), 200).body
+        assert body == body[:1] * 3 * PIECE
+
+    with ThreadPoolExecutor(16) as pool:
+        list(pool.map(put_and_get, range(32)))
+
+
+def test_uploads_that_fail_leave_nothing(make_cluster):
+    cluster = make_cluster(limits={"maxBlob": len(CONTENT), "requestTimeout": "1s"}).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    client = node.client(token)
+    late = Upload(node, token, "k", CONTENT, "If-None-Match: *")
+    expect(client.blob("GET", "k"), 404)
+    expect(client.blob("PUT", "k", b"first"), 200)
+    expect(late.finish(), 412)
+    expect(announce(node, token, len(CONTENT) + 1), 413, "PAYLOAD_TOO_LARGE")
+    expect(put_chunked(node, token, CONTENT + b"x"), 413)
+    for leave in (Upload.close, Upload.reset):
+        wait_stored(node, 1, 1, 0)
+        leave(Upload(node, token, "k", CONTENT))
+    wait_stored(node, 1, 1, 0)
+    assert client.blob("GET", "k").body == b"first"
+    expect(put_chunked(node, token, CONTENT), 200)
+    assert stored(node) == (1, 8, 0)
+
+
+def test_a_download_survives_an_overwrite_but_not_a_delete(cluster, node):
+    token = cluster.create_key("tenant")
+    client = node.client(token)
+    expect(client.blob("PUT", "k", LARGE), 200)
+    with Download(node, token, "k") as download, pytest.raises(Closed):
+        expect(client.blob("DELETE", "k"), 200)
+        wait_stored(node, 0, 0, 0)
+        expect(client.blob("PUT", "k", LARGE), 200)
+        download.answer()
+    Download(node, token, "k").reset()
+    with Download(node, token, "k") as download:
+        expect(client.blob("PUT", "k", LARGE[::-1]), 200)
+        node.restart_worker("storage", signal.SIGTERM)
+        assert download.answer().body == LARGE
+
+
+def test_a_deleted_tenant_leaves_nothing(cluster, node):
+    token, root = cluster.create_key("tenant"), node.root()
+    client = node.client(token)
+    expect(root.blob("PUT", "0", b"stays"), 200)
+    for number in range(260):  # more than one step removes
+        expect(client.blob("PUT", str(number), CONTENT if number < 3 else b""), 200)
+    upload = Upload(node, token, "k", CONTENT)
+    expect(root.delete_key(token), 200)
+    expect(upload.finish(), 401)
+    wait_stored(node, 1, 1, 0)
+
+
+def test_a_blob_that_does_not_fit_the_disk(make_cluster, request):
+    node = make_cluster().nodes[0]
+    try:
+        disk = Disk(node.data)
+        request.addfinalizer(disk.close)
+        disk.tmpfs(192)
+    except Unavailable as reason:
+        pytest.skip(f"needs mounts of its own (root): {reason}")
+    node.prefix = disk.enter
+    request.addfinalizer(node.clean_up)
+    node.start()
+    client = node.root()
+    expect(client.blob("PUT", "k", LARGE * 12), 507, "STORAGE_FULL")
+    wait_stored(node, 0, 0, 0)
+    until(lambda: client.blob("PUT", "k", CONTENT).status == 200, "there is room again", 60, 0.2)
+
+
+def test_pages_of_other_origins(make_cluster):
+    origin = "https://app.example"
+    client = make_cluster(cors={"allowedOrigins": [origin]}).start().tenant("tenant")
+    asked = client.blob("OPTIONS", "k", origin=origin, access_control_request_method="PUT")
+    assert "PUT" in expect(asked, 200).headers["access-control-allow-methods"]
+    for method in ("PUT", "GET"):
+        headers = expect(client.blob(method, "k", origin=origin), 200).headers
+        assert headers["access-control-allow-origin"] == origin
+        assert "content-range, etag" in headers["access-control-expose-headers"]
