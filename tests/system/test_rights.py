@@ -43,7 +43,7 @@ OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS]
 
 
 def is_list(path):
-    return path.endswith(("/prefix", "/list"))
+    return path.endswith(("/prefix", "/list", "/blobs"))
 
 
 def fields(path, name):
@@ -66,6 +66,8 @@ def subscribe(node, client, path, name):
 
 
 def send(client, method, path, name):
+    if path == "/blobs/":
+        return client.blob(method, name)
     if method == "GET":
         return client.call(method, query(path, **{"prefix" if is_list(path) else "key": name}))
     return client.call(method, path, fields(path, name))
