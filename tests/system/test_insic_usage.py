@@ -10,6 +10,8 @@ import pytest
 from fake_server import FakeServer, SilentPort, answer, refusal
 from insic_tool import INSIC, KEY
 
+API_ADD = "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]"
+
 TRY = "Usage: insic [flags] <command> [arguments]; see 'insic help'\n"
 
 
@@ -125,8 +127,8 @@ def test_wrong_usage_shows_what_would_be_right(insic, arguments, message):
         ("batchset", "'batchset' takes 1 argument, not 0", "insic batchset <file.json>"),
         ("batchdelete a b", "'batchdelete' takes 1 argument, not 2", "insic batchdelete <file.json>"),
         ("ping pong", "'ping' takes 0 arguments, not 1", "insic ping"),
-        ("api add", "'api add' takes 1 argument, not 0", "insic --root api add <name>"),
-        ("--root api add a b", "'api add' takes 1 argument, not 2", "insic --root api add <name>"),
+        ("api add", "'api add' takes 1 argument, not 0", f"insic {API_ADD}"),
+        ("--root api add a b", "'api add' takes 1 argument, not 2", f"insic {API_ADD}"),
         ("api verify", "'api verify' takes 1 argument, not 0", "insic api verify <key>"),
         ("api list x", "'api list' takes 0 arguments, not 1", "insic --root api list"),
         ("cluster x", "'cluster' takes 0 arguments, not 1", "insic --root cluster [--watch]"),
@@ -151,8 +153,7 @@ def test_half_a_command_shows_the_other_halves(insic, arguments):
     assert (run.status, run.out) == (2, b"")
     assert run.error == (
         "Error: 'api' needs a subcommand\n"
-        "Usage: insic --root api add <name> [--scope ID] [--rights read] [--prefix a/] "
-        "[--expires-in 24h]\n"
+        f"Usage: insic {API_ADD}\n"
         "       insic --root api revoke <key>\n"
         "       insic --root api delete <key> [--data]\n"
         "       insic --root api list\n"
@@ -243,7 +244,7 @@ COMMANDS = {
     "watch": "watch <prefix> [--after N] [--of cache] [--exact] [-- command]...",
     "transaction": "transaction <calls>",
     "ping": "ping",
-    "api add": "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]",
+    "api add": API_ADD,
     "api revoke": "--root api revoke <key>",
     "alias delete": "alias delete <alias>",
     "api delete": "--root api delete <key> [--data]",
@@ -281,7 +282,7 @@ def test_help_of_a_command_shows_its_usage(insic, command):
 def test_help_of_half_a_command(insic):
     for how in (["help", "api"], ["api", "--help"]):
         run = insic(*how)
-        assert run.status == 0 and run.text.startswith(f"Usage: insic {COMMANDS['api add']}\n")
+        assert run.status == 0 and run.text.startswith(f"Usage: insic {API_ADD}\n")
 
 
 def test_version(insic):

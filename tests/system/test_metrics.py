@@ -44,8 +44,8 @@ def test_requests_are_counted_by_call_and_status(cluster, node):
     assert grown("http_requests_total", route="/get", status="404") == 2
     assert grown("http_requests_total", route="other", status="404") == 1
     assert grown("http_request_duration_seconds_count", route="/get") == 9
-    assert grown("log_batch_entries_sum") == 7
-    assert grown("apply_batch_entries_sum", worker="storage") == 7
+    assert grown("log_batch_entries_sum") == 7 + 1  # the first use of the key is recorded
+    assert grown("apply_batch_entries_sum", worker="storage") == 7 + 1
     [scope] = [row["scope"] for row in expect(root.call("GET", "/admin/api/list"), 200).data]
     assert grown("scope_requests_total", scope=scope) == 17  # an unknown path has no scope
     assert 700 < grown("scope_request_bytes_total", scope=scope) < 1200

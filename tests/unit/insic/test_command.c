@@ -99,7 +99,9 @@ Test(command, usage_shows_the_root_flag_where_it_is_needed)
     command_print_usage(out, command_find(add_words, 2, &used));
     command_print_usage(out, command_find(get_words, 1, &used));
     fclose(out);
-    cr_expect_str_eq(text, "Usage: insic --root api add <name>\nUsage: insic get <key> [--raw]\n");
+    cr_expect_str_eq(text, "Usage: insic --root api add <name> [--scope ID] [--rights read] "
+                           "[--prefix a/] [--expires-in 24h]\n"
+                           "Usage: insic get <key> [--raw]\n");
     free(text);
 }
 

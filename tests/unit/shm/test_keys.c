@@ -259,7 +259,8 @@ Test(keys, what_is_put_is_stored_as_the_layout_says)
     static const uint8_t hash[SHA256_BYTES] = {7};
     const struct value_view value = {.data = slice_text("data"), .index = 0x0102};
     const struct value_view newer = {.data = slice_text(""), .index = 0x0103};
-    const struct apikey_view key = {scope, 3, 4, slice_text("shop")};
+    const struct apikey_view key = {
+        .scope = scope, .created_ms = 3, .index = 4, .name = slice_text("shop")};
     uint8_t name[KEY_SCOPED_BYTES], record[SCOPE_BYTES + 16 + 4] = {0};
     MDB_val where = {key_scoped(name, &scope, slice_text("k")), name}, stored;
     cr_assert_eq(value_put(txn, values, &scope, slice_text("k"), &value, true), 0);

@@ -232,6 +232,7 @@ Test(apikeys, several_deleted_scopes_wait_for_their_turn)
 
 Test(apikeys, two_keys_to_one_scope_delete_it_once)
 {
+    applier.level = 1; /* from level 2 on, the other key prevents the deletion */
     create(hash_one, &scope, "first");
     create(hash_two, &scope, "second");
     fill(&scope, 2, 10);
