@@ -192,7 +192,7 @@ static int client_report_refusal(const struct call *call, const struct target *t
 
 static bool client_is_write(const struct call *call)
 {
-    return call->body || call->text;
+    return call->body || call->text || call->upload;
 }
 
 /* Reports a response that no INSI server sends. A proxy may still have passed a write on. */
@@ -271,6 +271,12 @@ static int client_report_unknown(const struct client_attempt *attempt)
     return E_OUTCOME_UNKNOWN;
 }
 
+static int client_report_unread(const struct http_upload *upload)
+{
+    errno = upload->error;
+    return print_file_error("read", upload->name);
+}
+
 /* Asks for the cluster's level with this request. The path needs no leader. */
 static int client_learn_level(struct client *client, const struct http_request *write,
                               struct http_answer *answer)
@@ -294,6 +300,23 @@ static int client_learn_level(struct client *client, const struct http_request *
     return 0;
 }
 
+/* An upload takes as long as it needs. A server stores nothing of one that breaks off. */
+static void client_try_upload(struct client *client, struct http_request *request,
+                              struct client_attempt *attempt)
+{
+    request->timeout_ms = 0;
+    request->stall_ms = client->options->timeout_ms;
+    request->connect_ms = request->stall_ms / client->targets.count + 1;
+    attempt->error = http_send(client->http, request, &attempt->answer);
+    attempt->answer.sent = attempt->answer.sent && request->upload->has_ended;
+    print_progress_end();
+}
+
+static bool client_can_send_again(const struct http_upload *upload)
+{
+    return !upload || (!upload->error && (upload->length >= 0 || upload->taken == 0));
+}
+
 /* Each server gets an equal share of the remaining time. A write that cannot be repeated, or is
  * large, gets all of it. */
 static void client_try(struct client *client, const struct call *call, const struct buf *body,
@@ -303,15 +326,20 @@ static void client_try(struct client *client, const struct call *call, const str
     uint64_t now_ms = clock_boot_ms();
     uint64_t rest_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1;
     uint64_t share_ms = rest_ms / left > 0 ? rest_ms / left : 1;
-    char path[128];
+    char path[CLIENT_PATH_BYTES];
     CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API, call->path) < sizeof(path));
     struct http_request request = {.target = attempt->target,
                                    .path = path,
                                    .query = call->query ? call->query : "",
                                    .token = call->token ? call->token : client->token,
                                    .body = body,
+                                   .upload = call->upload,
                                    .timeout_ms = rest_ms,
                                    .connect_ms = share_ms};
+    if (call->upload) {
+        client_try_upload(client, &request, attempt);
+        return;
+    }
     /* An older server would ignore "encoding", and store the base64 as text. */
     bool needs_bytes = call->body && !client->has_bytes && value_is_encoded_in(buf_slice(body));
     if (needs_bytes || (key && !client->knows_level)) {
@@ -343,7 +371,7 @@ static void client_try_all(struct client *client, const struct call *call, const
     unsigned count = client->targets.count, first = client->first;
     round->made = 0;
     round->counts = NULL;
-    while (round->made < count) {
+    while (round->made < count && client_can_send_again(call->upload)) {
         unsigned index = (first + round->made) % count;
         struct client_attempt *attempt = &round->attempts[round->made];
         attempt->target = &client->targets.list[index];
@@ -355,7 +383,7 @@ static void client_try_all(struct client *client, const struct call *call, const
             client->first = index;
             break;
         }
-        if (attempt->error && body && attempt->answer.sent) {
+        if (attempt->error && client_is_write(call) && attempt->answer.sent) {
             round->counts = attempt;
             client->first = (index + 1) % count;
             break;
@@ -371,13 +399,15 @@ static void client_end_round(struct client_round *round)
 
 /* ---- writes of unknown outcome ---- */
 
-/* Calls below /admin and /alias, pops that may delete their item, and acquisitions that wait take no key. */
+/* Uploads, calls below /admin and /alias, pops that may delete their item, and acquisitions that
+ * wait take no key. */
 static bool client_takes_key(const struct call *call)
 {
     if (call->is_leased)
         return true;
-    return client_is_write(call) && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
-           strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
+    return client_is_write(call) && !call->upload && call->hold_ms == 0 &&
+           strncmp(call->path, "/admin/", 7) != 0 && strncmp(call->path, "/alias/", 7) != 0 &&
+           strcmp(call->path, "/queue/pop") != 0;
 }
 
 static void client_make_key(char out[2 * CLIENT_KEY_BYTES + 1])
@@ -478,6 +508,8 @@ int client_call(struct client *client, const struct call *call, json_t **out)
     const struct client_attempt *counts = round->counts;
     if (call->refusal)
         error = client_take_quietly(call, round, out);
+    else if (call->upload && call->upload->error)
+        error = client_report_unread(call->upload);
     else if (!counts)
         error = client_report_unsent(round);
     else if (counts->error)

@@ -20,6 +20,7 @@
 #include "insic/target.h"
 
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
+#define CLIENT_PATH_BYTES 128
 
 struct client {
     const struct options *options;
@@ -43,20 +44,21 @@ void client_close(struct client *client);
 void client_prefer(struct client *client, const char *id);
 
 struct call {
-    const char *path;       /* "/get" */
-    const char *query;      /* "?key=a"; NULL: none */
-    json_t *body;           /* of a POST; the call frees it. NULL: see text */
-    const struct buf *text; /* of a POST, as JSON text; if NULL too: a GET */
-    const char *token;      /* NULL: the client's */
-    const char *missing;    /* what 404 NOT_FOUND means; NULL: the server's message */
-    const char *conflict;   /* what 409 CONFLICT means; NULL: the server's message */
-    uint64_t timeout_ms;    /* instead of --timeout; 0: --timeout */
-    json_t **refusal;       /* takes a refusal, and errors are not reported; NULL: they are */
-    uint64_t hold_ms;       /* time for which the server may hold the request, beyond --timeout */
-    bool is_leased;         /* a pop with a lease, which takes an idempotency key */
-    bool raw;               /* print the member without a newline */
-    bool is_text;           /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet;        /* do not print the response with -o json, unless it is a refusal */
+    const char *path;           /* "/get" */
+    const char *query;          /* "?key=a", or the key of a blob; NULL: none */
+    json_t *body;               /* of a POST; the call frees it. NULL: see text */
+    const struct buf *text;     /* of a POST, as JSON text; if NULL too: a GET */
+    struct http_upload *upload; /* of a PUT; --timeout then limits each pause */
+    const char *token;          /* NULL: the client's */
+    const char *missing;        /* what 404 NOT_FOUND means; NULL: the server's message */
+    const char *conflict;       /* what 409 CONFLICT means; NULL: the server's message */
+    uint64_t timeout_ms;        /* instead of --timeout; 0: --timeout */
+    json_t **refusal;           /* takes a refusal, and errors are not reported; NULL: they are */
+    uint64_t hold_ms; /* time for which the server may hold the request, beyond --timeout */
+    bool is_leased;   /* a pop with a lease, which takes an idempotency key */
+    bool raw;         /* print the member without a newline */
+    bool is_text;     /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;  /* do not print the response with -o json, unless it is a refusal */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:

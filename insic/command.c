@@ -134,6 +134,17 @@ const struct insic_command command_table[] = {
      "'insic holders' shows the fence. The holder loses the lock, and 'insic lock' ends its "
      "command.",
      .path = "/lock/release", BODY(KEY_FIELD, {"fence", COMMAND_INTEGER})},
+    {"blob put", "<key> <file> [--type TYPE]", TOKEN,
+     "store a file as a blob\n"
+     "'-' stands for stdin. --type: its Content-Type, instead of application/octet-stream.",
+     .run = command_blob_put},
+    {"blob get", "<key> [file]", TOKEN,
+     "save a blob in a file, or print it\n"
+     "The file gets its name only when it is complete. '-' stands for stdout.",
+     .run = command_blob_get},
+    {"blob delete", "<key>", TOKEN, "delete a blob", .path = "/blob/delete", BODY(KEY_FIELD)},
+    {"blob list", "[prefix]", TOKEN, "list blobs with their sizes and types",
+     .run = command_blob_list},
     {"queue new", "<key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead]", TOKEN,
      "create a queue or change it\n"
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"

@@ -89,6 +89,10 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
  * without newlines. Returns E_IO after reporting an incomplete response. */
 int command_print_popped(json_t *answer, bool raw);
 
+/* Prints all items of a list as a table (print.h). The optional argument is a prefix. */
+int command_list(struct client *client, const char *path, const struct arguments *arguments,
+                 const char *const *members, const char *const *titles);
+
 /* The commands that do more than one call. */
 int command_iterate(struct client *client, struct arguments *arguments);
 int command_cache_iterate(struct client *client, struct arguments *arguments);
@@ -102,6 +106,9 @@ int command_queue_nack(struct client *client, struct arguments *arguments);
 int command_queue_list(struct client *client, struct arguments *arguments);
 int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
+int command_blob_put(struct client *client, struct arguments *arguments);
+int command_blob_get(struct client *client, struct arguments *arguments);
+int command_blob_list(struct client *client, struct arguments *arguments);
 int command_lock(struct client *client, struct arguments *arguments);
 int command_holders(struct client *client, struct arguments *arguments);
 int command_publish(struct client *client, struct arguments *arguments);

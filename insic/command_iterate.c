@@ -1,4 +1,4 @@
-/* command_iterate.c - lists the keys of values, cache entries or counters, page by page. */
+/* command_iterate.c - lists keys page by page, one on a line or in a table. */
 #include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -174,5 +174,50 @@ int command_export(struct client *client, struct arguments *arguments)
                                   .exports = true};
     int error = iterate_pages(client, &iteration);
     free(iteration.after);
+    return error;
+}
+
+/* Adds the queues of a page to the rows. *after: where the next one begins; NULL: no more. */
+static int list_page(struct client *client, const char *path, const char *prefix, json_t *rows,
+                     char **after)
+{
+    struct buf query;
+    json_t *answer = NULL;
+    buf_init(&query, ITERATE_QUERY_BYTES_MAX);
+    url_add_text(&query, "prefix", prefix);
+    url_add_number(&query, "limit", LIMIT_SCAN_ITEMS);
+    if (*after)
+        url_add_text(&query, "after", *after);
+    CHECK(buf_append_byte(&query, '\0') == 0);
+    const struct call call = {.path = path, .query = (const char *)query.data};
+    int error = client_call(client, &call, &answer);
+    buf_fini(&query);
+    free(*after);
+    *after = NULL;
+    if (error)
+        return error;
+    json_t *data = json_object_get(answer, "data");
+    const char *next = json_string_value(json_object_get(answer, "next"));
+    if (json_array_extend(rows, data) != 0)
+        error = client_refuse_answer();
+    else if (next)
+        *after = mem_copy_string(next);
+    json_decref(answer);
+    return error;
+}
+
+int command_list(struct client *client, const char *path, const struct arguments *arguments,
+                 const char *const *members, const char *const *titles)
+{
+    json_t *rows = json_array();
+    char *after = NULL;
+    int error;
+    do {
+        error =
+            list_page(client, path, arguments->count > 0 ? arguments->list[0] : "", rows, &after);
+    } while (!error && after);
+    if (!error && !client->options->json)
+        print_table(stdout, rows, members, titles);
+    json_decref(rows);
     return error;
 }

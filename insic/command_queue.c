@@ -10,13 +10,11 @@
 #include "base/limits.h"
 #include "insic/command.h"
 #include "insic/print.h"
-#include "insic/url.h"
 #include "insic/value.h"
 
 #define QUEUE_WAIT_FLAG "--wait"
 #define QUEUE_WAIT_MAX_MS 60000
 #define QUEUE_MS_PER_S 1000.0
-#define QUEUE_QUERY_BYTES_MAX (1u << 20)
 
 /* ---- flags ----------------------------------------------------------------------------------- */
 
@@ -157,47 +155,9 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
-/* Adds the queues of a page to the rows. *after: where the next one begins; NULL: no more. */
-static int queue_list_page(struct client *client, const char *prefix, json_t *rows, char **after)
-{
-    struct buf query;
-    json_t *answer = NULL;
-    buf_init(&query, QUEUE_QUERY_BYTES_MAX);
-    url_add_text(&query, "prefix", prefix);
-    url_add_number(&query, "limit", LIMIT_SCAN_ITEMS);
-    if (*after)
-        url_add_text(&query, "after", *after);
-    CHECK(buf_append_byte(&query, '\0') == 0);
-    const struct call call = {.path = "/queue/list", .query = (const char *)query.data};
-    int error = client_call(client, &call, &answer);
-    buf_fini(&query);
-    free(*after);
-    *after = NULL;
-    if (error)
-        return error;
-    json_t *data = json_object_get(answer, "data");
-    const char *next = json_string_value(json_object_get(answer, "next"));
-    if (json_array_extend(rows, data) != 0)
-        error = client_refuse_answer();
-    else if (next)
-        *after = mem_copy_string(next);
-    json_decref(answer);
-    return error;
-}
-
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
     static const char *const members[] = {"key", "length", "leased", "delayed", NULL};
     static const char *const titles[] = {"QUEUE", "LENGTH", "LEASED", "DELAYED", NULL};
-    json_t *rows = json_array();
-    char *after = NULL;
-    int error;
-    do {
-        error =
-            queue_list_page(client, arguments->count > 0 ? arguments->list[0] : "", rows, &after);
-    } while (!error && after);
-    if (!error && !client->options->json)
-        print_table(stdout, rows, members, titles);
-    json_decref(rows);
-    return error;
+    return command_list(client, "/queue/list", arguments, members, titles);
 }

@@ -2,6 +2,7 @@
 #include "insic/http.h"
 
 #include <curl/curl.h>
+#include <errno.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +21,7 @@
 /* insic announces a body that does not fit into the buffers of the socket. Otherwise a server that
  * refuses it would close the connection while insic sends, and its response could be lost. */
 #define HTTP_EXPECT_BYTES 65536
+#define HTTP_HEADER_BYTES 512
 #define HTTP_URL_BYTES_MAX (2u << 20)
 /* TCP gives up a dead host after the idle time and the number of probes that the system sets. */
 #define HTTP_KEEPALIVE_IDLE_S 15L
@@ -89,6 +91,7 @@ static void http_set_defaults(struct insic_http *http)
     /* Otherwise a timeout would wait for the thread that resolves the name. */
     HTTP_SET(http, CURLOPT_QUICK_EXIT, 1L);
     HTTP_SET(http, CURLOPT_PROXY, "");
+    HTTP_SET(http, CURLOPT_PATH_AS_IS, 1L); /* ".." is a valid key of a blob */
     HTTP_SET(http, CURLOPT_PROTOCOLS_STR, "http,https");
     HTTP_SET(http, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     HTTP_SET(http, CURLOPT_USERAGENT, "insic/" INSI_VERSION);
@@ -102,6 +105,14 @@ static struct curl_slist *http_append(struct curl_slist *list, const char *text)
     return longer;
 }
 
+static struct curl_slist *http_append_named(struct curl_slist *list, const char *name,
+                                            const char *value)
+{
+    char header[HTTP_HEADER_BYTES];
+    CHECK((size_t)snprintf(header, sizeof(header), "%s: %s", name, value) < sizeof(header));
+    return http_append(list, header);
+}
+
 static struct curl_slist *http_headers(const struct http_request *request,
                                        const struct http_stream *stream)
 {
@@ -112,26 +123,16 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append(headers, authorization);
     if (request->body)
         headers = http_append(headers, "Content-Type: application/json");
-    if (request->body && request->body->len > HTTP_EXPECT_BYTES)
+    if (request->upload && request->upload->type)
+        headers = http_append_named(headers, "Content-Type", request->upload->type);
+    if (request->upload || (request->body && request->body->len > HTTP_EXPECT_BYTES))
         headers = http_append(headers, "Expect: 100-continue");
-    if (stream) {
-        char accept[128];
-        CHECK((size_t)snprintf(accept, sizeof(accept), "Accept: %s", stream->type) <
-              sizeof(accept));
-        headers = http_append(headers, accept);
-    }
-    if (request->key) {
-        char header[128];
-        CHECK((size_t)snprintf(header, sizeof(header), "Idempotency-Key: %s", request->key) <
-              sizeof(header));
-        headers = http_append(headers, header);
-    }
-    if (request->last_event_id) {
-        char header[128];
-        CHECK((size_t)snprintf(header, sizeof(header), "Last-Event-ID: %s",
-                               request->last_event_id) < sizeof(header));
-        headers = http_append(headers, header);
-    }
+    if (stream)
+        headers = http_append_named(headers, "Accept", stream->type);
+    if (request->key)
+        headers = http_append_named(headers, "Idempotency-Key", request->key);
+    if (request->last_event_id)
+        headers = http_append_named(headers, "Last-Event-ID", request->last_event_id);
     return headers;
 }
 
@@ -173,6 +174,10 @@ static bool follow_is_stream(struct insic_http *http, const char *wanted)
 static void follow_take(struct follow *follow, struct slice bytes)
 {
     const struct http_stream *stream = follow->stream;
+    curl_off_t length;
+    CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
+          CURLE_OK);
+    follow->answer->length = length > 0 ? (uint64_t)length : 0;
     if (!follow->error)
         follow->error = stream->on_bytes(stream->arg, bytes);
     follow->deadline_ms = clock_boot_ms() + stream->silence_ms;
@@ -292,6 +297,37 @@ static void http_set_body(struct insic_http *http, const struct buf *body)
     HTTP_SET(http, CURLOPT_READDATA, &http->rest);
 }
 
+static size_t http_on_upload(char *out, size_t size, size_t count, void *arg)
+{
+    struct http_upload *upload = arg;
+    size_t len = size * count;
+    bool has_length = upload->length >= 0;
+    if (has_length && len > (uint64_t)(upload->length - upload->taken))
+        len = (size_t)(upload->length - upload->taken);
+    ssize_t got =
+        has_length ? pread(upload->fd, out, len, upload->taken) : read(upload->fd, out, len);
+    if (got < 0 || (got == 0 && upload->taken < upload->length)) {
+        upload->error = got < 0 ? errno : ENODATA; /* the file has shrunk */
+        return CURL_READFUNC_ABORT;
+    }
+    upload->taken += got;
+    upload->has_ended = got == 0 || upload->taken == upload->length;
+    print_progress_bytes((uint64_t)upload->taken, has_length ? (uint64_t)upload->length : 0);
+    return (size_t)got;
+}
+
+static void http_set_upload(struct insic_http *http, const struct http_request *request)
+{
+    struct http_upload *upload = request->upload;
+    upload->taken = 0;
+    upload->has_ended = upload->length == 0;
+    HTTP_SET(http, CURLOPT_UPLOAD, 1L);
+    HTTP_SET(http, CURLOPT_INFILESIZE_LARGE, (curl_off_t)upload->length);
+    HTTP_SET(http, CURLOPT_EXPECT_100_TIMEOUT_MS, (long)request->stall_ms);
+    HTTP_SET(http, CURLOPT_READFUNCTION, http_on_upload);
+    HTTP_SET(http, CURLOPT_READDATA, upload);
+}
+
 /* Sets where the response goes, and the time limits. */
 static void http_set_answer(struct insic_http *http, const struct http_request *request,
                             struct follow *follow, struct http_answer *answer)
@@ -337,6 +373,8 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     }
     if (request->body)
         http_set_body(http, request->body);
+    else if (request->upload)
+        http_set_upload(http, request);
     CURLcode code = http_perform(http, request, follow, answer);
     if (code == CURLE_OK)
         CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);

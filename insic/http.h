@@ -27,21 +27,33 @@ struct insic_http *http_new(const struct http_options *options);
 void http_disconnect(struct insic_http *http);
 void http_free(struct insic_http **http);
 
+struct http_upload { /* the body of a PUT, which is read while it is sent */
+    int fd;
+    const char *name; /* for messages */
+    const char *type; /* NULL: none */
+    int64_t length;   /* -1: not known; such a body can be read only once */
+    int64_t taken;    /* by the last request */
+    bool has_ended;   /* that request has taken all of it */
+    int error;        /* errno of a failed read */
+};
+
 struct http_request {
     const struct target *target;
-    const char *path;          /* after the URL of the target: "/db/api/v1/get" */
-    const char *query;         /* "?key=a", or "" */
-    const char *token;         /* "": none */
-    const struct buf *body;    /* of a POST; NULL: a GET */
-    const char *key;           /* Idempotency-Key of a POST; NULL: none */
-    const char *last_event_id; /* the last event of a stream that arrived; NULL: none */
-    uint64_t timeout_ms;       /* for the whole request; for a stream, until it begins */
-    uint64_t connect_ms;       /* for the connection alone */
-    uint64_t stall_ms;         /* give up if no bytes move for this long; 0: never */
+    const char *path;           /* after the URL of the target: "/db/api/v1/get" */
+    const char *query;          /* "?key=a", or "" */
+    const char *token;          /* "": none */
+    const struct buf *body;     /* of a POST; NULL: a GET */
+    struct http_upload *upload; /* in place of body; NULL: none */
+    const char *key;            /* Idempotency-Key of a POST; NULL: none */
+    const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
+    uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
+    uint64_t connect_ms;        /* for the connection alone */
+    uint64_t stall_ms;          /* give up if no bytes move for this long; 0: never */
 };
 
 struct http_answer {
-    long status;
+    long status;     /* 0 unless the response is complete */
+    uint64_t length; /* that a stream has announced; 0: none */
     struct buf body;
     bool sent;         /* without a response: a part of the request may have reached the server */
     char problem[512]; /* without a response: the reason */

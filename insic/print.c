@@ -40,6 +40,12 @@ void print_error(const char *word, const char *format, ...)
     free(text);
 }
 
+int print_file_error(const char *what, const char *path)
+{
+    print_error("Error", "cannot %s %s: %s", what, path, strerror(errno));
+    return E_IO;
+}
+
 void print_note(const char *format, ...)
 {
     va_list args;
@@ -59,10 +65,13 @@ void print_progress_bytes(uint64_t done, uint64_t all)
 {
     static uint64_t shown = UINT64_MAX;
     uint64_t mib = done >> 20;
-    if (mib == shown || all == 0 || !isatty(STDERR_FILENO))
+    if (mib == shown || done == 0 || !isatty(STDERR_FILENO))
         return;
     shown = mib;
-    fprintf(stderr, "\r%" PRIu64 " of %" PRIu64 " MiB", mib, all >> 20);
+    if (all == 0)
+        fprintf(stderr, "\r%" PRIu64 " MiB", mib);
+    else
+        fprintf(stderr, "\r%" PRIu64 " of %" PRIu64 " MiB", mib, all >> 20);
 }
 
 void print_progress_end(void)

@@ -17,13 +17,16 @@
  * the text become '?', because the text may come from a server. */
 void print_error(const char *word, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
+/* Reports "cannot <what> <path>" with errno. Returns E_IO. */
+int print_file_error(const char *what, const char *path);
+
 /* A line to stderr. */
 void print_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* Shows on a terminal how many keys are done, each time in the same place. print_progress_end
  * removes it. Without a terminal on stderr both do nothing. */
 void print_progress(uint64_t keys);
-void print_progress_bytes(uint64_t done, uint64_t all); /* all: 0 if it is not known yet */
+void print_progress_bytes(uint64_t done, uint64_t all); /* all: 0 if it is not known */
 void print_progress_end(void);
 
 /* Bytes as they are, and a newline. */

@@ -12,16 +12,21 @@ static bool url_is_unreserved(unsigned char byte)
     return byte != '\0' && strchr(plain, byte) != NULL;
 }
 
+void url_encode(struct buf *out, const char *text)
+{
+    for (; *text; text++) {
+        unsigned char byte = (unsigned char)*text;
+        if (url_is_unreserved(byte))
+            CHECK(buf_append_byte(out, byte) == 0);
+        else
+            CHECK(buf_printf(out, "%%%02X", byte) == 0);
+    }
+}
+
 void url_add_text(struct buf *query, const char *name, const char *value)
 {
     CHECK(buf_printf(query, "%c%s=", query->len ? '&' : '?', name) == 0);
-    for (; *value; value++) {
-        unsigned char byte = (unsigned char)*value;
-        if (url_is_unreserved(byte))
-            CHECK(buf_append_byte(query, byte) == 0);
-        else
-            CHECK(buf_printf(query, "%%%02X", byte) == 0);
-    }
+    url_encode(query, value);
 }
 
 void url_add_number(struct buf *query, const char *name, unsigned long long value)

@@ -4,8 +4,11 @@
 
 #include "base/buf.h"
 
-/* Appends "?name=value", or "&name=value" if the query is not empty. Percent-encodes every byte
- * except the unreserved ones of RFC 3986: letters, digits, '-', '.', '_' and '~'. */
+/* Appends the text, and percent-encodes every byte except the unreserved ones of RFC 3986: letters,
+ * digits, '-', '.', '_' and '~'. */
+void url_encode(struct buf *out, const char *text);
+
+/* Appends "?name=value", or "&name=value" if the query is not empty. The value is encoded. */
 void url_add_text(struct buf *query, const char *name, const char *value);
 void url_add_number(struct buf *query, const char *name, unsigned long long value);
 

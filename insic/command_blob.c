@@ -1,0 +1,101 @@
+/* command_blob.c - stores files as blobs, fetches them, and lists them. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "insic/command.h"
+#include "insic/download.h"
+#include "insic/print.h"
+#include "insic/url.h"
+
+#define BLOB_PATH "/blobs/"
+#define BLOB_URL_BYTES_MAX (1u << 20)
+
+/* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
+static const char *blob_encode_key(struct buf *out, const char *key)
+{
+    buf_init(out, BLOB_URL_BYTES_MAX);
+    url_encode(out, key);
+    CHECK(buf_append_byte(out, '\0') == 0);
+    return (const char *)out->data;
+}
+
+/* Only a file with blocks of its own has a size to rely on: those of /proc and /sys have none. */
+static int blob_measure(struct http_upload *upload)
+{
+    struct stat status;
+    if (fstat(upload->fd, &status) != 0)
+        return print_file_error("read", upload->name);
+    if (S_ISDIR(status.st_mode)) {
+        errno = EISDIR;
+        return print_file_error("read", upload->name);
+    }
+    if (S_ISREG(status.st_mode) && status.st_blocks > 0 && lseek(upload->fd, 0, SEEK_CUR) == 0)
+        upload->length = status.st_size;
+    return 0;
+}
+
+static int blob_send(struct client *client, const char *key, struct http_upload *upload)
+{
+    struct buf text;
+    const struct call call = {
+        .path = BLOB_PATH, .query = blob_encode_key(&text, key), .upload = upload};
+    int error = client_call_ok(client, &call);
+    buf_fini(&text);
+    return error;
+}
+
+int command_blob_put(struct client *client, struct arguments *arguments)
+{
+    const char *file = arguments->list[1], *type = arguments_flag(arguments, "--type");
+    bool is_stdin = strcmp(file, "-") == 0;
+    if (type && (strlen(type) > LIMIT_BLOB_TYPE_BYTES || !slice_is_printable(slice_text(type)))) {
+        print_error("Error", "--type must be up to %d printable characters", LIMIT_BLOB_TYPE_BYTES);
+        return E_USAGE;
+    }
+    struct http_upload upload = {.fd = is_stdin ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC),
+                                 .name = is_stdin ? "stdin" : file,
+                                 .type = type,
+                                 .length = -1};
+    if (upload.fd < 0)
+        return print_file_error("read", file);
+    int error = blob_measure(&upload);
+    error = error ? error : blob_send(client, arguments->list[0], &upload);
+    if (!is_stdin)
+        close(upload.fd);
+    return error;
+}
+
+int command_blob_get(struct client *client, struct arguments *arguments)
+{
+    struct buf text;
+    uint64_t bytes;
+    const struct download_wish wish = {.path = BLOB_PATH,
+                                       .query = blob_encode_key(&text, arguments->list[0]),
+                                       .type = "",
+                                       .file = arguments->count > 1 ? arguments->list[1] : "-",
+                                       .mode = 0666,
+                                       .begin_ms = client->options->timeout_ms,
+                                       .silence_ms = client->options->timeout_ms};
+    int error = download_save(client, &wish, &bytes);
+    buf_fini(&text);
+    if (error || strcmp(wish.file, "-") == 0)
+        return error;
+    if (client->options->json)
+        printf("{\"bytes\":%" PRIu64 "}\n", bytes);
+    else
+        puts("OK");
+    return 0;
+}
+
+int command_blob_list(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"key", "bytes", "content_type", NULL};
+    static const char *const titles[] = {"KEY", "BYTES", "TYPE", NULL};
+    return command_list(client, "/blobs", arguments, members, titles);
+}

@@ -1,0 +1,30 @@
+/* download.h - saves a large response in a file, which gets its name only when it is complete.
+ *
+ * Until then the file is <name>.part, and a file that has the name stays as it is. stdout, pipes
+ * and devices get the bytes as they arrive. A terminal on stderr shows the progress.
+ */
+#ifndef INSI_INSIC_DOWNLOAD_H
+#define INSI_INSIC_DOWNLOAD_H
+
+#include <sys/types.h>
+
+#include "insic/client.h"
+
+struct download_wish {
+    const char *path, *query; /* "/blob/get", and "?key=a" or "" */
+    const char *type;         /* the Content-Type of a good response; "": any */
+    const char *file;         /* "-": stdout */
+    mode_t mode;
+    uint64_t begin_ms, silence_ms; /* for the response to begin, and to bring more */
+    /* Checks of the content, which may be NULL: for each piece, and after the last one. They return
+     * 0, or an error that they have reported. E_TRUNCATED from check_end is reported here. */
+    int (*check_bytes)(void *arg, const struct target *from, struct slice bytes);
+    int (*check_end)(void *arg);
+    void *arg;
+};
+
+/* Asks one server after the other, until one sends the content or refuses for good. Returns 0 with
+ * the size in *bytes, or an error like client_call after reporting it. */
+int download_save(struct client *client, const struct download_wish *wish, uint64_t *bytes);
+
+#endif

@@ -1,0 +1,75 @@
+"""insic blob: files and pipes in both directions, and what happens when a transfer fails."""
+
+import fcntl
+import json
+import os
+import stat
+
+import pytest
+
+from fake_server import Answer, FakeServer
+from test_insic_usage import on_a_terminal
+
+CONTENT = os.urandom(3 << 20)
+
+
+@pytest.fixture
+def flags(shared, token):
+    return ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", token]
+
+
+@pytest.fixture
+def blob(insic, flags):
+    insic.write("in", CONTENT)
+    return lambda *arguments, **how: insic(*flags, "blob", *arguments, **how)
+
+
+@pytest.mark.parametrize("key", ["a/../b c?%+é", ".."])
+def test_a_file_comes_back(blob, tmp_path, key):
+    assert blob("put", key, "in", "--type", "image/png").text == "OK\n"
+    assert blob("get", key, "out").text == "OK\n"
+    assert (tmp_path / "out").read_bytes() == CONTENT
+    assert blob("list").text.splitlines()[1].rsplit(None, 2) == [key, "3145728", "image/png"]
+    assert blob("delete", key).text == "OK\n"
+    assert "does not exist" in blob("get", key, "other").error
+    assert sorted(os.listdir(tmp_path)) == ["in", "out"]
+
+
+@pytest.mark.parametrize("size", [0, len(CONTENT)])
+def test_pipes_and_json(insic, flags, blob, size):
+    run = insic(*flags, "-o", "json", "blob", "put", "k", "-", stdin=CONTENT[:size])
+    assert json.loads(run.out)["index"] > 0
+    assert blob("get", "k").out == CONTENT[:size]
+    assert json.loads(insic(*flags, "-o", "json", "blob", "get", "k", "f").out) == {"bytes": size}
+
+
+def test_errors_name_their_cause(blob, tmp_path):
+    assert "cannot read none: No such file" in blob("put", "k", "none").error
+    assert "Is a directory" in blob("put", "k", ".").error
+    assert "--type must be" in blob("put", "k", "in", "--type", "a\r\nb: c").error
+    assert "KEY_TOO_LONG" in blob("put", "k" * 500, "in").error
+    assert blob("put", "k", "in").status == 0
+    with open(tmp_path / "out.part", "wb") as part:
+        fcntl.flock(part, fcntl.LOCK_EX)
+        assert "another download" in blob("get", "k", "out").error
+
+
+def test_a_named_pipe_is_not_replaced(blob, tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with open(tmp_path / "pipe", "r+b", buffering=0) as pipe:
+        assert blob("put", "k", "-", stdin=b"bytes").status == blob("get", "k", "pipe").status == 0
+        assert stat.S_ISFIFO(os.stat(tmp_path / "pipe").st_mode) and pipe.read(9) == b"bytes"
+
+
+def test_an_incomplete_download_never_has_the_name(insic, tmp_path):
+    insic.write("out", "the old one")
+    with FakeServer(Answer(body=CONTENT, headers={"Content-Type": "a/b"}, cut=True)) as server:
+        run = insic.at(server, "blob", "get", "k", "out")
+    assert run.status == 1 and "stopped sending before the end" in run.error
+    assert os.listdir(tmp_path) == ["out"] and (tmp_path / "out").read_text() == "the old one"
+
+
+def test_a_terminal_shows_the_progress(insic, flags):
+    insic.write("in", CONTENT)
+    for words in (["put", "k", "in"], ["get", "k", "out"]):
+        assert b"2 of 3 MiB" in on_a_terminal(insic.folder, *flags, "blob", *words)
