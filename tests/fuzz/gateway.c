@@ -3,6 +3,9 @@
 #include <stdlib.h>
 
 #include "procs/gateway/http/body.h"
+#include "procs/gateway/http/chunked.h"
+#include "procs/gateway/http/form.h"
+#include "procs/gateway/http/http_text.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/subscribers/websocket_in.h"
@@ -240,8 +243,99 @@ static void give_frames(void (*add)(struct slice seed))
     add(slice_of(large, sizeof(large) - 1));
 }
 
+/* ---- streamed bodies: they, too, mean the same in whatever pieces they come ---- */
+
+/* Writes down what the input says. */
+typedef void describe_fn(struct buf *out, struct slice input, size_t piece);
+
+static void try_in_pieces(describe_fn *describe, struct slice input)
+{
+    struct buf whole, pieces;
+    buf_init(&whole, ROOM_BYTES);
+    buf_init(&pieces, ROOM_BYTES);
+    describe(&whole, input, SIZE_MAX);
+    describe(&pieces, input, 1 + input.len % 7);
+    CHECK(slice_equal(buf_slice(&whole), buf_slice(&pieces)));
+    buf_fini(&whole);
+    buf_fini(&pieces);
+}
+
+static void describe_chunks(struct buf *out, struct slice input, size_t piece)
+{
+    struct chunked chunked = {0};
+    size_t left = 0;
+    while (input.len > 0) {
+        struct slice part = slice_cut(&input, piece);
+        for (struct slice run; (run = chunked_next(&chunked, &part)).len > 0;)
+            CHECK(buf_append(out, run.data, run.len) == 0);
+        left += part.len;
+    }
+    CHECK(left == 0 || chunked.state >= CHUNKED_COMPLETE);
+    CHECK(buf_printf(out, "<%d %zu>", (int)chunked.state, left) == 0);
+}
+
+static void try_chunks(struct slice input)
+{
+    try_in_pieces(describe_chunks, input);
+}
+
+static void give_chunks(void (*add)(struct slice seed))
+{
+    add(slice_text("3\r\nabc\r\nA;x=y\r\n0123456789\r\n0\r\nSum: 1\r\n\r\nGET /"));
+    add(slice_text("ffffffffffffffff\r\nabc"));
+}
+
+static void describe_item(struct buf *out, const struct form_item *item, struct slice bytes)
+{
+    CHECK(item->len == bytes.len);
+    if (item->kind == FORM_CONTENT)
+        CHECK(buf_append(out, bytes.data, bytes.len) == 0);
+    if (item->kind != FORM_FIELD)
+        return;
+    CHECK(buf_printf(out, "<%zu %zu>", item->name.len, item->type.len) == 0);
+    CHECK(buf_append(out, item->name.data, item->name.len) == 0);
+    CHECK(buf_append(out, item->type.data, item->type.len) == 0);
+}
+
+/* The first line is the Content-Type. */
+static void describe_form(struct buf *out, struct slice input, size_t piece)
+{
+    struct form form;
+    struct form_item item;
+    struct slice type;
+    if (!http_cut_line(&input, &type) || !form_begin(&form, type))
+        return;
+    struct slice arrived = slice_cut(&input, piece);
+    while ((item = form_next(&form, arrived)).kind != FORM_MALFORMED) {
+        describe_item(out, &item, slice_cut(&arrived, item.len));
+        if (item.kind != FORM_INCOMPLETE)
+            continue;
+        CHECK(arrived.len < FORM_HEAD_BYTES);
+        if (input.len == 0)
+            break;
+        arrived.len += slice_cut(&input, piece).len;
+    }
+    CHECK(buf_printf(out, "<%d %d>", (int)form.state, (int)item.kind) == 0);
+}
+
+static void try_form(struct slice input)
+{
+    try_in_pieces(describe_form, input);
+}
+
+static void give_forms(void (*add)(struct slice seed))
+{
+    add(slice_text("multipart/form-data; boundary=b\n"
+                   "--b\r\nContent-Disposition: form-data; name=key\r\n\r\nk\r\n--b--\r\n"));
+    add(slice_text("multipart/form-data; a=1; boundary=\"x;y\"\nbefore\r\n--x;y \r\n"
+                   "Content-Disposition: form-data; filename=\"a\\\";\"; name=\"blob\"\r\n"
+                   "Content-Type: a/b\r\n\r\n\r\n--x;\r\n\r\n--x;y--after"));
+}
+
 const struct fuzz_target fuzz_targets[] = {{"body", try_body, give_bodies},
                                            {"members", try_members, give_bodies},
+                                           {"chunks", try_chunks, give_chunks},
+                                           {"form", try_form, give_forms},
                                            {"query", try_query, give_queries},
                                            {"websocket", try_websocket, give_frames},
                                            {NULL, NULL, NULL}};

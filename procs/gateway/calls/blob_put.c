@@ -5,7 +5,7 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/inflow.h"
 
-static bool blob_put_fits(struct request *request, uint64_t bytes)
+bool blob_put_fits(struct request *request, uint64_t bytes)
 {
     if (bytes <= request->shared->process->config.limits.max_blob_bytes)
         return true;
@@ -26,18 +26,26 @@ bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
     return true;
 }
 
-/* More of the body has arrived, or the upload has room again. */
+bool blob_put_check_body(struct request *request)
+{
+    const struct inflow_fault *fault = inflow_fault(inflow_of(request->http));
+    if (fault != NULL && fault->error == REPLY_RATE_LIMITED)
+        request_refuse_later(request, fault->message, 0);
+    else if (fault != NULL)
+        request_refuse(request, fault->error, fault->message);
+    return fault == NULL;
+}
+
+/* The cluster has accepted the upload, more of the body has arrived, or the upload has room. */
 static void blob_put_on_ready(void *arg)
 {
     struct request *request = arg;
     struct inflow *inflow = inflow_of(request->http);
-    const struct inflow_fault *fault = inflow_fault(inflow);
     size_t taken;
     if (blob_upload_is_finished(request->blob))
         return;
-    if (fault != NULL)
-        request_refuse(request, fault->error, fault->message);
-    if (fault != NULL || !blob_put_push(request, inflow_peek(inflow), &taken)) {
+    inflow_start(inflow, blob_put_on_ready, request);
+    if (!blob_put_check_body(request) || !blob_put_push(request, inflow_peek(inflow), &taken)) {
         request_abandon_blob(request);
         return;
     }
@@ -68,6 +76,7 @@ void call_blobs_put(struct request *request)
     if (inflow_length(inflow) != INFLOW_UNKNOWN_LENGTH)
         blob.blob_bytes = inflow_length(inflow);
     if (blob_put_fits(request, blob.blob_bytes) &&
-        request_begin_blob(request, &blob, blob_put_on_ready))
+        request_begin_blob(request, &blob, blob_put_on_ready) &&
+        !blob_upload_asks_first(request->blob))
         inflow_start(inflow, blob_put_on_ready, request);
 }

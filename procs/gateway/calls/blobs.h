@@ -11,6 +11,12 @@ bool blobs_take(struct request *request, struct command *command);
 /* Sets command->content_type. An empty type stands for application/octet-stream. */
 bool blobs_take_type(struct request *request, struct slice type, struct command *command);
 
+/* Checks a size against limits.maxBlob. */
+bool blob_put_fits(struct request *request, uint64_t bytes);
+
+/* Checks that the streamed body has not failed. After false, call request_abandon_blob. */
+bool blob_put_check_body(struct request *request);
+
 /* Pushes bytes of the content to request->blob, within limits.maxBlob and while the token is valid.
  * It may take only some. After false, call request_abandon_blob. */
 bool blob_put_push(struct request *request, struct slice bytes, size_t *taken);

@@ -31,6 +31,7 @@ void call_atomics_add(struct request *request);
 int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn);
 int call_blobs_list(struct request *request, struct map *map, MDB_txn *txn);
 int call_blobs_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_blobs_form(struct request *request);
 void call_blobs_put(struct request *request);
 void call_blobs_stored(struct request *request, const struct inflight_outcome *outcome);
 void call_blobs_delete(struct request *request);

@@ -133,6 +133,8 @@ const struct route routes_table[] = {
     {"/blobs/", "DELETE", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .has_key_in_path = true,
      .command = COMMAND_BLOB_DELETE, .write = call_blobs_delete},
     {"/blobs", READS, VALUES, .look = call_blobs_list, TAKES("prefix", "limit", "after")},
+    {"/blob/set", WRITES, VALUES, .streams_body = true, .command = COMMAND_BLOB_PUT,
+     .write = call_blobs_form, .applied = call_blobs_stored},
     {"/blob/get", READS, VALUES, .look = call_blobs_get},
     {"/blob/delete", WRITES, VALUES, COMMAND(BLOB_DELETE, KEY)},
     {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate,

@@ -188,7 +188,8 @@ static void inflow_invite(struct inflow *inflow)
 void inflow_start(struct inflow *inflow, inflow_fn *ready, void *arg)
 {
     size_t room = inflow->length < INFLOW_WINDOW_BYTES ? inflow->length : INFLOW_WINDOW_BYTES;
-    CHECK(inflow->ready == NULL);
+    if (inflow->ready != NULL)
+        return;
     inflow->ready = ready;
     inflow->arg = arg;
     if (inflow->http->inflow_room + room > INFLOW_ROOM_BYTES) {

@@ -43,7 +43,7 @@ struct inflow *inflow_of(h2o_req_t *request);
 /* What the client has announced, or INFLOW_UNKNOWN_LENGTH. The handler limits the size. */
 uint64_t inflow_length(const struct inflow *inflow);
 
-/* Begins to read; call it once. The loop calls `ready` soon, and again whenever bytes have arrived,
+/* Begins to read, if not begun. The loop calls `ready` soon, and again whenever bytes have arrived,
  * the body is complete, or it has failed. It is never called from within a function of this header,
  * nor after the answer has begun. */
 void inflow_start(struct inflow *inflow, inflow_fn *ready, void *arg);

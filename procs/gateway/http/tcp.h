@@ -11,7 +11,7 @@ uint64_t tcp_acknowledged(int fd);
  * top): the others wait here, where they are counted. */
 void tcp_limit_unsent(int fd, uint64_t bytes);
 
-/* About this many bytes at most wait in the kernel to be read; fewer if net.core.rmem_max says so. */
+/* Limits the bytes that wait in the kernel to be read. net.core.rmem_max may limit them more. */
 void tcp_limit_unread(int fd, int bytes);
 
 #endif

@@ -81,6 +81,8 @@ static void blob_upload_on_outcome(void *arg, const struct inflight_outcome *out
         blob_upload_end(upload, &(struct inflight_outcome){.error = E_NO_LEADER});
     else if (outcome->error != 0 || entry.operation == COMMAND_BLOB_PUT)
         blob_upload_end(upload, outcome);
+    else if (entry.operation == COMMAND_BLOB_BEGIN && upload->wish.done != NULL)
+        upload->wish.ready(upload->wish.arg);
 }
 
 /* Without an entry, nobody gets the outcome. */
@@ -185,7 +187,7 @@ static void blob_upload_take_turn(struct blob_upload *upload)
         blob_upload_send(upload, COMMAND_BLOB_PUT, upload->piece.len);
     else if (has_begun)
         blob_upload_renew(upload);
-    else if (upload->has_more || upload->wish.blob.blob_bytes > BLOB_UPLOADS_PIECE_BYTES)
+    else if (upload->has_more || blob_upload_asks_first(upload))
         blob_upload_send(upload, COMMAND_BLOB_BEGIN, 0);
 }
 
@@ -217,6 +219,19 @@ int blob_upload_begin(struct blob_uploads *uploads, const struct blob_upload_wis
     blob_uploads_tick_by(uploads, 0);
     *out = upload;
     return 0;
+}
+
+bool blob_upload_asks_first(const struct blob_upload *upload)
+{
+    const struct command *blob = &upload->wish.blob;
+    bool has_conditions = blob->if_match.len > 0 || blob->if_none_match.len > 0;
+    return blob->blob_bytes > BLOB_UPLOADS_PIECE_BYTES || (blob->blob_bytes == 0 && has_conditions);
+}
+
+void blob_upload_name(struct blob_upload *upload, struct slice key, struct slice content_type)
+{
+    upload->wish.blob.key = key;
+    upload->wish.blob.content_type = content_type;
 }
 
 size_t blob_upload_push(struct blob_upload *upload, struct slice bytes)

@@ -30,7 +30,7 @@ struct blob_upload_wish {
      * valid. blob_bytes: the length that the client has announced, or 0. */
     struct command blob;
     uint64_t patience_ms;
-    void (*ready)(void *arg); /* the upload takes bytes again, after it has left some */
+    void (*ready)(void *arg); /* the cluster has accepted the upload, or it has room again */
     inflight_done_fn *done;   /* once; a failure may come at any time. Outcomes: inflight.h */
     void *arg;
 };
@@ -41,6 +41,11 @@ struct blob_uploads *blob_uploads_new(struct inflight *inflight, const struct in
 /* E_BUSY. *out is valid until done is called, or until blob_upload_leave. */
 int blob_upload_begin(struct blob_uploads *uploads, const struct blob_upload_wish *wish,
                       struct blob_upload **out);
+/* Whether the cluster checks conditions and limits before any content is needed. Then the owner
+ * should wait for `ready` before it lets its client send. */
+bool blob_upload_asks_first(const struct blob_upload *upload);
+/* Replaces the key and type of the wish, before the upload is finished. They are borrowed. */
+void blob_upload_name(struct blob_upload *upload, struct slice key, struct slice content_type);
 /* Returns how many bytes it has copied. If these are not all, push the rest after `ready`. */
 size_t blob_upload_push(struct blob_upload *upload, struct slice bytes);
 /* All bytes were pushed. */

@@ -1,0 +1,71 @@
+"""HTTP/2 frame by frame, for what ordinary clients cannot be made to send."""
+
+import socket
+import ssl
+
+from .client import BASE
+
+DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8
+END_STREAM, END_HEADERS = 1, 4
+
+
+def frame(kind, flags, stream, payload=b""):
+    return (
+        len(payload).to_bytes(3, "big") + bytes([kind, flags]) + stream.to_bytes(4, "big") + payload
+    )
+
+
+def window_update(stream, size):
+    return frame(WINDOW_UPDATE, 0, stream, size.to_bytes(4, "big"))
+
+
+def text(value):
+    """A string of HPACK, not compressed (RFC 7541, 5.2)."""
+    octets, size = value.encode(), b""
+    rest = len(octets) - 127
+    if rest < 0:
+        return bytes([len(octets)]) + octets
+    while rest >= 128:
+        size += bytes([rest % 128 + 128])
+        rest //= 128
+    return b"\x7f" + size + bytes([rest]) + octets
+
+
+def block(method, path, token, more=None):
+    """The payload of a request's HEADERS."""
+    headers = {
+        ":method": method,
+        ":scheme": "https",
+        ":path": BASE + path,
+        ":authority": "localhost",
+        "authorization": f"Bearer {token}",
+    } | (more or {})
+    return b"".join(b"\0" + text(name) + text(value) for name, value in headers.items())
+
+
+def connect(node, settings=b""):
+    context = ssl.create_default_context(cafile=node.settings.values["tls"]["ca"])
+    context.set_alpn_protocols(["h2"])
+    plain = socket.create_connection((node.http_host, node.http_port), 10)
+    connection = context.wrap_socket(plain, server_hostname="localhost")
+    assert connection.selected_alpn_protocol() == "h2"
+    connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, settings))
+    return connection
+
+
+def _read(connection, size):
+    received = b""
+    while len(received) < size:
+        part = connection.recv(size - len(received))
+        assert part, "the connection has ended"
+        received += part
+    return received
+
+
+def receive(connection, kind, stream):
+    """The payload of the next such frame. Others are skipped."""
+    while True:
+        head = _read(connection, 9)
+        payload = _read(connection, int.from_bytes(head[:3], "big"))
+        if (head[3], int.from_bytes(head[5:], "big")) == (kind, stream):
+            return payload
