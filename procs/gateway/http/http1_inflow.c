@@ -63,6 +63,16 @@ static void http1_inflow_drain(struct http1_inflow *body)
     buffer->size = framing->head_len + input.len;
 }
 
+/* h2o frees a buffer only when it is empty, and this one has the head in it. */
+static void http1_inflow_shrink(h2o_socket_t *socket)
+{
+    h2o_buffer_t *large = socket->input;
+    h2o_buffer_init(&socket->input, &h2o_socket_buffer_prototype);
+    memcpy(h2o_buffer_reserve(&socket->input, large->size).base, large->bytes, large->size);
+    socket->input->size = large->size;
+    h2o_buffer_dispose(&large);
+}
+
 static void http1_inflow_on_read(h2o_socket_t *socket, const char *error);
 
 static void http1_inflow_pace(struct http1_inflow *body)
@@ -83,6 +93,8 @@ static void http1_inflow_on_read(h2o_socket_t *socket, const char *error)
     }
     http1_inflow_drain(body);
     http1_inflow_pace(body);
+    if (!h2o_socket_is_reading(socket))
+        http1_inflow_shrink(socket);
 }
 
 static void http1_inflow_on_continued(h2o_socket_t *socket, const char *error)
