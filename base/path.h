@@ -8,8 +8,8 @@
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/
- *   <shmDir>/insi-<hash>/        board, metrics, rate, seats, volatile/, events/; the hash is
- *                                of the absolute path of <dataDir>/<node>
+ *   <shmDir>/insi-<hash>/        board, metrics, rate, seats, traffic, volatile/, events/;
+ *                                the hash is of the absolute path of <dataDir>/<node>
  *
  * All folders have mode 0700, all files 0600.
  */
@@ -40,6 +40,7 @@ struct node_paths {
     char metrics[PATH_BYTES]; /* shm/metrics.h */
     char rate[PATH_BYTES];    /* shm/rate.h */
     char seats[PATH_BYTES];   /* shm/seats.h */
+    char traffic[PATH_BYTES]; /* shm/traffic.h */
     char volatile_map[PATH_BYTES];
     char events_map[PATH_BYTES];
 };

@@ -229,6 +229,16 @@ const struct insic_command command_table[] = {
     {"api list", "", ADMIN, "list all API keys, and scopes without keys", .run = command_api_list},
     {"api verify", "<key>", COMMAND_NEEDS_NONE, "check whether an API key works",
      .run = command_api_verify},
+    {"api limit", "<scope> <name> <limit>", ADMIN,
+     "set a limit of a scope, or remove it with 'none'\n"
+     "<scope> is its id, or that of one of its keys. value_bytes, cache_bytes, queue_bytes,\n"
+     "blob_bytes and event_bytes take a size such as 64MiB. requests_per_second and subscribers\n"
+     "take a number, which holds on each node.",
+     .run = command_api_limit},
+    {"limits", "[scope]", TOKEN,
+     "show the limits of the token's scope, and its use\n"
+     "With the root token, [scope] names another one, by its id or that of one of its keys.",
+     .run = command_limits},
     {"alias add", "", TOKEN,
      "create and print an alias of your API key\nIt can do the same as your key, and ends with it.",
      .run = command_alias_add},

@@ -124,6 +124,8 @@ int command_alias_add(struct client *client, struct arguments *arguments);
 int command_alias_list(struct client *client, struct arguments *arguments);
 int command_api_list(struct client *client, struct arguments *arguments);
 int command_api_verify(struct client *client, struct arguments *arguments);
+int command_api_limit(struct client *client, struct arguments *arguments);
+int command_limits(struct client *client, struct arguments *arguments);
 int command_cluster(struct client *client, struct arguments *arguments);
 int command_metrics(struct client *client, struct arguments *arguments);
 int command_backup(struct client *client, struct arguments *arguments);

@@ -64,6 +64,10 @@
     X(GAUGE, LATEST, peer_certificate_expiry_timestamp_seconds, "When tls.peers.cert expires.")    \
     X(SIZES, NODE, transaction_calls, "Calls of a transaction that this node has proposed.")       \
     X(COUNTER, NODE, transactions_shared_total, "Proposed transactions of several workers.")       \
+    X(COUNTER, NODE, quota_refused_writes_total, "Writes beyond a scope's limit of bytes.")        \
+    X(COUNTER, NODE, quota_refused_requests_total, "Requests beyond a scope's rate limit.")        \
+    X(COUNTER, NODE, quota_refused_subscribers_total, "Subscribers beyond a scope's limit.")       \
+    X(COUNTER, NODE, quota_dropped_events_total, "Events dropped for a scope's event_bytes.")      \
     X(COUNTER, NODE, transactions_applied_total, "Proposed transactions that were applied.")       \
     X(COUNTER, NODE, transactions_refused_total, "Proposed transactions with a refused call.")     \
     X(GAUGE, NODE, queue_leased_items, "Items that clients have with a lease.")                    \

@@ -15,6 +15,7 @@
 
 #define RATE_FILE_BYTES 4096
 #define RATE_LINE_BYTES 64
+#define RATE_LATE_NS NS_PER_S
 
 /* Each class has its own cache line, so that busy classes do not slow each other down. */
 struct rate_cell {
@@ -80,6 +81,12 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
                 unsigned count, uint64_t now_ns, uint64_t *wait_ns)
 {
     CHECK((unsigned)class < RATE_CLASS_COUNT);
+    return rate_advance(&rate->cells[class].arrival_ns, limit, count, now_ns, wait_ns);
+}
+
+bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count,
+                  uint64_t now_ns, uint64_t *wait_ns)
+{
     *wait_ns = 0;
     if (limit->per_second == 0)
         return true;
@@ -88,13 +95,12 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
     uint64_t burst = limit->burst > 0 ? limit->burst : 1;
     uint64_t ahead_ns = burst > UINT64_MAX / 4 / step_ns ? UINT64_MAX / 4 : burst * step_ns;
 
-    _Atomic uint64_t *cell = &rate->cells[class].arrival_ns;
     uint64_t seen = atomic_load_explicit(cell, memory_order_relaxed);
     for (;;) {
         uint64_t arrival = seen > now_ns ? seen : now_ns;
-        /* A value more than a burst ahead is from an earlier boot of the machine, or from larger
-         * limits. */
-        if (arrival - now_ns > ahead_ns)
+        /* A value far more than a burst ahead is from an earlier boot of the machine, or from
+         * larger limits. A little more only means that another process read the clock later. */
+        if (arrival - now_ns > ahead_ns + RATE_LATE_NS)
             arrival = now_ns;
         uint64_t next = arrival + count * step_ns;
         if (next - now_ns > ahead_ns) {

@@ -59,7 +59,7 @@ static int ring_event_of(const struct ring *ring, const MDB_val *key, const MDB_
     return 0;
 }
 
-static uint64_t ring_event_bytes(size_t topic_len, size_t data_len)
+uint64_t ring_event_bytes(size_t topic_len, size_t data_len)
 {
     return RING_EVENT_BYTES + (uint64_t)topic_len + data_len;
 }

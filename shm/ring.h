@@ -61,6 +61,8 @@ static inline bool ring_is_ahead(const struct ring_event *event, struct position
     return !position_is_before(ring_before(event), position);
 }
 
+uint64_t ring_event_bytes(size_t topic_len, size_t data_len);
+
 int ring_load(struct ring *ring, const struct map *map, MDB_txn *txn);
 int ring_store(const struct ring *ring, const struct map *map, MDB_txn *txn);
 

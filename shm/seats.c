@@ -132,6 +132,11 @@ void seats_give_back(struct seats *seats)
     CHECK(atomic_fetch_sub(&seats->cells[seats->index].count, 1) > 0);
 }
 
+bool seats_are_in_use(const struct seats *seats, unsigned index)
+{
+    return atomic_load(&seats->cells[index].count) > 0 && seats_is_alive(seats, index);
+}
+
 uint64_t seats_taken(const struct seats *seats)
 {
     return seats_sum(seats, true);

@@ -25,5 +25,7 @@ bool seats_take(struct seats *seats, uint64_t max);
 void seats_give_back(struct seats *seats);
 
 uint64_t seats_taken(const struct seats *seats); /* by living processes */
+bool seats_are_in_use(const struct seats *seats,
+                      unsigned index); /* that process lives, and has any */
 
 #endif

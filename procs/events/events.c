@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "procs/events/fanout.h"
+#include "procs/worker/ledger.h"
 
 void events_init(struct events *events)
 {
@@ -13,6 +14,7 @@ void events_init(struct events *events)
 
 void events_free(struct events *events)
 {
+    shares_free(&events->shares);
     deleted_scopes_free(&events->deleted_scopes);
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         feed_end(&events->feeds[i]);
@@ -37,9 +39,11 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
     int error = deleted_scopes_load(&events->deleted_scopes, map, txn, purge_remove, events);
     if (error == 0)
         error = ring_load(&events->ring, map, txn);
+    if (error == 0)
+        error = shares_load(&events->shares, map, txn, &events->ring);
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
     for (unsigned i = 0; error == 0 && i < LIMIT_GATEWAYS; i++)
-        feed_on_other_ring(&events->feeds[i], events->ring.dropped_index);
+        feed_on_other_ring(&events->feeds[i], &events->shares);
     return error;
 }
 
@@ -50,13 +54,21 @@ int events_rewind(void *arg, const struct map *map, MDB_txn *txn)
     return ring_load(&events->ring, map, txn);
 }
 
-static int events_on_drop(const struct ring_event *event, void *arg)
+static int events_tell_feeds(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         feed_on_drop(&events->feeds[i], event);
     return 0;
+}
+
+static int events_on_drop(const struct ring_event *event, void *arg)
+{
+    struct events *events = arg;
+
+    shares_on_remove(&events->shares, event);
+    return events_tell_feeds(event, events);
 }
 
 /* Keeps the events of this transaction, because live subscribers must get them first. */
@@ -85,24 +97,30 @@ static int events_purge(struct events *events, MDB_txn *txn)
     bool is_done =
         events->deleted_scopes.pending_count == 0 ||
         memcmp(&events->deleted_scopes.pending[0].scope, &first.scope, sizeof(first.scope)) != 0;
-    if (is_done)
-        events->purge_after = position_at(0);
-    return error;
+    if (error != 0 || !is_done)
+        return error;
+    events->purge_after = position_at(0);
+    return shares_forget(&events->shares, txn, &first.scope);
 }
 
 int events_store(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct events *events = arg;
 
-    int error = events_drop(events, map, txn);
+    int error = shares_trim(&events->shares, txn, events_tell_feeds, events);
+    if (error == 0)
+        error = events_drop(events, map, txn);
     if (error == 0)
         error = events_purge(events, txn);
+    if (error == 0)
+        error = shares_store(&events->shares, txn);
     return error != 0 ? error : ring_store(&events->ring, map, txn);
 }
 
 bool events_have_housework(const struct events *events)
 {
-    return events->deleted_scopes.pending_count > 0 || events->is_shrinking;
+    return events->deleted_scopes.pending_count > 0 || events->is_shrinking ||
+           shares_have_work(&events->shares);
 }
 
 /* ---- applying ---- */
@@ -137,6 +155,9 @@ int events_apply(void *arg, const struct worker_turn *turn, struct command *comm
     case COMMAND_EVENT_PUBLISH:
     case COMMAND_EVENT_PUBLISH_AT:
         return events_publish(events, turn, command, result);
+    case COMMAND_QUOTA_SET: /* storage refuses the transaction if the scope is deleted */
+        shares_on_limit(&events->shares, &command->scope);
+        return ledger_set_limits(turn, command, result);
     case COMMAND_SCOPE_PURGE: /* the first step marks the scope as deleted */
         return deleted_scopes_add(&events->deleted_scopes, turn->txn, &command->scope, turn->index,
                                   turn->stamp_ms);
@@ -154,7 +175,7 @@ static void events_on_subscribe(struct events *events, struct feed *feed, struct
     struct msg_subscribe msg;
 
     if (msg_subscribe_decode(&msg, body) == 0 &&
-        feed_subscribe(feed, &events->ring, &msg, applied_index) != 0)
+        feed_subscribe(feed, &events->shares, &msg, applied_index) != 0)
         unpack_refuse(body);
 }
 

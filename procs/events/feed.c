@@ -134,22 +134,24 @@ void feed_end(struct feed *feed)
 /* ---- messages of the gateway ---- */
 
 /* Reports a gap if events after the subscriber's position may have been dropped. */
-static void feed_report_gap(struct feed *feed, const struct ring *ring,
+static void feed_report_gap(struct feed *feed, const struct shares *shares,
                             struct feed_subscriber *subscriber)
 {
-    if (subscriber->position.index >= ring->dropped_index)
+    const uint64_t dropped_index = shares_dropped_index(shares, &subscriber->scope);
+
+    if (subscriber->position.index >= dropped_index)
         return;
     const struct msg_event_gap gap = {.subscriber = subscriber->number,
                                       .from = subscriber->position.index + 1,
-                                      .to = ring->dropped_index};
+                                      .to = dropped_index};
     fanout_note(feed, msg_event_gap_send(feed->link, &gap));
-    subscriber->position = position_at(ring->dropped_index);
+    subscriber->position = position_at(dropped_index);
 }
 
-static void feed_place_after(struct feed *feed, const struct ring *ring,
+static void feed_place_after(struct feed *feed, const struct shares *shares,
                              struct feed_subscriber *subscriber)
 {
-    feed_report_gap(feed, ring, subscriber);
+    feed_report_gap(feed, shares, subscriber);
     if (!position_is_before(subscriber->position, feed->live))
         feed_go_live(feed, subscriber);
     else if (feed_has_window(subscriber))
@@ -158,7 +160,7 @@ static void feed_place_after(struct feed *feed, const struct ring *ring,
         feed_set_state(feed, subscriber, FEED_PARKED);
 }
 
-int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_subscribe *msg,
+int feed_subscribe(struct feed *feed, const struct shares *shares, const struct msg_subscribe *msg,
                    uint64_t applied_index)
 {
     struct msg_subscribed answer = {.subscriber = msg->subscriber,
@@ -175,11 +177,12 @@ int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_
     subscriber->state = FEED_LIVE;
     subscriber->position = (struct position){answer.index, msg->from_now ? 0 : msg->after_extra};
     subscriber->owner = msg->owner;
+    subscriber->scope = msg->scope;
     subscriber->window = msg->window;
     subscriber->unpaid = msg->unpaid;
     topics_add(&feed->topics, subscriber, &msg->scope, msg->topic);
     if (!msg->from_now)
-        feed_place_after(feed, ring, subscriber);
+        feed_place_after(feed, shares, subscriber);
     return 0;
 }
 
@@ -383,7 +386,7 @@ void feed_on_drop(struct feed *feed, const struct ring_event *event)
 
 struct feed_lost {
     struct feed *feed;
-    uint64_t dropped_index;
+    const struct shares *shares;
 };
 
 static void feed_look_for_lost(struct table_entry *entry, void *arg)
@@ -391,13 +394,14 @@ static void feed_look_for_lost(struct table_entry *entry, void *arg)
     struct feed_subscriber *subscriber = (struct feed_subscriber *)entry;
     const struct feed_lost *lost = arg;
 
-    if (feed_place(lost->feed, subscriber).index < lost->dropped_index)
+    if (feed_place(lost->feed, subscriber).index <
+        shares_dropped_index(lost->shares, &subscriber->scope))
         feed_subscriber_list_push(&lost->feed->found, subscriber);
 }
 
-void feed_on_other_ring(struct feed *feed, uint64_t dropped_index)
+void feed_on_other_ring(struct feed *feed, const struct shares *shares)
 {
-    struct feed_lost lost = {feed, dropped_index};
+    struct feed_lost lost = {feed, shares};
 
     if (feed->link == NULL)
         return;

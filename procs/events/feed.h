@@ -24,6 +24,7 @@
 #include "base/buf.h"
 #include "ipc/events_gateway.h"
 #include "procs/events/feed_subscribers.h"
+#include "procs/events/shares.h"
 #include "procs/events/topics.h"
 #include "shm/ring.h"
 
@@ -52,7 +53,7 @@ void feed_end(struct feed *feed);
 
 /* These functions handle messages of the gateway. applied_index: of the worker; all events up to it
  * are in the ring or have been dropped. E_INVALID means that the message violates the protocol. */
-int feed_subscribe(struct feed *feed, const struct ring *ring, const struct msg_subscribe *msg,
+int feed_subscribe(struct feed *feed, const struct shares *shares, const struct msg_subscribe *msg,
                    uint64_t applied_index);
 void feed_unsubscribe(struct feed *feed, uint64_t number);
 void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes);
@@ -74,8 +75,8 @@ bool feed_has_reached(const struct feed *feed);
 
 /* Call before the ring drops an event. */
 void feed_on_drop(struct feed *feed, const struct ring_event *event);
-/* Call when the ring was replaced; the new one may lack events up to dropped_index. */
-void feed_on_other_ring(struct feed *feed, uint64_t dropped_index);
+/* Call when the ring was replaced; the new one may lack events that subscribers need. */
+void feed_on_other_ring(struct feed *feed, const struct shares *shares);
 
 /* For fanout.c: parks a subscriber that has no window for the next event that it must get. */
 void feed_park(struct feed *feed, struct feed_subscriber *subscriber,

@@ -7,6 +7,7 @@
 
 #include "base/position.h"
 #include "base/table.h"
+#include "base/token.h"
 
 struct topic;
 
@@ -22,6 +23,7 @@ struct feed_subscriber {
     uint64_t number;          /* chosen by the gateway */
     uint64_t owner;           /* see event_owner */
     struct position position; /* it has been sent at least everything up to this; see feed_place */
+    struct scope scope;
     uint64_t window, unpaid;
     enum feed_subscriber_state state;
     unsigned topic_slot;                     /* index in topic->subscribers */

@@ -6,6 +6,7 @@
 #include "procs/events/events.h"
 
 struct purge_walk {
+    struct shares *shares;
     const struct scope *scope;
     struct scope_purge *step;
     struct position reached;                 /* after the last event that was read */
@@ -25,6 +26,7 @@ static int purge_visit(const struct ring_event *event, void *arg)
     walk->reached = ring_after(event);
     if (memcmp(&event->scope, walk->scope, sizeof(event->scope)) != 0)
         return 0;
+    shares_on_remove(walk->shares, event);
     walk->found[walk->count++] = ring_before(event);
     walk->step->removed++;
     walk->step->bytes += event->topic.len + event->data.len;
@@ -35,7 +37,8 @@ int purge_remove(void *arg, MDB_txn *txn, const struct scope *scope, struct scop
                  bool *is_empty)
 {
     struct events *events = arg;
-    struct purge_walk walk = {.scope = scope, .step = step, .reached = events->purge_after};
+    struct purge_walk walk = {
+        .shares = &events->shares, .scope = scope, .step = step, .reached = events->purge_after};
 
     int error = ring_scan(&events->ring, txn, events->purge_after, purge_visit, &walk);
     for (unsigned i = 0; error == 0 && i < walk.count; i++)

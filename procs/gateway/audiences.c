@@ -199,6 +199,11 @@ void audiences_open(struct gateway *gateway)
 {
     const char *path = gateway->process.paths.seats;
     int error = seats_open(&gateway->seats, path, gateway->process.index);
+    if (error == 0) {
+        path = gateway->process.paths.traffic;
+        error =
+            traffic_open(&gateway->shared.traffic, path, gateway->seats, gateway->process.index);
+    }
     if (error != 0) {
         LOG_ERROR("worker_start_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
         process_exit(&gateway->process, 1);

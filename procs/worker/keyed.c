@@ -317,8 +317,7 @@ int keyed_judge(struct keyed *keyed, MDB_txn *txn, const struct command *command
 static bool keyed_is_final(int error) /* rule 1 */
 {
     return error != E_STORAGE_FULL && error != E_QUEUE_EMPTY && error != E_BAD_COMMAND &&
-           error != E_ABORTED && error != E_KEYS_FULL && error != E_QUOTA_EXCEEDED &&
-           error != E_QUOTA_COUNTING;
+           error != E_ABORTED && error != E_KEYS_FULL && error != E_QUOTA_EXCEEDED;
 }
 
 int keyed_remember(struct keyed *keyed, MDB_txn *txn, const struct command *command,

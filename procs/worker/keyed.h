@@ -4,7 +4,7 @@
  * key names the write for KEYED_MS, whichever session or node a repetition comes through:
  *
  *   1. An unknown key is applied, and its result is remembered: refusals too, but not
- *      E_STORAGE_FULL, E_QUOTA_* and E_QUEUE_EMPTY, which the client wants to try again, nor
+ *      E_STORAGE_FULL, E_QUOTA_EXCEEDED and E_QUEUE_EMPTY, which the client wants to try again, nor
  *      E_ABORTED, whose cause a sibling remembers.
  *   2. A known key with the same body is not applied. Its result is E_REPLAYED, with the first
  *      result as detail. With another body it is E_KEY_REUSED.

@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/path.h"
 #include "base/rng.h"
+#include "base/version.h"
 #include "procs/storage/storage.h"
 #include "procs/worker/applier.h"
 
@@ -150,6 +151,7 @@ int main(int argc, char **argv)
     CHECK(applier_open(&applier, map, &kind) == 0);
     applier.changes.retention_bytes = 64 << 20;
     apply(&(struct command){.operation = COMMAND_SESSION_OPEN});
+    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
     for (uint64_t i = 0; i < keys; i++) {
         set(i);
         if (i % 1024 == 0)

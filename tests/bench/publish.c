@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/path.h"
+#include "base/version.h"
 #include "ipc/link_private.h"
 #include "procs/events/events.h"
 #include "procs/worker/applier.h"
@@ -30,6 +31,17 @@ static struct buf bytes;
 static struct link gateway; /* without a socket: what is queued is thrown away */
 static uint64_t sent_bytes, next_connection = 1;
 
+static void apply(const struct command *command)
+{
+    struct session_result result;
+    struct msg_apply entry = {.index = applier.last_index + 1, .stamp_ms = 1000};
+
+    buf_clear(&bytes);
+    CHECK(command_encode(&bytes, command) == 0);
+    entry.command = buf_slice(&bytes);
+    CHECK(applier_apply(&applier, &entry, &result) == 0 && result.error == 0);
+}
+
 static void publish(const char *topic)
 {
     static char data[DATA_BYTES];
@@ -37,14 +49,9 @@ static void publish(const char *topic)
                                     .scope = scope,
                                     .key = slice_text(topic),
                                     .value = slice_of(data, sizeof(data))};
-    struct session_result result;
-    struct msg_apply entry = {.index = applier.last_index + 1, .stamp_ms = 1000};
 
     memset(data, '7', sizeof(data));
-    buf_clear(&bytes);
-    CHECK(command_encode(&bytes, &command) == 0);
-    entry.command = buf_slice(&bytes);
-    CHECK(applier_apply(&applier, &entry, &result) == 0 && result.error == 0);
+    apply(&command);
 }
 
 static void throw_away(void)
@@ -81,7 +88,7 @@ static void subscribe(const char *topic, bool from_now, uint64_t after)
                                       .after = after,
                                       .window = UINT64_MAX};
 
-    CHECK(feed_subscribe(&events.feeds[0], &events.ring, &msg, applier.last_index) == 0);
+    CHECK(feed_subscribe(&events.feeds[0], &events.shares, &msg, applier.last_index) == 0);
 }
 
 static void tell(const char *what, uint64_t count, uint64_t start_ns)
@@ -176,6 +183,7 @@ int main(int argc, char **argv)
     gateway.is_up = true;
     CHECK(map_open_writer(&map, argv[1], MAP_EVENTS) == 0);
     CHECK(applier_open(&applier, map, &kind) == 0);
+    apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
     feed_begin(&events.feeds[0], &gateway, 0);
 
     publish_all("publish, nobody listens", "one", count, 0);

@@ -158,6 +158,7 @@ def test_half_a_command_shows_the_other_halves(insic, arguments):
         "       insic --root api delete <key> [--data]\n"
         "       insic --root api list\n"
         "       insic api verify <key>\n"
+        "       insic --root api limit <scope> <name> <limit>\n"
     )
 
 
@@ -250,6 +251,8 @@ COMMANDS = {
     "api delete": "--root api delete <key> [--data]",
     "api list": "--root api list",
     "api verify": "api verify <key>",
+    "api limit": "--root api limit <scope> <name> <limit>",
+    "limits": "limits [scope]",
     "cluster": "--root cluster [--watch]",
     "join": "--root join <leader-id> <follower-id>",
     "remove": "--root remove <id>",

@@ -91,6 +91,12 @@ void call_alias_created(struct request *request, const struct inflight_outcome *
 int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_alias_delete(struct request *request);
 
+/* limits.c */
+int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);
+void call_limits_set(struct request *request);
+void call_limits_ended(struct request *request, const struct inflight_outcome *outcome);
+int call_limits_get(struct request *request, struct map *map, MDB_txn *txn);
+
 /* api_key_list.c */
 int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);
 

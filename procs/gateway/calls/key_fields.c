@@ -79,8 +79,8 @@ static bool key_fields_take_name(struct request *request, const struct body_valu
     return true;
 }
 
-static bool key_fields_take_scope(struct request *request, const struct body_value *value,
-                                  struct slice *target)
+bool key_fields_take_scope(struct request *request, const struct body_value *value,
+                           struct slice *target)
 {
     return value == NULL || key_fields_parse_id(request, value, target) ||
            key_fields_parse_scope(request, value, target) ||

@@ -16,4 +16,8 @@ bool key_fields_take_new(struct request *request, const struct body_value *body,
 bool key_fields_take_target(struct request *request, const struct body_value *body,
                             bool may_be_scope, struct command *command);
 
+/* Takes the id of a key or of a scope. If value is NULL, the target stays as it is. */
+bool key_fields_take_scope(struct request *request, const struct body_value *value,
+                           struct slice *target);
+
 #endif

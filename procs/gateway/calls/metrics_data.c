@@ -1,4 +1,4 @@
-/* metrics_data.c - see metrics_print.h. All of it is read in constant time: LMDB counts the entries
+/* metrics_data.c - see metrics_print.h. All of it is read in bounded time: LMDB counts the entries
  * of each database, and file systems know their room. */
 #include <stdio.h>
 #include <sys/stat.h>
@@ -7,6 +7,8 @@
 #include "procs/gateway/calls/metrics_print.h"
 #include "procs/gateway/calls/metrics_text.h"
 #include "procs/gateway/requests/write.h"
+
+#define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
 
 /* ---- items ------------------------------------------------------------------------------------
  */
@@ -53,6 +55,57 @@ static int metrics_print_items(struct map *map, MDB_txn *txn, void *arg)
         metrics_text_line(look->out, "stored_items", labels, stat.ms_entries);
     }
     return 0;
+}
+
+/* ---- scopes with limits ---------------------------------------------------------------------- */
+
+struct metrics_quotas {
+    struct buf *out;
+    const char *name;
+    bool shows_use;
+    enum map_kind map_kind;
+    unsigned read, shown; /* scopes of this map */
+};
+
+static bool metrics_print_quota(const struct scope *scope, const struct quota *quota, void *arg)
+{
+    static const enum map_kind homes[] = {[QUOTA_VALUES] = MAP_VALUES,
+                                          [QUOTA_CACHE] = MAP_VOLATILE,
+                                          [QUOTA_QUEUES] = MAP_VOLATILE,
+                                          [QUOTA_BLOBS] = MAP_VALUES,
+                                          [QUOTA_EVENTS] = MAP_EVENTS};
+    struct metrics_quotas *walk = arg;
+    const size_t before = walk->out->len;
+    for (enum quota_kind kind = 0; kind <= QUOTA_EVENTS; kind++) {
+        char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES];
+        if (homes[kind] != walk->map_kind || quota->limit[kind] == QUOTA_NONE)
+            continue;
+        hash_hex(scope->id, SCOPE_BYTES, hex);
+        snprintf(labels, sizeof(labels), "scope=\"%s\",limit=\"%s\"", hex, quota_name(kind));
+        metrics_text_line(walk->out, walk->name, labels,
+                          walk->shows_use ? quota->used[kind] : quota->limit[kind]);
+    }
+    walk->shown += walk->out->len > before;
+    return ++walk->read < METRICS_QUOTAS_READ && walk->shown < METRICS_SCOPES;
+}
+
+static int metrics_scan_quotas(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct metrics_quotas *walk = arg;
+    walk->map_kind = map_kind(map);
+    return quota_scan(map, txn, metrics_print_quota, walk);
+}
+
+static void metrics_print_quotas(struct buf *out, const struct request_shared *shared,
+                                 bool shows_use)
+{
+    const char *name = shows_use ? "scope_used_bytes" : "scope_limit_bytes";
+    metrics_text_family(out, name, "gauge",
+                        shows_use ? "How much of a limit a scope uses." : "A limit of a scope.");
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        struct metrics_quotas walk = {.out = out, .name = name, .shows_use = shows_use};
+        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_scan_quotas, &walk);
+    }
 }
 
 /* ---- sizes ------------------------------------------------------------------------------------
@@ -111,6 +164,8 @@ void metrics_print_data(struct buf *out, const struct request_shared *shared)
     struct stat backup;
     metrics_print_maps(out, paths);
     metrics_print_room(out, paths);
+    metrics_print_quotas(out, shared, false);
+    metrics_print_quotas(out, shared, true);
     metrics_print_memory(out, metrics_page());
     metrics_text_gauge(out, "cache_limit_bytes",
                        "What cache and queues may take: cache.maxBytes, or less if a member has "

@@ -188,6 +188,10 @@ const struct route routes_table[] = {
      .conflict = "other API keys use this scope: revoke a key to keep the data, or send "
                  "'data':true to delete the data and all its keys"},
     {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_admin_list, TAKES("limit", "after")},
+    {"/admin/limits", ROOT_WRITES, SYSTEM, .looks_first = true, .look = call_limits_find_scope,
+     .write = call_limits_set, .ended = call_limits_ended, .not_found = "no such API key or scope"},
+    {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .of_all = true, .look = call_limits_get,
+     TAKES("scope"), .not_found = "no such API key or scope"},
     {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_cluster_show,
      .asked = call_cluster_shown},
     {"/admin/cluster/join", ROOT_WRITES, SYSTEM, ROUTES_CHANGE_MS, .write = call_cluster_join,

@@ -152,6 +152,8 @@ static bool transactions_take_calls(struct request *request, struct transaction 
 static bool transactions_pass_limiters(struct request *request,
                                        const struct transaction *transaction)
 {
+    if (!request_pass_scope_limiter(request, transaction->count, 1))
+        return false;
     for (unsigned i = 0; i < RATE_CLASS_COUNT; i++) {
         if (transaction->rated[i] > 0 &&
             !request_pass_limiter(request, (enum rate_class)i, transaction->rated[i]))

@@ -243,7 +243,7 @@ enum reply_error reply_of_outcome(int error, const char **message)
         *message = "the write would exceed a limit of the scope; nothing was written";
         return REPLY_QUOTA_EXCEEDED;
     case E_QUOTA_COUNTING:
-        *message = "the cluster is still counting the data of an older release; try again soon";
+        *message = "an older release's data is not counted yet; finish the upgrade, and try again";
         return REPLY_UPGRADE_PENDING;
     case E_SCOPE_GONE:
         *message = "the token is missing or unknown";

@@ -57,6 +57,7 @@ void auth_root(const struct auth *auth, struct identity *out)
 {
     static const char name[] = "root";
     out->is_root = true;
+    out->requests_per_second = out->most_subscribers = QUOTA_NONE;
     out->scope = auth->root_scope;
     memcpy(out->name, name, sizeof(name));
     out->name_len = sizeof(name) - 1;
@@ -78,6 +79,12 @@ int auth_find_apikey(const struct board *board, struct map *map, MDB_txn *txn,
         return E_BUSY;
     if (out->expires && board_cluster_time_ms(board) >= key.deadline_ms)
         return E_NOT_FOUND;
+    struct quota quota;
+    error = quota_get(map, txn, &key.scope, &quota);
+    if (error != 0)
+        return error;
+    out->requests_per_second = quota.limit[QUOTA_REQUESTS];
+    out->most_subscribers = quota.limit[QUOTA_SUBSCRIBERS];
     out->is_root = false;
     out->scope = key.scope;
     memcpy(out->name, key.name.data, key.name.len);

@@ -13,6 +13,7 @@
 #include "base/config.h"
 #include "shm/board.h"
 #include "shm/map.h"
+#include "shm/quota.h"
 
 struct auth {
     uint8_t root_hash[SHA256_BYTES];
@@ -24,7 +25,8 @@ struct identity {
     struct scope scope;
     char name[LIMIT_APIKEY_NAME_BYTES + 1]; /* of the API key, or "root" */
     size_t name_len;
-    unsigned rights;              /* enum token_right */
+    uint64_t requests_per_second, most_subscribers; /* of its scope, or QUOTA_NONE */
+    unsigned rights;                                /* enum token_right */
     char prefix[LIMIT_KEY_BYTES]; /* of all keys and topics that it may use (params.h) */
     size_t prefix_len;
     bool is_alias;

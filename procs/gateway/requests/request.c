@@ -14,13 +14,15 @@
 
 static bool request_reads_storage(const struct request *request)
 {
-    return request->route->kind == ROUTE_READ && request->route->worker != PROC_CACHEQ;
+    return request->route->looks_first ||
+           (request->route->kind == ROUTE_READ && request->route->worker != PROC_CACHEQ);
 }
 
 static bool request_reads_cacheq(const struct request *request)
 {
     return request->route->kind == ROUTE_READ &&
-           (request->route->worker == PROC_CACHEQ || request->route->of_both);
+           (request->route->worker == PROC_CACHEQ || request->route->of_both ||
+            request->route->of_all);
 }
 
 /* Runs in a read transaction of storage's map: looks up the token, then reads the data if it is in
@@ -42,7 +44,7 @@ static int request_look(struct map *map, MDB_txn *txn, void *arg)
     return request->route->look(request, map, txn);
 }
 
-/* Runs in a read transaction of cacheq's map. */
+/* Runs in a read transaction of another worker's map. */
 static int request_look_there(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
@@ -83,6 +85,8 @@ static int request_decide(struct request *request)
     if (error == 0 && request_reads_cacheq(request) &&
         (request->verdict == REQUEST_ADMITTED || route->of_both))
         error = request_read(request, PROC_CACHEQ, request_look_there);
+    if (error == 0 && route->of_all && request->verdict == REQUEST_ADMITTED)
+        error = request_read(request, PROC_EVENTS, request_look_there);
     if (error == 0 && route->kind == ROUTE_SUBSCRIBE && request->verdict == REQUEST_ADMITTED)
         error = request_read(request, request->worker, request_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED && request_checks_dead(request))
@@ -182,7 +186,8 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
     request->worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
     if (route->right == ROUTE_MAY_READ || route->right == ROUTE_MAY_SUBSCRIBE)
         request->shared_index = board_read_shared(shared->board, request->worker);
-    bool is_linearizable = route->kind == ROUTE_READ || route->kind == ROUTE_SUBSCRIBE;
+    bool is_linearizable =
+        route->looks_first || route->kind == ROUTE_READ || route->kind == ROUTE_SUBSCRIBE;
     request->mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
     request_run(request);
 }

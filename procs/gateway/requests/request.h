@@ -118,6 +118,8 @@ void request_refuse_for_call(struct request *request, const struct request *call
 
 /* Counts this many requests for a rate limit. False: it has built a refusal. */
 bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count);
+/* The same for the limit of its scope, which has already counted some of the request's calls. */
+bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
 
 /* Packs the beginning of a KEYED command, if the request has an idempotency key. */
 void request_pack_key(const struct request *request, struct pack *pack);

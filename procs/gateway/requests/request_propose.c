@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "procs/gateway/requests/request_private.h"
+#include "shm/metrics.h"
 
 struct pack *request_command(struct request *request)
 {
@@ -45,6 +46,13 @@ void request_refuse_outcome(struct request *request, int error)
         request_refuse(request, type, message);
 }
 
+static void request_refuse_quota(struct request *request, struct slice limit)
+{
+    metric_add(&metrics->quota_refused_writes_total, 1);
+    request_refuse_about(request, REPLY_QUOTA_EXCEEDED, "the write would exceed the scope's ",
+                         limit, "; nothing was written; see GET /limits");
+}
+
 void request_show_outcome(struct request *request, const struct inflight_outcome *outcome)
 {
     if (outcome->error == 0)
@@ -54,8 +62,7 @@ void request_show_outcome(struct request *request, const struct inflight_outcome
                        "the disk or tmpfs of a node is nearly full; nothing was written; "
                        "the leader's log names it (member_lacks_room, writes_refused)");
     else if (outcome->error == E_QUOTA_EXCEEDED)
-        request_refuse_about(request, REPLY_QUOTA_EXCEEDED, "the write would exceed the scope's ",
-                             outcome->detail, "; nothing was written; see GET /limits");
+        request_refuse_quota(request, outcome->detail);
     else if (request->route->refused != NULL &&
              (outcome->error == E_CONFLICT || outcome->error == E_QUEUE_EMPTY))
         request->route->refused(request, outcome);

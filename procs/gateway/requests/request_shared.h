@@ -30,6 +30,7 @@ struct request_shared {
     uint64_t started_ns;        /* boot time at which the node was started */
     struct board *board;
     struct rate *rate;
+    struct traffic *traffic;
     struct auth auth;
     uint64_t keys_fresh_ns;              /* the map shows all that was revoked before this time */
     struct subscriber_keys waiting_keys; /* of long polls and waiters (audiences.h) */

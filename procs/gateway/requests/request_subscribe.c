@@ -3,6 +3,7 @@
 #include "base/error.h"
 #include "procs/gateway/requests/request_private.h"
 #include "procs/gateway/subscribers/websocket.h"
+#include "shm/metrics.h"
 
 /* A stale request does not wait for a leader. Its subscription may, and gets the same answer. */
 static void request_refuse_late_subscriber(struct request *request)
@@ -25,6 +26,11 @@ static void request_refuse_subscriber(struct request *request, int error)
     case E_BUSY:
         request_refuse(request, REPLY_TOO_MANY_SESSIONS,
                        "this node has reached sessions.maxConnections; try another node");
+        break;
+    case E_QUOTA_EXCEEDED:
+        metric_add(&metrics->quota_refused_subscribers_total, 1);
+        request_refuse(request, REPLY_TOO_MANY_SESSIONS,
+                       "the scope has reached its limit of subscribers on this node");
         break;
     case E_CLOSED:
         request_refuse(request, REPLY_NO_LEADER, "this process is shutting down; subscribe again");
@@ -67,6 +73,8 @@ void request_subscribe(struct request *request, enum proc worker,
     whole.scope = request->who.scope;
     whole.token_hash = request->who.is_root ? NULL : request->token_hash;
     whole.deadline_ns = request->deadline_ns;
+    whole.traffic = request->shared->traffic;
+    whole.most_in_scope = request->who.most_subscribers;
     whole.placed = request_on_placed;
     whole.arg = request;
     request_hold(request);

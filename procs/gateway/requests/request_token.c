@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/requests/request_private.h"
+#include "shm/metrics.h"
 
 /* Browsers cannot set headers on a WebSocket, so the query of a subscription may have the token. */
 static bool request_has_token_in_query(struct request *request)
@@ -63,6 +64,24 @@ bool request_token_has_ended(struct request *request)
     return !request->who.is_root && read_now(request_reads(shared, PROC_STORAGE), READ_STALE,
                                              board_read_shown(shared->board, PROC_STORAGE),
                                              request_look_for_token, request) == E_NOT_FOUND;
+}
+
+bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
+{
+    const uint64_t limit = request->who.requests_per_second;
+    uint64_t wait_ns;
+    if (!request_needs_token(request) || limit == QUOTA_NONE || calls == counted)
+        return true;
+    if (calls > limit) /* waiting would not help */
+        request_refuse(request, REPLY_BATCH_TOO_LARGE,
+                       "the transaction has more calls than the scope's requests_per_second");
+    else if (traffic_allow(request->shared->traffic, &request->who.scope, limit, calls - counted,
+                           clock_boot_ns(), &wait_ns))
+        return true;
+    else
+        request_refuse_later(request, "the scope has reached its requests_per_second", wait_ns);
+    metric_add(&metrics->quota_refused_requests_total, 1);
+    return false;
 }
 
 bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count)
@@ -130,8 +149,9 @@ void request_admit(struct request *request)
     if (!request_check_right(request))
         return;
     request->verdict = REQUEST_ADMITTED;
-    if (request->is_counted || request->route->rate_class == ROUTE_UNLIMITED)
+    if (request->is_counted)
         return;
     request->is_counted = true; /* only once, even if the steps start again */
-    request_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
+    if (request_pass_scope_limiter(request, 1, 0) && request->route->rate_class != ROUTE_UNLIMITED)
+        request_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
 }

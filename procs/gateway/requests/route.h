@@ -51,6 +51,8 @@ struct route {
     bool streams_body;    /* the handler runs before the body has arrived (http/inflow.h) */
     bool has_key_in_path; /* the path ends with a slash, and a key follows */
     bool of_both;         /* look() reads both maps, to show that both can be read now */
+    bool of_all;          /* look() reads the map of each worker in turn, until it answers */
+    bool looks_first;     /* look() reads storage's map before each step of write() */
     bool needs_time;      /* a read that compares deadlines */
     bool is_stream;       /* answers with Server-Sent Events, see request_is_for_stream */
     bool is_for_machines; /* also without /db/api/v1, and on adminBinding */

@@ -132,7 +132,14 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_wi
         return E_CLOSED;
     if (!seats_take(subscribers->seats, subscribers->config->sessions.max_connections))
         return E_BUSY;
+    struct traffic_seat *seat = NULL;
+    if (wish->traffic != NULL &&
+        !traffic_take_seat(wish->traffic, &wish->scope, wish->most_in_scope, &seat)) {
+        seats_give_back(subscribers->seats);
+        return E_QUOTA_EXCEEDED;
+    }
     struct subscriber *subscriber = subscriber_new(subscribers, wish);
+    subscriber->seat = seat;
     subscribers_take_place(subscribers, subscriber);
     TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
     subscribers_set_count(subscribers, subscribers->count + 1);
@@ -167,6 +174,7 @@ void subscriber_free(struct subscriber *subscriber)
     frame_unref(&subscriber->urgent_written);
     subscriber_forget_key(subscriber);
     subscribers_free_place(subscribers, subscriber);
+    traffic_give_back(subscriber->seat);
     seats_give_back(subscribers->seats);
     subscribers_set_count(subscribers, subscribers->count - 1);
     free(subscriber->topic);

@@ -47,6 +47,7 @@
 #include "procs/gateway/subscribers/outbox.h"
 #include "procs/gateway/subscribers/subscriber_keys.h"
 #include "shm/seats.h"
+#include "shm/traffic.h"
 
 #define SUBSCRIBERS_TURN_NS 1000000ull
 #define SUBSCRIBERS_TURN_MAX_NS 5000000ull
@@ -119,6 +120,8 @@ struct subscriber_wish {
     /* A WebSocket is told its position as {"index":N, and this. NULL: it is not told. */
     const char *position_end;
     uint64_t deadline_ns;
+    struct traffic *traffic; /* counts the subscribers of the scope; NULL: nothing does */
+    uint64_t most_in_scope;
     subscriber_placed_fn *placed;
     void *arg;
 };
@@ -148,6 +151,7 @@ struct subscriber {
     unsigned place;  /* in the table */
     uint64_t number; /* on the link; 0: none */
     struct scope scope;
+    struct traffic_seat *seat;  /* of its scope */
     struct subscriber_key *key; /* NULL: root's, or CLOSING */
     LIST_ENTRY(subscriber) same_key;
     uint8_t *topic;
@@ -185,7 +189,8 @@ void subscribers_free(struct subscribers **subscribers); /* aborts all, calls no
 
 /* ---- one subscriber ---- */
 
-/* E_BUSY: the node has sessions.maxConnections. E_CLOSED: the process is about to end. */
+/* E_BUSY: the node has sessions.maxConnections. E_QUOTA_EXCEEDED: the scope has most_in_scope.
+ * E_CLOSED: the process is about to end. */
 int subscriber_begin(struct subscribers *subscribers, const struct subscriber_wish *wish,
                      struct subscriber **out);
 void subscriber_leave(struct subscriber *subscriber); /* PLACING: the client has left */

@@ -25,6 +25,7 @@ static uint64_t sequences[2], floors[2]; /* of A and B */
 static const struct worker_kind kind = {.proc = PROC_CACHEQ,
                                         .map_kind = MAP_VOLATILE,
                                         .load = cacheq_load,
+                                        .rewind = cacheq_rewind,
                                         .store = cacheq_store,
                                         .apply = cacheq_apply,
                                         .recall = leases_recall,

@@ -83,6 +83,13 @@ Test(rate, what_another_boot_left_behind_is_not_believed)
     cr_expect_eq(pass(RATE_VALUES, &limit, 1 * NS_PER_S, 100), 5);
 }
 
+Test(rate, a_process_that_read_the_clock_earlier_gets_no_new_burst)
+{
+    const struct rate_limit limit = {10, 5};
+    cr_expect_eq(pass(RATE_VALUES, &limit, NS_PER_S, 100), 5);
+    cr_expect_eq(pass(RATE_VALUES, &limit, NS_PER_S - NS_PER_MS, 100), 0);
+}
+
 Test(rate, a_smaller_burst_after_a_reload_holds)
 {
     const struct rate_limit large = {10, 1000}, small = {10, 2};

@@ -1,0 +1,265 @@
+/* shares.c - see shares.h. */
+#include "procs/events/shares.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "shm/metrics.h"
+#include "shm/quota.h"
+
+#define SHARE_SPARE_INDEXES 8
+
+struct share {
+    struct table_entry entry;
+    struct scope scope;
+    uint64_t bytes, dropped_index;
+    uint64_t *indexes; /* one for each event, from `first` to before `end` */
+    size_t first, end, room;
+    STAILQ_ENTRY(share) line;
+    bool is_due;
+};
+
+/* ---- the table ---- */
+
+static uint64_t shares_hash(const struct scope *scope)
+{
+    return table_hash_number(bytes_get_u64(scope->id));
+}
+
+static struct share *shares_find(const struct shares *shares, const struct scope *scope)
+{
+    struct table_entry *at = table_first(&shares->table, shares_hash(scope));
+
+    while (at != NULL && memcmp(&((struct share *)at)->scope, scope, sizeof(*scope)) != 0)
+        at = table_next(at);
+    return (struct share *)at;
+}
+
+/* Finds or adds a share, and makes it due. */
+static struct share *shares_touch(struct shares *shares, const struct scope *scope)
+{
+    struct share *share = shares_find(shares, scope);
+
+    if (share == NULL) {
+        share = mem_alloc(sizeof(*share));
+        share->scope = *scope;
+        table_add(&shares->table, &share->entry, shares_hash(scope));
+    }
+    if (!share->is_due) {
+        STAILQ_INSERT_TAIL(&shares->due, share, line);
+        shares->due_count++;
+        share->is_due = true;
+    }
+    return share;
+}
+
+static void share_free(struct table_entry *entry, void *arg)
+{
+    (void)arg;
+    free(((struct share *)entry)->indexes);
+    free(entry);
+}
+
+void shares_free(struct shares *shares)
+{
+    table_visit(&shares->table, share_free, NULL);
+    table_free(&shares->table);
+    *shares = (struct shares){0};
+}
+
+static bool shares_on_record(const struct scope *scope, const struct quota *quota, void *arg)
+{
+    shares_touch(arg, scope)->dropped_index = quota->dropped_index;
+    return true;
+}
+
+static int shares_activate(struct shares *shares, MDB_txn *txn)
+{
+    struct quota_census census;
+
+    int error = quota_census_get(shares->map, txn, &census);
+    shares->is_active = error == 0 && census.stage == QUOTA_CENSUS_DONE;
+    shares->is_behind = shares->is_active && shares->ring->bytes > 0;
+    return error;
+}
+
+int shares_load(struct shares *shares, const struct map *map, MDB_txn *txn, struct ring *ring)
+{
+    shares_free(shares);
+    shares->map = map;
+    shares->ring = ring;
+    STAILQ_INIT(&shares->due);
+    int error = shares_activate(shares, txn);
+    return error != 0 ? error : quota_scan(map, txn, shares_on_record, shares);
+}
+
+/* ---- counting ---- */
+
+/* Moves the indexes to the front, and leaves room for half as many again. */
+static void share_resize(struct share *share)
+{
+    const size_t count = share->end - share->first;
+
+    if (count > 0)
+        memmove(share->indexes, share->indexes + share->first, count * sizeof(share->indexes[0]));
+    share->first = 0;
+    share->end = count;
+    share->room = count + count / 2 + SHARE_SPARE_INDEXES;
+    share->indexes = mem_resize(share->indexes, share->room * sizeof(share->indexes[0]));
+}
+
+struct shares_step {
+    struct shares *shares;
+    unsigned left; /* events */
+    ring_visit_fn *visit;
+    void *arg;
+};
+
+static int shares_count_event(const struct ring_event *event, void *arg)
+{
+    struct shares_step *step = arg;
+
+    step->shares->is_behind = step->left == 0;
+    if (step->left == 0)
+        return E_CLOSED;
+    step->left--;
+    struct share *share = shares_touch(step->shares, &event->scope);
+    if (share->end == share->room)
+        share_resize(share);
+    share->indexes[share->end++] = event->index;
+    share->bytes += ring_event_bytes(event->topic.len, event->data.len);
+    step->shares->counted = ring_after(event);
+    return 0;
+}
+
+void shares_on_remove(struct shares *shares, const struct ring_event *event)
+{
+    if (ring_is_ahead(event, shares->counted))
+        return;
+    struct share *share = shares_touch(shares, &event->scope);
+    CHECK(share->first < share->end && share->indexes[share->first] == event->index);
+    share->bytes -= ring_event_bytes(event->topic.len, event->data.len);
+    if (++share->first > share->room / 2)
+        share_resize(share);
+}
+
+/* ---- limits ---- */
+
+static int shares_take_first(const struct ring_event *event, void *arg)
+{
+    *(struct ring_event *)arg = *event;
+    return E_CLOSED;
+}
+
+static int shares_drop_oldest(struct shares_step *step, MDB_txn *txn, struct share *share)
+{
+    const uint64_t index = share->indexes[share->first];
+    struct ring *ring = step->shares->ring;
+    struct ring_event event = {0};
+
+    int error = ring_scan(ring, txn, position_at(index - 1), shares_take_first, &event);
+    if (error == 0)
+        error = event.index == index ? step->visit(&event, step->arg) : E_CORRUPT;
+    if (error != 0)
+        return error;
+    shares_on_remove(step->shares, &event);
+    share->dropped_index = index;
+    step->left -= step->left > 0;
+    metric_add(&metrics->quota_dropped_events_total, 1);
+    return ring_remove(ring, txn, ring_before(&event));
+}
+
+static int shares_trim_one(struct shares_step *step, MDB_txn *txn, struct share *share)
+{
+    const struct map *map = step->shares->map;
+    struct quota quota;
+
+    int error = quota_get(map, txn, &share->scope, &quota);
+    while (error == 0 && share->first < share->end) {
+        const uint64_t index = share->indexes[share->first];
+        bool is_enough = step->left == 0 || share->bytes <= quota.limit[QUOTA_EVENTS];
+        if (index > map_applied_index(map) || (is_enough && index != share->dropped_index))
+            break;
+        error = shares_drop_oldest(step, txn, share);
+    }
+    return error;
+}
+
+int shares_trim(struct shares *shares, MDB_txn *txn, ring_visit_fn *visit, void *arg)
+{
+    const unsigned events = SHARES_STEP_EVENTS + shares->ring->appended_count;
+    struct shares_step step = {shares, events, visit, arg};
+
+    int error = shares->is_active ? 0 : shares_activate(shares, txn);
+    if (error != 0 || !shares->is_active)
+        return error;
+    shares->is_behind = false;
+    error = ring_scan(shares->ring, txn, shares->counted, shares_count_event, &step);
+    step.left = events;
+    struct share *share = shares->is_behind ? NULL : STAILQ_FIRST(&shares->due);
+    for (; error == 0 && share != NULL; share = STAILQ_NEXT(share, line))
+        error = shares_trim_one(&step, txn, share);
+    return error;
+}
+
+/* A share that is still above its limit gets in line again. */
+static int shares_store_first(struct shares *shares, MDB_txn *txn)
+{
+    struct share *share = STAILQ_FIRST(&shares->due);
+    struct quota quota;
+
+    STAILQ_REMOVE_HEAD(&shares->due, line);
+    shares->due_count--;
+    share->is_due = false;
+    int error = quota_get(shares->map, txn, &share->scope, &quota);
+    if (error != 0)
+        return error;
+    quota.used[QUOTA_EVENTS] = share->bytes;
+    quota.dropped_index = share->dropped_index;
+    error = quota_put(shares->map, txn, &share->scope, &quota);
+    if (share->bytes > quota.limit[QUOTA_EVENTS]) {
+        shares_touch(shares, &share->scope);
+    } else if (share->bytes == 0 && share->dropped_index == 0) {
+        table_remove(&shares->table, &share->entry);
+        share_free(&share->entry, NULL);
+    }
+    return error;
+}
+
+int shares_store(struct shares *shares, MDB_txn *txn)
+{
+    int error = 0;
+
+    for (size_t left = shares->is_behind ? 0 : shares->due_count; error == 0 && left > 0; left--)
+        error = shares_store_first(shares, txn);
+    return error;
+}
+
+bool shares_have_work(const struct shares *shares)
+{
+    return shares->is_behind || shares->due_count > 0;
+}
+
+void shares_on_limit(struct shares *shares, const struct scope *scope)
+{
+    shares_touch(shares, scope);
+}
+
+int shares_forget(struct shares *shares, MDB_txn *txn, const struct scope *scope)
+{
+    const struct quota blank = quota_blank();
+
+    shares_touch(shares, scope)->dropped_index = 0;
+    return quota_put(shares->map, txn, scope, &blank);
+}
+
+uint64_t shares_dropped_index(const struct shares *shares, const struct scope *scope)
+{
+    const struct share *share = shares_find(shares, scope);
+    const uint64_t of_ring = shares->ring->dropped_index;
+
+    return share != NULL && share->dropped_index > of_ring ? share->dropped_index : of_ring;
+}

@@ -1,0 +1,196 @@
+/* traffic.c - see traffic.h. */
+#include "shm/traffic.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "base/limits.h"
+#include "shm/rate.h"
+
+#define TRAFFIC_LIMITERS 8192
+#define TRAFFIC_SEATS 16384
+#define TRAFFIC_COUNT_MASK 0xffffffull
+
+struct traffic_limiter {
+    _Atomic uint64_t tag, arrival_ns;
+};
+
+struct traffic_seat {
+    _Atomic uint64_t word; /* the high bits of a tag, and a count; free if that is 0 */
+};
+
+struct traffic_file { /* sparse: each gateway allocates its own table */
+    struct traffic_limiter limiters[TRAFFIC_LIMITERS];
+    struct traffic_seat seats[LIMIT_GATEWAYS][TRAFFIC_SEATS];
+};
+
+struct traffic {
+    struct traffic_file *file;
+    const struct seats *seats;
+    unsigned index;
+};
+
+/* Scopes are random, so one half chooses the cells, and the other half tells scopes apart. */
+static size_t traffic_cell(const struct scope *scope, unsigned probe, size_t cells)
+{
+    return (bytes_get_u64(scope->id) + probe) % cells;
+}
+
+static uint64_t traffic_tag(const struct scope *scope)
+{
+    return bytes_get_u64(scope->id + 8) & ~TRAFFIC_COUNT_MASK;
+}
+
+/* ---- the file ---- */
+
+/* Allocates the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
+static struct traffic_file *traffic_map(int fd, unsigned index)
+{
+    const off_t shared_bytes = offsetof(struct traffic_file, seats);
+    const off_t own_bytes = TRAFFIC_SEATS * sizeof(struct traffic_seat);
+
+    int error = posix_fallocate(fd, 0, shared_bytes);
+    if (error == 0)
+        error = posix_fallocate(fd, shared_bytes + index * own_bytes, own_bytes);
+    if (error != 0) {
+        errno = error;
+        return NULL;
+    }
+    if (ftruncate(fd, sizeof(struct traffic_file)) != 0)
+        return NULL;
+    void *file = mmap(NULL, sizeof(struct traffic_file), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    return file != MAP_FAILED ? file : NULL;
+}
+
+int traffic_open(struct traffic **out, const char *path, const struct seats *seats, unsigned index)
+{
+    CHECK(index < LIMIT_GATEWAYS);
+    *out = NULL;
+    int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0)
+        return E_IO;
+    struct traffic_file *file = traffic_map(fd, index);
+    int saved = errno;
+    close(fd);
+    errno = saved;
+    if (file == NULL)
+        return E_IO;
+    for (unsigned i = 0; i < TRAFFIC_SEATS; i++)
+        atomic_store(&file->seats[index][i].word, 0);
+    *out = mem_alloc(sizeof(**out));
+    **out = (struct traffic){file, seats, index};
+    return 0;
+}
+
+void traffic_close(struct traffic **traffic)
+{
+    if (*traffic == NULL)
+        return;
+    munmap((*traffic)->file, sizeof(struct traffic_file));
+    free(*traffic);
+    *traffic = NULL;
+}
+
+/* ---- requests ---- */
+
+/* If two gateways give a scope two cells at once, both use the first one from then on. */
+static struct traffic_limiter *traffic_find_limiter(struct traffic_limiter *all,
+                                                    const struct scope *scope, uint64_t now_ns)
+{
+    const uint64_t tag = traffic_tag(scope);
+
+    for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
+        struct traffic_limiter *limiter = &all[traffic_cell(scope, i, TRAFFIC_LIMITERS)];
+        if (atomic_load(&limiter->tag) == tag)
+            return limiter;
+    }
+    for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
+        struct traffic_limiter *limiter = &all[traffic_cell(scope, i, TRAFFIC_LIMITERS)];
+        uint64_t seen = atomic_load(&limiter->tag);
+        bool is_free = atomic_load(&limiter->arrival_ns) <= now_ns;
+        if ((is_free && atomic_compare_exchange_strong(&limiter->tag, &seen, tag)) || seen == tag)
+            return limiter;
+    }
+    return &all[traffic_cell(scope, 0, TRAFFIC_LIMITERS)];
+}
+
+bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
+                   unsigned count, uint64_t now_ns, uint64_t *wait_ns)
+{
+    struct traffic_limiter *limiter = traffic_find_limiter(traffic->file->limiters, scope, now_ns);
+    const struct rate_limit limit = {per_second, per_second};
+
+    return rate_advance(&limiter->arrival_ns, &limit, count, now_ns, wait_ns);
+}
+
+/* ---- subscribers ---- */
+
+/* The scope's cell in a gateway's table, or NULL. */
+static struct traffic_seat *traffic_find_seat(struct traffic_seat *all, const struct scope *scope)
+{
+    for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
+        struct traffic_seat *seat = &all[traffic_cell(scope, i, TRAFFIC_SEATS)];
+        if ((atomic_load(&seat->word) & ~TRAFFIC_COUNT_MASK) == traffic_tag(scope))
+            return seat;
+    }
+    return NULL;
+}
+
+static struct traffic_seat *traffic_claim_seat(struct traffic_seat *all, const struct scope *scope,
+                                               bool has_limit)
+{
+    for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
+        const size_t cell = traffic_cell(scope, i, TRAFFIC_SEATS);
+        if ((has_limit || cell % 2 == 0) &&
+            (atomic_load(&all[cell].word) & TRAFFIC_COUNT_MASK) == 0) {
+            atomic_store(&all[cell].word, traffic_tag(scope));
+            return &all[cell];
+        }
+    }
+    return NULL;
+}
+
+uint64_t traffic_seats_taken(const struct traffic *traffic, const struct scope *scope)
+{
+    uint64_t sum = 0;
+
+    for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
+        if (!seats_are_in_use(traffic->seats, i))
+            continue;
+        struct traffic_seat *seat = traffic_find_seat(traffic->file->seats[i], scope);
+        sum += seat != NULL ? atomic_load(&seat->word) & TRAFFIC_COUNT_MASK : 0;
+    }
+    return sum;
+}
+
+bool traffic_take_seat(struct traffic *traffic, const struct scope *scope, uint64_t most,
+                       struct traffic_seat **out)
+{
+    struct traffic_seat *own = traffic->file->seats[traffic->index];
+    const bool has_limit = most != UINT64_MAX;
+
+    *out = traffic_find_seat(own, scope);
+    if (*out == NULL)
+        *out = traffic_claim_seat(own, scope, has_limit);
+    if (*out == NULL)
+        return !has_limit;
+    atomic_fetch_add(&(*out)->word, 1);
+    if (!has_limit || traffic_seats_taken(traffic, scope) <= most)
+        return true;
+    traffic_give_back(*out);
+    *out = NULL;
+    return false;
+}
+
+void traffic_give_back(struct traffic_seat *seat)
+{
+    if (seat != NULL)
+        CHECK((atomic_fetch_sub(&seat->word, 1) & TRAFFIC_COUNT_MASK) > 0);
+}

@@ -1,0 +1,39 @@
+/* traffic.h - counts the requests and subscribers of each scope over all gateways of a node.
+ *
+ * A file in the node's folder on tmpfs has hash tables, in which a scope may take one of
+ * TRAFFIC_PROBES cells. The limits are not in the file, because they come with each token.
+ *
+ * Requests: all gateways share one table of rate limiters (rate.h). A cell is free again when its
+ * scope has been quiet for a second. A scope that finds no free cell shares one.
+ *
+ * Subscribers: each gateway writes a table of its own, which counts as long as its seats do
+ * (seats.h). Scopes without a limit count, too, because they may get one. They take only every
+ * second cell, so that they cannot keep the others out, and go uncounted if those are taken.
+ */
+#ifndef INSI_SHM_TRAFFIC_H
+#define INSI_SHM_TRAFFIC_H
+
+#include "base/token.h"
+#include "shm/seats.h"
+
+#define TRAFFIC_PROBES 64
+
+struct traffic;
+struct traffic_seat;
+
+/* Creates the file (mode 0600) if it does not exist. seats: those of the gateway with this index,
+ * borrowed, and none of them taken yet. Returns E_IO with errno. */
+int traffic_open(struct traffic **out, const char *path, const struct seats *seats, unsigned index);
+void traffic_close(struct traffic **traffic);
+
+/* As rate_allow, with a burst of one second. */
+bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
+                   unsigned count, uint64_t now_ns, uint64_t *wait_ns);
+
+/* As seats_take, which must come first. most: UINT64_MAX for no limit; then *out may be NULL. */
+bool traffic_take_seat(struct traffic *traffic, const struct scope *scope, uint64_t most,
+                       struct traffic_seat **out);
+void traffic_give_back(struct traffic_seat *seat); /* accepts NULL */
+uint64_t traffic_seats_taken(const struct traffic *traffic, const struct scope *scope);
+
+#endif

@@ -1,0 +1,27 @@
+"""The limits of a scope, and what its data count as (docs/tenants.md)."""
+
+from contextlib import closing
+
+from .client import expect
+
+VALUE, COUNTER, CACHE_ENTRY, QUEUE, ITEM, EVENT = 64, 72, 128, 160, 64, 64
+
+
+def shown(client):
+    return expect(client.get_path("/limits"), 200).json
+
+
+def use(client, name):
+    return shown(client)["use"][name]
+
+
+def limit(node, client, **limits):
+    """Sets limits for the client's scope, and returns its id."""
+    scope = shown(client)["scope"]
+    with closing(node.root()) as root:
+        expect(root.post("/admin/limits", {"scope": scope, **limits}), 200)
+    return scope
+
+
+def expect_full(answer, name):
+    assert name in expect(answer, 507, "QUOTA_EXCEEDED").json["message"]
