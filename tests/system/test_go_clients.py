@@ -45,13 +45,15 @@ def test_check_config_has_the_manuals_advice_for_each_setting(make_cluster):
     assert " publicBinding: unknown key" in done.stderr
 
 
-def test_join_adds_a_removed_node_again(make_cluster):
+def test_join_accepts_a_member_and_adds_a_removed_node_again(make_cluster):
     cluster = make_cluster(2).start()
     cluster.wait_voters()
     leader = cluster.wait_leader()
     other, root = cluster.followers(leader)[0], leader.root()
     address = cluster.settings.values["nodes"][other.id]["raftBinding"]
     cluster.allow("event=node_removed", "event=rebuild_ordered")
+    expect(root.get_path("/join", followerId=other.id, followerAddr=address), 200)
+    expect(root.get_path("/join", followerId=leader.id, followerAddr=address), 409)
     expect(root.remove(other.id), 200)
     cluster.wait_voters([leader.id], leader)
     expect(send(leader, root.token, "GET", "/join", followerId=other.id, followerAddr=address), 200)

@@ -251,10 +251,34 @@ void call_cluster_join_by_query(struct request *request)
 {
     struct msg_change *change = &request->ask.change;
     *change = (struct msg_change){.kind = MSG_CHANGE_JOIN};
-    request->ask.kind = ASK_CHANGE;
+    request->ask.kind = ASK_CLUSTER;
     if (cluster_take_parameter(request, "followerId", LIMIT_NODE_ID_BYTES, &change->name) &&
         cluster_take_parameter(request, "followerAddr", MSG_ADDRESS_BYTES, &change->raft_address))
         request_ask(request);
+}
+
+static bool cluster_has_member(const struct msg_cluster_answer *cluster,
+                               const struct msg_change *join)
+{
+    for (uint32_t i = 0; i < cluster->member_count; i++) {
+        const struct msg_cluster_member *member = &cluster->members[i];
+        if (member->state != MSG_MEMBER_UNREACHABLE && slice_equal(member->name, join->name) &&
+            slice_equal(member->raft_address, join->raft_address))
+            return true;
+    }
+    return false;
+}
+
+/* Go clients expect 200 for a node that is a member already, and most nodes join by themselves. So
+ * the first question is who the members are. */
+void call_cluster_join_if_absent(struct request *request, const struct ask_answer *answer)
+{
+    if (answer->cluster == NULL || cluster_has_member(answer->cluster, &request->ask.change)) {
+        call_cluster_changed(request, answer);
+        return;
+    }
+    request->ask.kind = ASK_CHANGE;
+    request_ask(request);
 }
 
 void call_cluster_remove(struct request *request)

@@ -105,6 +105,7 @@ void call_cluster_show(struct request *request);
 void call_cluster_shown(struct request *request, const struct ask_answer *answer);
 void call_cluster_join(struct request *request);
 void call_cluster_join_by_query(struct request *request);
+void call_cluster_join_if_absent(struct request *request, const struct ask_answer *answer);
 void call_cluster_remove(struct request *request);
 void call_cluster_transfer(struct request *request);
 void call_cluster_changed(struct request *request, const struct ask_answer *answer);

@@ -206,7 +206,7 @@ const struct route routes_table[] = {
     /* For clients of the Go INSI (docs/moving.md). /join is of the kind that has a query, but does
      * not answer HEAD. */
     {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
-     .subscribe = call_cluster_join_by_query, .asked = call_cluster_changed},
+     .subscribe = call_cluster_join_by_query, .asked = call_cluster_join_if_absent},
     {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_go_ops},
     {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
      .asked = call_go_purged},
