@@ -13,6 +13,14 @@ from harness.subscriber import Stream, Subscriber
 from harness.wait import until
 
 MANUAL = pathlib.Path(__file__).parents[2] / "docs/moving.md"
+NO_LIMIT = 2**63 - 1
+LIMITS = {
+    "bytes_on_disk": 5000,
+    "bytes_in_memory": 4000,
+    "subscribers": 3,
+    "rate_per_second_data_limit": 1000,
+}
+IGNORED = {"events_emitted": 1, "rate_per_second_event_limit": 1}
 
 
 def send(node, token, method, path, body=None, **parameters):
@@ -70,6 +78,9 @@ def test_join_names_what_is_missing_and_takes_no_head(root):
 def test_admin_calls_need_the_root_token(api):
     for path in "/join", "/admin/metrics/ops":
         expect(api.get_path(path), 403, "FORBIDDEN")
+    for path in "limits/set", "limits/get", "insight/entity", "insight/entity_by_alias":
+        expect(api.post(f"/admin/{path}", {"api_key": api.token}), 403, "FORBIDDEN")
+    expect(api.post("/admin/insight/entities", {}), 403, "FORBIDDEN")
 
 
 def test_rates_add_up_the_requests_of_all_gateways(make_cluster):
@@ -115,3 +126,80 @@ def test_purge_says_when_the_events_worker_does_not_answer(make_cluster):
     answer = send(node, node.root().token, "POST", "/events/purge")
     node.signal_worker("events", signal.SIGCONT)
     assert "events process" in expect(answer, 503, "NO_LEADER").json["message"]
+
+
+def test_limits_are_set_shown_and_enforced(shared, root, api, token):
+    def change(limits):
+        expect(root.post("/admin/limits/set", {"api_key": token, "limits": limits}), 200)
+        return expect(root.post("/admin/limits/get", {"api_key": token}), 200).json
+
+    assert change({})["max_limits"] == dict.fromkeys(LIMITS | IGNORED, NO_LIMIT)
+    expect(api.set("k", "v" * 3000), 200)
+    expect(api.cache_set("k", "v" * 2000), 200)
+    expect(api.queue_new("q"), 200)
+    expect(api.push("q", "item"), 200)
+    with Subscriber(shared, token, "t"):
+        shown = change(LIMITS | IGNORED)
+        assert shown == send(shared, token, "GET", "/limits").json
+    assert shown["max_limits"] == LIMITS | dict.fromkeys(IGNORED, NO_LIMIT)
+    assert (shown["limits"]["blob_bytes"], shown["limits"]["queue_bytes"]) == (5000, 4000)
+    usage, use = shown["usage"], shown["use"]
+    assert usage["bytes_on_disk"] == use["value_bytes"] > 3000 and usage["subscribers"] == 1
+    assert usage["bytes_in_memory"] == use["cache_bytes"] + use["queue_bytes"] > 2000
+    expect(api.set("more", "v" * 3000), 507, "QUOTA_EXCEEDED")
+    assert change({"bytes_on_disk": NO_LIMIT})["limits"]["value_bytes"] is None
+    expect(api.set("more", "v" * 3000), 200)
+    expect(api.cache_set("more", "v" * 3000), 507, "QUOTA_EXCEEDED")
+
+
+def test_bad_requests_name_their_fault(root, token):
+    for path, body, named in [
+        ("limits/get", {}, "'api_key'"),
+        ("limits/set", {"api_key": token}, "'limits'"),
+        ("limits/set", {"api_key": token, "limits": {"bytes": 1}}, "unknown name"),
+        ("limits/set", {"api_key": token, "limits": {"subscribers": -1}}, "'subscribers'"),
+        ("limits/set", {"api_key": root.token, "limits": {}}, "root token"),
+        ("insight/entity_by_alias", {"alias": 1}, "'alias'"),
+        ("insight/entities", {"offset": -1}, "'offset'"),
+        ("insight/entities", {"limit": "1"}, "'limit'"),
+    ]:
+        assert named in expect(root.post(f"/admin/{path}", body), 400).json["message"]
+    expect(root.post("/admin/limits/get", {"api_key": root.token}), 200)
+    expect(root.delete_key(token), 200)
+    expect(root.post("/admin/limits/get", {"api_key": token}), 404, "API_KEY_NOT_FOUND")
+
+
+def test_an_entity_is_found_by_key_alias_and_id(shared, root):
+    key = root.create_key("entity").json
+    alias = send(shared, key["key"], "GET", "/alias/set").json
+    expect(send(shared, alias["alias"], "POST", "/set", {"key": "k", "value": "v"}), 200)
+    usage = send(shared, key["key"], "GET", "/limits").json
+    entity = {"root_api_key": key["id"], "key_uuid": key["id"], "aliases": [alias["id"]]}
+    wanted = {"entity": entity | {"data_scope_uuid": usage["scope"], "usage": usage}}
+    for name in key["key"], key["id"], alias["alias"], alias["id"]:
+        assert root.post("/admin/insight/entity", {"root_api_key": name}).json == wanted
+        assert root.post("/admin/insight/entity_by_alias", {"alias": name}).json == wanted
+    assert send(shared, key["key"], "POST", "/events/purge").json["key_uuid"] == key["id"]
+
+
+def test_a_follower_lists_each_entity_once(make_cluster):
+    cluster = make_cluster(2).start()
+    node = cluster.followers(cluster.wait_leader())[0]
+    root = node.root()
+    keys = [root.create_key("tenant").json for _ in range(300)]
+    expect(root.post("/admin/api/revoke", {"id": keys.pop(3)["id"]}), 200)
+    expect(root.delete_key(keys.pop(5)["key"]), 200)
+    expect(send(node, keys[40]["key"], "GET", "/alias/set"), 200)
+    expect(send(node, keys[40]["key"], "POST", "/cache/set", {"key": "k", "value": "v"}), 200)
+
+    def page(offset, limit):
+        body = {"offset": offset, "limit": limit}
+        return expect(root.post("/admin/insight/entities", body), 200).json["entities"]
+
+    whole = page(0, 0)
+    assert sorted(entity["key_uuid"] for entity in whole) == sorted(key["id"] for key in keys)
+    one = root.post("/admin/insight/entity", {"root_api_key": keys[40]["id"]}).json["entity"]
+    assert one in whole and one["usage"]["usage"]["bytes_in_memory"] > 0
+    for offset, limit in (0, 16), (7, 33), (280, 100), (298, 1):
+        assert page(offset, limit) == whole[offset : offset + limit]
+    root.close()

@@ -38,9 +38,9 @@ void call_go_purged(struct request *request, const struct ask_answer *answer)
         request_refuse(request, REPLY_NO_LEADER, "this node's events process does not answer");
         return;
     }
-    char id[17] = "root";
+    char id[TOKEN_ID_TEXT_BYTES] = "root";
     if (!request->who.is_root)
-        hash_hex(request->token_hash, 8, id);
+        token_id_format(token_id_of(request->token_hash), id);
     buf_printf(request_answer(request),
                "{\"success\":true,\"disconnected_sessions\":%" PRIu64 ",\"key_uuid\":\"%s\"}",
                answer->count, id);

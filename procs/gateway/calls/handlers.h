@@ -117,6 +117,15 @@ void call_backup_ready(struct request *request, const struct ask_answer *answer)
 /* metrics.c */
 void call_metrics(struct request *request);
 
+/* go_entities.c */
+int call_go_find(struct request *request, struct map *map, MDB_txn *txn);
+void call_go_limits_set(struct request *request);
+void call_go_limits_get(struct request *request);
+void call_go_entity(struct request *request);
+void call_go_entity_by_alias(struct request *request);
+int call_go_find_entities(struct request *request, struct map *map, MDB_txn *txn);
+void call_go_entities(struct request *request);
+
 /* go_node.c */
 void call_go_ops(struct request *request);
 void call_go_purge(struct request *request);

@@ -1,10 +1,13 @@
 /* limits.c - sets the limits of a scope, and shows them with its use (shm/quota.h). */
+#include "procs/gateway/calls/limits.h"
+
 #include <inttypes.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/transaction.h"
+#include "procs/gateway/calls/go_limits.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/key_fields.h"
 #include "procs/gateway/requests/params.h"
@@ -13,10 +16,8 @@
 
 struct limits_call {
     struct slice target; /* the id of a scope, or of one of its keys */
-    struct scope scope;
     uint8_t wanted[COMMAND_LIMITS_BYTES];
-    struct quota quota; /* with the use in the maps that were read so far */
-    bool is_counting;
+    struct limits_account account;
 };
 
 static struct limits_call *limits_begin(struct request *request)
@@ -24,7 +25,7 @@ static struct limits_call *limits_begin(struct request *request)
     if (request->own == NULL)
         request->own = h2o_mem_alloc_pool(&request->http->pool, sizeof(struct limits_call));
     struct limits_call *call = request->own;
-    *call = (struct limits_call){.scope = request->who.scope};
+    *call = (struct limits_call){.account.scope = request->who.scope};
     return call;
 }
 
@@ -62,8 +63,8 @@ int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *tx
     } else {
         error = apikey_find_id(txn, map_database(map, MAP_APIKEYS), call->target.data, &key);
     }
-    call->scope = key.scope;
-    error = error != 0 ? error : apikey_check_scope(map, txn, &call->scope);
+    call->account.scope = key.scope;
+    error = error != 0 ? error : apikey_check_scope(map, txn, &call->account.scope);
     if (error != E_NOT_FOUND && error != E_QUOTA_COUNTING)
         return error;
     request_refuse_outcome(request, error);
@@ -129,11 +130,12 @@ static bool limits_take_body(struct request *request)
 }
 
 /* Each worker needs the limits in its own map. In a transaction, all get them or none. */
-static void limits_propose(struct request *request, const struct limits_call *call)
+void limits_propose(struct request *request, const struct scope *scope,
+                    const uint8_t wanted[COMMAND_LIMITS_BYTES])
 {
     const struct command command = {.operation = COMMAND_QUOTA_SET,
-                                    .scope = call->scope,
-                                    .value = slice_of(call->wanted, sizeof(call->wanted))};
+                                    .scope = *scope,
+                                    .value = slice_of(wanted, COMMAND_LIMITS_BYTES)};
     struct loans *packed = &request->shared->command, list;
     const struct upload_command parts[] = {
         {PROC_STORAGE, packed}, {PROC_CACHEQ, packed}, {PROC_EVENTS, packed}};
@@ -143,7 +145,7 @@ static void limits_propose(struct request *request, const struct limits_call *ca
     loans_init(&list, LIMIT_COMMAND_BYTES);
     pack_init_loans(&pack, &list);
     pack_loans(&pack, packed);
-    transaction_pack(request_command(request), &call->scope, 0, &list);
+    transaction_pack(request_command(request), scope, 0, &list);
     request_propose_all(request, parts, PROC_WORKER_COUNT);
     loans_fini(&list);
 }
@@ -151,8 +153,10 @@ static void limits_propose(struct request *request, const struct limits_call *ca
 /* call_limits_find_scope runs between the two steps. */
 void call_limits_set(struct request *request)
 {
-    if (request->own != NULL)
-        limits_propose(request, request->own);
+    const struct limits_call *call = request->own;
+
+    if (call != NULL)
+        limits_propose(request, &call->account.scope, call->wanted);
     else if (limits_take_body(request))
         request_again(request);
 }
@@ -171,14 +175,13 @@ void call_limits_ended(struct request *request, const struct inflight_outcome *o
 
 /* ---- GET /limits ----------------------------------------------------------------------------- */
 
-static void limits_answer(struct request *request, struct limits_call *call)
+void limits_append(struct buf *out, const struct request *request, struct limits_account *account)
 {
-    struct buf *out = request_answer(request);
-    struct quota *quota = &call->quota;
+    struct quota *quota = &account->quota;
     char scope[2 * SCOPE_BYTES + 1];
 
-    quota->used[QUOTA_SUBSCRIBERS] = traffic_seats_taken(request->shared->traffic, &call->scope);
-    hash_hex(call->scope.id, SCOPE_BYTES, scope);
+    quota->used[QUOTA_SUBSCRIBERS] = traffic_seats_taken(request->shared->traffic, &account->scope);
+    hash_hex(account->scope.id, SCOPE_BYTES, scope);
     buf_printf(out, "{\"scope\":\"%s\",\"limits\":", scope);
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
         buf_printf(out, "%c\"%s\":", kind == 0 ? '{' : ',', quota_name(kind));
@@ -193,8 +196,9 @@ static void limits_answer(struct request *request, struct limits_call *call)
             buf_printf(out, "%c\"%s\":%" PRIu64, kind == 0 ? '{' : ',', quota_name(kind),
                        quota->used[kind]);
     }
-    buf_append_text(out, call->is_counting ? "},\"counting\":true}" : "}}");
-    request_reply(request);
+    buf_append_text(out, account->is_counting ? "},\"counting\":true," : "},");
+    go_limits_append(out, quota);
+    buf_append_byte(out, '}');
 }
 
 static int limits_take_query(struct request *request, struct map *map, MDB_txn *txn)
@@ -211,24 +215,32 @@ static int limits_take_query(struct request *request, struct map *map, MDB_txn *
     return 0;
 }
 
-int call_limits_get(struct request *request, struct map *map, MDB_txn *txn)
+int limits_add_map(struct limits_account *account, const struct map *map, MDB_txn *txn)
 {
     struct quota_census census;
     struct quota quota;
 
+    int error = quota_get(map, txn, &account->scope, &quota);
+    error = error != 0 ? error : quota_census_get(map, txn, &census);
+    if (error != 0)
+        return error;
+    account->is_counting = account->is_counting || census.stage != QUOTA_CENSUS_DONE;
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        quota.used[kind] += account->quota.used[kind];
+    account->quota = quota;
+    return 0;
+}
+
+int call_limits_get(struct request *request, struct map *map, MDB_txn *txn)
+{
     int error = map_kind(map) == MAP_VALUES ? limits_take_query(request, map, txn) : 0;
     if (error != 0 || request->verdict != REQUEST_ADMITTED)
         return error;
     struct limits_call *call = request->own;
-    error = quota_get(map, txn, &call->scope, &quota);
-    error = error != 0 ? error : quota_census_get(map, txn, &census);
-    if (error != 0)
+    error = limits_add_map(&call->account, map, txn);
+    if (error != 0 || map_kind(map) != MAP_EVENTS)
         return error;
-    call->is_counting = call->is_counting || census.stage != QUOTA_CENSUS_DONE;
-    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
-        quota.used[kind] += call->quota.used[kind];
-    call->quota = quota;
-    if (map_kind(map) == MAP_EVENTS)
-        limits_answer(request, call);
+    limits_append(request_answer(request), request, &call->account);
+    request_reply(request);
     return 0;
 }

@@ -58,6 +58,9 @@
 /* The data that the call writes never expires. */
 #define KEEPS .keeps_for_ever = true
 
+/* The function reads all maps before each step of write(). */
+#define FINDS(function) .looks_first = true, .of_all = true, .look = (function)
+
 /* Optional parameters of the query. */
 #define TAKES(...) .parameters = {__VA_ARGS__}
 #define PAGES TAKES("prefix", "limit", "after", "offset", "values")
@@ -208,6 +211,14 @@ const struct route routes_table[] = {
     {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
      .subscribe = call_cluster_join_by_query, .asked = call_cluster_join_if_absent},
     {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_go_ops},
+    {"/admin/limits/set", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_limits_set,
+     .ended = call_limits_ended, .not_found = "no such API key"},
+    {"/admin/limits/get", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_limits_get},
+    {"/admin/insight/entity", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_entity},
+    {"/admin/insight/entity_by_alias", ROOT_WRITES, SYSTEM, FINDS(call_go_find),
+     .write = call_go_entity_by_alias},
+    {"/admin/insight/entities", ROOT_WRITES, SYSTEM, FINDS(call_go_find_entities),
+     .write = call_go_entities},
     {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
      .asked = call_go_purged},
     {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,

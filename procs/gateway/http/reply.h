@@ -22,6 +22,7 @@
     X(AUTHENTICATION_FAILED, 401)                                                                  \
     X(FORBIDDEN, 403)                                                                              \
     X(NOT_FOUND, 404)                                                                              \
+    X(API_KEY_NOT_FOUND, 404)                                                                      \
     X(QUEUE_NOT_FOUND, 404)                                                                        \
     X(QUEUE_EMPTY, 404)                                                                            \
     X(METHOD_NOT_ALLOWED, 405)                                                                     \

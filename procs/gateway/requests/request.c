@@ -20,9 +20,9 @@ static bool request_reads_storage(const struct request *request)
 
 static bool request_reads_cacheq(const struct request *request)
 {
-    return request->route->kind == ROUTE_READ &&
-           (request->route->worker == PROC_CACHEQ || request->route->of_both ||
-            request->route->of_all);
+    return request->route->of_all ||
+           (request->route->kind == ROUTE_READ &&
+            (request->route->worker == PROC_CACHEQ || request->route->of_both));
 }
 
 /* Runs in a read transaction of storage's map: looks up the token, then reads the data if it is in
