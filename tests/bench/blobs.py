@@ -33,7 +33,8 @@ class Bench:
     def sample_memory(self):
         for pid in self.pids:
             with open(f"/proc/{pid}/status", encoding="ascii") as file:
-                name, kib = re.search(r"Name:\s+(\S+).*RssAnon:\s+(\d+)", file.read(), re.S).groups()
+                status = file.read()
+            name, kib = re.search(r"Name:\s+(\S+).*RssAnon:\s+(\d+)", status, re.S).groups()
             self.private_kib[name] = max(self.private_kib[name], int(kib))
 
     def beside(self, *command):

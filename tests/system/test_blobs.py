@@ -2,13 +2,16 @@
 
 import os
 import signal
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from harness.blobs import PIECE, Download, Upload, stored, wait_stored
-from harness.client import expect
+from harness.certificates import Authority
+from harness.client import BASE, expect
 from harness.disk import Disk, Unavailable
+from harness.quotas import expect_full, limit, use
 from harness.raw import Closed, Raw, request
 from harness.wait import until
 
@@ -156,6 +159,52 @@ def test_a_download_survives_an_overwrite_but_not_a_delete(cluster, node):
         expect(client.blob("PUT", "k", LARGE[::-1]), 200)
         node.restart_worker("storage", signal.SIGTERM)
         assert download.answer().body == LARGE
+
+
+def test_uploads_count_for_the_limit_while_they_are_under_way(cluster, node):
+    client = cluster.tenant("tenant")
+    token, cost = client.token, len(CONTENT) + len("k" + "application/octet-stream") + 160
+    limit(node, client, blob_bytes=cost)
+    expect_full(announce(node, token, len(CONTENT) + 1), "blob_bytes")
+    for content in (CONTENT + b"x", CONTENT * 2):
+        expect_full(put_chunked(node, token, content), "blob_bytes")
+        wait_stored(node, 0, 0, 0)
+    upload = Upload(node, token, "k", CONTENT)
+    assert use(client, "blob_bytes") == cost
+    expect_full(client.blob("PUT", "empty"), "blob_bytes")
+    expect(upload.finish(), 200)
+    expect(client.blob("PUT", "k"), 200)
+    assert use(client, "blob_bytes") == cost - len(CONTENT)
+    expect(client.blob("DELETE", "k"), 200)
+    assert use(client, "blob_bytes") == 0
+
+
+def test_a_revoked_key_ends_its_downloads(shared, tenant):
+    client = tenant.key()
+    expect(client.blob("PUT", "k", LARGE), 200)
+    with Download(shared, client.token, "k") as download, pytest.raises(Closed):
+        expect(tenant.root.post("/admin/api/revoke", {"id": client.id}), 200)
+        download.answer()
+
+
+def test_downloads_over_http_2(make_cluster, tmp_path):
+    tls = Authority(tmp_path / "ca").sign()
+    cluster = make_cluster(tls=tls).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    client = node.client(token)
+    curl = ["curl", "-fs", "--http2", "--cacert", tls["ca"], "-H", f"Authorization: {token}"]
+    curl.append(f"https://localhost:{node.http_port}{BASE}/blobs/k")
+    for content in (b"", LARGE * 6):  # more than curl's window
+        expect(client.blob("PUT", "k", content), 200)
+        assert subprocess.check_output(curl) == content
+    assert subprocess.check_output([*curl, "-I"]).startswith(b"HTTP/2 200")
+    assert subprocess.check_output([*curl, "-H", "If-None-Match: *"]) == b""
+    with subprocess.Popen(curl, stdout=subprocess.PIPE) as download:
+        download.stdout.read(1)
+        expect(client.blob("DELETE", "k"), 200)
+        wait_stored(node, 0, 0, 0)
+        download.communicate(timeout=30)
+    assert download.returncode != 0
 
 
 def test_a_deleted_tenant_leaves_nothing(cluster, node):
