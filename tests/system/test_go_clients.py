@@ -203,3 +203,12 @@ def test_a_follower_lists_each_entity_once(make_cluster):
     for offset, limit in (0, 16), (7, 33), (280, 100), (298, 1):
         assert page(offset, limit) == whole[offset : offset + limit]
     root.close()
+
+
+def test_only_the_go_list_of_blobs_ignores_a_star_and_a_limit_of_0(api):
+    for key in "a*", "a1", "b":
+        expect(api.call("PUT", f"/blobs/{key}", b"x" * 1000), 200)
+    for prefix, keys in ("*", ["a*", "a1", "b"]), ("a*", ["a*", "a1"]), ("a**", ["a*"]):
+        answer = api.get_path("/blob/iterate/prefix", prefix=prefix, offset=0, limit=0)
+        assert expect(answer, 200).data == keys
+    assert api.get_path("/blobs", prefix="*").data == []

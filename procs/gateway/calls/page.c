@@ -81,6 +81,16 @@ static bool page_take_offset(struct page *page, struct request *request)
     return false;
 }
 
+static bool page_take_limit(struct page *page, struct request *request)
+{
+    struct slice text;
+    page->limit = PAGE_LIMIT_OTHERWISE;
+    if (request->route->pages_as_go && query_find(&request->query, "limit", &text) &&
+        slice_equal(text, slice_text("0")))
+        return true;
+    return params_limit(request, PAGE_LIMIT_OTHERWISE, &page->limit);
+}
+
 static bool page_take_query(struct page *page, struct request *request)
 {
     struct slice unused;
@@ -89,12 +99,15 @@ static bool page_take_query(struct page *page, struct request *request)
     if (query_find(&request->query, "prefix", &page->prefix) && page->prefix.len > 0 &&
         !params_check_form(request, "prefix", page->prefix))
         return false;
+    if (request->route->pages_as_go && page->prefix.len > 0 &&
+        ((const char *)page->prefix.data)[page->prefix.len - 1] == '*')
+        page->prefix.len--;
     if (!params_narrow(request, "prefix", &page->prefix))
         return false;
     if (page->after.len > 0 && !params_check_form(request, "after", page->after))
         return false;
-    if (!params_limit(request, PAGE_LIMIT_OTHERWISE, &page->limit) ||
-        !page_take_offset(page, request) || !params_flag(request, "values", &page->with_values))
+    if (!page_take_limit(page, request) || !page_take_offset(page, request) ||
+        !params_flag(request, "values", &page->with_values))
         return false;
     if (resumes && query_find(&request->query, "offset", &unused)) {
         request_refuse(request, REPLY_BAD_REQUEST, "use either 'after' or 'offset', not both");

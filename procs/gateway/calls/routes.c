@@ -140,7 +140,7 @@ const struct route routes_table[] = {
      .write = call_blobs_form, .applied = call_blobs_stored},
     {"/blob/get", READS, VALUES, .look = call_blobs_get},
     {"/blob/delete", WRITES, VALUES, COMMAND(BLOB_DELETE, KEY)},
-    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate,
+    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate, .pages_as_go = true,
      TAKES("prefix", "limit", "after", "offset")},
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,

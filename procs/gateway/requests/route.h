@@ -55,6 +55,7 @@ struct route {
     bool looks_first;     /* look() reads storage's map before each step of write() */
     bool needs_time;      /* a read that compares deadlines */
     bool is_stream;       /* answers with Server-Sent Events, see request_is_for_stream */
+    bool pages_as_go;     /* a list ignores a limit of 0, and a '*' at the end of its prefix */
     bool is_for_machines; /* also without /db/api/v1, and on adminBinding */
 
     /* For a write that write_call reads from the body and write_answer answers (write.h). A
