@@ -10,6 +10,7 @@ from harness import binaries
 from harness.client import expect, query
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.watcher import WatchSocket
+from test_blob_form import BLOB, END, field, post
 
 SOURCE = pathlib.Path(binaries.SOURCE)
 RIGHTS = ["read", "write", "publish", "subscribe"]
@@ -68,6 +69,8 @@ def subscribe(node, client, path, name):
 def send(client, method, path, name):
     if path == "/blobs/":
         return client.blob(method, name)
+    if path == "/blob/set":
+        return post(client, field("key", name.encode()) + BLOB + END)
     if method == "GET":
         return client.call(method, query(path, **{"prefix" if is_list(path) else "key": name}))
     return client.call(method, path, fields(path, name))
