@@ -1,6 +1,7 @@
 /* http1.c - see http1.h. */
 #include "procs/gateway/http/http1.h"
 
+#include "base/check.h"
 #include "base/limits.h"
 #include "procs/gateway/http/http.h"
 
@@ -59,6 +60,7 @@ void http1_end_turn(struct http *http)
         struct http_connection *connection =
             H2O_STRUCT_FROM_MEMBER(struct http_connection, answered, http->answered.next);
         h2o_linklist_unlink(&connection->answered);
+        CHECK(http->answered.next != &connection->answered);
         if (connection->socket->_cb.read == connection->read)
             http1_watch(connection->socket);
     }
