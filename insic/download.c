@@ -115,10 +115,6 @@ static int download_judge(const struct download *download, const struct client_a
         error = wish->check_end(wish->arg);
     if (error != E_TRUNCATED)
         return error;
-    if (attempt->error == E_CLOSED) {
-        errno = EPIPE;
-        return print_file_error("write", "stdout");
-    }
     print_error("Error", "%s stopped sending before the end: %s%s", attempt->target->name,
                 attempt->answer.problem, download->has_part ? "; nothing was saved" : "");
     return attempt->error ? attempt->error : E_IO;
@@ -144,6 +140,10 @@ static void download_try(struct download *download, struct client_attempt *attem
     download->attempt = attempt;
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     download->attempt = NULL;
+    if (attempt->error == E_CLOSED) {
+        errno = EPIPE;
+        download->error = print_file_error("write", "stdout");
+    }
 }
 
 static int download_run(struct download *download)

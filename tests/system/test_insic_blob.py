@@ -73,3 +73,11 @@ def test_a_terminal_shows_the_progress(insic, flags):
     insic.write("in", CONTENT)
     for words in (["put", "k", "in"], ["get", "k", "out"]):
         assert b"2 of 3 MiB" in on_a_terminal(insic.folder, *flags, "blob", *words)
+
+
+def test_a_reader_that_has_gone_is_not_blamed_on_the_server(blob):
+    assert blob("put", "k", "in").status == 0
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as pipe:
+        assert blob("get", "k", stdout=pipe).error == "Error: cannot write stdout: Broken pipe\n"
