@@ -186,6 +186,7 @@ static int apikeys_delete_scope(struct storage *storage, const struct worker_tur
 static int apikeys_delete_key(struct storage *storage, const struct worker_turn *turn,
                               const struct command *command, struct apikey_view *key)
 {
+    MDB_val where = {SHA256_BYTES, key->hash};
     unsigned removed = 0;
 
     key->name = slice_text(""); /* it would not survive the next write, and nobody will see it */
@@ -194,7 +195,7 @@ static int apikeys_delete_key(struct storage *storage, const struct worker_turn 
         return error;
     if (apikeys_have_indexes(turn))
         return keyring_remove(&storage->keys, turn->txn, key, &removed);
-    return map_delete(turn->txn, storage->keys.apikeys, &(MDB_val){SHA256_BYTES, key->hash});
+    return map_delete(turn->txn, storage->keys.apikeys, &where);
 }
 
 static int apikeys_delete(struct storage *storage, const struct worker_turn *turn,

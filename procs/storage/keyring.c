@@ -45,7 +45,8 @@ static int keyring_change_rows(const struct keyring *ring, MDB_txn *txn,
         return error;
     bytes_put_key_u64(bytes, key->deadline_ms);
     memcpy(bytes + sizeof(uint64_t), &key->id, TOKEN_ID_BYTES);
-    return change(txn, ring->expiry, &(MDB_val){KEYRING_EXPIRY_BYTES, bytes});
+    row = (MDB_val){KEYRING_EXPIRY_BYTES, bytes};
+    return change(txn, ring->expiry, &row);
 }
 
 int keyring_index(const struct keyring *ring, MDB_txn *txn, const struct apikey_view *key)
@@ -84,21 +85,22 @@ static int keyring_add_keyless(const struct keyring *ring, MDB_txn *txn,
                                .withheld = TOKEN_ALL_RIGHTS,
                                .used_ms = last->used_ms};
     uint8_t bytes[APIKEY_RECORD_BYTES];
-    MDB_val stored = apikey_encode(bytes, &rest);
+    MDB_val where = {SCOPE_BYTES, &rest.scope}, stored = apikey_encode(bytes, &rest);
 
-    int error = map_put(txn, ring->keyless, &(MDB_val){SCOPE_BYTES, &rest.scope}, &stored, 0);
+    int error = map_put(txn, ring->keyless, &where, &stored, 0);
     return error != 0 ? error : keyring_change_order(ring, txn, &rest, keyring_put_row);
 }
 
 static int keyring_remove_keyless(const struct keyring *ring, MDB_txn *txn,
                                   const struct scope *scope)
 {
+    MDB_val where = {SCOPE_BYTES, (void *)scope};
     struct apikey_view rest;
 
     int error = apikey_find_keyless(txn, ring->keyless, scope, &rest);
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
-    error = map_delete(txn, ring->keyless, &(MDB_val){SCOPE_BYTES, &rest.scope});
+    error = map_delete(txn, ring->keyless, &where);
     return error != 0 ? error : keyring_change_order(ring, txn, &rest, map_delete);
 }
 
@@ -115,18 +117,19 @@ int keyring_add(const struct keyring *ring, MDB_txn *txn, const struct apikey_vi
 int keyring_update(const struct keyring *ring, MDB_txn *txn, const struct apikey_view *key)
 {
     uint8_t bytes[APIKEY_RECORD_BYTES];
-    MDB_val stored = apikey_encode(bytes, key);
+    MDB_val where = {SHA256_BYTES, (void *)key->hash}, stored = apikey_encode(bytes, key);
 
-    return map_put(txn, ring->apikeys, &(MDB_val){SHA256_BYTES, (void *)key->hash}, &stored, 0);
+    return map_put(txn, ring->apikeys, &where, &stored, 0);
 }
 
 static int keyring_remove_one(const struct keyring *ring, MDB_txn *txn, struct token_id id)
 {
     struct apikey_view key;
+    MDB_val where = {SHA256_BYTES, key.hash};
 
     int error = keyring_get(ring, txn, id, &key);
     if (error == 0)
-        error = map_delete(txn, ring->apikeys, &(MDB_val){SHA256_BYTES, key.hash});
+        error = map_delete(txn, ring->apikeys, &where);
     return error != 0 ? error : keyring_change_rows(ring, txn, &key, map_delete_any);
 }
 

@@ -51,8 +51,8 @@ bool request_take_key(struct request *request)
 /* The hash covers scope and path, so the same key means another write in another place. The path
  * ends with a NUL, so no path and key look like another pair.
  *
- * It also covers the restrictions of an API key. Only a checksum compares the bodies, so a key could
- * otherwise get the answer to a request that it may not make. */
+ * It also covers the restrictions of an API key. Only a checksum compares the bodies, so a key
+ * could otherwise get the answer to a request that it may not make. */
 void request_hash_key(const struct request *request, uint8_t out[KEYED_HASH_BYTES])
 {
     uint8_t bytes[SCOPE_BYTES + 64 + KEY_BYTES_MAX + 2 + LIMIT_KEY_BYTES], hash[SHA256_BYTES];
