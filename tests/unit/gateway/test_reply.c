@@ -14,7 +14,7 @@ Test(reply, every_error_type_has_the_status_of_the_contract)
         {400, " BAD_REQUEST KEY_TOO_LONG VALUE_TOO_LARGE TTL_TOO_LONG BATCH_TOO_LARGE "},
         {401, " AUTHENTICATION_FAILED "},
         {403, " FORBIDDEN "},
-        {404, " NOT_FOUND QUEUE_NOT_FOUND QUEUE_EMPTY "},
+        {404, " NOT_FOUND API_KEY_NOT_FOUND QUEUE_NOT_FOUND QUEUE_EMPTY "},
         {405, " METHOD_NOT_ALLOWED "},
         {409, " CONFLICT OVERFLOW NOT_A_NUMBER LEASE_LOST LOCK_LOST "},
         {412, " PRECONDITION_FAILED "},
@@ -25,7 +25,7 @@ Test(reply, every_error_type_has_the_status_of_the_contract)
         {429, " RATE_LIMITED "},
         {500, " INTERNAL "},
         {503, " NO_LEADER TOO_MANY_SESSIONS OUTCOME_UNKNOWN UPGRADE_PENDING "},
-        {507, " STORAGE_FULL "},
+        {507, " QUOTA_EXCEEDED STORAGE_FULL "},
     };
     unsigned found = 0;
     for (unsigned i = 0; i < REPLY_ERROR_COUNT; i++) {
