@@ -92,6 +92,17 @@ def test_above_a_lowered_limit_jobs_get_done(shared, api):
     assert use(api, "queue_bytes") == 0
 
 
+def test_blobs_count_until_they_are_deleted(shared, api):
+    limit(shared, api, blob_bytes=1000)
+    expect(api.call("PUT", "/blobs/a", b"x" * 600), 200)
+    expect_full(api.call("PUT", "/blobs/b", b"x" * 600), "blob_bytes")
+    assert 600 < use(api, "blob_bytes") <= 1000
+    limit(shared, api, blob_bytes=0)
+    expect(api.call("PUT", "/blobs/a", b"x" * 500), 200)
+    expect(api.call("DELETE", "/blobs/a"), 200)
+    until(lambda: use(api, "blob_bytes") == 0, "the blob no longer counts")
+
+
 def test_a_refusal_undoes_a_transaction_and_is_not_remembered(shared, api):
     limit(shared, api, cache_bytes=CACHE_ENTRY + 2)
     calls = [call("/set", "a", value="1"), {"call": "/events", "topic": "t", "data": 1}]
