@@ -60,15 +60,28 @@ static int write_measure(MDB_cursor *cursor, const MDB_val *key, size_t len, uns
     return old.mv_size == len ? 0 : write_resize(cursor, key, old.mv_size, len);
 }
 
+/* Where a put goes. Only metered ones have a cursor, because it costs an allocation. */
+struct write_place {
+    MDB_txn *txn;
+    MDB_dbi database;
+    MDB_cursor *cursor;
+};
+
+static int write_at(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    return place->cursor != NULL ? mdb_cursor_put(place->cursor, key, data, flags)
+                                 : mdb_put(place->txn, place->database, key, data, flags);
+}
+
 /* LMDB reuses free pages. Their old content may have to come from the disk, although it is about to
  * be replaced. */
-static int write_value(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned flags)
+static int write_value(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
 {
     const MDB_val given = *data;
 
     if (data->mv_size < MAP_AHEAD_SHORT_BYTES)
-        return mdb_cursor_put(cursor, key, data, flags);
-    int error = mdb_cursor_put(cursor, key, data, flags | MDB_RESERVE);
+        return write_at(place, key, data, flags);
+    int error = write_at(place, key, data, flags | MDB_RESERVE);
     if (error != 0)
         return error;
     map_ahead_value(data->mv_data, data->mv_size);
@@ -79,9 +92,9 @@ static int write_value(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned
     return 0;
 }
 
-static int write_put(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned flags)
+static int write_put(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
 {
-    int error = write_value(cursor, key, data, flags);
+    int error = write_value(place, key, data, flags);
     if (error != MDB_KEYEXIST)
         return map_error_unless_done("put", error);
     return (flags & MDB_NOOVERWRITE) != 0 ? E_EXISTS : E_CORRUPT;
@@ -89,18 +102,20 @@ static int write_put(MDB_cursor *cursor, MDB_val *key, MDB_val *data, unsigned f
 
 int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
 {
-    MDB_cursor *cursor;
+    struct write_place place = {txn, database, NULL};
 
     int error = write_prepare(txn, database, key);
-    if (error == 0)
-        error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
     if (error != 0)
         return error;
-    if (write_is_metered(txn, database))
-        error = write_measure(cursor, key, data->mv_size, flags);
+    if (!write_is_metered(txn, database))
+        return write_put(&place, key, data, flags);
+    error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &place.cursor));
+    if (error != 0)
+        return error;
+    error = write_measure(place.cursor, key, data->mv_size, flags);
     if (error == 0)
-        error = write_put(cursor, key, data, flags);
-    mdb_cursor_close(cursor);
+        error = write_put(&place, key, data, flags);
+    mdb_cursor_close(place.cursor);
     return error;
 }
 
