@@ -33,8 +33,8 @@ struct shares { /* zeroed before first use */
 int shares_load(struct shares *shares, const struct map *map, MDB_txn *txn, struct ring *ring);
 void shares_free(struct shares *shares);
 
-/* Call these before each commit, in this order. shares_trim counts the new events. Then it drops the
- * oldest indexes of the scopes above their limits, but not those of this transaction. It calls
+/* Call these before each commit, in this order. shares_trim counts the new events. Then it drops
+ * the oldest indexes of the scopes above their limits, but not those of this transaction. It calls
  * visit for each event before it drops it. */
 int shares_trim(struct shares *shares, MDB_txn *txn, ring_visit_fn *visit, void *arg);
 int shares_store(struct shares *shares, MDB_txn *txn);

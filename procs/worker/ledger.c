@@ -183,7 +183,7 @@ static int ledger_count_record(struct ledger *ledger, MDB_txn *txn,
                                const MDB_val *stored)
 {
     struct queue_view queue;
-    struct scope scope;
+    struct scope scope = {0};
 
     int error = ledger_find_owner(ledger, txn, source, key, &scope);
     if (error == 0 && source->database == MAP_QUEUES) {
@@ -291,7 +291,7 @@ static int ledger_on_resize(void *arg, MDB_txn *txn, enum map_database database,
     const uint64_t old_bytes = ledger_cost(database, key->mv_size, old_len);
     const uint64_t new_bytes = ledger_cost(database, key->mv_size, new_len);
     struct ledger *ledger = arg;
-    struct scope scope;
+    struct scope scope = {0};
 
     if (old_bytes == new_bytes || !ledger_has_counted(ledger, txn, source, key))
         return 0;

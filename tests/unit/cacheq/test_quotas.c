@@ -6,7 +6,7 @@
 #include "leasing.h"
 
 #define SCOPES 3
-#define OLD_RECORDS (2 * LEDGER_STEP_RECORDS)
+#define OLD_RECORDS (2ul * LEDGER_STEP_RECORDS)
 
 TestSuite(quotas, .init = leasing_init, .fini = caching_fini, .timeout = 120);
 

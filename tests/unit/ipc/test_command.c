@@ -187,8 +187,8 @@ Test(command, every_row_of_the_list_is_encoded_again_as_it_was_decoded)
         COMMAND_LIST(X)
 #undef X
     };
+    static const uint8_t limits[COMMAND_LIMITS_BYTES] = {1, 2, 3};
     struct command full = {.key = slice_text("key of 16 bytes!"),
-                           .value = slice_of(hash, sizeof(hash)),
                            .expected = slice_text("old"),
                            .delta = -5,
                            .content_type = slice_text("a/b"),
@@ -223,6 +223,8 @@ Test(command, every_row_of_the_list_is_encoded_again_as_it_was_decoded)
         if (rows[i].item != NULL)
             continue;
         full.operation = (enum command_operation)rows[i].operation;
+        full.value = strchr(rows[i].operands, 'L') != NULL ? slice_of(limits, sizeof(limits))
+                                                           : slice_of(hash, sizeof(hash));
         buf_clear(&out);
         cr_assert_eq(command_encode(&out, &full), 0, "%s", command_name(rows[i].operation));
         size_t len = out.len;
