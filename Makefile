@@ -24,7 +24,7 @@ DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist pytho
 	adduser
 DEPS_DEB   := dpkg-dev
 DEPS_BROWSER := chromium
-DEPS_CHECK := clang-format clang-tidy cppcheck libasan8 libubsan1
+DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1
 DEPS_FUZZ  := clang libclang-rt-14-dev
 DEPS_BENCH := wrk redis-server nats-server
 
@@ -160,6 +160,10 @@ $(BUILD)/sources: FORCE
 $(foreach name,http2 http2_inflow,\
 	$(BUILD)/obj/procs/gateway/http/$(name).o $(BUILD)/tidy/procs/gateway/http/$(name).ok): \
 	CPPFLAGS_ALL += -iquote procs/gateway/http/klib
+
+# The compiler does not report the files that the assembler includes.
+CONSOLE_FILES := $(wildcard procs/gateway/console/*)
+$(BUILD)/obj/procs/gateway/calls/console.o: $(CONSOLE_FILES)
 
 $(BUILD)/obj/%.o: %.c $(BUILD)/flags
 	@mkdir -p $(@D)

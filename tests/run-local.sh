@@ -11,6 +11,9 @@ cp "$example" "$scratch/cluster.yaml"
 chmod 600 "$scratch/cluster.yaml"
 cd "$scratch"
 "$BUILD/insid" --check-config
+address=$(sed -n 's/^ *httpBinding: *\([^ ]*\).*/\1/p' cluster.yaml | head -n 1)
+secret=$(sed -n 's/^instanceSecret: *"\(.*\)".*/\1/p' cluster.yaml)
+token=$(printf %s "$secret" | sha256sum | cut -c-64 | tr -d '\n' | base64 -w0)
 cat <<TEXT
 
 Three nodes start in $scratch, which is removed when they stop. When all are ready (below), in another terminal:
@@ -20,7 +23,11 @@ Three nodes start in $scratch, which is removed when they stop. When all are rea
   $BUILD/insic --root --target node1 get greeting
   $BUILD/insic --root cluster
 
-Ctrl-C stops them.
+Or open http://$address/console in a browser, and sign in with the example's root token:
+
+  $token
+
+Ctrl-C stops the nodes.
 
 TEXT
 "$BUILD/insid" --host --config cluster.yaml &

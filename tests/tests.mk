@@ -178,11 +178,12 @@ soak: MINUTES = 30
 soak: all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) $(SOAK_ARGS)
 
-## make check         format, clang-tidy, cppcheck, documents, unit tests under sanitizers
+## make check         format, clang-tidy, cppcheck, console, documents, unit tests under sanitizers
 check: deps-check
 	$(Q)$(MAKE) --no-print-directory format-check
 	$(Q)$(MAKE) --no-print-directory tidy
 	$(Q)$(MAKE) --no-print-directory cppcheck
+	$(Q)$(MAKE) --no-print-directory console-check
 	$(Q)$(MAKE) --no-print-directory docs-check
 	$(Q)$(MAKE) --no-print-directory san
 
@@ -214,6 +215,15 @@ cppcheck:
 	    --include=$(QUEUE_H) \
 	    --suppress=missingIncludeSystem --error-exitcode=1 -I. \
 	    $(filter-out tests/%,$(filter %.c,$(C_FILES)))
+## make console-check the console's scripts: types, unused and unreachable code, long lines
+.PHONY: console-check pictures
+console-check:
+	$(Q)tsc --project procs/gateway/console
+	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}|\s$$' $(CONSOLE_FILES)
+## make pictures      take the pictures of docs/console.md again (a minute; needs chromium)
+pictures: all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTHONPATH=tests:tests/system \
+	    /usr/bin/python3 tests/docs/pictures.py docs/pictures
 ## make docs-check    what the documents name is there: links, headings, log events, source files;
 ##                    and folders include each other in the order of docs/design.md
 docs-check:

@@ -1,8 +1,10 @@
 """Fixtures: nodes of a test's own, and one node that all contract tests of a process share."""
 
+import os
+
 import pytest
 
-from harness import binaries, scratch
+from harness import binaries, browser, scratch
 from harness.client import Client
 from harness.cluster import Cluster
 from harness.tenants import Tenant
@@ -148,3 +150,20 @@ def patience():
 def insic(tmp_path):
     """insic in an empty folder."""
     return Tool(tmp_path)
+
+
+@pytest.fixture(scope="module")
+def shared_chromium(tmp_path_factory):
+    if not browser.is_there():
+        assert os.getuid() != 0, "chromium is not installed: make deps"
+        pytest.skip("chromium is not installed (make deps installs it as root)")
+    started = browser.Browser(tmp_path_factory.mktemp("browser") / "chromium.log")
+    yield started
+    started.close()
+
+
+@pytest.fixture
+def chromium(shared_chromium):
+    """A browser. The tabs that the test opens end with it."""
+    yield shared_chromium
+    shared_chromium.close_tabs()

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from harness import binaries, browser
+from harness import binaries
 from harness.client import BASE, expect
 from harness.subscriber import subscription
 from harness.wait import until
@@ -35,16 +35,6 @@ def pages():
     yield server.server_address[1]
     server.shutdown()
     server.server_close()
-
-
-@pytest.fixture
-def chromium(tmp_path):
-    if not browser.is_there():
-        assert os.getuid() != 0, "chromium is not installed: make deps"
-        pytest.skip("chromium is not installed (make deps installs it as root)")
-    started = browser.Browser(tmp_path / "chromium.log")
-    yield started
-    started.close()
 
 
 def fill_in(page, **fields):

@@ -16,6 +16,9 @@ def test_ping_tells_who_asks_and_who_answers(root, shared):
     body = expect(client.ping(), 200).json
     assert body["status"] == "ok"
     assert body["entity"] == "pinger"
+    assert body["rights"] == "read,write,publish,subscribe" and "prefix" not in body
+    assert (body["role"], root.ping().json["role"]) == ("tenant", "root")
+    assert all(isinstance(value, str) for value in body.values())
     assert body["node"] == "node0"
     assert body["leader"] == "node0"
     assert re.fullmatch(r"(\d+h)?(\d+m)?\d+s", body["uptime"]), body

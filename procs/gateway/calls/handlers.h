@@ -114,6 +114,10 @@ void call_cluster_changed(struct request *request, const struct ask_answer *answ
 void call_backup_begin(struct request *request);
 void call_backup_ready(struct request *request, const struct ask_answer *answer);
 
+/* console.c */
+bool call_console_has(struct slice path);
+void call_console(struct request *request);
+
 /* metrics.c */
 void call_metrics(struct request *request);
 

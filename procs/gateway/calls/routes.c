@@ -5,6 +5,7 @@
 
 #include "ipc/transaction.h"
 #include "procs/gateway/calls/handlers.h"
+#include "procs/gateway/http/http_request.h"
 #include "shm/metrics.h"
 
 /* For a change of the cluster, which may have to wait for a node that joins. It is less than the
@@ -230,6 +231,8 @@ const struct route routes_table[] = {
      .needs_time = true, .look = call_system_readyz, .is_for_machines = true},
     {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .answer = call_metrics,
      .is_for_machines = true},
+    {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .answer = call_console,
+     .has_file = call_console_has},
 };
 const unsigned routes_count = sizeof(routes_table) / sizeof(routes_table[0]);
 _Static_assert(sizeof(routes_table) / sizeof(routes_table[0]) <= METRICS_ROUTES,
@@ -298,32 +301,35 @@ static bool routes_path_fits(const struct route *route, struct slice path)
     return route->has_key_in_path ? slice_begins_with(path, own) : slice_equal(path, own);
 }
 
-static struct slice routes_path(const h2o_req_t *http)
-{
-    size_t query_at = http->input.query_at;
-    return slice_of(http->input.path.base, query_at != SIZE_MAX ? query_at : http->input.path.len);
-}
-
 struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http)
 {
-    const struct slice path = routes_path(http);
+    const struct slice path = http_path(http);
     const size_t before = strlen(ROUTES_BASE) + strlen(route->path);
     return slice_of((const char *)path.data + before, path.len - before);
+}
+
+/* is_below: the path followed ROUTES_BASE. */
+static bool routes_serves(const struct route *route, struct slice path, bool is_below,
+                          enum http_port port)
+{
+    if (route->has_file != NULL)
+        return !is_below && port == HTTP_PUBLIC && route->has_file(path);
+    return routes_path_fits(route, path) &&
+           (route->is_for_machines || (is_below && port == HTTP_PUBLIC));
 }
 
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow)
 {
     const size_t base = sizeof(ROUTES_BASE) - 1;
     const struct slice method = slice_of(http->input.method.base, http->input.method.len);
-    struct slice path = routes_path(http);
+    struct slice path = http_path(http);
     bool is_below = path.len > base && memcmp(path.data, ROUTES_BASE, base) == 0;
     *allow = NULL;
     if (is_below)
         path = slice_of((const char *)path.data + base, path.len - base);
     for (unsigned i = 0; i < routes_count; i++) {
         const struct route *route = &routes_table[i];
-        if (!routes_path_fits(route, path) ||
-            !(route->is_for_machines || (is_below && port == HTTP_PUBLIC)))
+        if (!routes_serves(route, path, is_below, port))
             continue;
         if (routes_method_fits(route, method))
             return route;

@@ -5,6 +5,20 @@
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/http/json.h"
 
+/* Adds what the token may do. The name does not show that: an API key may be called "root". */
+static void system_say_access(struct buf *out, const struct identity *who)
+{
+    buf_printf(out, ",\"role\":\"%s\",\"rights\":\"", who->is_root ? "root" : "tenant");
+    for (unsigned left = who->rights; left != 0; left &= left - 1)
+        buf_printf(out, "%s%s", left == who->rights ? "" : ",", token_right_name(left));
+    buf_append_byte(out, '"');
+    if (who->prefix_len == 0)
+        return;
+    buf_append_text(out, ",\"prefix\":");
+    json_append_string(out, auth_prefix(who));
+}
+
+/* All fields are strings, because clients may decode the answer as a map of strings. */
 void call_system_ping(struct request *request)
 {
     const struct request_shared *shared = request->shared;
@@ -20,7 +34,9 @@ void call_system_ping(struct request *request)
     json_append_string(out, slice_text(shared->process->node));
     buf_append_text(out, ",\"leader\":");
     json_append_string(out, slice_text(lease.leader));
-    buf_printf(out, ",\"uptime\":\"%s\"}", uptime);
+    buf_printf(out, ",\"uptime\":\"%s\"", uptime);
+    system_say_access(out, &request->who);
+    buf_append_byte(out, '}');
     request_reply(request);
 }
 

@@ -29,6 +29,13 @@ static inline bool http_is_head(const h2o_req_t *request)
     return h2o_memis(request->input.method.base, request->input.method.len, H2O_STRLIT("HEAD"));
 }
 
+/* The path as the client sent it, without the query; borrowed. */
+static inline struct slice http_path(const h2o_req_t *request)
+{
+    const size_t end = request->input.query_at;
+    return slice_of(request->input.path.base, end != SIZE_MAX ? end : request->input.path.len);
+}
+
 /* The first header of this name, in lower case; borrowed. Without data when there is none. */
 static inline struct slice http_header(const h2o_req_t *request, const char *name)
 {

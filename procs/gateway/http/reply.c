@@ -158,6 +158,9 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
         reply_add_number(http, H2O_TOKEN_ETAG, reply->etag, "\"");
     if (reply->range != NULL)
         reply_add_header(http, H2O_TOKEN_CONTENT_RANGE, reply->range);
+    for (const struct reply_header *at = reply->headers; at != NULL && at->name != NULL; at++)
+        h2o_add_header_by_str(&http->pool, &http->res.headers, at->name, strlen(at->name), 1, NULL,
+                              at->value, strlen(at->value));
 }
 
 /* ---- sending ---------------------------------------------------------------------------------

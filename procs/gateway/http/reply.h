@@ -55,6 +55,10 @@ enum reply_error {
 const char *reply_error_name(enum reply_error error); /* "NOT_FOUND" */
 unsigned reply_error_status(enum reply_error error);
 
+struct reply_header {
+    const char *name, *value; /* the name is in lower case */
+};
+
 struct reply {
     unsigned status; /* 0: not built */
     h2o_iovec_t body;
@@ -70,6 +74,8 @@ struct reply {
     const char *type;         /* Content-Type of any other body; NULL: JSON */
     struct slice origin;      /* of a page that may read the answer (cors.h); else empty */
     const char *methods;      /* of the answer to a preflight; else NULL */
+
+    const struct reply_header *headers; /* further ones, up to one without a name; or NULL */
 };
 
 /* {"error_type":...,"message":...} appended to out; the message is before, about (may be empty)

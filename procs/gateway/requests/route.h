@@ -68,6 +68,8 @@ struct route {
     /* The optional parameters of a read or a subscription, besides "consistency" (stray.h). */
     const char *parameters[ROUTE_PARAMETERS_MAX];
 
+    /* For files outside of /db/api/v1: returns whether this is the path of one. Else NULL. */
+    bool (*has_file)(struct slice path);
     /* Returns whose map is read, if that depends on the query. NULL: worker. */
     enum proc (*worker_of)(const struct request *request);
     /* Builds the answer, or ends with request_ask. */

@@ -26,6 +26,8 @@ class Browser:
         self.profile = tempfile.mkdtemp(prefix="insi-browser-")
         self.next_id = 1
         self.received = b""
+        self.tabs = []
+        self.faults = []  # exceptions that no script caught, and what security policies blocked
         commands, self.commands = os.pipe()
         self.answers, answers = os.pipe()
 
@@ -42,11 +44,14 @@ class Browser:
                     "KILL",
                     PROGRAM,
                     "--headless=new",
-                    "--no-sandbox",  # root has none
+                    *(["--no-sandbox"] if os.geteuid() == 0 else []),  # root has none
                     "--disable-gpu",
                     "--disable-dev-shm-usage",
                     "--no-first-run",
                     "--disable-background-networking",
+                    "--disable-component-update",
+                    "--disable-quic",
+                    "--disable-sync",
                     "--remote-debugging-pipe",
                     f"--user-data-dir={self.profile}",
                     "about:blank",
@@ -64,14 +69,22 @@ class Browser:
     def open(self, url):
         """A new tab with this page, loaded."""
         target = self.call("Target.createTarget", {"url": "about:blank"})["targetId"]
+        self.tabs.append(target)
         session = self.call("Target.attachToTarget", {"targetId": target, "flatten": True})
         page = Page(self, session["sessionId"])
+        page.call("Runtime.enable")
+        page.call("Log.enable")
         page.call("Page.navigate", {"url": url})
         page.wait("document.readyState === 'complete' && location.href !== 'about:blank'", url, 30)
         return page
 
+    def close_tabs(self):
+        while self.tabs:
+            self.call("Target.closeTarget", {"targetId": self.tabs.pop()})
+        self.faults.clear()
+
     def call(self, method, parameters=None, session=None, timeout=30):
-        """The result of one command. What the browser tells unasked is dropped."""
+        """The result of one command."""
         number, self.next_id = self.next_id, self.next_id + 1
         message = {"id": number, "method": method, "params": parameters or {}}
         if session:
@@ -83,6 +96,9 @@ class Browser:
             if answer.get("id") == number:
                 assert "error" not in answer, f"{method}: {answer['error']}"
                 return answer["result"]
+            is_blocked = answer.get("params", {}).get("entry", {}).get("source") == "security"
+            if is_blocked or answer.get("method") == "Runtime.exceptionThrown":
+                self.faults.append(answer["params"])
 
     def _read(self, deadline, what):
         while b"\0" not in self.received:

@@ -1,0 +1,117 @@
+// cluster.js - the view of the cluster: its nodes and load, and this node's workers and calls.
+
+import { Chart } from "./chart.js";
+import { badge, card, code, empty, html, table, tiles } from "./dom.js";
+import * as format from "./format.js";
+import { quantile, Reading } from "./metrics.js";
+import { live } from "./view.js";
+
+/**
+ * @typedef {"lag" | "data_bytes" | "memory_bytes" | "reads_per_second" | "writes_per_second" |
+ *   "read_p99_us" | "write_p99_us"} Measure
+ * @typedef {{id: string, http_address: string, role: string, state: string, version: string | null}
+ *   & Record<Measure, number | null>} Member
+ * @typedef {{leader: string, term: number, level: number, members: Member[],
+ *   node: {id: string, commit_index: number}}} Cluster
+ */
+
+const POLL_MS = 1000;
+const CALLS_SPAN_MS = 10000;
+
+/** @param {Member} member */
+const isUp = ({ state }) => state !== "unreachable";
+
+/** @param {Cluster} cluster @param {Reading} reading */
+function summary({ leader, term, level, members, node }, reading) {
+  return tiles({
+    "Nodes up": `${members.filter(isUp).length} of ${members.length}`,
+    "Leader": leader || "none",
+    "Term": format.count(term),
+    "Commit index": format.count(node.commit_index),
+    "Level": format.count(level),
+    [`Free disk, ${node.id}`]: format.bytes(reading.value("disk_free_bytes")),
+  });
+}
+
+/** @param {Member} member */
+function stateBadge(member) {
+  if (!isUp(member)) return badge(member.state, "bad");
+  if (member.role !== "voter") return badge(member.role, "info");
+  return badge(member.state, member.state === "leader" ? "info" : "good");
+}
+
+/** @param {Member[]} members */
+function nodesTable(members) {
+  return table(members, [
+    ["Node", ({ id }) => id],
+    ["State", stateBadge],
+    ["Address", ({ http_address }) => http_address || format.NONE],
+    ["Version", ({ version }) => version ?? format.NONE],
+    ["Lag", ({ lag }) => format.count(lag), "number"],
+    ["Reads/s", ({ reads_per_second }) => format.count(reads_per_second), "number"],
+    ["Read p99", ({ read_p99_us }) => format.microseconds(read_p99_us), "number"],
+    ["Writes/s", ({ writes_per_second }) => format.count(writes_per_second), "number"],
+    ["Write p99", ({ write_p99_us }) => format.microseconds(write_p99_us), "number"],
+    ["Data", ({ data_bytes }) => format.bytes(data_bytes), "number"],
+    ["Memory", ({ memory_bytes }) => format.bytes(memory_bytes), "number"],
+  ]);
+}
+
+/** @param {Reading} reading */
+function workersTable(reading) {
+  /** @param {string} metric @param {string} name */
+  const of = (metric, name) =>
+    reading.value(`${metric}{worker="${name}"}`) ?? reading.value(`${metric}{process="${name}"}`);
+  return table(reading.all("process_restarts_total").map(({ labels }) => labels.process), [
+    ["Worker", (name) => name],
+    ["Applied", (name) => format.count(of("worker_applied_index", name)), "number"],
+    ["Lag", (name) => format.count(of("worker_lag_entries", name)), "number"],
+    ["Data", (name) => format.bytes(of("map_bytes", name)), "number"],
+    ["Memory", (name) => format.bytes(of("process_memory_bytes", name)), "number"],
+    ["Restarts", (name) => format.count(of("process_restarts_total", name)), "number"],
+  ]);
+}
+
+/** @param {import("./metrics.js").Call[]} calls */
+function callsTable(calls) {
+  if (calls.length === 0) return empty("Measuring…");
+  return table(calls, [
+    ["Call", ({ name }) => code(name)],
+    ["All/s", ({ requests }) => format.rate(requests), "number"],
+    ["4xx/s", ({ refused }) => format.rate(refused), "number"],
+    ["5xx/s", ({ failed }) => (failed ? badge(format.rate(failed), "bad") : "0"), "number"],
+    ["p50 ≤", (call) => format.seconds(quantile(call, 0.5)), "number"],
+    ["p99 ≤", (call) => format.seconds(quantile(call, 0.99)), "number"],
+  ]);
+}
+
+/** @param {Member[]} members @param {Measure} name */
+const total = (members, name) => members.reduce((sum, member) => sum + (member[name] ?? 0), 0);
+
+/** @param {Member[]} members @param {Measure} name */
+const worst = (members, name) => Math.max(0, ...members.map((member) => member[name] ?? 0)) || null;
+
+/** @param {import("./view.js").Context} context */
+export function clusterView({ client, signal }) {
+  const requests = new Chart("Requests per second", format.count);
+  const latency = new Chart("Latency, worst p99", format.microseconds);
+  /** @type {Reading[]} */
+  let readings = [];
+  return live(signal, POLL_MS, async () => {
+    /** @type {Cluster} */
+    const cluster = await client.json("/admin/cluster");
+    const reading = new Reading(await (await client.get("/metrics")).text());
+    const { members, node } = cluster;
+    readings = [...readings.filter(({ at }) => at > reading.at - CALLS_SPAN_MS), reading];
+    return [
+      summary(cluster, reading),
+      html("div", { class: "pair" },
+        requests.draw(total(members, "reads_per_second"), total(members, "writes_per_second")),
+        latency.draw(worst(members, "read_p99_us"), worst(members, "write_p99_us"))),
+      card("Nodes", nodesTable(members)),
+      html("div", { class: "pair" },
+        card(`Workers of ${node.id}`, workersTable(reading)),
+        card(`Calls at ${node.id}`, callsTable(reading.callsSince(readings[0])))),
+    ];
+  });
+}

@@ -1,0 +1,100 @@
+// stream.js - follows /events/stream, and resumes where it was when the connection breaks.
+//
+// It uses fetch, because an EventSource could send the token only in its address.
+
+import { explain, Refusal } from "./client.js";
+import { sleep } from "./view.js";
+
+/** @typedef {"connecting" | "live" | "reconnecting" | "refused" | "paused"} State */
+
+/**
+ * @typedef {object} Listener
+ * @property {(text: string) => void} onFrame gets an event or a gap, as the server wrote it
+ * @property {(state: State, problem?: string) => void} onState
+ */
+
+/**
+ * Calls back with each complete block of Server-Sent Events, until the stream ends.
+ * @param {ReadableStream<Uint8Array>} body
+ * @param {(fields: Record<string, string>) => void} onBlock
+ */
+async function readBlocks(body, onBlock) {
+  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
+  /** @type {Record<string, string>} */
+  let fields = {};
+  let rest = "";
+  for (let piece = await reader.read(); !piece.done; piece = await reader.read()) {
+    const lines = piece.value.split("\n");
+    lines[0] = rest + lines[0];
+    rest = lines.pop() ?? "";
+    for (const line of lines) {
+      const colon = line.indexOf(": ");
+      if (colon > 0) fields[line.slice(0, colon)] = line.slice(colon + 2);
+      if (line !== "") continue;
+      onBlock(fields);
+      fields = {};
+    }
+  }
+}
+
+/** @param {unknown} error */
+const isFinal = (error) => error instanceof Refusal && error.status < 500 && error.status !== 429;
+
+export class Stream {
+  #client;
+  #topic;
+  #listener;
+  #retryMs = 1000;
+  /** @type {string | undefined} */
+  #position;
+  /** @type {AbortController | null} that of the current request; null while paused */
+  #control = null;
+
+  /**
+   * @param {import("./client.js").Client} client @param {string} topic @param {Listener} listener
+   */
+  constructor(client, topic, listener) {
+    this.#client = client;
+    this.#topic = topic;
+    this.#listener = listener;
+  }
+
+  get isPaused() {
+    return this.#control === null;
+  }
+
+  pause() {
+    this.#control?.abort();
+    this.#control = null;
+    this.#listener.onState("paused");
+  }
+
+  async resume() {
+    this.#listener.onState("connecting");
+    let control;
+    do {
+      control = this.#control = new AbortController();
+      const error = await this.#read(control).catch((thrown) => thrown);
+      if (control !== this.#control) return;
+      if (isFinal(error)) return this.#listener.onState("refused", explain(error));
+      this.#listener.onState("reconnecting");
+      await sleep(this.#retryMs);
+    } while (control === this.#control);
+  }
+
+  /** @param {AbortController} control */
+  async #read(control) {
+    const query = { topic: this.#topic, after: this.#position };
+    const { body } = await this.#client.get("/events/stream", query, { control });
+    if (!body) return;
+    await readBlocks(body, ({ id, data, retry }) => {
+      if (control !== this.#control) return;
+      if (retry) this.#retryMs = Number(retry);
+      if (data) this.#listener.onFrame(data);
+      // A busy node answers 200, too, but sends no id.
+      if (!id) return;
+      this.#position = id;
+      this.#listener.onState("live");
+    });
+  }
+}
