@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 
+#define WINDOW_JITTER_PART 4 /* long round trips differ by this part without any queue */
 #define WINDOW_FORGET_NS (10 * NS_PER_S) /* the quickest answer counts for this long */
 
 void window_init(struct window *window, size_t least, size_t most, uint64_t slow_ns)
@@ -35,7 +36,9 @@ void window_on_outcome(struct window *window, const struct window_piece *piece, 
         window->quickest_ns = taken_ns;
         window->quickest_since_ns = now_ns;
     }
-    if (taken_ns <= window->quickest_ns + window->slow_ns) {
+    uint64_t jitter_ns = window->quickest_ns / WINDOW_JITTER_PART;
+    if (taken_ns <=
+        window->quickest_ns + (jitter_ns > window->slow_ns ? jitter_ns : window->slow_ns)) {
         window->bytes += piece->bytes / 2;
     } else if (piece->sent_ns >= window->narrowed_ns) {
         window->bytes /= 2;
