@@ -1,6 +1,7 @@
 """Blobs on one node (docs/blobs.md)."""
 
 import os
+import shutil
 import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -217,6 +218,17 @@ def test_a_deleted_tenant_leaves_nothing(cluster, node):
     expect(root.delete_key(token), 200)
     expect(upload.finish(), 401)
     wait_stored(node, 1, 1, 0)
+
+
+def test_a_snapshot_waits_for_the_end_of_an_upload(make_cluster):
+    node = make_cluster(raft={"snapshotLogSize": "1MiB"}).start().nodes[0]
+    index = expect(node.root().blob("PUT", "k", LARGE), 200).index
+    [made] = until(lambda: node.log.find("snapshot_made"), "a snapshot is made", 30, 0.1)
+    assert int(made.fields["index"]) >= index
+    assert node.stop() == 0
+    shutil.rmtree(os.path.join(node.data, "values"))
+    node.start()
+    assert node.root().blob("GET", "k").body == LARGE
 
 
 def test_a_blob_that_does_not_fit_the_disk(make_cluster, request):
