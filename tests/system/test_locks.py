@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import signal
 import socket
 import statistics
 import time
@@ -106,12 +107,16 @@ def test_a_client_that_leaves_leaves_the_line(api, clients, pool):
     expect(waiting.result(), 200)
 
 
-def test_a_client_that_does_not_wait_for_its_lock_gives_it_back(api, clients):
+def test_a_client_that_does_not_wait_for_its_lock_gives_it_back(shared, api, clients):
     body = json.dumps({"key": "l", "ttl": 3600})
     for client in clients(10):
         headers = {"Authorization": f"Bearer {client.token}"}
-        client.connection.request("POST", f"{BASE}/lock/acquire", body, headers)
-        client.close()
+        shared.signal_worker("storage", signal.SIGSTOP)  # or the answer could precede the close
+        try:
+            client.connection.request("POST", f"{BASE}/lock/acquire", body, headers)
+            client.close()
+        finally:
+            shared.signal_worker("storage", signal.SIGCONT)
         fence = expect(api.acquire("l", wait=30), 200).json["fence"]
         expect(api.release("l", fence), 200)
 
