@@ -202,3 +202,15 @@ def test_a_body_that_is_refused_at_once_counts_too(cluster, node):
         client.send(b"POST /db/api/v1/set HTTP/1.1\r\nContent-Length: 999999999\r\n\r\n")
         assert client.answer().status == 413
     assert metrics.read(node.root()).get("http_requests_total", route="other", status="413") == 1
+
+
+def test_pops_count_as_writes_per_second(node):
+    root = node.root()
+
+    def are_counted():
+        for _ in range(10):
+            assert root.pop("absent").status == 404
+        return root.get_path("/admin/cluster").json["members"][0]["writes_per_second"] > 0
+
+    until(are_counted, "the rate of writes", pause=0.1)
+    root.close()

@@ -109,10 +109,8 @@ static void request_let_page_retry(struct request *request)
 /* For the rates and latencies that operators see at a glance: only what clients do with data. */
 static void request_count_recent(const struct request *request, uint64_t now_ns)
 {
-    enum route_right right = request->route->right;
-    bool is_write =
-        right == ROUTE_MAY_WRITE || right == ROUTE_MAY_PUBLISH || right == ROUTE_BY_CALL;
-    bool is_read = right == ROUTE_MAY_READ && request->route->kind == ROUTE_READ;
+    bool is_write = request_writes_data(request->route);
+    bool is_read = request->route->right == ROUTE_MAY_READ && request->route->kind == ROUTE_READ;
     if ((is_write || is_read) && !request->may_wait)
         metrics_count_recent(is_write ? RECENT_WRITES : RECENT_READS, now_ns,
                              now_ns - request->began_ns);

@@ -12,9 +12,7 @@
 /* Admin calls, PUT and DELETE take no key, and ignore the header like any other. */
 static bool request_may_have_key(const struct route *route)
 {
-    return route->kind == ROUTE_WRITE && !route->has_key_in_path && !route->streams_body &&
-           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_TAKE ||
-            route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
+    return request_writes_data(route) && !route->has_key_in_path && !route->streams_body;
 }
 
 static bool request_key_is_valid(struct slice key)

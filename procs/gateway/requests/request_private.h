@@ -16,6 +16,13 @@
 
 #include "procs/gateway/requests/request.h"
 
+static inline bool request_writes_data(const struct route *route)
+{
+    return route->kind == ROUTE_WRITE &&
+           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_TAKE ||
+            route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
+}
+
 /* request.c */
 void request_set_deadline(struct request *request);
 void request_run(struct request *request); /* the steps, also again after a wait */
