@@ -120,6 +120,16 @@ def test_purge_ends_the_subscribers_of_one_token_at_all_gateways(make_cluster, p
             subscriber.close()
 
 
+@pytest.mark.parametrize("path", ["/events/purge", "/events/shake"])
+def test_a_visitor_cannot_disconnect_others_who_share_its_key(shared, tenant, path):
+    page = tenant.key(rights=["read", "publish", "subscribe"])
+    with Subscriber(shared, page.token, "t") as other:
+        assert "'write'" in expect(page.call("POST", path), 403, "FORBIDDEN").json["message"]
+        tenant.owner.publish("t", 1)
+        other.wait(1)
+    expect(tenant.key(rights=["write"], prefix="in/").call("POST", path), 200)
+
+
 def test_purge_says_when_the_events_worker_does_not_answer(make_cluster):
     node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
     node.signal_worker("events", signal.SIGSTOP)

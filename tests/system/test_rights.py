@@ -40,7 +40,8 @@ def routes():
 
 
 ROUTES = sorted(set(routes()))
-OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS]
+NAMELESS = ("/events/purge", "/events/shake")  # they take no key or topic
+OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS and route[1] not in NAMELESS]
 
 
 def is_list(path):

@@ -220,9 +220,9 @@ const struct route routes_table[] = {
      .write = call_go_entity_by_alias},
     {"/admin/insight/entities", ROOT_WRITES, SYSTEM, FINDS(call_go_find_entities),
      .write = call_go_entities},
-    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
+    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .answer = call_go_purge,
      .asked = call_go_purged},
-    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_ANY_TOKEN, EVENTS, .answer = call_go_purge,
+    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .answer = call_go_purge,
      .asked = call_go_purged},
 
     {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .answer = call_system_healthz,
