@@ -129,6 +129,7 @@ static void gateway_on_writes_timer(void *arg)
 {
     struct gateway *gateway = arg;
     inflight_tick(gateway->shared.inflight);
+    request_revocations_tick(&gateway->shared);
     if (inflight_wants_renewal(gateway->shared.inflight))
         gateway_renew_session(gateway);
 }
@@ -185,6 +186,7 @@ static void gateway_end_turn(struct gateway *gateway)
     timer_set_by(&gateway->writes_timer, inflight_wants_renewal(gateway->shared.inflight)
                                              ? 0
                                              : inflight_due_ns(gateway->shared.inflight));
+    timer_set_by(&gateway->writes_timer, request_revocations_due_ns(&gateway->shared));
     timer_set_by(&gateway->uploads_timer, uploads_due_ns(gateway->shared.uploads));
     timer_set_by(&gateway->uploads_timer, blob_uploads_due_ns(gateway->shared.blob_uploads));
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
@@ -335,6 +337,7 @@ static void gateway_open_tables(struct gateway *gateway)
     gateway->shared.blob_uploads = blob_uploads_new(gateway->shared.inflight, &writes);
     for (pops.kind = 0; pops.kind < POPS_KINDS; pops.kind++)
         gateway->shared.pops[pops.kind] = pops_new(&pops);
+    TAILQ_INIT(&gateway->shared.revocations);
     gateway->shared.key_uses.inflight = gateway->shared.inflight;
     gateway->shared.returns.inflight = gateway->shared.inflight;
     gateway->shared.returns.patience_ms = gateway->process.config.limits.request_timeout_ms;

@@ -2,13 +2,12 @@
 
 import json
 import signal
-import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 
 import pytest
 
-from harness.client import expect
+from harness.client import BASE, expect
 from harness.shell import Shell, scripts
 from harness.subscriber import Subscriber
 from harness.tenants import Tenant
@@ -112,25 +111,39 @@ def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
     until(lambda: len(tenant.rows()) == 1, "only the owner is left")
 
 
-def test_a_node_that_is_behind_stops_trusting_its_keys(make_cluster):
+@pytest.mark.parametrize("kind", ["key", "alias"])
+def test_a_node_that_is_behind_takes_no_write_after_a_revocation(make_cluster, kind):
     cluster = make_cluster(3, limits={"requestTimeout": "1s"}).start()
     cluster.wait_voters()
     leader = cluster.wait_leader()
     follower = cluster.followers(leader)[0]
     with Tenant(leader) as tenant:
-        client = tenant.key(follower)
+        if kind == "key":
+            client = tenant.key(follower)
+        else:
+            client = tenant.use(tenant.owner.get_path("/alias/set"), "alias", follower)
         expect(client.cache_set("k", "v"), 200)
         follower.signal_worker("storage", signal.SIGSTOP)
         try:
-            expect(tenant.root.revoke_key(client.token), 200)
-            trusted_until = time.monotonic() + 1
-            until(lambda: time.monotonic() > trusted_until, "the second is over")
+            if kind == "key":
+                expect(tenant.root.revoke_key(client.token), 200)
+            else:
+                expect(tenant.owner.post("/alias/delete", {"alias": client.id}), 200)
             assert client.cache_set("k", "late").status in (401, 503)
         finally:
             follower.signal_worker("storage", signal.SIGCONT)
         until(lambda: client.cache_set("k", "late").status == 401, "the node has caught up")
         assert tenant.owner.cache_get("k").data == "v"
     cluster.wait_equal()
+
+
+def test_a_client_need_not_wait_for_the_answer_to_its_revocation(tenant):
+    first, second, root = tenant.key(), tenant.key(), tenant.root
+    body, headers = json.dumps({"id": first.id}), {"Authorization": root.token}
+    root.connection.request("POST", f"{BASE}/admin/api/revoke", body, headers)
+    until(lambda: first.ping().status == 401, "the key has ended")
+    root.close()
+    expect(root.revoke_key(second.token), 200)
 
 
 def test_a_deadline_survives_a_restart(node):

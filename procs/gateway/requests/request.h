@@ -78,6 +78,9 @@ struct request {
     size_t decoded_bytes;  /* from base64, in this step (encoding.h) */
     uint32_t values_level; /* that the cluster needs for the values of this write; 0: any */
 
+    TAILQ_ENTRY(request) revocation; /* in shared->revocations, ... */
+    uint64_t revoked_ns;             /* ... until this time; 0: it is not in that list */
+
     struct reply reply;
     struct long_answer *long_answer; /* the values that the reply leaves out; NULL: none */
 
@@ -103,6 +106,10 @@ bool request_token_has_ended(struct request *request);
 /* arg: a request that waits. */
 bool request_client_has_left(void *arg);
 bool request_key_has_ended(void *arg); /* it was deleted or revoked, or has expired */
+
+/* Sends the answers to revocations that hold on every node by now. */
+void request_revocations_tick(struct request_shared *shared);
+uint64_t request_revocations_due_ns(const struct request_shared *shared); /* or UINT64_MAX */
 
 /* ---- for transactions ---- */
 

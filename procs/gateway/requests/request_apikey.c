@@ -4,7 +4,8 @@
 #include "procs/gateway/requests/request_private.h"
 #include "shm/volatile.h"
 
-#define REQUEST_KEYS_TRUST_NS (1 * NS_PER_S)
+#define REQUEST_KEYS_TRUST_NS (250 * NS_PER_MS)
+#define REQUEST_KEYS_DRIFT_NS (REQUEST_KEYS_TRUST_NS / 10) /* between the clocks of two nodes */
 
 static bool request_has_apikey(const struct request *request)
 {
@@ -14,8 +15,8 @@ static bool request_has_apikey(const struct request *request)
 /* ---- keys that end --------------------------------------------------------------------------- */
 
 /* No worker refuses the writes of a revoked key, because its scope lives on. So a node that has
- * fallen behind must not trust its map for long. One linearizable read in a second proves that it
- * has not, and all other writes save that round trip. */
+ * fallen behind must not trust its map for long. A linearizable read proves that it has not, and
+ * the writes that follow soon after it save that round trip. */
 bool request_needs_fresh_maps(const struct request *request)
 {
     const struct request_shared *shared = request->shared;
@@ -24,6 +25,35 @@ bool request_needs_fresh_maps(const struct request *request)
     return request_checks_dead(request) ||
            (request->began_ns > shared->keys_fresh_ns + REQUEST_KEYS_TRUST_NS &&
             board_level(shared->board) >= command_level(COMMAND_APIKEY_REVOKE));
+}
+
+void request_await_revocation(struct request *request)
+{
+    request->revoked_ns = clock_boot_ns() + REQUEST_KEYS_TRUST_NS + REQUEST_KEYS_DRIFT_NS;
+    TAILQ_INSERT_TAIL(&request->shared->revocations, request, revocation);
+}
+
+void request_leave_revocations(struct request *request)
+{
+    if (request->revoked_ns != 0)
+        TAILQ_REMOVE(&request->shared->revocations, request, revocation);
+    request->revoked_ns = 0;
+}
+
+uint64_t request_revocations_due_ns(const struct request_shared *shared)
+{
+    const struct request *first = TAILQ_FIRST(&shared->revocations);
+    return first != NULL ? first->revoked_ns : UINT64_MAX;
+}
+
+void request_revocations_tick(struct request_shared *shared)
+{
+    const uint64_t now_ns = clock_boot_ns();
+    struct request *first;
+    while ((first = TAILQ_FIRST(&shared->revocations)) != NULL && first->revoked_ns <= now_ns) {
+        request_leave_revocations(first);
+        request_send(first);
+    }
 }
 
 void request_follow_key(struct request *request)

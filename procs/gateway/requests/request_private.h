@@ -48,6 +48,9 @@ bool request_needs_fresh_maps(const struct request *request); /* a stale read wa
 bool request_checks_dead(const struct request *request);      /* it will read the map of cacheq */
 void request_note_key(struct request *request);               /* after the reads have succeeded */
 void request_follow_key(struct request *request); /* after request_hold, for a long wait */
+/* Sends the answer that was built once no gateway trusts what it has read until now. */
+void request_await_revocation(struct request *request);
+void request_leave_revocations(struct request *request); /* if it is among them */
 
 /* request_wait.c */
 /* The answer comes later. If the client leaves before, the request leaves the tables. */

@@ -87,7 +87,10 @@ static void request_on_outcome(void *arg, const struct inflight_outcome *outcome
         request_show_outcome(request, &first);
         request->reply.is_replay = is_replay;
     }
-    request_send(request);
+    if (request->route->revokes) /* also after a 404: another request may just have done it */
+        request_await_revocation(request);
+    else
+        request_send(request);
 }
 
 /* If the worker of this node has no room, only the other nodes would apply the write, and this

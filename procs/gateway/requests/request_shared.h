@@ -5,6 +5,8 @@
 #ifndef INSI_GATEWAY_REQUEST_SHARED_H
 #define INSI_GATEWAY_REQUEST_SHARED_H
 
+#include <sys/queue.h>
+
 #include "procs/gateway/requests/asks.h"
 #include "procs/gateway/requests/auth.h"
 #include "procs/gateway/requests/read.h"
@@ -34,6 +36,7 @@ struct request_shared {
     struct auth auth;
     uint64_t keys_fresh_ns;              /* the map shows all that was revoked before this time */
     struct subscriber_keys waiting_keys; /* of long polls and waiters (audiences.h) */
+    TAILQ_HEAD(, request) revocations;   /* whose answers wait, oldest first */
     struct key_uses key_uses;
     struct reads *reads[PROC_WORKER_COUNT]; /* of each worker's map, by PROC_WORKER_SLOT */
     struct inflight *inflight;              /* all writes except pops that wait */

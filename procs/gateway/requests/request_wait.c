@@ -31,6 +31,7 @@ static void request_on_gone(void *memory)
         pop_leave(request->pop);
     if (request->subscriber != NULL)
         subscriber_leave(request->subscriber);
+    request_leave_revocations(request);
     subscriber_key_release(&request->shared->waiting_keys, &request->followed_key);
     ask_end(request_asks(request->shared, request->ask.kind), &request->ask);
     step_end(&request->shared->steps, &request->step);

@@ -53,6 +53,7 @@ struct route {
     bool of_both;         /* look() reads both maps, to show that both can be read now */
     bool of_all;          /* look() reads the map of each worker in turn, until it answers */
     bool looks_first;     /* look() reads storage's map before each step of write() */
+    bool revokes;         /* the answer waits until no gateway trusts the key any more */
     bool needs_time;      /* a read that compares deadlines */
     bool is_stream;       /* answers with Server-Sent Events, see request_is_for_stream */
     bool pages_as_go;     /* a list ignores a limit of 0, and a '*' at the end of its prefix */
