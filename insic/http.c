@@ -246,8 +246,10 @@ static CURLcode follow_perform(struct follow *follow)
 static int follow_result(const struct follow *follow, int error)
 {
     struct http_answer *answer = follow->answer;
-    if (follow->error)
+    if (follow->error) {
+        answer->status = 0; /* libcurl has seen no fault, but the response is not complete */
         return follow->error;
+    }
     if (follow->has_begun && !error)
         snprintf(answer->problem, sizeof(answer->problem), "the server ended the stream");
     return follow->has_begun && !error ? E_PEER_DOWN : error;

@@ -7,7 +7,7 @@ import stat
 
 import pytest
 
-from fake_server import Answer, FakeServer
+from fake_server import HOLD, Answer, FakeServer
 from test_insic_usage import on_a_terminal
 
 CONTENT = os.urandom(3 << 20)
@@ -61,10 +61,12 @@ def test_a_named_pipe_is_not_replaced(blob, tmp_path):
         assert stat.S_ISFIFO(os.stat(tmp_path / "pipe").st_mode) and pipe.read(9) == b"bytes"
 
 
-def test_an_incomplete_download_never_has_the_name(insic, tmp_path):
+@pytest.mark.parametrize("file", ["out", "-"])
+@pytest.mark.parametrize("how", [{"body": CONTENT, "cut": True}, {"pieces": (b"a part", HOLD)}])
+def test_an_incomplete_download_never_has_the_name(insic, tmp_path, how, file):
     insic.write("out", "the old one")
-    with FakeServer(Answer(body=CONTENT, headers={"Content-Type": "a/b"}, cut=True)) as server:
-        run = insic.at(server, "blob", "get", "k", "out")
+    with FakeServer(Answer(headers={"Content-Type": "a/b"}, **how)) as server:
+        run = insic.at(server, "--timeout", "1s", "blob", "get", "k", file)
     assert run.status == 1 and "stopped sending before the end" in run.error
     assert os.listdir(tmp_path) == ["out"] and (tmp_path / "out").read_text() == "the old one"
 
