@@ -314,7 +314,8 @@ static void client_try_upload(struct client *client, struct http_request *reques
 
 static bool client_can_send_again(const struct http_upload *upload)
 {
-    return !upload || (!upload->error && (upload->length >= 0 || upload->taken == 0));
+    return !upload ||
+           (!upload->error && (upload->length >= 0 || (size_t)upload->taken <= upload->ahead.len));
 }
 
 /* Each server gets an equal share of the remaining time. A write that cannot be repeated, or is

@@ -15,6 +15,7 @@
 
 #define BLOB_PATH "/blobs/"
 #define BLOB_URL_BYTES_MAX (1u << 20)
+#define BLOB_AHEAD_BYTES (4u << 20) /* enough to earn the longest pause that a node allows */
 
 /* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
 static const char *blob_encode_key(struct buf *out, const char *key)
@@ -23,6 +24,22 @@ static const char *blob_encode_key(struct buf *out, const char *key)
     url_encode(out, key);
     CHECK(buf_append_byte(out, '\0') == 0);
     return (const char *)out->data;
+}
+
+/* A node gives up an upload that starts slowly, and the writer of a pipe may take its time. */
+static int blob_read_ahead(struct http_upload *upload)
+{
+    struct buf *ahead = &upload->ahead;
+    while (upload->length < 0 && ahead->len < ahead->max) {
+        size_t room = ahead->max - ahead->len;
+        ssize_t got = read(upload->fd, buf_reserve(ahead, room), room);
+        if (got < 0)
+            return print_file_error("read", upload->name);
+        ahead->len += (size_t)got;
+        if (got == 0)
+            upload->length = (int64_t)ahead->len;
+    }
+    return 0;
 }
 
 /* Only a file with blocks of its own has a size to rely on: those of /proc and /sys have none. */
@@ -64,8 +81,11 @@ int command_blob_put(struct client *client, struct arguments *arguments)
                                  .length = -1};
     if (upload.fd < 0)
         return print_file_error("read", file);
+    buf_init(&upload.ahead, BLOB_AHEAD_BYTES);
     int error = blob_measure(&upload);
+    error = error ? error : blob_read_ahead(&upload);
     error = error ? error : blob_send(client, arguments->list[0], &upload);
+    buf_fini(&upload.ahead);
     if (!is_stdin)
         close(upload.fd);
     return error;

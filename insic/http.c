@@ -299,15 +299,23 @@ static void http_set_body(struct insic_http *http, const struct buf *body)
     HTTP_SET(http, CURLOPT_READDATA, &http->rest);
 }
 
+static ssize_t http_read_upload(const struct http_upload *upload, char *out, size_t len)
+{
+    struct slice ahead = buf_slice(&upload->ahead);
+    slice_cut(&ahead, (size_t)upload->taken);
+    if (ahead.len > 0)
+        return (ssize_t)http_on_send(out, 1, len, &ahead);
+    if (upload->length < 0)
+        return read(upload->fd, out, len);
+    size_t left = (size_t)(upload->length - upload->taken);
+    return left > 0 ? pread(upload->fd, out, len < left ? len : left, upload->taken) : 0;
+}
+
 static size_t http_on_upload(char *out, size_t size, size_t count, void *arg)
 {
     struct http_upload *upload = arg;
-    size_t len = size * count;
     bool has_length = upload->length >= 0;
-    if (has_length && len > (uint64_t)(upload->length - upload->taken))
-        len = (size_t)(upload->length - upload->taken);
-    ssize_t got =
-        has_length ? pread(upload->fd, out, len, upload->taken) : read(upload->fd, out, len);
+    ssize_t got = http_read_upload(upload, out, size * count);
     if (got < 0 || (got == 0 && upload->taken < upload->length)) {
         upload->error = got < 0 ? errno : ENODATA; /* the file has shrunk */
         return CURL_READFUNC_ABORT;

@@ -31,7 +31,8 @@ struct http_upload { /* the body of a PUT, which is read while it is sent */
     int fd;
     const char *name; /* for messages */
     const char *type; /* NULL: none */
-    int64_t length;   /* -1: not known; such a body can be read only once */
+    struct buf ahead; /* its first bytes, if they were read from fd before the request */
+    int64_t length;   /* -1: not known; then fd can be read only once */
     int64_t taken;    /* by the last request */
     bool has_ended;   /* that request has taken all of it */
     int error;        /* errno of a failed read */

@@ -7,7 +7,7 @@ import stat
 
 import pytest
 
-from fake_server import HOLD, Answer, FakeServer
+from fake_server import HOLD, NO_LEADER, Answer, FakeServer, three
 from test_insic_usage import on_a_terminal
 
 CONTENT = os.urandom(3 << 20)
@@ -35,12 +35,21 @@ def test_a_file_comes_back(blob, tmp_path, key):
     assert sorted(os.listdir(tmp_path)) == ["in", "out"]
 
 
-@pytest.mark.parametrize("size", [0, len(CONTENT)])
+@pytest.mark.parametrize("size", [0, 1, 4 << 20, 5 << 20])
 def test_pipes_and_json(insic, flags, blob, size):
-    run = insic(*flags, "-o", "json", "blob", "put", "k", "-", stdin=CONTENT[:size])
+    content = os.urandom(size)
+    run = insic(*flags, "-o", "json", "blob", "put", "k", "-", stdin=content)
     assert json.loads(run.out)["index"] > 0
-    assert blob("get", "k").out == CONTENT[:size]
+    assert blob("get", "k").out == content
     assert json.loads(insic(*flags, "-o", "json", "blob", "get", "k", "f").out) == {"bytes": size}
+
+
+def test_a_pipe_is_read_before_a_node_has_to_wait_for_it(insic):
+    with three(insic, [NO_LEADER], [Answer()], []) as servers:
+        assert insic("--root", "blob", "put", "k", "-", stdin=CONTENT).text == "OK\n"
+    for server in servers[:2]:
+        assert server.last.headers["content-length"] == str(len(CONTENT))
+        assert server.last.body == CONTENT
 
 
 def test_errors_name_their_cause(blob, tmp_path):
