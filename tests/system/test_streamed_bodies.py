@@ -2,16 +2,19 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
-from harness import http2
+from harness import binaries, http2
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.raw import Raw, request
+from harness.wait import until
 
 CHUNKED, EXPECT = "Transfer-Encoding: chunked", "Expect: 100-continue"
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -122,6 +125,12 @@ def secure(make_cluster, tmp_path):
     return cluster.start().nodes[0], cluster.create_key("tenant")
 
 
+def curl_command(node, token, version, path, *arguments):
+    command = ["curl", "-sS", "--noproxy", "*", f"--http{version}", "--expect100-timeout", "60"]
+    command += ["--cacert", node.settings.values["tls"]["ca"], "-H", f"Authorization: {token}"]
+    return [*command, *arguments, f"https://localhost:{node.http_port}{BASE}{path}"]
+
+
 @pytest.mark.parametrize("version", ["1.1", "2"])
 def test_curl_uploads_over_tls(secure, tmp_path, version):
     node, token = secure
@@ -129,9 +138,7 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
     file.write_bytes(LARGE)
 
     def curl(path, *arguments, key=token, stdin=LARGE):
-        command = ["curl", "-sS", "--noproxy", "*", f"--http{version}", "--expect100-timeout", "60"]
-        command += ["--cacert", node.settings.values["tls"]["ca"], "-H", f"Authorization: {key}"]
-        command += [*arguments, f"https://localhost:{node.http_port}{BASE}{path}"]
+        command = curl_command(node, key, version, path, *arguments)
         return json.loads(subprocess.check_output(command, input=stdin, timeout=30))
 
     assert "index" in curl("/blobs/a", "-T", file)
@@ -141,6 +148,25 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
     assert curl("/blobs/d", "-T", file, "-H", "If-Match: *")["error_type"] == "PRECONDITION_FAILED"
     assert curl("/blobs/a", "-T", "-", stdin=LARGE * 3)["error_type"] == "PAYLOAD_TOO_LARGE"
     assert [node.client(token).blob("GET", key).body for key in "abc"] == [LARGE] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["1.1", "2"])
+def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version):
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    status, sizes = Path(f"/proc/{node.worker('gateway').pid}/status"), []
+    (tmp_path / "file").write_bytes(LARGE)
+    command = curl_command(node, token, version, "/blobs/k", "-f", "-T", tmp_path / "file")
+    uploads = [subprocess.Popen(command, stdout=subprocess.DEVNULL) for _ in range(64)]
+
+    def measure():
+        sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10)
+        return all(upload.poll() is not None for upload in uploads)
+
+    until(measure, "the uploads end", 120, 0.02)
+    assert {upload.returncode for upload in uploads} == {0}
+    assert binaries.sanitized() or max(sizes) < 64
 
 
 def test_streams_of_one_connection_do_not_disturb_each_other(secure):

@@ -108,6 +108,14 @@ static void http1_inflow_on_continued(h2o_socket_t *socket, const char *error)
         http1_inflow_on_read(socket, error);
 }
 
+/* h2o reads all that the kernel has, and half a window may still be waiting then. A few uploads may
+ * exceed their windows in this way, because a small buffer slows a distant client down. */
+static int http1_inflow_unread_max(const struct http *http)
+{
+    bool are_few = http->inflow_room <= INFLOW_ROOM_BYTES / 8;
+    return are_few ? INFLOW_WINDOW_BYTES : INFLOW_WINDOW_BYTES / 2;
+}
+
 static void http1_inflow_begin(struct http1_inflow *body)
 {
     h2o_iovec_t line = h2o_iovec_init(H2O_STRLIT("HTTP/1.1 100 Continue\r\n\r\n"));
@@ -116,9 +124,8 @@ static void http1_inflow_begin(struct http1_inflow *body)
     http1_inflow_drain(body);
     if (body->super.is_complete)
         return;
-    /* h2o reads all that the kernel has, which can be many megabytes. */
     if (body->super.length > INFLOW_WINDOW_BYTES)
-        tcp_limit_unread(h2o_socket_get_fd(socket), INFLOW_WINDOW_BYTES);
+        tcp_limit_unread(h2o_socket_get_fd(socket), http1_inflow_unread_max(body->super.http));
     if (body->super.wants_continue)
         h2o_socket_write(socket, &line, 1, http1_inflow_on_continued);
 }
