@@ -137,11 +137,13 @@ static void give_commands(void (*add)(struct slice seed))
         COMMAND_LIST(X)
 #undef X
     };
+    static const uint8_t limits[COMMAND_LIMITS_BYTES];
     struct command command = {.key = slice_text("a key of 16 byte"), /* as KEYED needs it */
-                              .value = slice_text("a value as long as a SHA-256 sum"),
                               .expected = slice_text("old"),
                               .once = slice_text("a hash, 16 bytes"),
                               .fence = 4711,
+                              .conditions = 1,
+                              .content_type = slice_text("text/plain"),
                               .delta = -1234567,
                               .created_ms = 1800000000000,
                               .step = 1,
@@ -164,6 +166,9 @@ static void give_commands(void (*add)(struct slice seed))
     for (size_t i = 0; i < 2 * sizeof(operations) / sizeof(operations[0]); i++) {
         struct pack pack;
         command.operation = operations[i / 2];
+        command.value = command.operation == COMMAND_QUOTA_SET
+                            ? slice_of(limits, sizeof(limits))
+                            : slice_text("a value as long as a SHA-256 sum");
         memset(command.scope.id, i % 2 ? 's' : 0, SCOPE_BYTES);
         buf_clear(&bytes);
         pack_init(&pack, &bytes);
