@@ -197,8 +197,7 @@ static void gateway_end_turn(struct gateway *gateway)
         timer_set_by(&gateway->pops_timer, pops_due_ns(gateway->shared.pops[i]));
     timer_set_by(&gateway->polls_timer, polls_due_ns(gateway->shared.polls));
     audiences_end_turn(gateway);
-    if (gateway->shared.steps.count > 0)
-        timer_set_by(&gateway->steps_timer, 0);
+    timer_set_by(&gateway->steps_timer, steps_due_ns(&gateway->shared.steps));
     timers_arm(gateway->timers);
 }
 

@@ -119,7 +119,7 @@ static void download_on_proceed(h2o_generator_t *super, h2o_req_t *http)
     struct request *request = download->request;
     uint64_t patience_ms = request->shared->process->config.limits.request_timeout_ms;
     (void)http;
-    request->step = (struct step){.run = download_on_step, .arg = download};
+    request->step = (struct step){.run = download_on_step, .arg = download, .is_bulk = true};
     request->wait = (struct read_wait){.wake = download_on_wake,
                                        .arg = download,
                                        .deadline_ns = clock_boot_ns() + patience_ms * NS_PER_MS};
@@ -146,6 +146,7 @@ static void download_begin(struct request *request)
     download_add_header(http, "content-security-policy", "sandbox");
     download_add_header(http, "x-content-type-options", "nosniff");
     http_awaited(http, download->end - download->offset > HTTP_ONE_WRITE_BYTES);
+    request->step.is_bulk = true;
     request_count(request, request->reply.status, download->end - download->offset);
     h2o_start_response(http, &download->super);
     download_send(download);

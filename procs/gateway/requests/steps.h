@@ -7,6 +7,9 @@
  * ones. So all work in line advances at the same pace, also when the loop is busy, and other
  * requests wait for STEPS_TURN_NS at most.
  *
+ * Bulk work, such as a download, would keep a processor busy for seconds. While the gateway also
+ * answers other clients, its steps wait in a second line, which rests for STEPS_REST_NS after each.
+ *
  * Only the loop's thread uses this module. It knows no HTTP, and tests pass in their own time.
  */
 #ifndef INSI_GATEWAY_STEPS_H
@@ -19,21 +22,25 @@
 
 #define STEP_NS 250000ull /* how long a step may take; the step itself checks the clock */
 #define STEPS_TURN_NS 1000000ull
-#define STEPS_MAX 1024 /* in line; above that: E_BUSY */
+#define STEPS_REST_NS 500000ull
+#define STEPS_COMPANY_NS 20000000ull /* how long bulk work rests because of one other answer */
+#define STEPS_MAX 1024               /* in line; above that: E_BUSY */
 
 typedef void step_fn(void *arg);
 
 struct step {     /* embedded by its owner, zeroed before first use */
     step_fn *run; /* does one step; to do another one it calls step_begin again */
     void *arg;
+    bool is_bulk;
     /* of steps.c */
     TAILQ_ENTRY(step) line;
-    bool is_waiting;
+    bool is_waiting, rests;
 };
 
 struct steps {
-    TAILQ_HEAD(step_line, step) line;
-    unsigned count;
+    TAILQ_HEAD(step_line, step) line, resting;
+    unsigned count; /* of both lines */
+    uint64_t company_until_ns, rest_until_ns;
     uint64_t (*now_ns)(void);
     uint64_t rested_ns; /* when the last steps ended */
 };
@@ -44,6 +51,10 @@ void steps_init(struct steps *steps, uint64_t (*now_ns)(void));
 int step_begin(struct steps *steps, struct step *step);
 void step_end(struct steps *steps, struct step *step); /* may be called if it does not wait */
 
-void steps_run(struct steps *steps); /* once a turn while steps->count > 0 */
+/* The gateway has answered a request that is not bulk work. */
+void steps_note_company(struct steps *steps, uint64_t now_ns);
+
+void steps_run(struct steps *steps);              /* at most once a turn */
+uint64_t steps_due_ns(const struct steps *steps); /* when to run next; UINT64_MAX: never */
 
 #endif

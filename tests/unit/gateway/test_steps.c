@@ -97,3 +97,23 @@ Test(steps, the_line_is_bounded_but_whoever_is_in_it_stays)
     step_end(&steps, &all[7].step);
     cr_assert_eq(step_begin(&steps, &other.step), 0);
 }
+
+Test(steps, bulk_work_rests_only_while_other_clients_are_answered)
+{
+    struct work bulk, other;
+    begin(&bulk, 'b', 5);
+    bulk.step.is_bulk = true;
+    steps_note_company(&steps, now_ns);
+    steps_run(&steps);
+    steps_run(&steps);
+    cr_assert_eq(steps_due_ns(&steps), now_ns + STEPS_REST_NS);
+    begin(&other, 'o', 1);
+    cr_assert_eq(steps_due_ns(&steps), 0);
+    steps_run(&steps);
+    steps_run(&steps);
+    cr_assert_str_eq(order, "bbo");
+    now_ns += STEPS_COMPANY_NS;
+    steps_run(&steps);
+    cr_assert_str_eq(order, "bbobbb");
+    cr_assert_eq(steps_due_ns(&steps), UINT64_MAX);
+}
