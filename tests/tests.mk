@@ -154,7 +154,7 @@ $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
 	$(call say,BUILD,$(*F))
 	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
-	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= PREFIX= \
+	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS=-g0 PREFIX= \
 	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
 	$(Q)rm -rf $*/source
 test-upgrade: all $(RELEASE_BUILDS:%=%/bin/insid)
