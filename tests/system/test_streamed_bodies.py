@@ -5,7 +5,8 @@ import os
 import re
 import signal
 import subprocess
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -153,19 +154,26 @@ def test_curl_uploads_over_tls(secure, tmp_path, version):
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["1.1", "2"])
 def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version):
+    """The clients are not curl 7.88, which spins while the window of HTTP/2 is closed. 64 of those
+    would leave the node no processor."""
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     status, sizes = Path(f"/proc/{node.worker('gateway').pid}/status"), []
-    (tmp_path / "file").write_bytes(LARGE)
-    command = curl_command(node, token, version, "/blobs/k", "-f", "-T", tmp_path / "file")
-    uploads = [subprocess.Popen(command, stdout=subprocess.DEVNULL) for _ in range(64)]
+
+    def upload():
+        if version == "2":
+            return http2.put(node, token, "/blobs/k", LARGE)
+        with closing(node.client(token)) as client:
+            return client.blob("PUT", "k", LARGE).body
 
     def measure():
         sizes.append(int(re.search(r"RssAnon:\s+(\d+)", status.read_text())[1]) >> 10)
-        return all(upload.poll() is not None for upload in uploads)
+        return all(answer.done() for answer in answers)
 
-    until(measure, "the uploads end", 120, 0.02)
-    assert {upload.returncode for upload in uploads} == {0}
+    with ThreadPoolExecutor(64) as pool:
+        answers = [pool.submit(upload) for _ in range(64)]
+        until(measure, "the uploads end", 120, 0.02)
+    assert all("index" in json.loads(answer.result()) for answer in answers)
     assert binaries.sanitized() or max(sizes) < 64
 
 

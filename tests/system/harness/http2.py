@@ -2,11 +2,14 @@
 
 import socket
 import ssl
+import struct
 
 from .client import BASE
 
 DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8
-END_STREAM, END_HEADERS = 1, 4
+END_STREAM, END_HEADERS, ACK = 1, 4, 1
+INITIAL_WINDOW_SIZE = 4
+DEFAULT_WINDOW, FRAME_BYTES = 65535, 16384
 
 
 def frame(kind, flags, stream, payload=b""):
@@ -62,10 +65,40 @@ def _read(connection, size):
     return received
 
 
+def _next_frame(connection):
+    head = _read(connection, 9)
+    payload = _read(connection, int.from_bytes(head[:3], "big"))
+    return head[3], head[4], int.from_bytes(head[5:], "big"), payload
+
+
 def receive(connection, kind, stream):
     """The payload of the next such frame. Others are skipped."""
     while True:
-        head = _read(connection, 9)
-        payload = _read(connection, int.from_bytes(head[:3], "big"))
-        if (head[3], int.from_bytes(head[5:], "big")) == (kind, stream):
+        found, _, number, payload = _next_frame(connection)
+        if (found, number) == (kind, stream):
             return payload
+
+
+def put(node, token, path, body):
+    """Sends a body as fast as the windows allow, on a new connection. Returns the answer's body."""
+    initial, sent = DEFAULT_WINDOW, 0
+    windows = [DEFAULT_WINDOW, initial]  # of the connection, and of stream 1
+    with connect(node) as connection:
+        connection.settimeout(60)
+        headers = block("PUT", path, token, {"content-length": str(len(body))})
+        connection.sendall(frame(HEADERS, END_HEADERS, 1, headers))
+        while True:
+            while (size := min(*windows, FRAME_BYTES, len(body) - sent)) > 0:
+                flags = END_STREAM if sent + size == len(body) else 0
+                connection.sendall(frame(DATA, flags, 1, body[sent : sent + size]))
+                windows, sent = [window - size for window in windows], sent + size
+            kind, flags, stream, payload = _next_frame(connection)
+            if kind == DATA:
+                return payload
+            if kind == WINDOW_UPDATE:
+                windows[stream] += int.from_bytes(payload, "big")
+            elif kind == SETTINGS and flags != ACK:
+                settings = dict(struct.iter_unpack(">HI", payload))
+                windows[1] += settings.get(INITIAL_WINDOW_SIZE, initial) - initial
+                initial = settings.get(INITIAL_WINDOW_SIZE, initial)
+                connection.sendall(frame(SETTINGS, ACK, 0))
