@@ -8,7 +8,7 @@ import pytest
 
 from harness import binaries
 from harness.client import expect
-from harness.console import PHONE, Console
+from harness.console import PHONE, Console, Relay
 from harness.wait import until
 
 FILES = pathlib.Path(binaries.SOURCE, "procs/gateway/console")
@@ -26,6 +26,12 @@ def open_console(chromium):
 @pytest.fixture
 def console(open_console, shared):
     return open_console(shared)
+
+
+@pytest.fixture
+def relay(shared):
+    with Relay(shared) as made:
+        yield made
 
 
 @pytest.fixture
@@ -301,6 +307,25 @@ def test_events_that_were_dropped_during_a_pause_are_a_gap(open_console, make_cl
     console.click("Resume")
     console.wait_row(Topic="event 29")
     assert console.column("Topic")[-1] == "gap"
+
+
+def test_a_silent_connection_times_out(open_console, relay, api, token):
+    console = open_console(relay)
+    console.sign_in(token)
+    console.go("Events")
+    console.wait_text("live")
+    relay.stall = "/events/stream"
+    expect(api.publish("unheard", 1), 200)
+    until(lambda: relay.stalled, "the stream is silent")
+    relay.stall = None
+    console.expire_timeouts()
+    console.wait_column("Topic", ["unheard"])
+
+    relay.stall = "/limits"
+    console.go("Usage")
+    until(lambda: relay.stalled, "the body is held back")
+    console.expire_timeouts()
+    console.wait_text("does not answer", ".notice")
 
 
 # ---- the cluster

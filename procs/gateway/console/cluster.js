@@ -100,7 +100,7 @@ export function clusterView({ client, signal }) {
   return live(signal, POLL_MS, async () => {
     /** @type {Cluster} */
     const cluster = await client.json("/admin/cluster");
-    const reading = new Reading(await (await client.get("/metrics")).text());
+    const reading = new Reading(await client.get("/metrics", (response) => response.text()));
     const { members, node } = cluster;
     readings = [...readings.filter(({ at }) => at > reading.at - CALLS_SPAN_MS), reading];
     return [

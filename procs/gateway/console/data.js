@@ -82,20 +82,25 @@ export function queuesView(context) {
  * @param {Context["client"]} client @param {string} key
  * @returns {Promise<import("./value.js").Content>}
  */
-async function loadBlob(client, key) {
+function loadBlob(client, key) {
   const path = `/blobs/${encodeURIComponent(key)}`;
   const headers = { Range: `bytes=0-${SHOWN_BYTES - 1}` };
-  const response = await client.get(path, {}, { headers }).catch((error) => {
-    if (error instanceof Refusal && error.status === 416) return client.get(path); // It is empty.
+  /** @param {Response} response */
+  async function read(response) {
+    const head = new Uint8Array(await response.arrayBuffer());
+    return {
+      head,
+      size: Number(response.headers.get("Content-Range")?.split("/")[1] ?? head.length),
+      about: response.headers.get("Content-Type") ?? "no type",
+      whole,
+    };
+  }
+  const whole = () => client.get(path, (response) => response.blob());
+  return client.get(path, read, { headers }).catch((error) => {
+    const isEmpty = error instanceof Refusal && error.status === 416;
+    if (isEmpty) return client.get(path, read);
     throw error;
   });
-  const head = new Uint8Array(await response.arrayBuffer());
-  return {
-    head,
-    size: Number(response.headers.get("Content-Range")?.split("/")[1] ?? head.length),
-    about: response.headers.get("Content-Type") ?? "no type",
-    whole: async () => (await client.get(path)).blob(),
-  };
 }
 
 /** @param {Context} context */

@@ -13,12 +13,16 @@ import { sleep } from "./view.js";
  * @property {(state: State, problem?: string) => void} onState
  */
 
+// Above twice the default sessions.pingInterval. If that is set higher, a quiet stream resumes.
+const SILENCE_MS = 65000;
+
 /**
  * Calls back with each complete block of Server-Sent Events, until the stream ends.
- * @param {ReadableStream<Uint8Array>} body
+ * @param {Response} response
  * @param {(fields: Record<string, string>) => void} onBlock
  */
-async function readBlocks(body, onBlock) {
+async function readBlocks({ body }, onBlock) {
+  if (!body) return;
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   /** @type {Record<string, string>} */
   let fields = {};
@@ -83,18 +87,19 @@ export class Stream {
   }
 
   /** @param {AbortController} control */
-  async #read(control) {
-    const query = { topic: this.#topic, after: this.#position };
-    const { body } = await this.#client.get("/events/stream", query, { control });
-    if (!body) return;
-    await readBlocks(body, ({ id, data, retry }) => {
-      if (control !== this.#control) return;
+  async #read({ signal }) {
+    /** @param {Record<string, string>} fields */
+    const onBlock = ({ id, data, retry }) => {
+      if (signal.aborted) return;
       if (retry) this.#retryMs = Number(retry);
       if (data) this.#listener.onFrame(data);
       // A busy node answers 200, too, but sends no id.
       if (!id) return;
       this.#position = id;
       this.#listener.onState("live");
-    });
+    };
+    const query = { topic: this.#topic, after: this.#position };
+    const options = { query, signal, silenceMs: SILENCE_MS };
+    await this.#client.get("/events/stream", (response) => readBlocks(response, onBlock), options);
   }
 }

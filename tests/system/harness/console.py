@@ -1,19 +1,79 @@
 """The console in a tab of the browser, used as a person does: by typing and clicking."""
 
 import base64
+import contextlib
 import json
+import select
+import socket
+import socketserver
+import threading
 
 from .wait import Timeout, until
 
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
 DESK, PHONE = (1200, 800), (360, 740)
 
+# Keeps the page's timeouts of ten seconds or more, so that a test need not wait for them.
+KEEP_TIMEOUTS = """{
+    const [set, clear] = [setTimeout, clearTimeout];
+    window.timeouts = new Map();
+    window.setTimeout = (action, ms) => {
+        const id = set(action, ms);
+        if (ms >= 10000) timeouts.set(id, action);
+        return id;
+    };
+    window.clearTimeout = (id) => (timeouts.delete(id), clear(id));
+}"""
+
+
+class Relay(socketserver.ThreadingTCPServer):
+    """Stands between the browser and a node. If a request line contains `stall`, its connection
+    falls silent for good after the headers of the response. `stalled` has those that are open."""
+
+    daemon_threads = True
+
+    def __init__(self, node):
+        super().__init__(("127.0.0.1", 0), None)
+        self.node, self.settings, self.http_port = node, node.settings, self.server_address[1]
+        self.stall, self.stalled = None, set()
+        threading.Thread(target=self.serve_forever, args=[0.02]).start()
+
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+    def finish_request(self, request, client_address):
+        with socket.create_connection(("127.0.0.1", self.node.http_port)) as node:
+            with contextlib.suppress(ConnectionError):
+                self._relay(request, node)
+        self.stalled.discard(request)
+
+    def _relay(self, browser, node):
+        line = ""
+        while True:
+            source = select.select([browser, node], [], [])[0][0]
+            if not (data := source.recv(1 << 16)):
+                return
+            if source is browser:
+                line = data.split(b"\r\n")[0].decode()
+                node.sendall(data)
+            elif self.stall and self.stall in line:
+                if data.startswith(b"HTTP/"):
+                    browser.sendall(data[: data.index(b"\r\n\r\n") + 4])
+                self.stalled.add(browser)
+            elif browser not in self.stalled:
+                browser.sendall(data)
+
 
 class Console:
     def __init__(self, browser, node):
         self.page = browser.open(f"http://127.0.0.1:{node.http_port}/console")
         self.run = self.page.run
+        self.run(KEEP_TIMEOUTS)
         self.use_screen(DESK)
+
+    def expire_timeouts(self):
+        self.run("for (const [id, action] of [...timeouts]) clearTimeout(id), action()")
 
     def use_screen(self, size, scheme="light"):
         screen = {"width": size[0], "height": size[1], "deviceScaleFactor": 1}
