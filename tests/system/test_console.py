@@ -207,12 +207,13 @@ def test_large_and_binary_values(console, api, token, downloaded):
 
 def test_blobs_are_shown_in_part_and_saved_whole(console, api, token, downloaded):
     page = MARKUP.encode() * 50000
-    for path, content in (("page", page), ("a%2F..%2Fb%3F", b"odd name"), ("nothing", b"")):
+    blobs = {"page": page, "a%2F..%2F+%20b%3F": b"odd name", "%2E%2E": b"dots", "nothing": b""}
+    for path, content in blobs.items():
         expect(api.call("PUT", f"/blobs/{path}", content, {"Content-Type": "text/html"}), 200)
     console.sign_in(token)
     console.go("Blobs")
     console.wait_row(Key="page", Type="text/html", Size="2 MiB")
-    for key, shown in (("nothing", "0 bytes"), ("a/../b?", "odd name")):
+    for key, shown in (("nothing", "0 bytes"), ("a/../+ b?", "odd name"), ("..", "dots")):
         console.click(key)
         console.wait_text(shown, "dialog")
         console.click("Close")

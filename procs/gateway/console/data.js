@@ -83,7 +83,8 @@ export function queuesView(context) {
  * @returns {Promise<import("./value.js").Content>}
  */
 function loadBlob(client, key) {
-  const path = `/blobs/${encodeURIComponent(key)}`;
+  const path = "/blob/get"; // In /blobs/<key>, the browser would resolve the keys "." and "..".
+  const query = { key };
   const headers = { Range: `bytes=0-${SHOWN_BYTES - 1}` };
   /** @param {Response} response */
   async function read(response) {
@@ -95,10 +96,10 @@ function loadBlob(client, key) {
       whole,
     };
   }
-  const whole = () => client.get(path, (response) => response.blob());
-  return client.get(path, read, { headers }).catch((error) => {
+  const whole = () => client.get(path, (response) => response.blob(), { query });
+  return client.get(path, read, { query, headers }).catch((error) => {
     const isEmpty = error instanceof Refusal && error.status === 416;
-    if (isEmpty) return client.get(path, read);
+    if (isEmpty) return client.get(path, read, { query });
     throw error;
   });
 }
