@@ -223,6 +223,24 @@ def test_blobs_are_shown_in_part_and_saved_whole(console, api, token, downloaded
     assert downloaded("page") == page
 
 
+def test_a_download_can_be_cancelled_and_ends_with_its_dialog(open_console, relay, api, token):
+    expect(api.call("PUT", "/blobs/film", b"frames"), 200)
+    console = open_console(relay)
+    console.sign_in(token)
+    console.go("Blobs")
+    for ending in ("Cancel download", "Close", "Sign out"):
+        if not console.texts("dialog"):
+            console.click("film")
+        console.wait_text("frames", "dialog")
+        relay.stall = "film"
+        console.click("Download")
+        until(lambda: relay.stalled, "the download runs")
+        relay.stall = None
+        console.click(ending)
+        until(lambda: not relay.stalled, f"{ending} ends the download", 5)  # before its timeout
+        assert console.texts(".notice") == []
+
+
 def test_counters_are_exact_and_queues_are_live(console, api, token):
     expect(api.atomic_add("most", 2**63 - 1), 200)
     expect(api.queue_new("mail", lease=90, max_attempts=1, dead="failed"), 200)

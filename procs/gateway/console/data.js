@@ -26,7 +26,7 @@ function keysAndValues(context, noun, base) {
   }
   /** @type {Columns<{key: string, value: string, encoding?: string}>} */
   const columns = [
-    ["Key", ({ key }) => keyButton(key, load)],
+    ["Key", ({ key }) => keyButton(context, key, load)],
     ["Value", ({ value, encoding }) => preview(value, encoding), "wide"],
     ["Size", ({ value, encoding }) => format.bytes(decode(value, encoding).length), "number"],
   ];
@@ -62,11 +62,11 @@ export function queuesView(context) {
   function deadLetters({ dead, dead_length }) {
     if (!dead) return format.NONE;
     const length = badge(format.count(dead_length), dead_length ? "bad" : "good");
-    return html("span", {}, length, " in ", keyButton(dead, peek));
+    return html("span", {}, length, " in ", keyButton(context, dead, peek));
   }
   /** @type {Columns<Queue>} */
   const columns = [
-    ["Queue", ({ key }) => keyButton(key, peek)],
+    ["Queue", ({ key }) => keyButton(context, key, peek)],
     ["Ready", ({ length }) => format.count(length), "number"],
     ["Leased", ({ leased }) => format.count(leased), "number"],
     ["Delayed", ({ delayed }) => format.count(delayed), "number"],
@@ -96,7 +96,8 @@ function loadBlob(client, key) {
       whole,
     };
   }
-  const whole = () => client.get(path, (response) => response.blob(), { query });
+  /** @param {AbortSignal} signal */
+  const whole = (signal) => client.get(path, (response) => response.blob(), { query, signal });
   return client.get(path, read, { query, headers }).catch((error) => {
     const isEmpty = error instanceof Refusal && error.status === 416;
     if (isEmpty) return client.get(path, read, { query });
@@ -108,7 +109,7 @@ function loadBlob(client, key) {
 export function blobsView(context) {
   /** @type {Columns<{key: string, bytes: number, content_type: string}>} */
   const columns = [
-    ["Key", ({ key }) => keyButton(key, () => loadBlob(context.client, key))],
+    ["Key", ({ key }) => keyButton(context, key, () => loadBlob(context.client, key))],
     ["Type", ({ content_type }) => code(content_type)],
     ["Size", ({ bytes }) => format.bytes(bytes), "number"],
   ];

@@ -9,8 +9,11 @@ import * as format from "./format.js";
  * @property {Uint8Array} head its first SHOWN_BYTES, or all of it
  * @property {number} size
  * @property {string} about what else is known of it
- * @property {() => Promise<Blob>} whole
+ * @property {(signal: AbortSignal) => Promise<Blob>} whole
  */
+
+/** @typedef {(key: string) => Promise<Content>} Load */
+/** @typedef {import("./view.js").Context} Context */
 
 export const SHOWN_BYTES = 64 * 1024;
 const HEX_BYTES = 4096;
@@ -69,27 +72,43 @@ function hexDump(bytes) {
   return lines.join("\n");
 }
 
-/** @param {string} name @param {Content} content */
-async function download(name, content) {
+/** @param {string} name @param {Content} content @param {AbortSignal} signal */
+async function download(name, content, signal) {
   // With its own type, a stored page could be opened as a page of this origin.
-  const file = new Blob([await content.whole()], { type: "application/octet-stream" });
+  const file = new Blob([await content.whole(signal)], { type: "application/octet-stream" });
   const href = URL.createObjectURL(file);
   html("a", { href, download: name }).click();
   setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_START_MS);
 }
 
-/** @param {string} key @param {Content} content */
-function describe(key, content) {
+/**
+ * A button that starts a download, or cancels the one that runs. The end of `open` cancels it, too.
+ * @param {string} key @param {Content} content @param {AbortSignal} open @param {Node} problem
+ */
+function downloadButton(key, content, open, problem) {
+  /** @type {AbortController | null} */
+  let running = null;
+  open.addEventListener("abort", () => running?.abort());
+  const made = button("Download", async () => {
+    if (running) return running.abort();
+    const { signal } = (running = new AbortController());
+    say(made, "Cancel download");
+    const failure = await download(key, content, signal).then(() => "", explain);
+    say(problem, signal.aborted ? "" : failure);
+    say(made, "Download");
+    running = null;
+  });
+  return made;
+}
+
+/** @param {string} key @param {Content} content @param {AbortSignal} open ends with the dialog */
+function describe(key, content, open) {
   const text = textOf(content);
   const shown = content.head.subarray(0, text === null ? HEX_BYTES : SHOWN_BYTES);
   const facts = [`${format.count(content.size)} bytes`, content.about];
   if (shown.length < content.size) facts.push(`the first ${format.bytes(shown.length)} are shown`);
   const problem = notice();
-  const save = button("Download", async () => {
-    say(save, "Downloading…");
-    say(problem, await download(key, content).then(() => "", explain));
-    say(save, "Download");
-  });
+  const save = downloadButton(key, content, open, problem);
   return [
     html("pre", { tabindex: "0", class: text === null ? "hex" : "" }, text ?? hexDump(shown)),
     html("div", { class: "bar" }, html("span", { class: "muted" }, facts.join(" · ")), save),
@@ -97,18 +116,23 @@ function describe(key, content) {
   ];
 }
 
-/** @param {string} key @param {(key: string) => Promise<Content>} load */
-async function openDialog(key, load) {
+/** @param {Context} context @param {string} key @param {Load} load */
+async function openDialog({ signal }, key, load) {
+  const open = new AbortController();
   const waiting = empty("Loading…");
   const dialog = html("dialog", { "aria-label": key });
   const title = html("div", { class: "bar" },
     html("h2", {}, code(key)), button("Close", () => dialog.close()));
   dialog.append(html("div", { class: "stack" }, title, waiting));
-  dialog.addEventListener("close", () => dialog.remove());
+  dialog.addEventListener("close", () => {
+    open.abort();
+    dialog.remove();
+  });
+  signal.addEventListener("abort", () => open.abort(), { signal: open.signal });
   document.getElementById("view")?.append(dialog);
   dialog.showModal();
   try {
-    waiting.replaceWith(...describe(key, await load(key)));
+    waiting.replaceWith(...describe(key, await load(key), open.signal));
   } catch (error) {
     say(waiting, explain(error));
   }
@@ -116,6 +140,8 @@ async function openDialog(key, load) {
 
 /**
  * A key that opens its content.
- * @param {string} key @param {(key: string) => Promise<Content>} load
+ * @param {Context} context @param {string} key @param {Load} load
  */
-export const keyButton = (key, load) => button(key, () => openDialog(key, load), "key");
+export function keyButton(context, key, load) {
+  return button(key, () => openDialog(context, key, load), "key");
+}
