@@ -144,17 +144,21 @@ def test_keys_with_few_rights_see_their_part(console, root, shared):
 
 def test_a_tenant_sees_its_limits_and_root_sees_its_key(open_console, node):
     root, console = node.root(), open_console(node)
-    key = create_key(root, MARKUP, rights=["read", "write"], prefix="a", expires_in=3600)
-    expect(root.post("/admin/limits", {"scope": key["id"], "value_bytes": 1 << 20}), 200)
+    rights = ["read", "write", "subscribe"]
+    key = create_key(root, MARKUP, rights=rights, prefix="a", expires_in=3600)
+    limits = {"scope": key["id"], "value_bytes": 1 << 20, "subscribers": 0}
+    expect(root.post("/admin/limits", limits), 200)
     expect(node.client(key["key"]).set("a", "x" * (1 << 19)), 200)
     console.sign_in(key["key"])
     console.go("Usage")
     console.wait_row(Resource="Values, counters, locks", Limit="1 MiB", Share=" 50%")
     console.wait_row(Resource="Cache", Used="0", Limit="none")
+    console.go("Events")
+    console.wait_text("A limit of subscribers", ".notice")
     console.click("Sign out")
     console.sign_in(root.token)
     console.go("API keys")
-    row = console.wait_row(Name=MARKUP, Id=key["id"], Rights="read, write", Prefix="a")
+    row = console.wait_row(Name=MARKUP, Id=key["id"], Rights=", ".join(rights), Prefix="a")
     assert row["Expires"][:10] == root.list_keys().data[0]["expires_at"][:10]
 
 

@@ -16,6 +16,10 @@ import { sleep } from "./view.js";
 // Above twice the default sessions.pingInterval. If that is set higher, a quiet stream resumes.
 const SILENCE_MS = 65000;
 
+// In place of 429 and 503 a page gets an empty stream, which does not include the reason.
+const NOT_ACCEPTED = "The node accepts no subscriber now. A limit of subscribers or requests is " +
+  "reached (see Usage), or the node is not ready.";
+
 /**
  * Calls back with each complete block of Server-Sent Events, until the stream ends.
  * @param {Response} response
@@ -81,25 +85,27 @@ export class Stream {
       const error = await this.#read(control).catch((thrown) => thrown);
       if (control !== this.#control) return;
       if (isFinal(error)) return this.#listener.onState("refused", explain(error));
-      this.#listener.onState("reconnecting");
+      this.#listener.onState("reconnecting", error ? explain(error) : "");
       await sleep(this.#retryMs);
     } while (control === this.#control);
   }
 
   /** @param {AbortController} control */
   async #read({ signal }) {
+    let isAccepted = false;
     /** @param {Record<string, string>} fields */
     const onBlock = ({ id, data, retry }) => {
       if (signal.aborted) return;
       if (retry) this.#retryMs = Number(retry);
       if (data) this.#listener.onFrame(data);
-      // A busy node answers 200, too, but sends no id.
       if (!id) return;
+      isAccepted = true;
       this.#position = id;
       this.#listener.onState("live");
     };
     const query = { topic: this.#topic, after: this.#position };
     const options = { query, signal, silenceMs: SILENCE_MS };
     await this.#client.get("/events/stream", (response) => readBlocks(response, onBlock), options);
+    if (!isAccepted) throw new Error(NOT_ACCEPTED);
   }
 }
