@@ -332,6 +332,20 @@ def test_events_that_were_dropped_during_a_pause_are_a_gap(open_console, make_cl
     assert console.column("Topic")[-1] == "gap"
 
 
+def test_a_hidden_tab_receives_no_events(console, api, token):
+    console.sign_in(token)
+    console.go("Events")
+    console.wait_text("live")
+    with console.hidden():
+        until(lambda: api.get_path("/limits").json["use"]["subscribers"] == 0, "no subscriber")
+        expect(api.publish("meanwhile", 1), 200)
+    console.wait_column("Topic", ["meanwhile"])
+    console.click("Pause")
+    with console.hidden():
+        pass
+    console.click("Resume")  # The user's pause has lasted.
+
+
 def test_a_silent_connection_times_out(open_console, relay, api, token):
     console = open_console(relay)
     console.sign_in(token)

@@ -87,6 +87,7 @@ export function eventsView({ client, who, signal }) {
   let latest;
   /** @type {Stream} */
   let stream;
+  let resumesWhenShown = false;
 
   /** @param {string} topic */
   function subscribe(topic) {
@@ -94,6 +95,13 @@ export function eventsView({ client, who, signal }) {
     latest = new Latest();
     stream = new Stream(client, topic || everything, latest);
     stream.resume();
+  }
+
+  function followVisibility() {
+    if (document.hidden) {
+      resumesWhenShown = !stream.isPaused;
+      stream.pause();
+    } else if (resumesWhenShown) stream.resume();
   }
 
   function draw() {
@@ -111,6 +119,7 @@ export function eventsView({ client, who, signal }) {
 
   subscribe(everything);
   signal.addEventListener("abort", () => stream.pause());
+  document.addEventListener("visibilitychange", followVisibility, { signal });
   repeat(signal, DRAW_MS, draw);
   const status = html("div", { class: "bar" }, html("p", {}, state, " ", total), toggle);
   return [searchForm("Topic", everything, "Subscribe", subscribe), status, problem, rows];

@@ -66,10 +66,13 @@ class Browser:
         os.close(commands)
         os.close(answers)
 
+    def new_tab(self):
+        self.tabs.append(self.call("Target.createTarget", {"url": "about:blank"})["targetId"])
+        return self.tabs[-1]
+
     def open(self, url):
         """A new tab with this page, loaded."""
-        target = self.call("Target.createTarget", {"url": "about:blank"})["targetId"]
-        self.tabs.append(target)
+        target = self.new_tab()
         session = self.call("Target.attachToTarget", {"targetId": target, "flatten": True})
         page = Page(self, session["sessionId"])
         page.call("Runtime.enable")

@@ -107,6 +107,15 @@ class Console:
         found = f"{self._visible('a, button')}.find((e) => e.textContent === {json.dumps(label)})"
         self.page.wait(f"((e) => (e?.click(), Boolean(e)))({found})", f"a click on {label}")
 
+    @contextlib.contextmanager
+    def hidden(self):
+        """Puts another tab in front."""
+        self.page.browser.call("Target.activateTarget", {"targetId": self.page.browser.new_tab()})
+        self.page.wait("document.hidden", "the tab is hidden")
+        yield
+        self.page.call("Page.bringToFront")
+        self.page.wait("!document.hidden", "the tab is shown")
+
     def sign_in(self, token):
         self.submit(token)
         self.wait_text("Sign out")
