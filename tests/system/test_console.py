@@ -368,6 +368,17 @@ def test_a_silent_connection_times_out(open_console, relay, api, token):
 # ---- the cluster
 
 
+def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):
+    node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
+    console = open_console(node)
+    raft, _ = node.signal_worker("raft", signal.SIGSTOP)
+    console.sign_in(node.root().token)
+    console.wait_text("Could not list the nodes")
+    console.wait_row(Worker="raft")
+    raft.signal(signal.SIGCONT)
+    console.wait_text("1 of 1")
+
+
 @pytest.mark.slow
 def test_the_cluster_under_load_and_with_nodes_down(open_console, make_cluster):
     cluster = make_cluster(3).start()

@@ -1,7 +1,8 @@
 // cluster.js - the view of the cluster: its nodes and load, and this node's workers and calls.
 
 import { Chart } from "./chart.js";
-import { badge, card, code, empty, html, table, tiles } from "./dom.js";
+import { Refusal } from "./client.js";
+import { badge, card, code, empty, html, notice, table, tiles } from "./dom.js";
 import * as format from "./format.js";
 import { quantile, Reading } from "./metrics.js";
 import { live } from "./view.js";
@@ -92,26 +93,39 @@ const total = (members, name) => members.reduce((sum, member) => sum + (member[n
 const worst = (members, name) => Math.max(0, ...members.map((member) => member[name] ?? 0)) || null;
 
 /** @param {import("./view.js").Context} context */
-export function clusterView({ client, signal }) {
+export function clusterView({ client, who, signal }) {
   const requests = new Chart("Requests per second", format.count);
   const latency = new Chart("Latency, worst p99", format.microseconds);
   /** @type {Reading[]} */
   let readings = [];
-  return live(signal, POLL_MS, async () => {
-    /** @type {Cluster} */
-    const cluster = await client.json("/admin/cluster");
-    const reading = new Reading(await client.get("/metrics", (response) => response.text()));
-    const { members, node } = cluster;
-    readings = [...readings.filter(({ at }) => at > reading.at - CALLS_SPAN_MS), reading];
+
+  /** @param {Cluster} cluster @param {Reading} reading */
+  function allNodes(cluster, reading) {
+    const { members } = cluster;
     return [
       summary(cluster, reading),
       html("div", { class: "pair" },
         requests.draw(total(members, "reads_per_second"), total(members, "writes_per_second")),
         latency.draw(worst(members, "read_p99_us"), worst(members, "write_p99_us"))),
       card("Nodes", nodesTable(members)),
+    ];
+  }
+
+  return live(signal, POLL_MS, async () => {
+    /** @type {Cluster | Refusal} The metrics need no raft process, and show that it is down. */
+    const cluster = await client.json("/admin/cluster").catch((error) => {
+      if (error instanceof Refusal && error.status === 503) return error;
+      throw error;
+    });
+    const reading = new Reading(await client.get("/metrics", (response) => response.text()));
+    readings = [...readings.filter(({ at }) => at > reading.at - CALLS_SPAN_MS), reading];
+    return [
+      ...(cluster instanceof Refusal
+        ? [notice(`Could not list the nodes: ${cluster.message}`)]
+        : allNodes(cluster, reading)),
       html("div", { class: "pair" },
-        card(`Workers of ${node.id}`, workersTable(reading)),
-        card(`Calls at ${node.id}`, callsTable(reading.callsSince(readings[0])))),
+        card(`Workers of ${who.node}`, workersTable(reading)),
+        card(`Calls at ${who.node}`, callsTable(reading.callsSince(readings[0])))),
     ];
   });
 }

@@ -78,7 +78,7 @@ export const empty = (text) => html("p", { class: "empty" }, text);
 export const badge = (text, kind) => html("span", { class: `badge ${kind}` }, text);
 
 /** The place for an error. It is invisible while it has no text. */
-export const notice = () => html("p", { class: "notice", role: "alert" });
+export const notice = (text = "") => html("p", { class: "notice", role: "alert" }, text);
 
 /** @param {string} title @param {Child[]} content */
 export function card(title, ...content) {
