@@ -401,6 +401,7 @@ def test_the_cluster_under_load_and_with_nodes_down(open_console, make_cluster):
     console.wait_text("2 of 3")
     second.kill()
     console.wait_text("knows no leader", "#trouble")
+    console.wait_row(Node=first.id, Lag="–")
     leader.kill()
     console.wait_text("does not answer", "#trouble")
     cluster.start()

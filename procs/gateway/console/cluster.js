@@ -41,14 +41,14 @@ function stateBadge(member) {
   return badge(member.state, member.state === "leader" ? "info" : "good");
 }
 
-/** @param {Member[]} members */
-function nodesTable(members) {
+/** @param {Cluster} cluster Only a leader knows the lag. */
+function nodesTable({ leader, members }) {
   return table(members, [
     ["Node", ({ id }) => id],
     ["State", stateBadge],
     ["Address", ({ http_address }) => http_address || format.NONE],
     ["Version", ({ version }) => version ?? format.NONE],
-    ["Lag", ({ lag }) => format.count(lag), "number"],
+    ["Lag", ({ lag }) => format.count(leader ? lag : null), "number"],
     ["Reads/s", ({ reads_per_second }) => format.count(reads_per_second), "number"],
     ["Read p99", ({ read_p99_us }) => format.microseconds(read_p99_us), "number"],
     ["Writes/s", ({ writes_per_second }) => format.count(writes_per_second), "number"],
@@ -107,7 +107,7 @@ export function clusterView({ client, who, signal }) {
       html("div", { class: "pair" },
         requests.draw(total(members, "reads_per_second"), total(members, "writes_per_second")),
         latency.draw(worst(members, "read_p99_us"), worst(members, "write_p99_us"))),
-      card("Nodes", nodesTable(members)),
+      card("Nodes", nodesTable(cluster)),
     ];
   }
 
