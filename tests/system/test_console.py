@@ -391,6 +391,8 @@ def test_the_cluster_under_load_and_with_nodes_down(open_console, make_cluster):
     for _ in range(30):
         expect(root.set("a", "b"), 200)
         expect(root.get("missing"), 404)
+    expect(root.get_path("/nowhere"), 404)
+    console.wait_row(Call="(unknown calls)")
     reads = console.wait_row(Call="GET /get")
     assert reads["4xx/s"] == reads["All/s"] != "0" and reads["p99 ≤"].endswith("s")
     console.wait(lambda: not {"● writes 0", "● writes –"} & set(console.texts(".writes")), "load")

@@ -45,7 +45,7 @@ export class Reading {
     for (const [series, { labels, value }] of this.#samples) {
       const rate = (value - (earlier.value(series) ?? 0)) / seconds;
       if (!labels.route || !(rate > 0)) continue; // Counters fall when the node restarts.
-      const name = `${labels.method} ${labels.route}`;
+      const name = labels.method ? `${labels.method} ${labels.route}` : "(unknown calls)";
       const call = (calls[name] ??= { name, requests: 0, refused: 0, failed: 0, buckets: [] });
       if (labels.le) call.buckets.push([Number(labels.le.replace("Inf", "Infinity")), rate]);
       if (labels.status) call.requests += rate;
