@@ -2,6 +2,7 @@
 
 import base64
 import pathlib
+import re
 import signal
 
 import pytest
@@ -148,7 +149,8 @@ def test_a_tenant_sees_its_limits_and_root_sees_its_key(open_console, node):
     key = create_key(root, MARKUP, rights=rights, prefix="a", expires_in=3600)
     limits = {"scope": key["id"], "value_bytes": 1 << 20, "subscribers": 0}
     expect(root.post("/admin/limits", limits), 200)
-    expect(node.client(key["key"]).set("a", "x" * (1 << 19)), 200)
+    client = node.client(key["key"])
+    expect(client.set("a", "x" * (1 << 19)), 200)
     console.sign_in(key["key"])
     console.go("Usage")
     console.wait_row(Resource="Values, counters, locks", Limit="1 MiB", Share=" 50%")
@@ -156,10 +158,16 @@ def test_a_tenant_sees_its_limits_and_root_sees_its_key(open_console, node):
     console.go("Events")
     console.wait_text("A limit of subscribers", ".notice")
     console.click("Sign out")
+    alias = expect(client.get_path("/alias/set"), 200).json
+    expect(root.post("/admin/api/revoke", {"id": create_key(root, "old")["id"]}), 200)
+    until(lambda: root.list_keys().data[0]["last_used_at"], "the use is recorded")
     console.sign_in(root.token)
     console.go("API keys")
     row = console.wait_row(Name=MARKUP, Id=key["id"], Rights=", ".join(rights), Prefix="a")
     assert row["Expires"][:10] == root.list_keys().data[0]["expires_at"][:10]
+    assert re.fullmatch(r"\S+ (\d\d):00–\1:59 UTC", row["Last used"])
+    console.wait_row(Name=f"{MARKUP} (alias of {key['id']})", Id=alias["id"])
+    console.wait_row(Name="(a scope without keys; the last was old)")
 
 
 # ---- data

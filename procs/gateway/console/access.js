@@ -10,7 +10,8 @@ import { live, REFRESH_MS } from "./view.js";
 
 /**
  * @typedef {{key_name: string, id: string | null, scope: string, rights: string[], prefix: string,
- *   expires_at: string | null, last_used_at: string | null}} ApiKey
+ *   expires_at: string | null, last_used_at: string | null, alias_of?: string,
+ *   last_key_name?: string}} ApiKey
  */
 
 const RESOURCES = [
@@ -56,17 +57,23 @@ export function usageView({ client, who, signal }) {
   ];
 }
 
+/** @param {ApiKey} key */
+function nameOf({ id, key_name, alias_of, last_key_name }) {
+  if (!id) return `(a scope without keys${last_key_name ? `; the last was ${last_key_name}` : ""})`;
+  return alias_of ? `${key_name} (alias of ${alias_of})` : key_name;
+}
+
 /** @param {Context} context */
 export function apiKeysView(context) {
   /** @type {import("./dom.js").Column<ApiKey>[]} */
   const columns = [
-    ["Name", ({ key_name }) => code(key_name || "(a scope without keys)")],
+    ["Name", (key) => code(nameOf(key))],
     ["Id", ({ id }) => code(id ?? format.NONE)],
     ["Scope", ({ scope }) => code(scope)],
     ["Rights", ({ id, rights }) => (id ? rights.join(", ") : format.NONE)],
     ["Prefix", ({ prefix }) => code(prefix || format.NONE)],
     ["Expires", ({ expires_at }) => format.date(expires_at)],
-    ["Last used", ({ last_used_at }) => format.date(last_used_at)],
+    ["Last used", ({ last_used_at }) => format.hour(last_used_at)],
   ];
   return new List(context, { noun: "API keys", path: "/admin/api/list", columns }).elements;
 }

@@ -35,6 +35,9 @@ export const microseconds = (amount) => seconds(amount && amount / 1e6);
 /** @param {string | null} text as the server writes dates: 2026-11-24T08:15:30.123Z */
 export const date = (text) => (text ? `${text.slice(0, 10)} ${text.slice(11, 16)} UTC` : NONE);
 
+/** @param {string | null} text a date of which only the hour is known */
+export const hour = (text) => date(text).replace(/(\d\d):\d\d/, "$1:00–$1:59");
+
 /**
  * Cuts a long text, but not within a surrogate pair.
  * @param {string} text @param {number} length
