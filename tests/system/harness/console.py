@@ -134,6 +134,9 @@ class Console:
     def texts(self, selector):
         return self.run(f"{self._visible(selector)}.map((e) => e.innerText)")
 
+    def is_dimmed(self):
+        return self.run("[...view.children].some((e) => getComputedStyle(e).opacity < 1)")
+
     def rows(self):
         """The rows of all tables, each as {title of the column: text}."""
         cells = "[...row.cells].map((cell) => [cell.dataset.title, cell.textContent])"
