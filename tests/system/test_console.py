@@ -8,6 +8,7 @@ import signal
 import pytest
 
 from harness import binaries
+from harness.certificates import Authority
 from harness.client import expect
 from harness.console import PHONE, Console, Relay
 from harness.wait import until
@@ -374,6 +375,25 @@ def test_a_silent_connection_times_out(open_console, relay, api, token):
 
 
 # ---- the cluster
+
+
+def test_over_tls_and_http_2(open_console, make_cluster, tmp_path):
+    node = make_cluster(tls=Authority(tmp_path / "ca").sign()).start().nodes[0]
+    console, root = open_console(node), node.root()
+    assert console.run("performance.getEntriesByType('navigation')[0].nextHopProtocol") == "h2"
+    console.sign_in(root.token)
+    console.go("Events")
+    console.wait_text("live")
+    console.click("Pause")  # This resets one stream. The connection stays.
+    until(lambda: root.get_path("/limits").json["use"]["subscribers"] == 0, "no subscriber")
+    expect(root.publish("meanwhile", 1), 200)
+    console.click("Resume")
+    console.wait_column("Topic", ["meanwhile"])
+    expect(root.call("PUT", "/blobs/song", b"la" * 100000), 200)
+    console.go("Blobs")
+    console.click("song")
+    console.wait_text("200,000 bytes", "dialog")
+    assert console.texts("dialog pre") == ["la" * 32768]
 
 
 def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):

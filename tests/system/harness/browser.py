@@ -77,6 +77,8 @@ class Browser:
         page = Page(self, session["sessionId"])
         page.call("Runtime.enable")
         page.call("Log.enable")
+        if url.startswith("https:"):  # The browser does not know the test's own authority.
+            page.call("Security.setIgnoreCertificateErrors", {"ignore": True})
         page.call("Page.navigate", {"url": url})
         page.wait("document.readyState === 'complete' && location.href !== 'about:blank'", url, 30)
         return page

@@ -67,7 +67,8 @@ class Relay(socketserver.ThreadingTCPServer):
 
 class Console:
     def __init__(self, browser, node):
-        self.page = browser.open(f"http://127.0.0.1:{node.http_port}/console")
+        scheme = "https" if node.settings.values.get("tls") else "http"
+        self.page = browser.open(f"{scheme}://127.0.0.1:{node.http_port}/console")
         self.run = self.page.run
         self.run(KEEP_TIMEOUTS)
         self.use_screen(DESK)
