@@ -24,12 +24,16 @@ void rest_yield_disk(bool yields)
                   yields ? REST_IOPRIO_IDLE : REST_IOPRIO_NONE);
 }
 
-void rest_since(uint64_t since_ns, unsigned times)
+void rest_for(uint64_t rest_ns)
 {
-    uint64_t rest_ns = (clock_boot_ns() - since_ns) * times;
     struct timespec time = {.tv_nsec = (long)(rest_ns < REST_MAX_NS ? rest_ns : REST_MAX_NS)};
 
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &time, NULL); /* a signal may end it early */
+}
+
+void rest_since(uint64_t since_ns, unsigned times)
+{
+    rest_for((clock_boot_ns() - since_ns) * times);
 }
 
 void rest_after(struct rest *rest, uint64_t bytes)
@@ -44,6 +48,6 @@ void rest_after(struct rest *rest, uint64_t bytes)
         rest_yield_disk(!is_behind);
     rest->is_behind = is_behind;
     if (!is_behind)
-        rest_since(rest->rested_ns, 1);
+        rest_since(rest->rested_ns, REST_TIMES);
     rest->rested_ns = clock_boot_ns();
 }

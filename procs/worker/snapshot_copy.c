@@ -14,9 +14,8 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 
-/* Read in one transaction, which takes a millisecond or less. */
+/* One transaction reads this much, in a millisecond or less. The thread then rests. */
 #define COPY_STEP_BYTES (256u << 10)
-#define COPY_SUM_BYTES (1u << 20)
 #define COPY_WAIT_NS NS_PER_MS     /* for a large record that the worker is still keeping */
 #define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least: the file is in memory as a rule */
 
@@ -136,7 +135,7 @@ static int copy_records(struct snapshot_copy *copy)
         if (error == 0 && read == before && !is_over)
             error = copy_wait(copy);
         before = read;
-        if (error != 0 || read - flushed < SPOOL_STEP_BYTES)
+        if (error != 0 || read - flushed < COPY_STEP_BYTES)
             continue;
         error = copy_flush(copy);
         flushed = read;
@@ -157,14 +156,14 @@ static int copy_finish(struct snapshot_copy *copy)
 /* Most of the file is still in the page cache, where nobody needs it afterwards. */
 static int copy_sum(struct snapshot_copy *copy)
 {
-    uint8_t *bytes = mem_alloc(COPY_SUM_BYTES);
+    uint8_t *bytes = mem_alloc(COPY_STEP_BYTES);
     struct hash_sum *sum = hash_sum_begin();
     struct rest rest;
     int error = 0;
 
     rest_begin(&rest, COPY_SUM_SPEED);
     for (uint64_t at = 0; at < copy->bytes && error == 0;) {
-        ssize_t got = pread(copy->spool.fd, bytes, COPY_SUM_BYTES, (off_t)at);
+        ssize_t got = pread(copy->spool.fd, bytes, COPY_STEP_BYTES, (off_t)at);
         if (got <= 0) {
             error = got < 0 && errno == EINTR ? 0 : copy_failed(copy, "read", E_IO);
             continue;

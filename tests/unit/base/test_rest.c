@@ -25,12 +25,12 @@ static uint64_t work(struct rest *rest, uint64_t bytes)
 }
 
 /* Only the least is checked: a busy machine takes longer. */
-Test(rest, is_as_long_as_the_step)
+Test(rest, is_three_times_as_long_as_the_step)
 {
     struct rest rest;
     rest_begin(&rest, 0);
     for (unsigned i = 0; i < 5; i++)
-        cr_assert_geq(work(&rest, 1), STEP_NS);
+        cr_assert_geq(work(&rest, 1), 3 * STEP_NS);
     cr_assert(stands_back());
 }
 
