@@ -10,12 +10,22 @@
 #include "base/log.h"
 #include "procs/raft/wal/wal_meta.h"
 
+/* Older segments are seldom read. In the page cache, a log that grows by gigabytes would displace
+ * the maps. */
+#define WAL_CACHED_SEGMENTS 8
+
 /* ---- the reserve ------------------------------------------------------------------------------
  */
 
 static void wal_helper_make_reserve(struct wal *wal)
 {
-    int error = wal_prepare_segment(wal->folder, wal->segment_bytes, &wal->reserve_is_awaited);
+    pthread_mutex_lock(&wal->mutex);
+    uint64_t sequence = wal->reserve_sequence, spare_ns = wal->reserve_spare_ns;
+    pthread_mutex_unlock(&wal->mutex);
+    if (sequence > WAL_CACHED_SEGMENTS)
+        wal_evict_segment(wal->folder, sequence - WAL_CACHED_SEGMENTS);
+    int error =
+        wal_prepare_segment(wal->folder, wal->segment_bytes, spare_ns, &wal->reserve_is_awaited);
     if (error != 0 && error != E_STORAGE_FULL)
         wal_fail(wal, "prepare", errno);
     if (error)

@@ -55,6 +55,8 @@ struct wal {
         uint64_t write; /* this write and earlier ones have nothing left to write */
     } reset;
     enum wal_reserve reserve;
+    uint64_t reserve_sequence;      /* of the segment that the reserve will be; 0: not known */
+    uint64_t reserve_spare_ns;      /* how much longer than needed the next reserve may take */
     atomic_bool reserve_is_awaited; /* the writer has no segment to write to */
     struct wal_floor floor;         /* the wanted one; stored_sequence is the one on disk */
     uint64_t stored_sequence;
@@ -67,7 +69,8 @@ struct wal {
     struct wal_batch writing;
     int fd;
     uint64_t sequence, salt, next_batch;
-    size_t end, size; /* of the segment */
+    size_t end, size;  /* of the segment */
+    uint64_t begun_ns; /* of the segment, in boot time; 0: another process began it */
     uint64_t term, vote;
     bool is_marked;  /* a mark is written, or not needed */
     bool lacks_room; /* it waits for the disk */

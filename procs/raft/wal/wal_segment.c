@@ -13,11 +13,13 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/rest.h"
 
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_ROOM_MIN 64
 #define WAL_READ_BYTES (1u << 30) /* in one system call */
 #define WAL_FILL_BYTES (256u << 10)
+#define WAL_FILL_REST_MAX_NS (5 * NS_PER_MS) /* a writer that needs the segment waits that long */
 
 void wal_segment_name(char out[WAL_NAME_BYTES], const char *folder, uint64_t sequence)
 {
@@ -76,6 +78,17 @@ int wal_remove_segments(const char *folder, uint64_t first_sequence)
     return error;
 }
 
+void wal_evict_segment(const char *folder, uint64_t sequence)
+{
+    char name[WAL_NAME_BYTES];
+    wal_segment_name(name, folder, sequence);
+    int fd = open(name, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return;
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    close(fd);
+}
+
 /* ---- making -----------------------------------------------------------------------------------
  */
 
@@ -109,7 +122,7 @@ static int wal_close_synced(int fd, int error)
  * piece is synced on its own, or the log's next sync would queue after all of them. If the writer
  * is already waiting for the segment, the rest is left to the file system, which knows that the
  * blocks are empty. */
-static int wal_fill_zeros(int fd, size_t bytes, const atomic_bool *is_awaited)
+static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_bool *is_awaited)
 {
     static const uint8_t zeros[WAL_FILL_BYTES];
     int failed = posix_fallocate(fd, 0, (off_t)bytes);
@@ -117,9 +130,12 @@ static int wal_fill_zeros(int fd, size_t bytes, const atomic_bool *is_awaited)
         errno = failed;
         return E_STORAGE_FULL;
     }
+    uint64_t rest_ns = spare_ns / (bytes / sizeof(zeros) + 1);
     int error = 0;
     for (size_t done = 0; done < bytes && !error && !atomic_load(is_awaited);
          done += sizeof(zeros)) {
+        if (done > 0)
+            rest_for(rest_ns < WAL_FILL_REST_MAX_NS ? rest_ns : WAL_FILL_REST_MAX_NS);
         error =
             wal_write_all(fd, zeros, bytes - done < sizeof(zeros) ? bytes - done : sizeof(zeros));
         (void)sync_file_range(fd, (off_t)done, sizeof(zeros),
@@ -128,7 +144,8 @@ static int wal_fill_zeros(int fd, size_t bytes, const atomic_bool *is_awaited)
     return error;
 }
 
-int wal_prepare_segment(const char *folder, size_t bytes, const atomic_bool *is_awaited)
+int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
+                        const atomic_bool *is_awaited)
 {
     char name[WAL_NAME_BYTES], fresh[WAL_NAME_BYTES + 8];
     struct stat info;
@@ -139,7 +156,7 @@ int wal_prepare_segment(const char *folder, size_t bytes, const atomic_bool *is_
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)
         return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
-    int error = wal_close_synced(fd, wal_fill_zeros(fd, bytes, is_awaited));
+    int error = wal_close_synced(fd, wal_fill_zeros(fd, bytes, spare_ns, is_awaited));
     if (!error && rename(fresh, name) != 0)
         error = E_IO;
     if (!error)

@@ -112,7 +112,11 @@ void wal_begin_segment(struct wal *wal)
     wal->salt = header.salt;
     wal->end = WAL_HEADER_BYTES;
     wal->size = wal->segment_bytes;
+    uint64_t now_ns = clock_boot_ns(), lasted_ns = wal->begun_ns != 0 ? now_ns - wal->begun_ns : 0;
+    wal->begun_ns = now_ns;
     pthread_mutex_lock(&wal->mutex);
+    wal->reserve_sequence = wal->sequence + 1;
+    wal->reserve_spare_ns = lasted_ns / 2; /* the new segment may well last as long */
     wal->reserve = WAL_RESERVE_WANTED;
     pthread_cond_signal(&wal->chores);
     pthread_mutex_unlock(&wal->mutex);

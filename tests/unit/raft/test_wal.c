@@ -1,9 +1,12 @@
 /* The log as its owner sees it: what was durable is there again after opening. */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -328,6 +331,34 @@ Test(wal, old_entries_come_from_the_segments)
         cr_assert_eq(wal_read(folder.wal, from, 1, wal_count_entry, &count), 0);
         cr_assert_eq(count.count, 1);
     }
+}
+
+static bool wal_is_cached(uint64_t sequence)
+{
+    char name[WAL_NAME_BYTES];
+    unsigned char is_resident;
+    log_file_name(&folder, name, sequence);
+    int fd = open(name, O_RDONLY);
+    void *page = mmap(NULL, 1, PROT_READ, MAP_SHARED, fd, 0);
+    cr_assert_eq(mincore(page, 1, &is_resident), 0);
+    munmap(page, 1);
+    close(fd);
+    return (is_resident & 1) != 0;
+}
+
+Test(wal, old_segments_leave_the_page_cache)
+{
+    log_folder_fini(&folder);
+    log_folder_init(&folder, true);
+    struct statfs disk;
+    cr_assert_eq(statfs(folder.path, &disk), 0);
+    if (disk.f_type == TMPFS_MAGIC)
+        cr_skip_test("/tmp is in memory");
+    wal_open_small(64 << 10);
+    wal_add_batches(1, 12, 1, 40 << 10); /* each has a segment */
+    cr_assert_not(wal_is_cached(1));
+    cr_assert_not(wal_is_cached(4));
+    cr_assert(wal_is_cached(11));
 }
 
 /* ---- durability ---- */
