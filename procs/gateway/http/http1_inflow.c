@@ -73,6 +73,12 @@ static void http1_inflow_shrink(h2o_socket_t *socket)
     h2o_buffer_dispose(&large);
 }
 
+/* A few uploads may take more memory than their windows, to be faster. */
+static bool http1_inflow_are_few(const struct http *http)
+{
+    return http->inflow_room <= INFLOW_ROOM_BYTES / 8;
+}
+
 static void http1_inflow_on_read(h2o_socket_t *socket, const char *error);
 
 static void http1_inflow_pace(struct http1_inflow *body)
@@ -93,7 +99,7 @@ static void http1_inflow_on_read(h2o_socket_t *socket, const char *error)
     }
     http1_inflow_drain(body);
     http1_inflow_pace(body);
-    if (!h2o_socket_is_reading(socket))
+    if (!h2o_socket_is_reading(socket) && !http1_inflow_are_few(body->super.http))
         http1_inflow_shrink(socket);
 }
 
@@ -108,12 +114,11 @@ static void http1_inflow_on_continued(h2o_socket_t *socket, const char *error)
         http1_inflow_on_read(socket, error);
 }
 
-/* h2o reads all that the kernel has, and half a window may still be waiting then. A few uploads may
- * exceed their windows in this way, because a small buffer slows a distant client down. */
+/* h2o reads all that the kernel has, and half a window may still be waiting then. A small buffer
+ * in the kernel prevents that, but slows a distant client down. */
 static int http1_inflow_unread_max(const struct http *http)
 {
-    bool are_few = http->inflow_room <= INFLOW_ROOM_BYTES / 8;
-    return are_few ? INFLOW_WINDOW_BYTES : INFLOW_WINDOW_BYTES / 2;
+    return http1_inflow_are_few(http) ? INFLOW_WINDOW_BYTES : INFLOW_WINDOW_BYTES / 2;
 }
 
 static void http1_inflow_begin(struct http1_inflow *body)
