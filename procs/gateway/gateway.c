@@ -138,7 +138,7 @@ static void gateway_on_uploads_timer(void *arg)
 {
     struct gateway *gateway = arg;
     uploads_tick(gateway->shared.uploads);
-    blob_uploads_tick(gateway->shared.blob_uploads);
+    blob_uploads_tick(gateway->shared.blob_uploads, gateway->shared.steps.company_ns);
 }
 
 static void gateway_on_reads_timer(void *arg)

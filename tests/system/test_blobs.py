@@ -16,7 +16,7 @@ from harness.quotas import expect_full, limit, use
 from harness.raw import Closed, Raw, request
 from harness.wait import until
 
-CONTENT = os.urandom(8 * PIECE)
+CONTENT = os.urandom(16 * PIECE)
 LARGE = os.urandom(8 << 20)  # more than the buffers of sockets hold
 
 
@@ -143,7 +143,7 @@ def test_uploads_that_fail_leave_nothing(make_cluster):
     wait_stored(node, 1, 1, 0)
     assert client.blob("GET", "k").body == b"first"
     expect(put_chunked(node, token, CONTENT), 200)
-    assert stored(node) == (1, 8, 0)
+    assert stored(node) == (1, 16, 0)
 
 
 def test_a_download_survives_an_overwrite_but_not_a_delete(cluster, node):
@@ -229,6 +229,17 @@ def test_a_snapshot_waits_for_the_end_of_an_upload(make_cluster):
     shutil.rmtree(os.path.join(node.data, "values"))
     node.start()
     assert node.root().blob("GET", "k").body == LARGE
+
+
+def test_an_upload_beside_small_writes_is_whole(cluster, node):
+    token, content = cluster.create_key("tenant"), LARGE * 2
+    client = node.client(token)
+    with ThreadPoolExecutor(1) as pool:
+        upload = pool.submit(node.client(token).blob, "PUT", "k", content)
+        while not upload.done():
+            expect(client.set("k", "v"), 200)
+    expect(upload.result(), 200)
+    assert client.blob("GET", "k").body == content
 
 
 def test_a_blob_that_does_not_fit_the_disk(make_cluster, request):

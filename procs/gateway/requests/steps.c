@@ -24,7 +24,7 @@ int step_begin(struct steps *steps, struct step *step)
     if (steps->count == STEPS_MAX)
         return E_BUSY;
     step->is_waiting = true;
-    step->rests = step->is_bulk && steps->now_ns() < steps->company_until_ns;
+    step->rests = step->is_bulk && steps->now_ns() < steps->company_ns + STEPS_COMPANY_NS;
     TAILQ_INSERT_TAIL(steps_line_of(steps, step), step, line);
     steps->count++;
     return 0;
@@ -41,7 +41,7 @@ void step_end(struct steps *steps, struct step *step)
 
 void steps_note_company(struct steps *steps, uint64_t now_ns)
 {
-    steps->company_until_ns = now_ns + STEPS_COMPANY_NS;
+    steps->company_ns = now_ns;
 }
 
 /* Returns the time after it. */

@@ -39,8 +39,9 @@ struct step {     /* embedded by its owner, zeroed before first use */
 
 struct steps {
     TAILQ_HEAD(step_line, step) line, resting;
-    unsigned count; /* of both lines */
-    uint64_t company_until_ns, rest_until_ns;
+    unsigned count;      /* of both lines */
+    uint64_t company_ns; /* of the last steps_note_company */
+    uint64_t rest_until_ns;
     uint64_t (*now_ns)(void);
     uint64_t rested_ns; /* when the last steps ended */
 };

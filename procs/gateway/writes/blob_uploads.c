@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "procs/gateway/writes/throttle.h"
 #include "procs/gateway/writes/uploads.h"
 #include "procs/gateway/writes/window.h"
 
@@ -39,6 +40,7 @@ struct blob_uploads {
     TAILQ_HEAD(, blob_upload) line; /* in the order of their turns */
     unsigned count;
     struct window window;
+    struct throttle throttle;
     uint64_t due_ns;
     struct buf scratch;
 };
@@ -67,12 +69,14 @@ static void blob_upload_on_outcome(void *arg, const struct inflight_outcome *out
     const struct blob_entry entry = *(struct blob_entry *)arg;
     struct blob_upload *upload = entry.upload;
     struct blob_uploads *uploads = upload->uploads;
+    uint64_t now_ns = blob_uploads_now(uploads);
     free(arg);
     upload->flying--;
     blob_uploads_tick_by(uploads, 0);
     if (entry.paced.bytes > 0)
-        window_on_outcome(&uploads->window, &entry.paced, outcome->error,
-                          blob_uploads_now(uploads));
+        window_on_outcome(&uploads->window, &entry.paced, outcome->error, now_ns);
+    if (outcome->error == 0)
+        throttle_on_applied(&uploads->throttle, outcome->index, entry.paced.sent_ns, now_ns);
     if (outcome->error == 0 && entry.operation != COMMAND_BLOB_PIECE)
         upload->content = entry.operation == COMMAND_BLOB_BEGIN ? outcome->index : 0;
     /* Without its BLOB_PUT, a blob is certainly not written. */
@@ -144,10 +148,12 @@ static bool blob_upload_send(struct blob_upload *upload, enum command_operation 
 
 static void blob_upload_send_piece(struct blob_upload *upload)
 {
+    struct blob_uploads *uploads = upload->uploads;
     if (!blob_upload_send(upload, COMMAND_BLOB_PIECE, upload->piece.len))
         return;
-    TAILQ_REMOVE(&upload->uploads->line, upload, line);
-    TAILQ_INSERT_TAIL(&upload->uploads->line, upload, line);
+    throttle_on_sent(&uploads->throttle, upload->piece.len, upload->sent_ns);
+    TAILQ_REMOVE(&uploads->line, upload, line);
+    TAILQ_INSERT_TAIL(&uploads->line, upload, line);
     upload->offset += upload->piece.len;
     upload->has_more = false;
     buf_clear(&upload->piece);
@@ -174,10 +180,20 @@ static void blob_upload_free(struct blob_upload *upload)
     free(upload);
 }
 
+static bool blob_uploads_may_send(struct blob_uploads *uploads)
+{
+    if (!window_is_open(&uploads->window))
+        return false;
+    if (uploads->throttle.due_ns <= blob_uploads_now(uploads))
+        return true;
+    blob_uploads_tick_by(uploads, uploads->throttle.due_ns);
+    return false;
+}
+
 static void blob_upload_take_turn(struct blob_upload *upload)
 {
     bool has_ended = upload->wish.done == NULL, has_begun = upload->content != 0;
-    if (!has_ended && has_begun && upload->has_more && window_is_open(&upload->uploads->window))
+    if (!has_ended && has_begun && upload->has_more && blob_uploads_may_send(upload->uploads))
         blob_upload_send_piece(upload);
     else if (upload->flying > 0)
         return;
@@ -264,9 +280,10 @@ void blob_upload_leave(struct blob_upload *upload)
     blob_uploads_tick_by(upload->uploads, 0);
 }
 
-void blob_uploads_tick(struct blob_uploads *uploads)
+void blob_uploads_tick(struct blob_uploads *uploads, uint64_t company_ns)
 {
     struct blob_upload *next = TAILQ_FIRST(&uploads->line);
+    throttle_note_company(&uploads->throttle, company_ns);
     uploads->due_ns = UINT64_MAX;
     for (unsigned left = uploads->count; left > 0 && next != NULL; left--) {
         struct blob_upload *upload = next;

@@ -1,9 +1,9 @@
 /* blob_uploads.h - blobs on their way from clients to the log (procs/storage/blobs.c).
  *
  * The owner of an upload pushes the content as it arrives. The upload collects one piece, and takes
- * no more until it has proposed that piece. Uploads take turns, at the pace of window.h. When all
- * other pieces are applied, BLOB_PUT brings the last one, and its outcome is that of the upload. So
- * a blob of one piece is one entry of the log.
+ * no more until it has proposed that piece. Uploads take turns, as window.h and throttle.h allow.
+ * When all other pieces are applied, BLOB_PUT brings the last one, and its outcome is that of the
+ * upload. So a blob of one piece is one entry of the log.
  *
  * Time limits: each entry may take patience_ms. While its client sends too little, an upload renews
  * itself with an empty piece. If the gateway dies, storage removes the upload after
@@ -18,8 +18,8 @@
 #include "ipc/command.h"
 #include "procs/gateway/writes/inflight.h"
 
-#define BLOB_UPLOADS_MAX 256                         /* of a gateway; above that E_BUSY */
-#define BLOB_UPLOADS_PIECE_BYTES ((128u << 10) - 16) /* with LMDB's header, it fills whole pages */
+#define BLOB_UPLOADS_MAX 256                        /* of a gateway; above that E_BUSY */
+#define BLOB_UPLOADS_PIECE_BYTES ((64u << 10) - 16) /* with LMDB's header, it fills whole pages */
 #define BLOB_UPLOADS_TTL_TIMES 4
 
 struct blob_uploads;
@@ -54,7 +54,8 @@ bool blob_upload_is_finished(const struct blob_upload *upload);
 /* The owner gives up. Unless the upload was finished, nothing is written. */
 void blob_upload_leave(struct blob_upload *upload);
 
-void blob_uploads_tick(struct blob_uploads *uploads);
+/* company_ns: when the gateway last answered another client. */
+void blob_uploads_tick(struct blob_uploads *uploads, uint64_t company_ns);
 /* When to tick next; UINT64_MAX: never. */
 uint64_t blob_uploads_due_ns(const struct blob_uploads *uploads);
 

@@ -114,7 +114,7 @@ const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots,
 /* The log has grown by this much. */
 void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
 /* A piece of a blob has arrived. Smaller entries than this need not be looked at. */
-#define SNAPSHOTS_BULK_BYTES (64u << 10)
+#define SNAPSHOTS_BULK_BYTES (32u << 10)
 void snapshots_note_bulk(struct snapshots *snapshots);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);

@@ -7,7 +7,7 @@ from .metrics import Metrics
 from .raw import Raw, request
 from .wait import until
 
-PIECE = (128 << 10) - 16
+PIECE = (64 << 10) - 16
 
 
 def stored(node):
