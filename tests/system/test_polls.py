@@ -29,17 +29,18 @@ def test_it_answers_as_soon_as_the_key_is_set(api, other):
     index = expect(api.set("k", "1"), 200).index
     assert expect(api.get("k", after=index - 1, wait=30), 200).data == "1"
     begin = time.monotonic()
-    for timer in (later(0.1, other.set, "k2", "x"), later(0.2, other.set, "k", "2")):
-        answer = expect(api.get("k", after=index, wait=30), 200) if timer else None
-        timer.join()
+    timer = later(0.2, lambda: (other.set("k2", "x"), other.set("k", "2")))
+    answer = expect(api.get("k", after=index, wait=30), 200)
+    timer.join()
     assert answer.data == "2" and answer.index > index
     assert 0.2 <= time.monotonic() - begin < 20
 
 
 def test_it_answers_when_the_key_is_deleted_and_when_it_returns(api, other):
     index = expect(api.set("k", "1"), 200).index
-    later(0.1, other.delete, "k")
+    timer = later(0.1, other.delete, "k")
     absent = expect(api.get("k", after=index, wait=30), 404, "NOT_FOUND")
+    timer.join()  # the next timer uses the same connection
     assert absent.index > index
     later(0.1, other.set, "k", "2")
     assert expect(api.get("k", after=absent.index, wait=30), 200).data == "2"
