@@ -5,8 +5,9 @@
     python3 tests/bench/blobs.py [--mib N] [--follower]
 
 curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
-values at all nodes: first alone, then beside each transfer. Private memory is the largest RssAnon
-of a process, so it leaves out the page cache."""
+values at all nodes: beside each transfer, and beside the snapshots that the blob causes. They also
+run alone, before and after all that. A shorter time alone would miss the machine's own hiccups,
+which decide a p99. Private memory is the largest RssAnon of a process, without the page cache."""
 
 import argparse
 import collections
@@ -20,7 +21,7 @@ import time
 
 from large import BASE, Cluster, Table, at, run_small
 
-ALONE_S = 10
+ALONE_S = 25
 SAMPLE_S = 0.1
 
 
@@ -37,35 +38,57 @@ class Bench:
             name, kib = re.search(r"Name:\s+(\S+).*RssAnon:\s+(\d+)", status, re.S).groups()
             self.private_kib[name] = max(self.private_kib[name], int(kib))
 
-    def beside(self, *command):
-        """Returns the seconds that the command takes, and the latencies of the small clients."""
+    def beside(self, is_over):
+        """Returns the seconds until is_over(), and the latencies of the small clients."""
         out, end = multiprocessing.Queue(), multiprocessing.RawValue("d", float("inf"))
         small = multiprocessing.Process(target=run_small, args=(self.nodes, self.token, end, out))
         small.start()
         begin = time.monotonic()
-        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-            while process.poll() is None:
-                self.sample_memory()
-                time.sleep(SAMPLE_S)
+        while not is_over():
+            self.sample_memory()
+            time.sleep(SAMPLE_S)
         end.value = time.monotonic()
         latencies, statuses = out.get()
         small.join()
-        assert process.returncode == 0, "the transfer failed"
         assert set(statuses) <= {"get 200", "get 404", "set 200"}, statuses
         return end.value - begin, latencies
+
+    def beside_command(self, *command):
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
+            result = self.beside(lambda: process.poll() is not None)
+        assert process.returncode == 0, f"{command[0]} failed"
+        return result
+
+    def beside_snapshots(self):
+        """One is due five seconds after a large upload."""
+        due = time.monotonic() + 6
+
+        def are_made():
+            return all(
+                len(node.log.find("snapshot_begun"))
+                == len(node.log.find("snapshot_made") + node.log.find("snapshot_not_made"))
+                for node in self.nodes
+            )
+
+        return self.beside(lambda: time.monotonic() > due and are_made())
 
 
 def measure(table, cluster, node, content, mib):
     bench = Bench(cluster)
     url = f"http://{node.http_host}:{node.http_port}{BASE}/blobs/bench"
     curl = ["curl", "-fsS", "-H", f"Authorization: {bench.token}", url]
-    _, alone = bench.beside("sleep", str(ALONE_S))
-    for name, options in (("upload", ["-T", content]), ("download", [])):
-        seconds, latencies = bench.beside(*curl, *options)
-        table.add(f"{name} of {mib} MiB", seconds, "s", target="60 s for 1 GiB")
+    _, before = bench.beside_command("sleep", str(ALONE_S))
+    phases = (
+        (f"upload of {mib} MiB", "60 s for 1 GiB", bench.beside_command(*curl, "-T", content)),
+        (f"download of {mib} MiB", "60 s for 1 GiB", bench.beside_command(*curl)),
+        ("until the snapshots are made", "", bench.beside_snapshots()),
+    )
+    _, after = bench.beside_command("sleep", str(ALONE_S))
+    for name, target, (seconds, latencies) in phases:
+        table.add(name, seconds, "s", target=target)
         for kind in ("get", "set"):
-            p99, before = at(latencies[kind], 0.99), at(alone[kind], 0.99)
-            table.add(f"  others' {kind.upper()} p99", p99, "ms", before, "ratio 2")
+            p99, alone = at(latencies[kind], 0.99), at(before[kind] + after[kind], 0.99)
+            table.add(f"  others' {kind.upper()} p99", p99, "ms", alone, "ratio 2")
     for name, kib in sorted(bench.private_kib.items()):
         table.add(f"private memory of {name}", kib / 1024, "MiB", target="64 MiB")
     with tempfile.NamedTemporaryFile() as copy:
