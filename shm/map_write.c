@@ -16,6 +16,8 @@
  * of the first page. */
 #define WRITE_PAGE_HEAD_BYTES (sizeof(size_t) + 8)
 #define WRITE_PAGE_LEAST_BYTES 4096
+#define WRITE_BULK_BYTES                                                                           \
+    (256 << 10) /* the disk gets each such block when a value reaches its end */
 
 /* A copy that is under way may need the record as it is, and a compaction has to follow. */
 static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
@@ -99,8 +101,10 @@ static bool write_to_file(MDB_txn *txn, const void *reserved, const MDB_val *val
     const off_t offset = (off_t)(page * stat.ms_psize + WRITE_PAGE_HEAD_BYTES);
     if (pwrite(fd, value->mv_data, value->mv_size, offset) != (ssize_t)value->mv_size)
         return false;
-    /* A failure shows later, in map_check_written. */
-    (void)sync_file_range(fd, offset, (off_t)value->mv_size, SYNC_FILE_RANGE_WRITE);
+    const off_t from = offset / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
+    const off_t to = (offset + (off_t)value->mv_size) / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
+    if (to > from) /* a failure shows later, in map_check_written */
+        (void)sync_file_range(fd, from, to - from, SYNC_FILE_RANGE_WRITE);
     return true;
 }
 

@@ -22,7 +22,7 @@ struct map_meter {
 };
 void map_set_meter(struct map *map, struct map_meter meter);
 
-/* The value is one of many that will not change. If it is long, the disk begins to write it at once,
+/* The value is one of many that will not change. If it is long, the disk begins to write it soon,
  * or the kernel would later write gigabytes at a time, while the log waits. Not with MDB_RESERVE. */
 #define MAP_PUT_BULK (1u << 31)
 

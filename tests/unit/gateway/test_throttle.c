@@ -7,8 +7,8 @@
 #define PIECE_BYTES (64u << 10)
 
 struct cluster {
-    uint64_t taken_ns;    /* by each piece */
-    uint64_t late_ns;     /* of each timer */
+    uint64_t taken_ns;     /* by each piece */
+    uint64_t late_ns;      /* of each timer */
     unsigned other_writes; /* between two pieces */
     bool answers_others;
 };
