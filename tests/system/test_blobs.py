@@ -3,11 +3,13 @@
 import os
 import shutil
 import signal
+import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import http2
 from harness.blobs import PIECE, Download, Upload, stored, wait_stored
 from harness.certificates import Authority
 from harness.client import BASE, expect
@@ -206,6 +208,24 @@ def test_downloads_over_http_2(make_cluster, tmp_path):
         wait_stored(node, 0, 0, 0)
         download.communicate(timeout=30)
     assert download.returncode != 0
+
+
+@pytest.mark.parametrize("size", [PIECE, PIECE + 1, 64 << 10, (64 << 10) + 1])
+def test_a_short_download_survives_an_overwrite(make_cluster, tmp_path, size):
+    """A closed window of HTTP/2 holds the download after its first step."""
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign()).start()
+    node, token, body = cluster.nodes[0], cluster.create_key("tenant"), b""
+    client = node.client(token)
+    expect(client.blob("PUT", "k", CONTENT[:size]), 200)
+    with http2.connect(node, struct.pack(">HI", http2.INITIAL_WINDOW_SIZE, 0)) as connection:
+        flags, block = http2.END_HEADERS | http2.END_STREAM, http2.block("GET", "/blobs/k", token)
+        connection.sendall(http2.frame(http2.HEADERS, flags, 1, block))
+        http2.receive(connection, http2.HEADERS, 1)
+        expect(client.blob("PUT", "k", b"new"), 200)
+        connection.sendall(http2.window_update(0, size) + http2.window_update(1, size))
+        while len(body) < size:
+            body += http2.receive(connection, http2.DATA, 1)
+    assert body == CONTENT[:size]
 
 
 def test_a_deleted_tenant_leaves_nothing(cluster, node):

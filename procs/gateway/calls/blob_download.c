@@ -48,16 +48,22 @@ static size_t download_next_len(const struct download *download)
     return left < BLOB_READ_BYTES ? left : BLOB_READ_BYTES;
 }
 
+/* Copies from several pieces if need be: storage does not keep a replaced blob that one step can
+ * copy. After an error, download->len is unchanged. */
 static int download_copy(struct download *download, const struct map *map, MDB_txn *txn)
 {
-    struct slice piece;
-    size_t len = download_next_len(download);
+    const size_t len = download_next_len(download);
     download_read_ahead(download, map, txn);
-    int error = blob_piece_get(map, txn, &download->content, download->offset, &piece);
-    if (error != 0)
-        return error;
-    download->len = piece.len < len ? piece.len : len;
-    memcpy(download->bytes, piece.data, download->len);
+    for (size_t done = 0; done < len;) {
+        struct slice piece;
+        int error = blob_piece_get(map, txn, &download->content, download->offset + done, &piece);
+        if (error != 0)
+            return error;
+        piece = slice_cut(&piece, len - done);
+        memcpy(download->bytes + done, piece.data, piece.len);
+        done += piece.len;
+    }
+    download->len = len;
     return 0;
 }
 
