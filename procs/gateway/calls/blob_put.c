@@ -23,6 +23,7 @@ bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
         return false;
     *taken = blob_upload_push(request->blob, bytes);
     request->streamed_bytes += *taken;
+    request->step.is_bulk = request->streamed_bytes > BLOB_UPLOADS_PIECE_BYTES;
     return true;
 }
 

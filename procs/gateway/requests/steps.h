@@ -31,7 +31,7 @@ typedef void step_fn(void *arg);
 struct step {     /* embedded by its owner, zeroed before first use */
     step_fn *run; /* does one step; to do another one it calls step_begin again */
     void *arg;
-    bool is_bulk;
+    bool is_bulk; /* its request is no company for other bulk work, either */
     /* of steps.c */
     TAILQ_ENTRY(step) line;
     bool is_waiting, rests;
@@ -40,7 +40,7 @@ struct step {     /* embedded by its owner, zeroed before first use */
 struct steps {
     TAILQ_HEAD(step_line, step) line, resting;
     unsigned count;      /* of both lines */
-    uint64_t company_ns; /* of the last steps_note_company */
+    uint64_t company_ns; /* when another client was last answered */
     uint64_t rest_until_ns;
     uint64_t (*now_ns)(void);
     uint64_t rested_ns; /* when the last steps ended */

@@ -1,9 +1,9 @@
 /* throttle.h - when the next piece of a blob may leave, so that other clients hardly notice it.
  *
  * Each piece takes processor and disk on every node. Without other clients, pieces are not held
- * back. With them, the pieces are under way for at most one part in THROTTLE_PARTS of the time, but
- * they always get THROTTLE_LEAST_SPEED. Writes at other gateways count as such company, too: they
- * show as gaps between the log indexes of our own entries.
+ * back. With them, a piece leaves every THROTTLE_PARTS times as long as the last one took, but they
+ * are never held below THROTTLE_LEAST_SPEED. Writes and uploads at other gateways count as such
+ * company, too: they show as gaps between the log indexes of our own entries.
  *
  * A throttle is zeroed before its first use. Times are of one clock, in ns.
  */
