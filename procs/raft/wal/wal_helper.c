@@ -12,7 +12,7 @@
 
 /* Older segments are seldom read. In the page cache, a log that grows by gigabytes would displace
  * the maps. */
-#define WAL_CACHED_SEGMENTS 8
+#define WAL_CACHED_SEGMENTS 16
 
 /* ---- the reserve ------------------------------------------------------------------------------
  */

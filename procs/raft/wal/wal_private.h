@@ -55,7 +55,7 @@ struct wal {
         uint64_t write; /* this write and earlier ones have nothing left to write */
     } reset;
     enum wal_reserve reserve;
-    uint64_t reserve_sequence;      /* of the segment that the reserve will be; 0: not known */
+    uint64_t reserve_sequence;      /* the number that the reserve will get; 0: not known */
     uint64_t reserve_spare_ns;      /* how much longer than needed the next reserve may take */
     atomic_bool reserve_is_awaited; /* the writer has no segment to write to */
     struct wal_floor floor;         /* the wanted one; stored_sequence is the one on disk */
@@ -70,7 +70,7 @@ struct wal {
     int fd;
     uint64_t sequence, salt, next_batch;
     size_t end, size;  /* of the segment */
-    uint64_t begun_ns; /* of the segment, in boot time; 0: another process began it */
+    uint64_t begun_ns; /* when the segment was begun; 0: by another process */
     uint64_t term, vote;
     bool is_marked;  /* a mark is written, or not needed */
     bool lacks_room; /* it waits for the disk */

@@ -355,10 +355,10 @@ Test(wal, old_segments_leave_the_page_cache)
     if (disk.f_type == TMPFS_MAGIC)
         cr_skip_test("/tmp is in memory");
     wal_open_small(64 << 10);
-    wal_add_batches(1, 12, 1, 40 << 10); /* each has a segment */
+    wal_add_batches(1, 20, 1, 40 << 10); /* each has a segment */
     cr_assert_not(wal_is_cached(1));
     cr_assert_not(wal_is_cached(4));
-    cr_assert(wal_is_cached(11));
+    cr_assert(wal_is_cached(7));
 }
 
 /* ---- durability ---- */
