@@ -40,11 +40,16 @@ void worker_fail(struct worker *worker, const char *what, int error)
     process_exit(&worker->process, 1);
 }
 
-void worker_begin_anew(struct worker *worker, const char *reason)
+static void worker_discard_map(struct worker *worker, const char *reason)
 {
     board_write_applied(worker->board, worker->kind->proc, 0);
     applier_close(&worker->applier);
     (void)store_discard(worker->folder, reason);
+}
+
+void worker_begin_anew(struct worker *worker, const char *reason)
+{
+    worker_discard_map(worker, reason);
     process_exit(&worker->process, 1);
 }
 
@@ -58,8 +63,11 @@ void worker_rebuild(struct worker *worker, const char *reason)
         LOG_ERROR("rebuild_impossible", LOG_STR("reason", "the state is already empty"));
         process_exit(&worker->process, PROC_EXIT_STOP_NODE);
     }
+    worker_discard_map(worker, reason);
+    /* Gateways must drop this map before they may read a sibling's new one (I10). */
+    board_raise_generation(worker->board, worker->kind->proc);
     board_clear_shared(worker->board, worker->kind->proc);
-    worker_begin_anew(worker, reason);
+    process_exit(&worker->process, 1);
 }
 
 void worker_check_written(struct worker *worker)

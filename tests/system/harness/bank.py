@@ -141,10 +141,16 @@ class StaleReader(Caller):
     """Asks storage and cacheq in turn for their number of moves. If a number is smaller than the
     one before it, the node has shown half a transaction."""
 
-    last = 0
+    last = rebuilds = 0
+
+    def _has_rebuilt(self):
+        """A node that joins again discards all its maps, and its numbers begin at 0."""
+        before, self.rebuilds = self.rebuilds, len(self.node.log.find("rebuild_ordered"))
+        return self.rebuilds > before
 
     def _connect(self):
         self.last = 0  # a node that starts again may show an older state
+        self._has_rebuilt()
         return super()._connect()
 
     def _call(self):
@@ -157,7 +163,8 @@ class StaleReader(Caller):
     def _compare(self, name, answer):
         if answer.status in (200, 404):
             moves = amount(name, answer.json)
-            assert moves >= self.last, f"{self.node.id} shows {name} {moves} after {self.last}"
+            is_right = moves >= self.last or self._has_rebuilt()
+            assert is_right, f"{self.node.id} shows {name} {moves} after {self.last}"
             self.last = moves
             self.turn += 1
         else:  # a node that rebuilds its state may not know the token yet

@@ -446,13 +446,14 @@ Test(process, a_rebuild_throws_the_state_away_and_begins_anew)
     stop_and_expect_status(1);
     cr_assert(!map_exists(rig.paths.values, MAP_VALUES));
     cr_assert_eq(board_read_applied(rig.board, PROC_STORAGE), 0);
+    cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 2, "readers drop the old map");
     rig.orders_rebuild = false;
     rig_start();
     RIG_WAIT_FOR(rig.resumes == 3);
     cr_assert_eq(rig.resume.applied_index, 0);
     wait_until_all_is_applied();
     expect_value("key", 100);
-    cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 2);
+    cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 3);
 }
 
 Test(process, a_stream_of_another_log_is_not_applied_on_top_of_this_one)
