@@ -157,6 +157,7 @@ static void stop(void)
     rmdir(folder);
 }
 
+/* Clients are static, because stop closes them after their test has returned. */
 TestSuite(subscriber, .init = start, .fini = stop);
 
 static void on_placed(void *arg, int error)
@@ -239,7 +240,7 @@ static void place(void (*on_place)(struct subscribers *, const struct msg_event_
 
 Test(subscriber, a_batch_is_one_write_and_the_rest_follows_it)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, 5);
     cr_assert(client.writes == 1 && client.frames == 5);
@@ -256,7 +257,7 @@ Test(subscriber, a_batch_is_one_write_and_the_rest_follows_it)
 
 Test(subscriber, what_comes_while_the_answer_is_on_its_way_is_kept)
 {
-    struct client client;
+    static struct client client;
     begin(&client, NULL, true, 0);
     answer(10);
     emit(&client, 11, 3);
@@ -268,7 +269,7 @@ Test(subscriber, what_comes_while_the_answer_is_on_its_way_is_kept)
 
 Test(subscriber, events_of_one_that_has_ended_are_passed_over_and_paid)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     struct client old = client;
     struct subscriber copy = *client.subscriber;
@@ -444,7 +445,7 @@ static void restart_worker(void)
 
 Test(subscriber, who_is_live_goes_on_behind_what_was_reached)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     subscribers_on_reached(subscribers, &(struct msg_event_reached){50});
     emit(&client, 51, 1);
@@ -473,7 +474,7 @@ Test(subscriber, who_is_live_goes_on_behind_what_was_reached)
 
 Test(subscriber, who_was_not_answered_yet_asks_as_the_first_time)
 {
-    struct client client;
+    static struct client client;
     begin(&client, NULL, true, 0);
     restart_worker();
     cr_assert(asked.from_now && subscribed == 2);
@@ -485,7 +486,7 @@ Test(subscriber, who_was_not_answered_yet_asks_as_the_first_time)
 
 Test(subscriber, what_the_link_does_not_take_is_asked_again)
 {
-    struct client client;
+    static struct client client;
     subscribe_error = E_BUSY;
     begin(&client, NULL, false, 5);
     pass_ms(100);
@@ -504,7 +505,7 @@ Test(subscriber, what_the_link_does_not_take_is_asked_again)
 
 Test(subscriber, a_full_window_that_does_not_move_for_a_second_is_4008)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, WINDOW / COST);
     for (unsigned i = 0; i < 10; i++) {
@@ -526,7 +527,7 @@ Test(subscriber, a_full_window_that_does_not_move_for_a_second_is_4008)
 
 Test(subscriber, a_window_that_is_not_full_may_stand_still)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, WINDOW / COST - 1);
     pass_ms(10000);
@@ -536,7 +537,7 @@ Test(subscriber, a_window_that_is_not_full_may_stand_still)
 /* The worker counts what it was not told of: a window is full although a part of it has left. */
 Test(subscriber, what_is_due_counts_for_the_window)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, 2);
     wrote(&client);
@@ -549,7 +550,7 @@ Test(subscriber, what_is_due_counts_for_the_window)
 /* What has left is owed to nobody while the worker is away. */
 Test(subscriber, who_has_taken_everything_is_not_slow_while_the_worker_is_away)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, WINDOW / COST);
     subscribers_on_down(subscribers);
@@ -562,7 +563,7 @@ Test(subscriber, who_has_taken_everything_is_not_slow_while_the_worker_is_away)
 
 Test(subscriber, what_was_due_when_the_worker_went_away_does_not_count)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, 2);
     wrote(&client);
@@ -574,7 +575,7 @@ Test(subscriber, what_was_due_when_the_worker_went_away_does_not_count)
 
 Test(subscriber, a_slow_client_has_time_to_read_up_to_the_goodbye)
 {
-    struct client client;
+    static struct client client;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, 1);
     place(subscribers_on_outrun, &client, 9);
@@ -611,7 +612,7 @@ Test(subscriber, what_a_transport_cannot_take_back_outlives_the_subscriber)
                                                          .close = transport_close,
                                                          .abort = stubborn_abort,
                                                          .taken = transport_taken};
-    struct client client;
+    static struct client client;
     open_with(&client, &stubborn, NULL);
     emit(&client, 11, 1);
     emit(&client, 12, 3);
@@ -627,7 +628,7 @@ Test(subscriber, what_a_transport_cannot_take_back_outlives_the_subscriber)
 
 Test(subscriber, who_answers_no_ping_is_dropped_before_the_third)
 {
-    struct client quiet, lively;
+    static struct client quiet, lively;
     config.sessions.ping_interval_ms = 1000;
     open_with(&quiet, &websocket, NULL);
     open_with(&lively, &websocket, NULL);
@@ -643,7 +644,7 @@ Test(subscriber, who_answers_no_ping_is_dropped_before_the_third)
 
 Test(subscriber, a_client_that_never_answers_is_alive_while_its_machine_takes_pings)
 {
-    struct client client;
+    static struct client client;
     config.sessions.ping_interval_ms = 1000;
     open_with(&client, &silent, NULL);
     for (unsigned i = 1; i <= 5; i++) {
@@ -660,7 +661,7 @@ Test(subscriber, a_client_that_never_answers_is_alive_while_its_machine_takes_pi
 
 Test(subscriber, bytes_that_wait_are_the_question_and_no_ping_stands_in_line)
 {
-    struct client client;
+    static struct client client;
     config.sessions.ping_interval_ms = 1000;
     open_with(&client, &websocket, NULL);
     emit(&client, 11, 1);
@@ -677,7 +678,7 @@ Test(subscriber, bytes_that_wait_are_the_question_and_no_ping_stands_in_line)
 
 Test(subscriber, the_limit_counts_also_those_that_are_being_placed)
 {
-    struct client one, other;
+    static struct client one, other;
     struct subscriber *refused;
     const struct subscriber_wish wish = {.topic = slice_text("t")};
     config.sessions.max_connections = 2;
@@ -695,7 +696,7 @@ Test(subscriber, the_limit_counts_also_those_that_are_being_placed)
 Test(subscriber, a_deleted_key_ends_those_that_came_with_it)
 {
     static const uint8_t key[SHA256_BYTES] = {1}, same[SHA256_BYTES] = {1};
-    struct client open, waiting, ours;
+    static struct client open, waiting, ours;
     open_with(&open, &websocket, key);
     begin(&waiting, same, true, 0);
     open_with(&ours, &websocket, NULL);
@@ -714,7 +715,7 @@ Test(subscriber, a_deleted_key_ends_those_that_came_with_it)
 
 Test(subscriber, a_stop_ends_all_and_lets_nobody_in)
 {
-    struct client open, waiting, writing, slow;
+    static struct client open, waiting, writing, slow;
     struct subscriber *refused;
     open_with(&open, &websocket, NULL);
     open_with(&writing, &websocket, NULL);
