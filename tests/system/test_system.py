@@ -75,6 +75,8 @@ def test_folders_and_files_are_private(cluster, node):
     client = cluster.tenant("writer")
     expect(client.set("k", "v"), 200)
     client.close()
+    reserve = os.path.join(node.data, "log", "prepared")
+    until(lambda: os.path.exists(reserve), "the log renames no more files")
     seen = 0
     for top in (node.data, node.settings.values["shmDir"]):
         for folder, folders, files in os.walk(top):
