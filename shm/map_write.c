@@ -16,8 +16,9 @@
  * of the first page. */
 #define WRITE_PAGE_HEAD_BYTES (sizeof(size_t) + 8)
 #define WRITE_PAGE_LEAST_BYTES 4096
-#define WRITE_BULK_BYTES                                                                           \
-    (256 << 10) /* the disk gets each such block when a value reaches its end */
+
+/* The disk gets a block of this size when a value reaches its end. */
+#define WRITE_BULK_BYTES (256 << 10)
 
 /* A copy that is under way may need the record as it is, and a compaction has to follow. */
 static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
