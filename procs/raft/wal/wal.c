@@ -33,6 +33,12 @@ static ssize_t wal_real_write(int fd, const void *data, size_t len, off_t offset
 
 static const struct wal_io wal_real_io = {wal_real_write, fdatasync};
 
+void wal_sync_folder(const struct wal *wal)
+{
+    if (path_sync_folder(wal->folder) != 0)
+        wal_fail(wal, "rename", errno);
+}
+
 static struct wal *wal_new(const struct wal_options *options, const struct wal_identity *identity)
 {
     struct wal *wal = mem_alloc(sizeof(*wal));
@@ -42,7 +48,7 @@ static struct wal *wal_new(const struct wal_options *options, const struct wal_i
     wal->segment_bytes = options->segment_bytes ? options->segment_bytes : WAL_SEGMENT_BYTES;
     CHECK(wal->segment_bytes >= 2 * WAL_HEADER_BYTES);
     wal->identity = *identity;
-    wal->fd = -1;
+    wal->tail.fd = wal->unsealed.fd = -1;
     wal->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     CHECK(wal->wake_fd >= 0);
     entry_cache_init(&wal->cache);
@@ -62,8 +68,10 @@ static struct wal *wal_new(const struct wal_options *options, const struct wal_i
 
 static void wal_free(struct wal *wal)
 {
-    if (wal->fd >= 0)
-        close(wal->fd);
+    if (wal->tail.fd >= 0)
+        close(wal->tail.fd);
+    if (wal->unsealed.fd >= 0)
+        close(wal->unsealed.fd);
     close(wal->wake_fd);
     entry_cache_fini(&wal->cache);
     wal_reader_fini(&wal->reader);
@@ -87,7 +95,7 @@ static int wal_begin(struct wal *wal)
         return error;
     }
     wal->reserve = WAL_RESERVE_READY;
-    wal->next_batch = 1;
+    wal->tail.next_batch = 1;
     wal->is_marked = true;
     wal_begin_segment(wal);
     return wal_store_floor(wal->folder, wal->identity.raft_id, &wal->floor);
@@ -97,16 +105,16 @@ static int wal_go_on(struct wal *wal, const struct wal_recovered *recovered)
 {
     char name[WAL_NAME_BYTES];
     wal->sequence = recovered->sequence;
-    wal->salt = recovered->salt;
-    wal->next_batch = recovered->next_batch;
-    wal->end = recovered->end;
+    wal->tail.salt = recovered->salt;
+    wal->tail.next_batch = recovered->next_batch;
+    wal->tail.end = recovered->end;
     wal->size = recovered->segment_bytes;
     wal->term = recovered->term;
     wal->vote = recovered->vote;
     wal->is_marked = recovered->is_marked || recovered->end == WAL_HEADER_BYTES;
     wal_segment_name(name, wal->folder, wal->sequence);
-    wal->fd = open(name, O_RDWR | O_CLOEXEC);
-    if (wal->fd >= 0)
+    wal->tail.fd = open(name, O_RDWR | O_CLOEXEC);
+    if (wal->tail.fd >= 0)
         return 0;
     LOG_ERROR("log_refused", LOG_STR("file", name), LOG_ERRNO(errno));
     return E_IO;

@@ -22,6 +22,7 @@ static void wal_helper_make_reserve(struct wal *wal)
     pthread_mutex_lock(&wal->mutex);
     uint64_t sequence = wal->reserve_sequence, spare_ns = wal->reserve_spare_ns;
     pthread_mutex_unlock(&wal->mutex);
+    wal_sync_folder(wal); /* so that a crash cannot bring the last segment back as `prepared` */
     if (sequence > WAL_CACHED_SEGMENTS)
         wal_evict_segment(wal->folder, sequence - WAL_CACHED_SEGMENTS);
     int error =
@@ -85,8 +86,11 @@ void wal_store_wanted_floor(struct wal *wal)
     uint64_t raft_id = wal->identity.raft_id;
     bool is_stored = floor.first_sequence == wal->stored_sequence;
     pthread_mutex_unlock(&wal->mutex);
-    if (!is_stored && wal_store_floor(wal->folder, raft_id, &floor) != 0)
-        wal_fail(wal, "floor", errno);
+    if (!is_stored) {
+        wal_sync_folder(wal); /* the floor may name a segment that was only just renamed */
+        if (wal_store_floor(wal->folder, raft_id, &floor) != 0)
+            wal_fail(wal, "floor", errno);
+    }
     pthread_mutex_lock(&wal->mutex);
     wal->stored_sequence = floor.first_sequence;
     wal->removal_due |= !is_stored;

@@ -23,6 +23,12 @@ struct wal_batch {        /* records that will be written together */
     uint64_t write;      /* the last write that ends in this batch */
 };
 
+struct wal_tail { /* where the next batch of a segment goes */
+    int fd;       /* -1: there is no such segment */
+    uint64_t salt, next_batch;
+    size_t end;
+};
+
 enum wal_reserve { WAL_RESERVE_WANTED, WAL_RESERVE_READY, WAL_RESERVE_FAILED };
 
 struct wal {
@@ -67,9 +73,10 @@ struct wal {
 
     /* used by the writer */
     struct wal_batch writing;
-    int fd;
-    uint64_t sequence, salt, next_batch;
-    size_t end, size;  /* of the segment */
+    struct wal_tail tail;
+    struct wal_tail unsealed; /* of the segment before, while the log changes to a new one */
+    uint64_t sequence;
+    size_t size;       /* of the segment */
     uint64_t begun_ns; /* when the segment was begun; 0: by another process */
     uint64_t term, vote;
     bool is_marked;  /* a mark is written, or not needed */
@@ -88,10 +95,11 @@ void wal_batch_clear(struct wal_batch *batch, size_t keep_bytes);
 /* wal.c */
 /* Ends the process after an error of the disk (I1). */
 _Noreturn void wal_fail(const struct wal *wal, const char *what, int error_number);
+void wal_sync_folder(const struct wal *wal); /* ends the process if it fails */
 
 /* wal_writer.c */
 void *wal_writer_run(void *arg);
-void wal_begin_segment(struct wal *wal); /* the next one */
+void wal_begin_segment(struct wal *wal); /* the next one, without a batch and with a durable name */
 
 /* wal_helper.c */
 void *wal_helper_run(void *arg);

@@ -277,8 +277,8 @@ static int recover_segment(struct recover *recover, uint64_t sequence, bool is_l
     return error;
 }
 
-/* The last segment is sealed. Either a crash came after the next segment's header was durable and
- * before it got its name, or somebody removed that segment. */
+/* The last segment is sealed. Either a crash came before the name of the next segment was
+ * durable, or somebody removed that segment. */
 static int recover_next_segment(struct recover *recover)
 {
     uint64_t sequence = recover->out->sequence + 1;

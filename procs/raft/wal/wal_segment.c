@@ -172,7 +172,7 @@ int wal_use_prepared(const char *folder, uint64_t sequence)
     char prepared[WAL_NAME_BYTES], name[WAL_NAME_BYTES];
     wal_prepared_name(prepared, folder);
     wal_segment_name(name, folder, sequence);
-    return rename(prepared, name) == 0 ? path_sync_folder(folder) : E_IO;
+    return rename(prepared, name) == 0 ? 0 : E_IO;
 }
 
 /* ---- reading ----------------------------------------------------------------------------------

@@ -24,14 +24,15 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count);
 /* Asks the kernel to drop the segment from the page cache, if it still exists. */
 void wal_evict_segment(const char *folder, uint64_t sequence);
 
-/* Makes <folder>/prepared, unless it exists with this size. It contains zeros, except that the
- * first WAL_HEADER_BYTES may be used if a crash interrupted its use. E_STORAGE_FULL, E_IO with
+/* Makes <folder>/prepared, unless it exists with this size. It contains zeros, except for a
+ * header and a batch if a crash interrupted its use. E_STORAGE_FULL, E_IO with
  * errno. It rests for up to spare_ns in all, so that the zeros do not delay the log's syncs. When
  * is_awaited becomes true in the meantime, the remaining zeros are left to the file system. */
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
                         const atomic_bool *is_awaited);
 
-/* Renames prepared to the segment of this sequence, durably. E_IO with errno. */
+/* Renames prepared to the segment of this sequence. The folder must be synced before the next one
+ * is prepared, and before a floor names this one. E_IO with errno. */
 int wal_use_prepared(const char *folder, uint64_t sequence);
 
 /* Removes the segments below first_sequence. E_IO. */

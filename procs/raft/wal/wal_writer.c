@@ -1,7 +1,8 @@
 /* wal_writer.c - the thread that writes and syncs.
  *
- * One batch is one write and one sync. Everything that arrives during a sync is collected in the
- * next batch. There is no other delay to collect more.
+ * One batch is one write and one sync, and one more for the seal if it begins a segment. Everything
+ * that arrives during a sync is collected in the next batch. There is no other delay to collect
+ * more.
  */
 #include "procs/raft/wal/wal_private.h"
 
@@ -46,72 +47,66 @@ static void wal_writer_sync(const struct wal *wal, int fd)
 }
 
 /* Header and payload are in one buffer: bytes has room for the header in front. */
-static void wal_writer_put(struct wal *wal, enum wal_batch_kind kind, uint8_t *bytes, size_t len)
+static void wal_writer_put(const struct wal *wal, struct wal_tail *tail, enum wal_batch_kind kind,
+                           uint8_t *bytes, size_t len)
 {
     size_t payload = len - WAL_BATCH_HEADER_BYTES;
     const struct wal_batch_header header = {
         .kind = kind,
         .payload_bytes = (uint32_t)payload,
-        .number = wal->next_batch,
+        .number = tail->next_batch,
         .payload_crc = hash_crc32c(0, bytes + WAL_BATCH_HEADER_BYTES, payload)};
-    wal_encode_batch_header(bytes, wal->salt, &header);
-    wal_writer_write(wal, wal->fd, bytes, len, wal->end);
-    wal_writer_sync(wal, wal->fd);
-    wal->next_batch++;
-    wal->end += len;
-}
-
-static void wal_writer_put_empty(struct wal *wal, enum wal_batch_kind kind)
-{
-    uint8_t bytes[WAL_BATCH_HEADER_BYTES + 1] = {0};
-    wal_writer_put(wal, kind, bytes, WAL_BATCH_HEADER_BYTES);
+    wal_encode_batch_header(bytes, tail->salt, &header);
+    wal_writer_write(wal, tail->fd, bytes, len, tail->end);
+    wal_writer_sync(wal, tail->fd);
+    tail->next_batch++;
+    tail->end += len;
 }
 
 /* ---- segments ---------------------------------------------------------------------------------
  */
 
-static int wal_writer_open_prepared(const struct wal *wal)
+/* Continues in `prepared`, and writes its header without a sync. Nothing there belongs to the log
+ * before wal_writer_link_segment. */
+static void wal_writer_open_segment(struct wal *wal)
 {
     char name[WAL_NAME_BYTES];
-    wal_prepared_name(name, wal->folder);
-    int fd = open(name, O_RDWR | O_CLOEXEC);
-    if (fd < 0)
-        wal_fail(wal, "open", errno);
-    return fd;
-}
-
-/* Takes three steps, each durable before the next: the header of the new segment, the seal of the
- * old one, the name of the new one. After a crash at any point, recovery knows how far this
- * came. */
-void wal_begin_segment(struct wal *wal)
-{
     uint8_t bytes[WAL_HEADER_BYTES];
-    bool has_old = wal->sequence > 0;
+    const unsigned seals = wal->sequence > 0;
     struct wal_segment_header header = {.sequence = wal->sequence + 1,
                                         .term = wal->term,
                                         .vote = wal->vote,
-                                        .first_batch = wal->next_batch + (has_old ? 1 : 0),
+                                        .first_batch = wal->tail.next_batch + seals,
                                         .segment_bytes = wal->segment_bytes};
     wal_take_reserve(wal);
     pthread_mutex_lock(&wal->mutex);
     header.identity = wal->identity;
     pthread_mutex_unlock(&wal->mutex);
     token_random(&header.salt, sizeof(header.salt));
-    int fd = wal_writer_open_prepared(wal);
+    wal_prepared_name(name, wal->folder);
+    int fd = open(name, O_RDWR | O_CLOEXEC);
+    if (fd < 0)
+        wal_fail(wal, "open", errno);
     wal_encode_segment_header(bytes, &header);
     wal_writer_write(wal, fd, bytes, sizeof(bytes), 0);
-    wal_writer_sync(wal, fd);
-    if (has_old) {
-        wal_writer_put_empty(wal, WAL_BATCH_SEAL);
-        close(wal->fd);
-    }
-    if (wal_use_prepared(wal->folder, header.sequence) != 0)
-        wal_fail(wal, "rename", errno);
-    wal->fd = fd;
+    wal->unsealed = wal->tail;
+    wal->tail = (struct wal_tail){fd, header.salt, header.first_batch, WAL_HEADER_BYTES};
     wal->sequence = header.sequence;
-    wal->salt = header.salt;
-    wal->end = WAL_HEADER_BYTES;
     wal->size = wal->segment_bytes;
+}
+
+/* The new segment is synced, so the seal of the old one makes it a part of the log. Recovery finds
+ * it under either name. So no batch waits for the sync of the folder: the helper does that. */
+static void wal_writer_link_segment(struct wal *wal)
+{
+    uint8_t seal[WAL_BATCH_HEADER_BYTES + 1] = {0};
+    if (wal->unsealed.fd >= 0) {
+        wal_writer_put(wal, &wal->unsealed, WAL_BATCH_SEAL, seal, WAL_BATCH_HEADER_BYTES);
+        close(wal->unsealed.fd);
+        wal->unsealed.fd = -1;
+    }
+    if (wal_use_prepared(wal->folder, wal->sequence) != 0)
+        wal_fail(wal, "rename", errno);
     uint64_t now_ns = clock_boot_ns(), lasted_ns = wal->begun_ns != 0 ? now_ns - wal->begun_ns : 0;
     wal->begun_ns = now_ns;
     pthread_mutex_lock(&wal->mutex);
@@ -122,11 +117,19 @@ void wal_begin_segment(struct wal *wal)
     pthread_mutex_unlock(&wal->mutex);
 }
 
+void wal_begin_segment(struct wal *wal)
+{
+    wal_writer_open_segment(wal);
+    wal_writer_sync(wal, wal->tail.fd);
+    wal_writer_link_segment(wal);
+    wal_sync_folder(wal);
+}
+
 /* Extends the file in advance, because a write that finds the disk full would end the process. */
 static void wal_writer_extend(struct wal *wal, size_t bytes)
 {
     int error;
-    while ((error = posix_fallocate(wal->fd, 0, (off_t)bytes)) == ENOSPC || error == EDQUOT) {
+    while ((error = posix_fallocate(wal->tail.fd, 0, (off_t)bytes)) == ENOSPC || error == EDQUOT) {
         pthread_mutex_lock(&wal->mutex);
         wal_wait_for_room(wal);
         pthread_mutex_unlock(&wal->mutex);
@@ -134,15 +137,21 @@ static void wal_writer_extend(struct wal *wal, size_t bytes)
     wal->lacks_room = false;
 }
 
-/* A batch lies in one segment, with room for the seal after it. A batch that is larger than a
- * segment enlarges its segment. */
-static void wal_writer_make_room(struct wal *wal, size_t len)
+/* Makes a batch of records durable, and returns its offset. A batch lies in one segment, with room
+ * for the seal after it. A batch that is larger than a segment enlarges its segment. */
+static size_t wal_writer_append(struct wal *wal, uint8_t *bytes, size_t len)
 {
-    bool is_fresh = wal->end == WAL_HEADER_BYTES;
-    if (!is_fresh && wal->end + len + WAL_BATCH_HEADER_BYTES > wal->size)
-        wal_begin_segment(wal);
-    if (wal->end + len + WAL_BATCH_HEADER_BYTES > wal->size)
-        wal_writer_extend(wal, wal->end + len + WAL_BATCH_HEADER_BYTES);
+    const size_t room = len + WAL_BATCH_HEADER_BYTES;
+    const bool is_full = wal->tail.end > WAL_HEADER_BYTES && wal->tail.end + room > wal->size;
+    if (is_full)
+        wal_writer_open_segment(wal);
+    const size_t offset = wal->tail.end;
+    if (offset + room > wal->size)
+        wal_writer_extend(wal, offset + room);
+    wal_writer_put(wal, &wal->tail, WAL_BATCH_RECORDS, bytes, len);
+    if (is_full)
+        wal_writer_link_segment(wal);
+    return offset;
 }
 
 /* ---- work -------------------------------------------------------------------------------------
@@ -168,14 +177,12 @@ static void wal_writer_batch(struct wal *wal)
 {
     struct wal_batch *batch = &wal->writing;
     size_t len = batch->bytes.len;
-    wal_writer_make_room(wal, len);
-    const struct wal_place place = {batch->first_index, (uint32_t)wal->sequence,
-                                    (uint32_t)wal->end};
+    size_t offset = wal_writer_append(wal, batch->bytes.data, len);
+    const struct wal_place place = {batch->first_index, (uint32_t)wal->sequence, (uint32_t)offset};
     if (batch->has_hard_state) {
         wal->term = batch->term;
         wal->vote = batch->vote;
     }
-    wal_writer_put(wal, WAL_BATCH_RECORDS, batch->bytes.data, len);
     metric_add(&metrics->log_written_bytes_total, len);
     if (batch->first_index != 0)
         metric_size(&metrics->log_batch_entries, batch->last_index - batch->first_index + 1);
@@ -193,8 +200,8 @@ static void wal_writer_batch(struct wal *wal)
 
 static void wal_writer_mark(struct wal *wal)
 {
-    wal_writer_make_room(wal, WAL_BATCH_HEADER_BYTES);
-    wal_writer_put_empty(wal, WAL_BATCH_RECORDS);
+    uint8_t mark[WAL_BATCH_HEADER_BYTES + 1] = {0};
+    wal_writer_append(wal, mark, WAL_BATCH_HEADER_BYTES);
     wal->is_marked = true;
     wal_batch_clear(&wal->writing, WAL_KEEP_BYTES);
     pthread_mutex_lock(&wal->mutex);

@@ -29,22 +29,51 @@ static void crash_copy(const char *from, const char *to)
     free(bytes);
 }
 
-/* The last segment has no batch yet, or was not even named. */
-static void crash_make_fresh_segment(void)
+/* Returns the last index. That entry is the first one of segment 2. */
+static uint64_t crash_make_two_segments(void)
 {
-    char name[WAL_NAME_BYTES];
     folder.options.segment_bytes = LOG_SMALL_BYTES;
     cr_assert_eq(log_open(&folder), 0);
     while (log_segment_count(&folder, NULL) < 2) {
         log_add(&folder, wal_last_index(folder.wal) + 1, 1, 1, 500);
         log_sync(&folder);
     }
+    uint64_t last = wal_last_index(folder.wal);
     log_close(&folder);
-    log_file_name(&folder, name, 2);
+    return last;
+}
+
+/* The last segment has no batch yet. */
+static void crash_make_fresh_segment(void)
+{
+    char name[WAL_NAME_BYTES];
     uint8_t *bytes;
+    crash_make_two_segments();
+    log_file_name(&folder, name, 2);
     size_t len = log_file_load(name, &bytes);
     memset(bytes + WAL_HEADER_BYTES, 0, len - WAL_HEADER_BYTES);
     log_file_store(name, bytes, len);
+    free(bytes);
+}
+
+static void crash_undo_name(void)
+{
+    char second[WAL_NAME_BYTES], prepared[WAL_NAME_BYTES];
+    log_file_name(&folder, second, 2);
+    wal_prepared_name(prepared, folder.path);
+    cr_assert_eq(rename(second, prepared), 0);
+}
+
+static void crash_undo_seal(void)
+{
+    char first[WAL_NAME_BYTES];
+    uint8_t *bytes;
+    log_file_name(&folder, first, 1);
+    size_t len = log_file_load(first, &bytes);
+    uint8_t *seal = memmem(bytes, len, "ILWS", 4);
+    cr_assert_not_null(seal);
+    memset(seal, 0, WAL_BATCH_HEADER_BYTES);
+    log_file_store(first, bytes, len);
     free(bytes);
 }
 
@@ -61,11 +90,8 @@ Test(log_crash, a_crash_before_the_first_batch_of_a_segment_loses_nothing)
 
 Test(log_crash, a_crash_between_seal_and_name_is_completed)
 {
-    char second[WAL_NAME_BYTES], prepared[WAL_NAME_BYTES];
     crash_make_fresh_segment();
-    log_file_name(&folder, second, 2);
-    wal_prepared_name(prepared, folder.path);
-    cr_assert_eq(rename(second, prepared), 0);
+    crash_undo_name();
     cr_assert_eq(log_open(&folder), 0);
     uint64_t last = folder.state.last_index;
     log_add(&folder, last + 1, 1, 1, 30);
@@ -74,29 +100,65 @@ Test(log_crash, a_crash_between_seal_and_name_is_completed)
     cr_assert_eq(log_segment_count(&folder, NULL), 2);
 }
 
+Test(log_crash, a_segment_that_has_lost_its_name_keeps_its_batches)
+{
+    uint64_t last = crash_make_two_segments();
+    cr_assert_eq(log_open(&folder), 0);
+    log_add(&folder, last + 1, 1, 1, 30);
+    log_close(&folder);
+    crash_undo_name();
+    cr_assert_eq(log_open(&folder), 0);
+    cr_assert_eq(folder.state.last_index, last + 1);
+    cr_assert_eq(folder.state.torn_bytes, 0);
+}
+
+/* The batch in `prepared` was not acknowledged. It must not come back when that file is used. */
 Test(log_crash, a_crash_before_the_seal_goes_on_in_the_old_segment)
 {
-    char first[WAL_NAME_BYTES], second[WAL_NAME_BYTES], prepared[WAL_NAME_BYTES];
-    uint8_t *bytes;
-    crash_make_fresh_segment();
-    log_file_name(&folder, first, 1);
-    log_file_name(&folder, second, 2);
-    wal_prepared_name(prepared, folder.path);
-    cr_assert_eq(rename(second, prepared), 0);
-    size_t len = log_file_load(first, &bytes), end = len;
-    while (bytes[end - 1] == 0)
-        end--;
-    memset(bytes + end - WAL_BATCH_HEADER_BYTES, 0, WAL_BATCH_HEADER_BYTES); /* the seal */
-    log_file_store(first, bytes, len);
-    free(bytes);
+    uint64_t last = crash_make_two_segments() - 1;
+    crash_undo_name();
+    crash_undo_seal();
     cr_assert_eq(log_open(&folder), 0);
-    uint64_t last = folder.state.last_index;
-    for (uint64_t i = 1; i <= 20; i++) {
-        log_add(&folder, last + i, 1, 1, 500);
+    cr_assert_eq(folder.state.last_index, last);
+    while (log_segment_count(&folder, NULL) < 3) {
+        log_add(&folder, ++last, 1, 2, 30);
+        log_reopen(&folder);
+        cr_assert_eq(folder.state.last_index, last);
+        cr_assert_eq(folder.state.last_term, 2);
+    }
+}
+
+/* What the writer does, in order: (h)eader, (b)atch, sea(l), (s)ync. Marks are left out. */
+static char steps[1024];
+static bool is_mark;
+
+static ssize_t crash_note_write(int fd, const void *data, size_t len, off_t offset)
+{
+    bool is_seal = memcmp(data, "ILWS", 4) == 0;
+    is_mark = len == WAL_BATCH_HEADER_BYTES && !is_seal;
+    if (!is_mark)
+        steps[strlen(steps)] = (char)(offset == 0 ? 'h' : is_seal ? 'l' : 'b');
+    return pwrite(fd, data, len, offset);
+}
+
+static int crash_note_sync(int fd)
+{
+    if (!is_mark)
+        steps[strlen(steps)] = 's';
+    return fdatasync(fd);
+}
+
+Test(log_crash, a_batch_that_begins_a_segment_is_synced_before_the_seal)
+{
+    static const struct wal_io io = {crash_note_write, crash_note_sync};
+    folder.options.io = &io;
+    folder.options.segment_bytes = LOG_SMALL_BYTES;
+    cr_assert_eq(log_open(&folder), 0);
+    for (uint64_t index = 1; index <= 2; index++) {
+        log_add(&folder, index, 1, 1, 3000);
         log_sync(&folder);
     }
-    log_reopen(&folder);
-    cr_assert_eq(folder.state.last_index, last + 20);
+    cr_assert_str_eq(steps, "hsbshbsls");
 }
 
 Test(log_crash, a_crash_in_the_first_start_leaves_a_folder_that_starts)
