@@ -31,13 +31,13 @@ $(FAKES): $(FAKE_LIBEXEC)/worker
 $(BUILD)/tests/insid: $(BUILD)/insid
 	@mkdir -p $(@D)
 	$(Q)ln -f $< $@
-# Measures the loops of workers, preloaded into them.
-TURNS := $(BUILD)/tests/turns.so
-$(TURNS): tests/fake/turns.c $(BUILD)/flags
+# Libraries that tests preload into workers.
+PRELOADS := $(BUILD)/tests/turns.so $(BUILD)/tests/slow_sync.so
+$(PRELOADS): $(BUILD)/tests/%.so: tests/fake/%.c $(BUILD)/flags
 	@mkdir -p $(@D)
 	$(call say,LD,$@)
 	$(Q)$(CC) -std=gnu17 -D_GNU_SOURCE $(WARN) -O2 -fPIC -shared -o $@ $<
-fakes: $(BUILD)/tests/insid $(FAKES) $(TURNS)
+fakes: $(BUILD)/tests/insid $(FAKES) $(PRELOADS)
 
 # ---- unit tests: one Criterion program per layer, linked with that layer and what is below it --
 UNITS := $(addprefix $(BUILD)/tests/unit-,\
@@ -139,7 +139,7 @@ sim: core-pure $(BUILD)/tests/raft-sim $(BUILD)/tests/raft-mutants
 
 # ---- system tests and checks ------------------------------------------------------------------
 ## make system        system tests: real nodes, killed for real (PYTEST_ARGS="-k restart")
-system: all $(TURNS)
+system: all $(PRELOADS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTEST="$(PYTEST) -q -o cache_dir=$(abspath $(BUILD))/pytest" \
 	    tests/twice.sh -n 6 tests/check tests/system $(PYTEST_ARGS)
 
@@ -304,7 +304,7 @@ bench-large: deps-bench
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/large.py $(BENCH_ARGS)
 
 ## make bench-blobs   1 GiB up and down on three nodes, beside other clients (BENCH_ARGS=--help)
-bench-blobs: all
+bench-blobs: all $(PRELOADS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/blobs.py $(BENCH_ARGS)
 
 ## make bench-transactions  what transactions cost next to plain writes (BENCH_ARGS=--help)

@@ -2,7 +2,7 @@
 """A large blob on three nodes: prints a table, leaves nothing.
 
     make bench-blobs
-    python3 tests/bench/blobs.py [--mib N] [--follower]
+    python3 tests/bench/blobs.py [--mib N] [--follower] [--sync-ms N]
 
 curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
 values at all nodes: beside each transfer, and beside the snapshots that the blob causes. They also
@@ -20,6 +20,9 @@ import tempfile
 import time
 
 from large import BASE, Cluster, Table, at, run_small
+
+# large.py has put the harness on the path.
+from harness.disk import slow_syncs  # isort: skip
 
 ALONE_S = 25
 SAMPLE_S = 0.1
@@ -100,14 +103,16 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--mib", type=int, default=1024)
     parser.add_argument("--follower", action="store_true", help="transfer through a follower")
+    parser.add_argument("--sync-ms", type=int, help="make each sync of the disk this much slower")
     options = parser.parse_args()
+    environment = slow_syncs(options.sync_ms) if options.sync_ms else None
     table, cluster = Table("alone"), Cluster(3, limits={"maxBlob": f"{options.mib}MiB"})
     try:
         with tempfile.NamedTemporaryFile(buffering=0) as content:
             for _ in range(options.mib):
                 content.write(os.urandom(1 << 20))
             os.fsync(content.fileno())
-            leader = cluster.start().wait_leader()
+            leader = cluster.start(environment=environment).wait_leader()
             cluster.wait_voters()
             node = cluster.followers(leader)[0] if options.follower else leader
             measure(table, cluster, node, content.name, options.mib)

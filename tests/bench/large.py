@@ -3,7 +3,7 @@
 
     make bench-large                       one node and three
     python3 tests/bench/large.py [--nodes N] [--seconds N] [--clients N] [--mib N]
-                                 [--rate BYTES] [--sync-ms N]
+                                 [--rate BYTES]
 
 Sixteen clients read and write small values, each a hundred times a second, first alone, then beside
 others that SET values of some 60 MB without a pause. The table has the latencies of the sixteen in

@@ -5,6 +5,7 @@ import shutil
 import signal
 import struct
 import subprocess
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -13,10 +14,12 @@ from harness import http2
 from harness.blobs import PIECE, Download, Upload, stored, wait_stored
 from harness.certificates import Authority
 from harness.client import BASE, expect
-from harness.disk import Disk, Unavailable
+from harness.disk import Disk, Unavailable, slow_syncs
+from harness.metrics import Metrics
 from harness.quotas import expect_full, limit, use
 from harness.raw import Closed, Raw, request
 from harness.wait import until
+from harness.writers import Writers
 
 CONTENT = os.urandom(16 * PIECE)
 LARGE = os.urandom(8 << 20)  # more than the buffers of sockets hold
@@ -288,3 +291,20 @@ def test_pages_of_other_origins(make_cluster):
         headers = expect(client.blob(method, "k", origin=origin), 200).headers
         assert headers["access-control-allow-origin"] == origin
         assert "content-range, etag" in headers["access-control-expose-headers"]
+
+
+def test_an_upload_gives_way_to_writers_but_shares_their_slow_syncs(make_cluster):
+    """A busy machine only makes the upload longer, and puts more pieces into each sync."""
+    try:
+        environment = slow_syncs(10)
+    except Unavailable as reason:
+        pytest.skip(str(reason))
+    cluster = make_cluster(gateway={"processes": 1}).start(environment=environment)
+    node, token, content = cluster.nodes[0], cluster.create_key("tenant"), LARGE * 4
+    with Writers(node, token, count=4):
+        begin = time.monotonic()
+        expect(node.client(token).blob("PUT", "k", content), 200)
+        seconds = time.monotonic() - begin
+    metrics = Metrics(expect(node.root().call("GET", "/metrics"), 200).body.decode())
+    assert len(content) / seconds < 25 << 20
+    assert metrics.get("log_fsync_duration_seconds_count") < len(content) // PIECE

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "procs/gateway/writes/throttle.h"
 
 #define STEPS_SHARE 3 /* steps may take a third of the time that other work took */
 
@@ -24,7 +25,7 @@ int step_begin(struct steps *steps, struct step *step)
     if (steps->count == STEPS_MAX)
         return E_BUSY;
     step->is_waiting = true;
-    step->rests = step->is_bulk && steps->now_ns() < steps->company_ns + STEPS_COMPANY_NS;
+    step->rests = step->is_bulk && steps->now_ns() < steps->company_ns + THROTTLE_COMPANY_NS;
     TAILQ_INSERT_TAIL(steps_line_of(steps, step), step, line);
     steps->count++;
     return 0;

@@ -8,7 +8,8 @@
  * requests wait for STEPS_TURN_NS at most.
  *
  * Bulk work, such as a download, would keep a processor busy for seconds. While the gateway also
- * answers other clients, its steps wait in a second line, which rests for STEPS_REST_NS after each.
+ * answers other clients (writes/throttle.h), its steps wait in a second line, which rests for
+ * STEPS_REST_NS after each.
  *
  * Only the loop's thread uses this module. It knows no HTTP, and tests pass in their own time.
  */
@@ -23,8 +24,7 @@
 #define STEP_NS 250000ull /* how long a step may take; the step itself checks the clock */
 #define STEPS_TURN_NS 1000000ull
 #define STEPS_REST_NS 500000ull
-#define STEPS_COMPANY_NS 20000000ull /* how long bulk work rests because of one other answer */
-#define STEPS_MAX 1024               /* in line; above that: E_BUSY */
+#define STEPS_MAX 1024 /* in line; above that: E_BUSY */
 
 typedef void step_fn(void *arg);
 

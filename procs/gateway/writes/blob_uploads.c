@@ -12,8 +12,6 @@
 #include "procs/gateway/writes/uploads.h"
 #include "procs/gateway/writes/window.h"
 
-#define BLOB_UPLOADS_SLOW_NS NS_PER_MS
-
 struct blob_upload {
     struct blob_uploads *uploads;
     TAILQ_ENTRY(blob_upload) line;
@@ -214,8 +212,7 @@ struct blob_uploads *blob_uploads_new(struct inflight *inflight, const struct in
     uploads->wire = *wire;
     uploads->due_ns = UINT64_MAX;
     TAILQ_INIT(&uploads->line);
-    window_init(&uploads->window, BLOB_UPLOADS_PIECE_BYTES, UPLOADS_WINDOW_MAX,
-                BLOB_UPLOADS_SLOW_NS);
+    window_init(&uploads->window, BLOB_UPLOADS_PIECE_BYTES, UPLOADS_WINDOW_MAX, 0);
     buf_init(&uploads->scratch, 2 * COMMAND_PIECE_BYTES);
     return uploads;
 }

@@ -15,7 +15,7 @@
 
 #define THROTTLE_PARTS 4
 #define THROTTLE_LEAST_SPEED (20u << 20) /* bytes a second: 1 GiB takes less than a minute */
-#define THROTTLE_COMPANY_NS 20000000ull  /* how long one sign of other clients counts */
+#define THROTTLE_COMPANY_NS 100000000ull /* how long a sign of others counts: some slow syncs */
 
 struct throttle {
     uint64_t due_ns; /* the next piece may leave from then on */

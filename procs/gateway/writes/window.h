@@ -1,8 +1,12 @@
 /* window.h - how many bytes of large writes may be under way, so that they do not delay the writes
  * of other clients.
  *
- * The window grows while pieces are applied about as quickly as the quickest one was. It is halved
- * when they take longer. So a slow disk, network or node gets fewer bytes at a time.
+ * The window grows while it is in use and pieces are quick. A quick piece may take twice as long as
+ * the quickest one, because it may have to wait for a sync of the log that is under way. The window
+ * is halved when no piece was quick for a whole round trip, because then they queue. So a disk or
+ * network with little bandwidth gets few bytes at a time, and one with long delays gets many.
+ *
+ * Every ten seconds the window begins anew, to measure the quickest time without a queue.
  */
 #ifndef INSI_GATEWAY_WINDOW_H
 #define INSI_GATEWAY_WINDOW_H
@@ -13,10 +17,11 @@
 
 struct window {
     size_t least, most;
-    uint64_t slow_ns; /* how much longer than the quickest one a piece may take */
+    uint64_t slow_ns; /* a piece that takes this much longer than the quickest is still quick */
     size_t bytes, flying_bytes;
-    uint64_t quickest_ns, quickest_since_ns;
-    uint64_t narrowed_ns; /* when it was last halved */
+    uint64_t quickest_ns; /* of the pieces that were sent since probed_ns */
+    uint64_t probed_ns;   /* when it last began anew */
+    uint64_t judged_ns;   /* when it was last halved, or a piece was quick */
 };
 
 struct window_piece {

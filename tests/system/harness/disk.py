@@ -1,4 +1,5 @@
-"""A small file system at a folder, seen only in a mount namespace of its own. Needs root."""
+"""A small file system at a folder, seen only in a mount namespace of its own, which needs root;
+and a disk with slow syncs."""
 
 import copy
 import errno
@@ -7,6 +8,7 @@ import os
 import struct
 import subprocess
 
+from . import binaries
 from .wait import until
 
 EXT4_IOC_SHUTDOWN = 0x8004587D
@@ -15,6 +17,14 @@ SHUTDOWN_WITHOUT_FLUSH = 2
 
 class Unavailable(Exception):
     """The kernel or our rights do not allow it."""
+
+
+def slow_syncs(ms):
+    """The environment for a node whose syncs take this much longer (tests/fake/slow_sync.c)."""
+    library = os.path.join(binaries.BUILD, "tests", "slow_sync.so")
+    if not os.path.exists(library) or binaries.sanitized():
+        raise Unavailable(f"needs {library} (make fakes), and programs without sanitizers")
+    return {"LD_PRELOAD": library, "INSI_TEST_SYNC_MS": str(ms)}
 
 
 def _allocate(file, size):

@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "procs/gateway/requests/steps.h"
+#include "procs/gateway/writes/throttle.h"
 
 #define TIMES_MAX 64
 
@@ -112,7 +113,7 @@ Test(steps, bulk_work_rests_only_while_other_clients_are_answered)
     steps_run(&steps);
     steps_run(&steps);
     cr_assert_str_eq(order, "bbo");
-    now_ns += STEPS_COMPANY_NS;
+    now_ns += THROTTLE_COMPANY_NS;
     steps_run(&steps);
     cr_assert_str_eq(order, "bbobbb");
     cr_assert_eq(steps_due_ns(&steps), UINT64_MAX);

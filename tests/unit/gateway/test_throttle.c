@@ -54,7 +54,7 @@ Test(throttle, leaves_a_fast_cluster_a_quarter_of_its_speed)
 Test(throttle, notices_writes_at_other_nodes_and_their_end)
 {
     cr_assert_eq(upload((struct cluster){NS_PER_MS, .other_writes = 1}), 20);
-    cr_assert_geq(upload((struct cluster){.taken_ns = NS_PER_MS}), 61);
+    cr_assert_geq(upload((struct cluster){.taken_ns = NS_PER_MS}), 58); /* 0.9 s at full speed */
 }
 
 Test(throttle, allows_no_burst_after_a_pause)
