@@ -107,6 +107,21 @@ def test_stalled_uploads_are_bounded_and_given_up(make_cluster):
     expect(client.blob("PUT", "k", LARGE), 200)
 
 
+@pytest.mark.parametrize("length, most", [(len(LARGE), 64), (1000, 256)])
+def test_one_tenant_cannot_take_all_uploads(make_cluster, length, most):
+    cluster = make_cluster(gateway={"processes": 1}).start()
+    node, greedy, other = cluster.nodes[0], cluster.create_key("greedy"), cluster.create_key("other")
+    with ExitStack() as stack:
+        for token, count in ((greedy, most), (other, 4)):
+            for _ in range(count):
+                raw = stack.enter_context(Raw(node.http_port))
+                raw.send(put(token, f"Content-Length: {length}", EXPECT))
+                assert raw.socket.recv(100) == CONTINUE
+            expect(node.client(token).blob("PUT", "k", LARGE), 429)
+        raw.send(LARGE[:length])
+        expect(raw.answer(), 200)
+
+
 def test_a_client_waits_for_a_busy_node(cluster, node):
     token, storage = cluster.create_key("tenant"), node.worker("storage")
     with Raw(node.http_port) as raw:

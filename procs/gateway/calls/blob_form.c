@@ -152,5 +152,5 @@ void call_blobs_form(struct request *request)
     request->own = own;
     if (blob_form_check_head(request, &own->form) &&
         request_begin_blob(request, &provisional, blob_form_on_ready))
-        inflow_start(inflow_of(request->http), blob_form_on_ready, request);
+        blob_put_start(request, blob_form_on_ready);
 }

@@ -13,6 +13,12 @@ bool blob_put_fits(struct request *request, uint64_t bytes)
     return false;
 }
 
+void blob_put_start(struct request *request, void (*ready)(void *arg))
+{
+    inflow_start(inflow_of(request->http), blob_upload_is_one_of_few(request->blob), ready,
+                 request);
+}
+
 bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
 {
     if (request_token_has_ended(request)) {
@@ -45,7 +51,7 @@ static void blob_put_on_ready(void *arg)
     size_t taken;
     if (blob_upload_is_finished(request->blob))
         return;
-    inflow_start(inflow, blob_put_on_ready, request);
+    blob_put_start(request, blob_put_on_ready);
     if (!blob_put_check_body(request) || !blob_put_push(request, inflow_peek(inflow), &taken)) {
         request_abandon_blob(request);
         return;
@@ -79,5 +85,5 @@ void call_blobs_put(struct request *request)
     if (blob_put_fits(request, blob.blob_bytes) &&
         request_begin_blob(request, &blob, blob_put_on_ready) &&
         !blob_upload_asks_first(request->blob))
-        inflow_start(inflow, blob_put_on_ready, request);
+        blob_put_start(request, blob_put_on_ready);
 }

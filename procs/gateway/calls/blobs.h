@@ -14,6 +14,9 @@ bool blobs_take_type(struct request *request, struct slice type, struct command 
 /* Checks a size against limits.maxBlob. */
 bool blob_put_fits(struct request *request, uint64_t bytes);
 
+/* Begins to read the body for request->blob, if not begun. `ready` gets the request. */
+void blob_put_start(struct request *request, void (*ready)(void *arg));
+
 /* Checks that the streamed body has not failed. After false, call request_abandon_blob. */
 bool blob_put_check_body(struct request *request);
 

@@ -185,14 +185,15 @@ static void inflow_invite(struct inflow *inflow)
         inflow->source->invite(inflow);
 }
 
-void inflow_start(struct inflow *inflow, inflow_fn *ready, void *arg)
+void inflow_start(struct inflow *inflow, bool gets_spare, inflow_fn *ready, void *arg)
 {
     size_t room = inflow->length < INFLOW_WINDOW_BYTES ? inflow->length : INFLOW_WINDOW_BYTES;
     if (inflow->ready != NULL)
         return;
     inflow->ready = ready;
     inflow->arg = arg;
-    if (inflow->http->inflow_room + room > INFLOW_ROOM_BYTES) {
+    if (inflow->http->inflow_room + room >
+        INFLOW_ROOM_BYTES + (gets_spare ? INFLOW_SPARE_BYTES : 0)) {
         inflow_fail(inflow, REPLY_RATE_LIMITED, INFLOW_TOO_MANY);
         return;
     }

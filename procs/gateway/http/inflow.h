@@ -25,6 +25,7 @@
 
 #define INFLOW_WINDOW_BYTES (512u << 10)
 #define INFLOW_ROOM_BYTES (32u << 20)
+#define INFLOW_SPARE_BYTES (8u << 20) /* more room, for clients that have used little */
 #define INFLOW_PAUSE_MS 60000
 #define INFLOW_UNKNOWN_LENGTH UINT64_MAX
 
@@ -45,8 +46,8 @@ uint64_t inflow_length(const struct inflow *inflow);
 
 /* Begins to read, if not begun. The loop calls `ready` soon, and again whenever bytes have arrived,
  * the body is complete, or it has failed. It is never called from within a function of this header,
- * nor after the answer has begun. */
-void inflow_start(struct inflow *inflow, inflow_fn *ready, void *arg);
+ * nor after the answer has begun. gets_spare: it may use INFLOW_SPARE_BYTES. */
+void inflow_start(struct inflow *inflow, bool gets_spare, inflow_fn *ready, void *arg);
 
 /* The bytes that have arrived and were not taken. They are valid until the caller returns to the
  * loop. A handler may leave up to half a window here while it waits for more. */

@@ -20,7 +20,7 @@ struct blob_upload {
     uint64_t offset;              /* of the piece */
     struct buf piece;
     bool has_more; /* the owner has bytes that did not fit into the piece */
-    bool is_finished;
+    bool is_finished, is_one_of_few;
     unsigned flying;  /* entries that are under way */
     uint64_t sent_ns; /* when the last of them was proposed */
     uint64_t busy_ns; /* since when inflight has had no room for the next one; 0: it had */
@@ -217,13 +217,24 @@ struct blob_uploads *blob_uploads_new(struct inflight *inflight, const struct in
     return uploads;
 }
 
+static unsigned blob_uploads_count_of(const struct blob_uploads *uploads, const struct scope *scope)
+{
+    const struct blob_upload *upload;
+    unsigned count = 0;
+    TAILQ_FOREACH (upload, &uploads->line, line)
+        count += memcmp(&upload->wish.blob.scope, scope, sizeof(*scope)) == 0;
+    return count;
+}
+
 int blob_upload_begin(struct blob_uploads *uploads, const struct blob_upload_wish *wish,
                       struct blob_upload **out)
 {
+    const bool has_few = blob_uploads_count_of(uploads, &wish->blob.scope) < BLOB_UPLOADS_FEW;
     *out = NULL;
-    if (uploads->count == BLOB_UPLOADS_MAX)
+    if (uploads->count >= BLOB_UPLOADS_MAX + (has_few ? BLOB_UPLOADS_SPARE : 0))
         return E_BUSY;
     struct blob_upload *upload = mem_alloc(sizeof(*upload));
+    upload->is_one_of_few = has_few;
     upload->uploads = uploads;
     upload->wish = *wish;
     buf_init(&upload->piece, BLOB_UPLOADS_PIECE_BYTES);
@@ -239,6 +250,11 @@ bool blob_upload_asks_first(const struct blob_upload *upload)
     const struct command *blob = &upload->wish.blob;
     bool has_conditions = blob->if_match.len > 0 || blob->if_none_match.len > 0;
     return blob->blob_bytes > BLOB_UPLOADS_PIECE_BYTES || (blob->blob_bytes == 0 && has_conditions);
+}
+
+bool blob_upload_is_one_of_few(const struct blob_upload *upload)
+{
+    return upload->is_one_of_few;
 }
 
 void blob_upload_name(struct blob_upload *upload, struct slice key, struct slice content_type)

@@ -9,6 +9,9 @@
  * itself with an empty piece. If the gateway dies, storage removes the upload after
  * BLOB_UPLOADS_TTL_TIMES the patience.
  *
+ * Bounds: a gateway takes BLOB_UPLOADS_MAX uploads. So that one tenant cannot shut out the others,
+ * it takes BLOB_UPLOADS_SPARE more of scopes that have fewer than BLOB_UPLOADS_FEW.
+ *
  * Only the loop's thread uses this module. No callback is called from within a function that the
  * owner of an upload calls, and callbacks may call all of these.
  */
@@ -18,7 +21,9 @@
 #include "ipc/command.h"
 #include "procs/gateway/writes/inflight.h"
 
-#define BLOB_UPLOADS_MAX 256                        /* of a gateway; above that E_BUSY */
+#define BLOB_UPLOADS_MAX 256
+#define BLOB_UPLOADS_SPARE 32
+#define BLOB_UPLOADS_FEW 4
 #define BLOB_UPLOADS_PIECE_BYTES ((64u << 10) - 16) /* with LMDB's header, it fills whole pages */
 #define BLOB_UPLOADS_TTL_TIMES 4
 
@@ -44,6 +49,8 @@ int blob_upload_begin(struct blob_uploads *uploads, const struct blob_upload_wis
 /* Whether the cluster checks conditions and limits before any content is needed. Then the owner
  * should wait for `ready` before it lets its client send. */
 bool blob_upload_asks_first(const struct blob_upload *upload);
+/* Whether its scope had fewer than BLOB_UPLOADS_FEW others when it began. */
+bool blob_upload_is_one_of_few(const struct blob_upload *upload);
 /* Replaces the key and type of the wish, before the upload is finished. They are borrowed. */
 void blob_upload_name(struct blob_upload *upload, struct slice key, struct slice content_type);
 /* Returns how many bytes it has copied. If these are not all, push the rest after `ready`. */
