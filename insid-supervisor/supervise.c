@@ -3,9 +3,9 @@
  * One epoll watches a signalfd and a control socket per worker. The loop sleeps until the next
  * deadline, which is the heartbeat of all workers if nothing else happens.
  *
- * Each turn handles messages before deadlines. If a turn begins late because this process or the
- * machine was paused, all deadlines move by the same time: a pause of the supervisor says nothing
- * about its workers.
+ * Each turn handles messages before deadlines. If this process or the machine was paused, all
+ * deadlines move by the same time: a pause of the supervisor says nothing about its workers. A
+ * pause can begin anywhere in a turn, so every reading of the clock looks for one.
  */
 #include "insid-supervisor/supervise.h"
 
@@ -19,9 +19,34 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/failpoint.h"
 #include "base/log.h"
 #include "insid-supervisor/notify.h"
 #include "insid-supervisor/supervise_private.h"
+
+/* ---- time ------------------------------------------------------------------------------------ */
+
+static void supervise_forgive_pause(struct supervisor *supervisor, uint64_t late_ms)
+{
+    LOG_WARN("supervisor_paused", LOG_U64("pause_ms", late_ms));
+    for (unsigned i = 0; i < supervisor->child_count; i++)
+        if (supervisor->children[i].deadline_ms)
+            supervisor->children[i].deadline_ms += late_ms;
+    if (supervisor->yield_until_ms)
+        supervisor->yield_until_ms += late_ms;
+    if (supervisor->stopping)
+        supervisor->stop_began_ms += late_ms;
+}
+
+uint64_t supervise_now_ms(struct supervisor *supervisor)
+{
+    uint64_t now = clock_boot_ms(), expected = supervisor->expected_ms;
+    /* A busy machine delays the supervisor by less than a beat. */
+    if (now >= expected + supervisor->options.limits->beat_ms)
+        supervise_forgive_pause(supervisor, now - expected);
+    supervisor->expected_ms = now;
+    return now;
+}
 
 /* ---- events of the loop -------------------------------------------------------------------------
  */
@@ -77,7 +102,7 @@ static void supervise_beat(struct supervisor *supervisor, uint64_t now)
 
 static void supervise_timers(struct supervisor *supervisor)
 {
-    uint64_t now = clock_boot_ms();
+    uint64_t now = supervise_now_ms(supervisor);
     for (unsigned i = 0; i < supervisor->child_count; i++) {
         struct child *child = &supervisor->children[i];
         if (child->deadline_ms && now >= child->deadline_ms) {
@@ -104,26 +129,15 @@ static uint64_t supervise_next_ms(const struct supervisor *supervisor)
     return next;
 }
 
-static void supervise_forgive_pause(struct supervisor *supervisor, uint64_t late_ms)
-{
-    LOG_WARN("supervisor_paused", LOG_U64("pause_ms", late_ms));
-    for (unsigned i = 0; i < supervisor->child_count; i++)
-        if (supervisor->children[i].deadline_ms)
-            supervisor->children[i].deadline_ms += late_ms;
-    if (supervisor->yield_until_ms)
-        supervisor->yield_until_ms += late_ms;
-    if (supervisor->stopping)
-        supervisor->stop_began_ms += late_ms;
-}
-
 static void supervise_turn(struct supervisor *supervisor)
 {
     struct epoll_event events[16];
-    uint64_t due = supervise_next_ms(supervisor), now = clock_boot_ms();
-    int count = epoll_wait(supervisor->epoll_fd, events, 16, due > now ? (int)(due - now) : 0);
-    now = clock_boot_ms();
-    if (now >= due + supervisor->options.limits->beat_ms) /* more than a busy machine's delay */
-        supervise_forgive_pause(supervisor, now - due);
+    uint64_t now = supervise_now_ms(supervisor);
+    uint64_t due = supervise_next_ms(supervisor);
+    int wait_ms = due > now ? (int)(due - now) : 0;
+    supervisor->expected_ms = now + (uint64_t)wait_ms;
+    int count = epoll_wait(supervisor->epoll_fd, events, 16, wait_ms);
+    (void)supervise_now_ms(supervisor); /* the wait may have ended earlier than expected */
     for (int i = 0; i < count; i++) {
         if (events[i].data.ptr == supervisor)
             control_drain(supervisor->control);
@@ -132,6 +146,7 @@ static void supervise_turn(struct supervisor *supervisor)
         else
             supervise_on_signals(supervisor);
     }
+    FAILPOINT("supervisor_heard");
     supervise_timers(supervisor);
     supervise_continue_stop(supervisor);
     if (supervisor->control)
@@ -168,7 +183,8 @@ static void supervise_open(struct supervisor *supervisor)
     supervisor->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     CHECK(supervisor->signal_fd >= 0 && supervisor->epoll_fd >= 0);
     CHECK(epoll_ctl(supervisor->epoll_fd, EPOLL_CTL_ADD, supervisor->signal_fd, &event) == 0);
-    supervisor->beat_ms = clock_boot_ms() + supervisor->options.limits->beat_ms;
+    supervisor->expected_ms = clock_boot_ms();
+    supervisor->beat_ms = supervisor->expected_ms + supervisor->options.limits->beat_ms;
 }
 
 static void supervise_add(struct supervisor *supervisor, enum proc proc, unsigned count)

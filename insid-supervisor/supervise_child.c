@@ -7,7 +7,6 @@
 #include <sys/wait.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/log.h"
 #include "insid-supervisor/notify.h"
 #include "insid-supervisor/supervise_private.h"
@@ -81,7 +80,7 @@ static void supervise_announce_node(struct supervisor *supervisor)
 
 static void supervise_announce(struct supervisor *supervisor, struct child *child)
 {
-    uint64_t now = clock_boot_ms();
+    uint64_t now = supervise_now_ms(supervisor);
     child->served = child->has_served = true;
     child->failed_starts = 0;
     supervise_show_broken(supervisor);
@@ -100,13 +99,14 @@ static void supervise_send_beat(struct supervisor *supervisor, struct child *chi
         return;
     child->beat_open = child_tell(child, PROC_CONTROL_HEARTBEAT, -1) == 0;
     if (child->state == CHILD_STATE_READY && (child->beat_open || child->deadline_ms == 0))
-        child->deadline_ms = clock_boot_ms() + supervisor->options.limits->answer_ms;
+        child->deadline_ms = supervise_now_ms(supervisor) + supervisor->options.limits->answer_ms;
 }
 
 static void supervise_renew(struct supervisor *supervisor, struct child *child)
 {
     const struct child_limits *limits = supervisor->options.limits;
-    uint64_t now = clock_boot_ms(), limit = children_limit_ms(limits, child->state, child->proc);
+    uint64_t now = supervise_now_ms(supervisor);
+    uint64_t limit = children_limit_ms(limits, child->state, child->proc);
     child->beat_open = false;
     child->deadline_ms = limit ? now + limit : 0;
     if (child->state == CHILD_STATE_STARTING && !child->late &&
@@ -119,7 +119,7 @@ static void supervise_renew(struct supervisor *supervisor, struct child *child)
 
 static void supervise_back_off(struct supervisor *supervisor, struct child *child, bool clean)
 {
-    uint64_t now = clock_boot_ms();
+    uint64_t now = supervise_now_ms(supervisor);
     const struct child_end end = {.clean = clean, .alive_ms = now - child->started_ms};
     uint64_t delay =
         child->asked ? 0 : children_delay_ms(supervisor->options.limits, &child->failures, &end);
@@ -214,7 +214,7 @@ static void supervise_apply(struct supervisor *supervisor, struct child *child,
     if (rule.next != child->state) {
         uint64_t limit = children_limit_ms(supervisor->options.limits, rule.next, child->proc);
         child->state = rule.next;
-        child->deadline_ms = limit ? clock_boot_ms() + limit : 0;
+        child->deadline_ms = limit ? supervise_now_ms(supervisor) + limit : 0;
     }
     supervise_act(supervisor, child, rule.action, clean);
 }

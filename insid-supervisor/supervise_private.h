@@ -22,6 +22,7 @@ struct supervisor {
     int epoll_fd, signal_fd;
     struct control *control;  /* NULL if it could not be opened */
     uint64_t beat_ms;         /* next heartbeat, shared by all workers to save wake-ups */
+    uint64_t expected_ms;     /* the last reading of the clock, or the planned end of a wait */
     uint32_t broken;          /* as on the board */
     struct pace certificates; /* of log lines about a certificate that expires */
     bool stopping, announced, failed;
@@ -32,6 +33,11 @@ struct supervisor {
     bool in_rounds;
     unsigned round;
 };
+
+/* supervise.c */
+/* Reads the clock for a deadline. After a pause it first moves all deadlines, so call it before you
+ * read one. */
+uint64_t supervise_now_ms(struct supervisor *supervisor);
 
 /* supervise_child.c */
 void supervise_event(struct supervisor *supervisor, struct child *child, enum child_event event);

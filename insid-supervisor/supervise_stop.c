@@ -1,7 +1,6 @@
 /* supervise_stop.c - the planned stop of a node. Raft first hands over leadership while all workers
  * still serve. Then the workers stop in rounds. */
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/log.h"
 #include "insid-supervisor/supervise_private.h"
 
@@ -16,7 +15,8 @@ static struct child *supervise_raft(struct supervisor *supervisor)
 static void supervise_begin_rounds(struct supervisor *supervisor)
 {
     const struct child_limits *limits = supervisor->options.limits;
-    uint64_t now = clock_boot_ms(), until = supervisor->stop_began_ms + limits->stop_gateway_ms;
+    uint64_t now = supervise_now_ms(supervisor);
+    uint64_t until = supervisor->stop_began_ms + limits->stop_gateway_ms;
     supervisor->yield_until_ms = 0;
     supervisor->in_rounds = true;
     for (unsigned i = 0; i < supervisor->child_count; i++) {
@@ -38,7 +38,7 @@ void supervise_stop(struct supervisor *supervisor)
         return;
     LOG_INFO("node_stopping");
     supervisor->stopping = true;
-    supervisor->stop_began_ms = clock_boot_ms();
+    supervisor->stop_began_ms = supervise_now_ms(supervisor);
     if (raft->state == CHILD_STATE_READY && child_tell(raft, PROC_CONTROL_YIELD, -1) == 0)
         supervisor->yield_until_ms =
             supervisor->stop_began_ms + supervisor->options.limits->yield_ms;
@@ -54,7 +54,8 @@ void supervise_on_yielded(struct supervisor *supervisor, const struct child *chi
 
 static void supervise_wait_for_yield(struct supervisor *supervisor)
 {
-    bool is_over = clock_boot_ms() >= supervisor->yield_until_ms;
+    uint64_t now = supervise_now_ms(supervisor);
+    bool is_over = now >= supervisor->yield_until_ms;
     if (is_over)
         LOG_WARN("yield_not_answered");
     if (is_over || supervise_raft(supervisor)->state != CHILD_STATE_READY)
