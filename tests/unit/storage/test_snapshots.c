@@ -31,7 +31,7 @@ static void append(enum command_operation operation, const char *key, uint64_t l
     rig_append(&command);
 }
 
-static void write_large(enum command_operation operation, unsigned first, unsigned end)
+static void send_large(enum command_operation operation, unsigned first, unsigned end)
 {
     for (unsigned i = first; i < end; i++) {
         char key[24];
@@ -39,6 +39,11 @@ static void write_large(enum command_operation operation, unsigned first, unsign
         append(operation, key, LARGE_BYTES);
     }
     rig_stream();
+}
+
+static void write_large(enum command_operation operation, unsigned first, unsigned end)
+{
+    send_large(operation, first, end);
     RIG_WAIT_FOR(rig.applied_index == rig.last_index);
 }
 
@@ -143,7 +148,8 @@ Test(snapshots, a_compaction_ends_before_a_value_that_does_not_fit_on_tmpfs, .ti
     start_held("compact_half");
     write_large(COMMAND_CACHE_SET, 0, 50);
     append(COMMAND_CACHE_SET, "the last", HUGE_BYTES);
-    write_large(COMMAND_CACHE_DELETE, 1, 50);
+    /* The failpoint holds the worker's loop, possibly before it has reported the deletes. */
+    send_large(COMMAND_CACHE_DELETE, 1, 50);
     RIG_WAIT_FOR(access(hold, F_OK) == 0);
     small_disk_fill(HUGE_BYTES / 2);
     release();
