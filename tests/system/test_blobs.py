@@ -306,5 +306,5 @@ def test_an_upload_gives_way_to_writers_but_shares_their_slow_syncs(make_cluster
         expect(node.client(token).blob("PUT", "k", content), 200)
         seconds = time.monotonic() - begin
     metrics = Metrics(expect(node.root().call("GET", "/metrics"), 200).body.decode())
-    assert len(content) / seconds < 25 << 20
+    assert len(content) / seconds < 22 << 20
     assert metrics.get("log_fsync_duration_seconds_count") < len(content) // PIECE

@@ -14,7 +14,7 @@ struct cluster {
 };
 
 static struct throttle throttle;
-static uint64_t now_ns = NS_PER_S, last_index = 1000;
+static uint64_t now_ns = 100 * NS_PER_S, last_index = 1000;
 
 /* Sends one piece at a time, for a second. Returns the MiB that were sent. */
 static uint64_t upload(struct cluster cluster)
@@ -53,7 +53,7 @@ Test(throttle, leaves_a_fast_cluster_a_quarter_of_its_speed)
 
 Test(throttle, notices_writes_at_other_nodes_and_their_end)
 {
-    cr_assert_eq(upload((struct cluster){NS_PER_MS, .other_writes = 1}), 20);
+    cr_assert_eq(upload((struct cluster){NS_PER_MS, .other_writes = 1}), 19);
     cr_assert_geq(upload((struct cluster){.taken_ns = NS_PER_MS}), 58); /* 0.9 s at full speed */
 }
 
@@ -62,5 +62,33 @@ Test(throttle, allows_no_burst_after_a_pause)
     const struct cluster busy = {.taken_ns = NS_PER_MS, .answers_others = true};
     upload(busy);
     now_ns += 60 * NS_PER_S;
-    cr_assert_eq(upload(busy), 20);
+    cr_assert_eq(upload(busy), 19);
+}
+
+Test(throttle, makes_up_for_a_hiccup_without_a_burst)
+{
+    const struct cluster busy = {.taken_ns = NS_PER_MS, .answers_others = true};
+    upload(busy);
+    now_ns += 2 * NS_PER_S / 3;
+    cr_assert_eq(upload(busy), 25);
+    cr_assert_eq(upload(busy), 25);
+    cr_assert_eq(upload(busy), 19);
+}
+
+Test(throttle, makes_up_for_five_seconds_of_a_slow_time)
+{
+    uint64_t mib = 0;
+    for (unsigned second = 0; second < 60; second++)
+        upload((struct cluster){.taken_ns = 10 * NS_PER_MS, .answers_others = true});
+    for (unsigned second = 0; second < 60; second++)
+        mib += upload((struct cluster){.taken_ns = NS_PER_MS, .answers_others = true});
+    cr_assert(mib > 64 * 19ull && mib <= 65 * 19ull, "%d MiB", (int)mib);
+}
+
+Test(throttle, does_not_make_up_for_a_time_without_other_clients)
+{
+    const struct cluster busy = {.taken_ns = NS_PER_MS, .answers_others = true};
+    upload(busy);
+    upload((struct cluster){.taken_ns = NS_PER_MS});
+    cr_assert_eq(upload(busy), 19);
 }
