@@ -31,12 +31,12 @@ static ssize_t wal_real_write(int fd, const void *data, size_t len, off_t offset
     return pwrite(fd, data, len, offset);
 }
 
-static const struct wal_io wal_real_io = {wal_real_write, fdatasync};
+static const struct wal_io wal_real_io = {wal_real_write, fdatasync, path_sync_folder};
 
 void wal_sync_folder(const struct wal *wal)
 {
-    if (path_sync_folder(wal->folder) != 0)
-        wal_fail(wal, "rename", errno);
+    if (wal->io->sync_folder(wal->folder) != 0)
+        wal_fail(wal, "sync_folder", errno);
 }
 
 static struct wal *wal_new(const struct wal_options *options, const struct wal_identity *identity)

@@ -29,7 +29,8 @@ struct wal;
 
 struct wal_io { /* tests replace it when they need a disk that fails */
     ssize_t (*write)(int fd, const void *data, size_t len, off_t offset);
-    int (*sync)(int fd); /* fdatasync */
+    int (*sync)(int fd);                  /* fdatasync */
+    int (*sync_folder)(const char *path); /* path_sync_folder, after a segment got its name */
 };
 
 struct wal_options {

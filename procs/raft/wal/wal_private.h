@@ -74,7 +74,7 @@ struct wal {
     /* used by the writer */
     struct wal_batch writing;
     struct wal_tail tail;
-    struct wal_tail unsealed; /* of the segment before, while the log changes to a new one */
+    struct wal_tail unsealed; /* the previous segment, until it has its seal */
     uint64_t sequence;
     size_t size;       /* of the segment */
     uint64_t begun_ns; /* when the segment was begun; 0: by another process */

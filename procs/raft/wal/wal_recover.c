@@ -42,10 +42,10 @@ static int recover_refuse_io(const struct recover *recover)
 /* ---- a segment's header -----------------------------------------------------------------------
  */
 
-static bool recover_is_ours(const struct recover *recover)
+static bool recover_is_ours(const struct recover *recover, const struct wal_segment_header *header)
 {
     const struct wal_identity *mine = recover->options->identity;
-    const struct wal_identity *its = &recover->header.identity;
+    const struct wal_identity *its = &header->identity;
     static const uint8_t none[WAL_CLUSTER_BYTES];
     return its->raft_id == mine->raft_id &&
            memcmp(its->node, mine->node, sizeof(mine->node)) == 0 &&
@@ -62,7 +62,7 @@ static int recover_header(struct recover *recover, uint64_t sequence)
                     : wal_decode_segment_header(&recover->header, recover->file.data);
     if (error)
         return recover_refuse(recover, error, 0, "invalid segment header");
-    if (!recover_is_ours(recover))
+    if (!recover_is_ours(recover, header))
         return recover_refuse(recover, E_FOREIGN, 0,
                               "the segment belongs to a different node or cluster");
     if (header->sequence != sequence)
@@ -147,19 +147,42 @@ static bool recover_is_intact(const struct recover *recover, size_t offset,
            hash_crc32c(0, file->data + begin, header->payload_bytes) == header->payload_crc;
 }
 
-/* Whether a valid header of another batch follows the place of the expected one. */
-static bool recover_finds_later(const struct recover *recover, size_t offset)
+/* Whether there is a valid header from this offset on, of another batch than `number`. */
+static bool recover_finds_other(const struct wal_file *file, uint64_t salt, size_t offset,
+                                uint64_t number)
 {
     struct wal_batch_header header;
-    const struct wal_file *file = &recover->file;
     for (;; offset++) {
-        offset =
-            wal_find_batch_header(&header, recover->header.salt, file->data, file->len, offset);
+        offset = wal_find_batch_header(&header, salt, file->data, file->len, offset);
         if (offset == file->len)
             return false;
-        if (header.number != recover->out->next_batch) /* otherwise it is the torn batch itself */
+        if (header.number != number)
             return true;
     }
+}
+
+/* Reads `prepared`, and returns whether it has the header of the segment after the one just read.
+ * The caller frees the file in any case. */
+static bool recover_read_successor(const struct recover *recover, bool from_device,
+                                   struct wal_file *file, struct wal_segment_header *header)
+{
+    char prepared[WAL_NAME_BYTES];
+    const uint64_t sequence = recover->header.sequence + 1;
+    wal_prepared_name(prepared, recover->options->folder);
+    return wal_file_read(file, prepared, from_device) == 0 && file->len >= WAL_HEADER_BYTES &&
+           wal_decode_segment_header(header, file->data) == 0 && recover_is_ours(recover, header) &&
+           header->sequence == sequence;
+}
+
+/* A second batch in `prepared` was written after the seal of the last segment was durable. */
+static bool recover_misses_seal(const struct recover *recover)
+{
+    struct wal_segment_header header;
+    struct wal_file file;
+    bool misses = recover_read_successor(recover, false, &file, &header) &&
+                  recover_finds_other(&file, header.salt, WAL_HEADER_BYTES, header.first_batch);
+    wal_file_free(&file);
+    return misses;
 }
 
 static int recover_batches(struct recover *recover, bool is_last)
@@ -180,10 +203,10 @@ static int recover_batches(struct recover *recover, bool is_last)
     recover->out->end = offset;
     if (recover->is_sealed)
         return 0;
-    if (recover_finds_later(recover, offset))
+    if (recover_finds_other(&recover->file, recover->header.salt, offset, recover->out->next_batch))
         return recover_refuse(recover, E_CORRUPT, offset,
                               "a damaged batch is followed by a valid one");
-    if (!is_last)
+    if (!is_last || recover_misses_seal(recover))
         return recover_refuse(recover, E_CORRUPT, offset,
                               "a damaged batch is followed by another segment");
     return 0;
@@ -282,17 +305,11 @@ static int recover_segment(struct recover *recover, uint64_t sequence, bool is_l
 static int recover_next_segment(struct recover *recover)
 {
     uint64_t sequence = recover->out->sequence + 1;
-    char prepared[WAL_NAME_BYTES];
+    struct wal_segment_header header;
     struct wal_file file;
-    wal_prepared_name(prepared, recover->options->folder);
-    bool is_next = false;
-    if (wal_file_read(&file, prepared, true) == 0) {
-        is_next = file.len >= WAL_HEADER_BYTES &&
-                  wal_decode_segment_header(&recover->header, file.data) == 0 &&
-                  recover_is_ours(recover) && recover->header.sequence == sequence &&
-                  recover->header.first_batch == recover->out->next_batch;
-        wal_file_free(&file);
-    }
+    bool is_next = recover_read_successor(recover, true, &file, &header) &&
+                   header.first_batch == recover->out->next_batch;
+    wal_file_free(&file);
     wal_segment_name(recover->path, recover->options->folder, sequence);
     if (!is_next)
         return recover_refuse(recover, E_CORRUPT, 0, "the last segment is missing");

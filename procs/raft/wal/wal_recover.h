@@ -1,10 +1,10 @@
 /* wal_recover.h - recovers the log's state from its files (rules and reasons: docs/log.md).
  *
- *   1. Batches are numbered through all segments, and each is written only after the one before it
- *      was synced; the first of a segment counts only after the seal before it. So if anything
- *      valid follows a bad batch in its segment, or if there is a later segment, the bad batch was
- *      durable once and may have been acknowledged. That is corruption, and nothing is changed. If
- *      nothing valid follows, the batch was never acknowledged. It is a torn tail, and is
+ *   1. Batches are numbered through all segments, and none is acknowledged before all earlier ones
+ *      are synced. Only the first batch of a segment is written earlier than that, before the seal.
+ *      So if anything else that is valid follows a bad batch, or if a later segment has a name, the
+ *      bad batch was durable once and may have been acknowledged. That is corruption, and nothing
+ *      is changed. Otherwise the batch was never acknowledged. It is a torn tail, and is
  *      overwritten with zeros.
  *   2. A segment has its header and its full size before it gets its name, and it is sealed before
  *      the next one gets a name. So recovery notices any missing segment: at the front by the

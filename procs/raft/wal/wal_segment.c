@@ -144,14 +144,27 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
     return error;
 }
 
+static bool wal_is_unused(const char *path, size_t bytes)
+{
+    struct stat info;
+    uint64_t first;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    bool is_unused = fstat(fd, &info) == 0 && (size_t)info.st_size == bytes &&
+                     read(fd, &first, sizeof(first)) == (ssize_t)sizeof(first) && first == 0;
+    close(fd);
+    return is_unused;
+}
+
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
                         const atomic_bool *is_awaited)
 {
     char name[WAL_NAME_BYTES], fresh[WAL_NAME_BYTES + 8];
-    struct stat info;
     wal_prepared_name(name, folder);
-    if (stat(name, &info) == 0 && (size_t)info.st_size == bytes)
+    if (wal_is_unused(name, bytes))
         return 0;
+    unlink(name); /* a full disk needs its room for the new one */
     snprintf(fresh, sizeof(fresh), "%s.new", name);
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0)

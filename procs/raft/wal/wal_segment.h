@@ -3,6 +3,8 @@
  *
  *     <folder>/0000000000000001.log ...   segments, named by sequence in hexadecimal
  *     <folder>/prepared                   the next one: zeros, of full size, synced
+ *
+ * After a crash, `prepared` may be the last segment, whose name was not durable yet.
  */
 #ifndef INSI_RAFT_WAL_SEGMENT_H
 #define INSI_RAFT_WAL_SEGMENT_H
@@ -24,10 +26,10 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count);
 /* Asks the kernel to drop the segment from the page cache, if it still exists. */
 void wal_evict_segment(const char *folder, uint64_t sequence);
 
-/* Makes <folder>/prepared, unless it exists with this size. It contains zeros, except for a
- * header and a batch if a crash interrupted its use. E_STORAGE_FULL, E_IO with
- * errno. It rests for up to spare_ns in all, so that the zeros do not delay the log's syncs. When
- * is_awaited becomes true in the meantime, the remaining zeros are left to the file system. */
+/* Makes <folder>/prepared, unless it exists with this size and unused. A used one is replaced, so
+ * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It rests for up to spare_ns in all,
+ * so that the zeros do not delay the log's syncs. When is_awaited becomes true in the meantime, the
+ * remaining zeros are left to the file system. */
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
                         const atomic_bool *is_awaited);
 

@@ -220,7 +220,7 @@ static ssize_t wal_slow_write(int fd, const void *data, size_t len, off_t offset
 /* A slow disk makes batches of many writes, which override each other inside a batch. */
 Test(wal, entries_override_each_other_within_a_batch)
 {
-    static const struct wal_io slow = {wal_slow_write, fdatasync};
+    static const struct wal_io slow = {wal_slow_write, fdatasync, path_sync_folder};
     folder.options.io = &slow;
     cr_assert_eq(log_open(&folder), 0);
     log_add(&folder, 1, 5, 1, 50); /* alone */
@@ -279,7 +279,7 @@ Test(wal, random_overrides_leave_what_a_plain_array_says)
 
 Test(wal, what_is_not_durable_yet_can_be_read)
 {
-    static const struct wal_io slow = {wal_slow_write, fdatasync};
+    static const struct wal_io slow = {wal_slow_write, fdatasync, path_sync_folder};
     folder.options.io = &slow;
     cr_assert_eq(log_open(&folder), 0);
     log_add(&folder, 1, 3, 1, 50);
@@ -388,7 +388,7 @@ static int wal_count_sync(int fd)
 
 Test(wal, what_comes_during_a_sync_shares_the_next_one)
 {
-    static const struct wal_io counting = {wal_slow_write, wal_count_sync};
+    static const struct wal_io counting = {wal_slow_write, wal_count_sync, path_sync_folder};
     folder.options.io = &counting;
     cr_assert_eq(log_open(&folder), 0);
     unsigned before = wal_syncs;
@@ -400,7 +400,7 @@ Test(wal, what_comes_during_a_sync_shares_the_next_one)
 
 Test(wal, a_mark_follows_when_nothing_else_does_and_then_all_is_quiet)
 {
-    static const struct wal_io counting = {wal_slow_write, wal_count_sync};
+    static const struct wal_io counting = {wal_slow_write, wal_count_sync, path_sync_folder};
     folder.options.io = &counting;
     cr_assert_eq(log_open(&folder), 0);
     unsigned before = wal_syncs;
@@ -506,7 +506,7 @@ Test(wal, a_reset_begins_the_log_anew)
 
 Test(wal, a_reset_keeps_term_and_vote_that_were_still_queued)
 {
-    static const struct wal_io slow = {wal_slow_write, fdatasync};
+    static const struct wal_io slow = {wal_slow_write, fdatasync, path_sync_folder};
     folder.options.io = &slow;
     cr_assert_eq(log_open(&folder), 0);
     log_add(&folder, 1, 5, 1, 50);
@@ -565,7 +565,7 @@ static int wal_run_child(const struct wal_io *io)
 
 Test(wal, a_failed_write_ends_the_process_and_marks_the_log)
 {
-    static const struct wal_io failing = {wal_fail_write, fdatasync};
+    static const struct wal_io failing = {wal_fail_write, fdatasync, path_sync_folder};
     cr_assert_eq(wal_run_child(&failing), 1);
     cr_assert(log_file_exists(&folder, "suspect"));
     log_count_lines(&folder, "event=log_suspect");
@@ -578,7 +578,7 @@ Test(wal, a_failed_write_ends_the_process_and_marks_the_log)
 
 Test(wal, a_failed_sync_ends_the_process_and_marks_the_log)
 {
-    static const struct wal_io failing = {wal_slow_write, wal_fail_sync};
+    static const struct wal_io failing = {wal_slow_write, wal_fail_sync, path_sync_folder};
     cr_assert_eq(wal_run_child(&failing), 1);
     cr_assert(log_file_exists(&folder, "suspect"));
     folder.options.io = NULL;

@@ -1,10 +1,12 @@
 /* Crashes between the steps of what changes several files of a log: the next start goes on with the
  * log from before or from behind the change. */
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "base/error.h"
+#include "procs/raft/wal/wal_meta.h"
 #include "tests/unit/raft/log_folder.h"
 
 static struct log_folder folder;
@@ -43,15 +45,17 @@ static uint64_t crash_make_two_segments(void)
     return last;
 }
 
-/* The last segment has no batch yet. */
-static void crash_make_fresh_segment(void)
+/* Leaves segment 2 with only so many batches. */
+static void crash_keep_batches(unsigned count)
 {
     char name[WAL_NAME_BYTES];
     uint8_t *bytes;
-    crash_make_two_segments();
     log_file_name(&folder, name, 2);
     size_t len = log_file_load(name, &bytes);
-    memset(bytes + WAL_HEADER_BYTES, 0, len - WAL_HEADER_BYTES);
+    uint8_t *end = bytes + len, *cut = bytes + WAL_HEADER_BYTES;
+    for (; count > 0; count--)
+        cr_assert_not_null(cut = memmem(cut + 1, (size_t)(end - cut - 1), "ILWB", 4));
+    memset(cut, 0, (size_t)(end - cut));
     log_file_store(name, bytes, len);
     free(bytes);
 }
@@ -79,7 +83,8 @@ static void crash_undo_seal(void)
 
 Test(log_crash, a_crash_before_the_first_batch_of_a_segment_loses_nothing)
 {
-    crash_make_fresh_segment();
+    crash_make_two_segments();
+    crash_keep_batches(0);
     cr_assert_eq(log_open(&folder), 0);
     uint64_t last = folder.state.last_index;
     cr_assert_geq(last, 7);
@@ -90,7 +95,8 @@ Test(log_crash, a_crash_before_the_first_batch_of_a_segment_loses_nothing)
 
 Test(log_crash, a_crash_between_seal_and_name_is_completed)
 {
-    crash_make_fresh_segment();
+    crash_make_two_segments();
+    crash_keep_batches(0);
     crash_undo_name();
     cr_assert_eq(log_open(&folder), 0);
     uint64_t last = folder.state.last_index;
@@ -116,6 +122,7 @@ Test(log_crash, a_segment_that_has_lost_its_name_keeps_its_batches)
 Test(log_crash, a_crash_before_the_seal_goes_on_in_the_old_segment)
 {
     uint64_t last = crash_make_two_segments() - 1;
+    crash_keep_batches(1);
     crash_undo_name();
     crash_undo_seal();
     cr_assert_eq(log_open(&folder), 0);
@@ -125,7 +132,16 @@ Test(log_crash, a_crash_before_the_seal_goes_on_in_the_old_segment)
         log_reopen(&folder);
         cr_assert_eq(folder.state.last_index, last);
         cr_assert_eq(folder.state.last_term, 2);
+        cr_assert_eq(folder.state.torn_bytes, 0);
     }
+}
+
+Test(log_crash, a_damaged_seal_is_noticed_although_the_next_name_is_lost)
+{
+    crash_make_two_segments();
+    crash_undo_name();
+    crash_undo_seal();
+    log_expect_refusal(&folder, E_CORRUPT, 1, "followed by another segment");
 }
 
 /* What the writer does, in order: (h)eader, (b)atch, sea(l), (s)ync. Marks are left out. */
@@ -150,7 +166,7 @@ static int crash_note_sync(int fd)
 
 Test(log_crash, a_batch_that_begins_a_segment_is_synced_before_the_seal)
 {
-    static const struct wal_io io = {crash_note_write, crash_note_sync};
+    static const struct wal_io io = {crash_note_write, crash_note_sync, path_sync_folder};
     folder.options.io = &io;
     folder.options.segment_bytes = LOG_SMALL_BYTES;
     cr_assert_eq(log_open(&folder), 0);
@@ -159,6 +175,39 @@ Test(log_crash, a_batch_that_begins_a_segment_is_synced_before_the_seal)
         log_sync(&folder);
     }
     cr_assert_str_eq(steps, "hsbshbsls");
+}
+
+static atomic_uint syncs_before_prepared, syncs_before_floor;
+
+static int crash_note_sync_folder(const char *path)
+{
+    struct wal_floor floor;
+    if (log_segment_count(&folder, NULL) == 2 && !log_file_exists(&folder, "prepared"))
+        syncs_before_prepared++;
+    else if (log_segment_count(&folder, NULL) == 2 &&
+             wal_load_floor(path, folder.state.identity.raft_id, &floor) == 0)
+        syncs_before_floor += floor.first_sequence == 1;
+    return path_sync_folder(path);
+}
+
+/* A file system may make renames durable in any order. */
+Test(log_crash, a_name_is_synced_before_prepared_is_replaced_and_before_a_floor)
+{
+    static const struct wal_io io = {pwrite, fdatasync, crash_note_sync_folder};
+    folder.options.io = &io;
+    folder.options.segment_bytes = LOG_SMALL_BYTES;
+    cr_assert_eq(log_open(&folder), 0);
+    for (uint64_t index = 1; index <= 2; index++) {
+        log_add(&folder, index, 1, 1, 3000);
+        log_sync(&folder);
+    }
+    while (!log_file_exists(&folder, "prepared"))
+        sched_yield();
+    cr_assert_geq(syncs_before_prepared, 1);
+    syncs_before_floor = 0;
+    wal_cut(folder.wal, 1, 1);
+    log_close(&folder);
+    cr_assert_eq(syncs_before_floor, 1);
 }
 
 Test(log_crash, a_crash_in_the_first_start_leaves_a_folder_that_starts)

@@ -200,6 +200,25 @@ Test(disk, a_full_disk_leaves_room_for_votes_and_a_cut_makes_some)
     cr_assert_eq(folder.state.term, 8);
 }
 
+/* A large batch had enlarged `prepared` before a crash. */
+Test(disk, a_prepared_segment_that_fills_the_disk_is_replaced)
+{
+    char prepared[WAL_NAME_BYTES];
+    if (mount("none", folder.path, "tmpfs", 0, "size=3300k") != 0)
+        cr_skip_test("needs tmpfs");
+    disk_fill();
+    wal_prepared_name(prepared, folder.path);
+    int fd = open(prepared, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    cr_assert_eq(posix_fallocate(fd, 0, 2u << 20), 0);
+    close(fd);
+    cr_assert_eq(log_open(&folder), 0);
+    for (unsigned i = 0; i < 40; i++) { /* more than the first segment holds */
+        log_add(&folder, wal_last_index(folder.wal) + 1, 1, 1, 30000);
+        log_sync(&folder);
+    }
+    cr_assert_eq(log_segment_count(&folder, NULL), 2);
+}
+
 static void disk_remount(const char *size)
 {
     cr_assert_eq(mount("none", folder.path, "tmpfs", MS_REMOUNT, size), 0);
