@@ -4,6 +4,7 @@ import json
 import os
 import re
 import signal
+import struct
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
@@ -110,7 +111,8 @@ def test_stalled_uploads_are_bounded_and_given_up(make_cluster):
 @pytest.mark.parametrize("length, most", [(len(LARGE), 64), (1000, 256)])
 def test_one_tenant_cannot_take_all_uploads(make_cluster, length, most):
     cluster = make_cluster(gateway={"processes": 1}).start()
-    node, greedy, other = cluster.nodes[0], cluster.create_key("greedy"), cluster.create_key("other")
+    node = cluster.nodes[0]
+    greedy, other = cluster.create_key("greedy"), cluster.create_key("other")
     with ExitStack() as stack:
         for token, count in ((greedy, most), (other, 4)):
             for _ in range(count):
@@ -190,6 +192,17 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
         until(measure, "the uploads end", 120, 0.02)
     assert all("index" in json.loads(answer.result()) for answer in answers)
     assert binaries.sanitized() or max(sizes) < 64
+
+
+def test_answers_that_are_not_taken_hold_no_room_of_uploads(secure):
+    node, token = secure
+    with http2.connect(node, struct.pack(">HI", http2.INITIAL_WINDOW_SIZE, 0)) as connection:
+        for stream in range(1, 180, 2):
+            block = http2.block("PUT", f"/blobs/{stream}", token)
+            connection.sendall(http2.frame(http2.HEADERS, http2.END_HEADERS, stream, block))
+            connection.sendall(http2.frame(http2.DATA, http2.END_STREAM, stream, b"data"))
+            http2.receive(connection, http2.HEADERS, stream)
+        assert len(node.client(token).get_path("/blobs").data) == 90
 
 
 def test_streams_of_one_connection_do_not_disturb_each_other(secure):

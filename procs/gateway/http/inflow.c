@@ -13,6 +13,14 @@ static void inflow_forget_early(struct inflow *inflow)
     inflow->early = 0;
 }
 
+static void inflow_release(struct inflow *inflow)
+{
+    inflow_forget_early(inflow);
+    inflow->http->inflow_room -= inflow->room;
+    inflow->room = inflow->taken = 0;
+    buf_fini(&inflow->bytes);
+}
+
 static void inflow_on_gone(void *memory)
 {
     struct inflow *inflow = memory;
@@ -20,9 +28,7 @@ static void inflow_on_gone(void *memory)
         inflow->source->on_gone(inflow);
     h2o_linklist_unlink(&inflow->link);
     h2o_timeout_unlink(&inflow->wake);
-    inflow_forget_early(inflow);
-    inflow->http->inflow_room -= inflow->room;
-    buf_fini(&inflow->bytes);
+    inflow_release(inflow);
 }
 
 static void inflow_on_wake(h2o_timeout_entry_t *entry)
@@ -75,6 +81,7 @@ static void inflow_on_answer(h2o_filter_t *filter, h2o_req_t *request, h2o_ostre
         inflow->is_answered = true;
         if (inflow->source != NULL && inflow->source->on_answer != NULL)
             inflow->source->on_answer(inflow, slot);
+        inflow_release(inflow); /* a client may be slow to take its answer */
     }
     h2o_setup_next_ostream(request, slot);
 }

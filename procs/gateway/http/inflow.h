@@ -8,9 +8,10 @@
  * client read the answer. If the client leaves, h2o frees the request, as with any other.
  *
  * Bounds. Each body that is being read has a window, or its length if that is less, of
- * INFLOW_ROOM_BYTES; a body that does not fit fails with 429. A client may keep its handler waiting
- * for HTTP_REQUEST_MS. It earns a second for each HTTP_BODY_BYTES_PER_S that it sends, and can save
- * up INFLOW_PAUSE_MS. Time in which the client waits for the handler does not count.
+ * INFLOW_ROOM_BYTES, until its answer begins. Some may also use INFLOW_SPARE_BYTES. A body that
+ * does not fit fails with 429. A client may keep its handler waiting for HTTP_REQUEST_MS. It earns
+ * a second for each HTTP_BODY_BYTES_PER_S that it sends, and can save up INFLOW_PAUSE_MS. Time in
+ * which the client waits for the handler does not count.
  */
 #ifndef INSI_GATEWAY_INFLOW_H
 #define INSI_GATEWAY_INFLOW_H
@@ -49,8 +50,8 @@ uint64_t inflow_length(const struct inflow *inflow);
  * nor after the answer has begun. gets_spare: it may use INFLOW_SPARE_BYTES. */
 void inflow_start(struct inflow *inflow, bool gets_spare, inflow_fn *ready, void *arg);
 
-/* The bytes that have arrived and were not taken. They are valid until the caller returns to the
- * loop. A handler may leave up to half a window here while it waits for more. */
+/* The bytes that have arrived and were not taken. They are valid until the caller answers, or
+ * returns to the loop. A handler may leave up to half a window here while it waits for more. */
 struct slice inflow_peek(const struct inflow *inflow);
 
 /* Removes the first len of them; at any time, not only within `ready`. */
