@@ -7,7 +7,10 @@
 curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
 values at all nodes: beside each transfer, and beside the snapshots that the blob causes. They also
 run alone, before and after all that. A shorter time alone would miss the machine's own hiccups,
-which decide a p99. Private memory is the largest RssAnon of a process, without the page cache."""
+which decide a p99. Private memory is the largest RssAnon of a process, without the page cache.
+
+In a virtual machine, the host may take the processors away. A ratio says little unless this stolen
+time is about the same beside the transfer and alone."""
 
 import argparse
 import collections
@@ -28,6 +31,12 @@ ALONE_S = 25
 SAMPLE_S = 0.1
 
 
+def stolen_seconds():
+    """So far, for each processor."""
+    with open("/proc/stat", encoding="ascii") as file:
+        return int(file.readline().split()[8]) / os.sysconf("SC_CLK_TCK") / os.cpu_count()
+
+
 class Bench:
     def __init__(self, cluster):
         self.nodes, self.token = cluster.nodes, cluster.create_key("bench")
@@ -42,11 +51,12 @@ class Bench:
             self.private_kib[name] = max(self.private_kib[name], int(kib))
 
     def beside(self, is_over):
-        """Returns the seconds until is_over(), and the latencies of the small clients."""
+        """Returns the seconds until is_over(), and what the small clients met: the latencies of
+        each kind, and the stolen time in percent."""
         out, end = multiprocessing.Queue(), multiprocessing.RawValue("d", float("inf"))
         small = multiprocessing.Process(target=run_small, args=(self.nodes, self.token, end, out))
         small.start()
-        begin = time.monotonic()
+        begin, stolen = time.monotonic(), stolen_seconds()
         while not is_over():
             self.sample_memory()
             time.sleep(SAMPLE_S)
@@ -54,7 +64,8 @@ class Bench:
         latencies, statuses = out.get()
         small.join()
         assert set(statuses) <= {"get 200", "get 404", "set 200"}, statuses
-        return end.value - begin, latencies
+        seconds = end.value - begin
+        return seconds, {**latencies, "stolen": 100 * (stolen_seconds() - stolen) / seconds}
 
     def beside_command(self, *command):
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
@@ -87,11 +98,13 @@ def measure(table, cluster, node, content, mib):
         ("until the snapshots are made", "", bench.beside_snapshots()),
     )
     _, after = bench.beside_command("sleep", str(ALONE_S))
-    for name, target, (seconds, latencies) in phases:
+    for name, target, (seconds, met) in phases:
         table.add(name, seconds, "s", target=target)
         for kind in ("get", "set"):
-            p99, alone = at(latencies[kind], 0.99), at(before[kind] + after[kind], 0.99)
+            p99, alone = at(met[kind], 0.99), at(before[kind] + after[kind], 0.99)
             table.add(f"  others' {kind.upper()} p99", p99, "ms", alone, "ratio 2")
+        stolen = (before["stolen"] + after["stolen"]) / 2
+        table.add(f"  stolen time (alone: {stolen:.0f} %)", met["stolen"], "%")
     for name, kib in sorted(bench.private_kib.items()):
         table.add(f"private memory of {name}", kib / 1024, "MiB", target="64 MiB")
     with tempfile.NamedTemporaryFile() as copy:
