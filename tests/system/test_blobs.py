@@ -294,9 +294,9 @@ def test_pages_of_other_origins(make_cluster):
 
 
 def test_an_upload_gives_way_to_writers_but_shares_their_slow_syncs(make_cluster):
-    """A busy machine only makes the upload longer, and puts more pieces into each sync."""
+    """The upload needs some 100 syncs. With one piece at a time, it would need 1,000."""
     try:
-        environment = slow_syncs(10)
+        environment = slow_syncs(20)
     except Unavailable as reason:
         pytest.skip(str(reason))
     cluster = make_cluster(gateway={"processes": 1}).start(environment=environment)
