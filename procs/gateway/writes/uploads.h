@@ -2,9 +2,9 @@
  *
  * The pieces of an upload are proposals like any other (inflight.h). When all pieces are applied,
  * the gateway proposes the command that they make up, and its outcome is that of the upload.
- * Uploads must not slow down other clients' writes. So the gateway limits the bytes under way: an
- * answer may take UPLOADS_SLOW_MS longer than the quickest one did. A slow disk, network or node
- * gets fewer bytes at a time. Uploads take turns, piece by piece.
+ * Uploads must not slow down other clients' writes. So the gateway limits the bytes under way
+ * (window.h), with UPLOADS_SLOW_MS as the delay that is always allowed. Uploads take turns, piece
+ * by piece.
  *
  * A transaction has a command for each of its workers. Those of more than one piece travel side by
  * side, so that no worker takes its pieces for abandoned. The small ones go with the last entry.

@@ -6,7 +6,8 @@
  * is halved when no piece was quick for a whole round trip, because then they queue. So a disk or
  * network with little bandwidth gets few bytes at a time, and one with long delays gets many.
  *
- * Every ten seconds the window begins anew, to measure the quickest time without a queue.
+ * Every ten seconds the window restarts at its least size, to measure the quickest time without a
+ * queue.
  */
 #ifndef INSI_GATEWAY_WINDOW_H
 #define INSI_GATEWAY_WINDOW_H
@@ -20,7 +21,7 @@ struct window {
     uint64_t slow_ns; /* a piece that takes this much longer than the quickest is still quick */
     size_t bytes, flying_bytes;
     uint64_t quickest_ns; /* of the pieces that were sent since probed_ns */
-    uint64_t probed_ns;   /* when it last began anew */
+    uint64_t probed_ns;   /* when it last restarted */
     uint64_t judged_ns;   /* when it was last halved, or a piece was quick */
 };
 
