@@ -144,6 +144,18 @@ Test(log_crash, a_damaged_seal_is_noticed_although_the_next_name_is_lost)
     log_expect_refusal(&folder, E_CORRUPT, 1, "followed by another segment");
 }
 
+/* Each gets one entry. The log stays open. */
+static void crash_fill_two_segments(const struct wal_io *io)
+{
+    folder.options.io = io;
+    folder.options.segment_bytes = LOG_SMALL_BYTES;
+    cr_assert_eq(log_open(&folder), 0);
+    for (uint64_t index = 1; index <= 2; index++) {
+        log_add(&folder, index, 1, 1, 3000);
+        log_sync(&folder);
+    }
+}
+
 /* What the writer does, in order: (h)eader, (b)atch, sea(l), (s)ync. Marks are left out. */
 static char steps[1024];
 static bool is_mark;
@@ -167,13 +179,7 @@ static int crash_note_sync(int fd)
 Test(log_crash, a_batch_that_begins_a_segment_is_synced_before_the_seal)
 {
     static const struct wal_io io = {crash_note_write, crash_note_sync, path_sync_folder};
-    folder.options.io = &io;
-    folder.options.segment_bytes = LOG_SMALL_BYTES;
-    cr_assert_eq(log_open(&folder), 0);
-    for (uint64_t index = 1; index <= 2; index++) {
-        log_add(&folder, index, 1, 1, 3000);
-        log_sync(&folder);
-    }
+    crash_fill_two_segments(&io);
     cr_assert_str_eq(steps, "hsbshbsls");
 }
 
@@ -194,13 +200,7 @@ static int crash_note_sync_folder(const char *path)
 Test(log_crash, a_name_is_synced_before_prepared_is_replaced_and_before_a_floor)
 {
     static const struct wal_io io = {pwrite, fdatasync, crash_note_sync_folder};
-    folder.options.io = &io;
-    folder.options.segment_bytes = LOG_SMALL_BYTES;
-    cr_assert_eq(log_open(&folder), 0);
-    for (uint64_t index = 1; index <= 2; index++) {
-        log_add(&folder, index, 1, 1, 3000);
-        log_sync(&folder);
-    }
+    crash_fill_two_segments(&io);
     while (!log_file_exists(&folder, "prepared"))
         sched_yield();
     cr_assert_geq(syncs_before_prepared, 1);
