@@ -73,5 +73,5 @@ Test(window, fills_a_narrow_link_and_keeps_its_queue_short_for_minutes)
 Test(window, does_not_grow_while_the_sender_holds_back)
 {
     upload((struct way){NS_PER_MS / 10, NS_PER_MS / 2, 3 * NS_PER_MS}, 5);
-    cr_assert_leq(window.bytes, 3 * PIECE_BYTES);
+    cr_assert_leq(window.bytes, 3ull * PIECE_BYTES);
 }
