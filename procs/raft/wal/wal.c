@@ -98,6 +98,7 @@ static int wal_begin(struct wal *wal)
     wal->tail.next_batch = 1;
     wal->is_marked = true;
     wal_begin_segment(wal);
+    wal_sync_folder(wal);
     return wal_store_floor(wal->folder, wal->identity.raft_id, &wal->floor);
 }
 

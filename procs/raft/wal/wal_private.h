@@ -99,7 +99,7 @@ void wal_sync_folder(const struct wal *wal); /* ends the process if it fails */
 
 /* wal_writer.c */
 void *wal_writer_run(void *arg);
-void wal_begin_segment(struct wal *wal); /* the next one, without a batch and with a durable name */
+void wal_begin_segment(struct wal *wal); /* the next one, without a batch; its name is not synced */
 
 /* wal_helper.c */
 void *wal_helper_run(void *arg);

@@ -179,6 +179,8 @@ static bool recover_misses_seal(const struct recover *recover)
 {
     struct wal_segment_header header;
     struct wal_file file;
+    if (wal_prepared_is_unused(recover->options->folder, recover->header.segment_bytes))
+        return false;
     bool misses = recover_read_successor(recover, false, &file, &header) &&
                   recover_finds_other(&file, header.salt, WAL_HEADER_BYTES, header.first_batch);
     wal_file_free(&file);

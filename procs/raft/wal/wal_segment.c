@@ -144,11 +144,13 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
     return error;
 }
 
-static bool wal_is_unused(const char *path, size_t bytes)
+bool wal_prepared_is_unused(const char *folder, size_t bytes)
 {
+    char name[WAL_NAME_BYTES];
     struct stat info;
     uint64_t first;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    wal_prepared_name(name, folder);
+    int fd = open(name, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return false;
     bool is_unused = fstat(fd, &info) == 0 && (size_t)info.st_size == bytes &&
@@ -161,9 +163,9 @@ int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
                         const atomic_bool *is_awaited)
 {
     char name[WAL_NAME_BYTES], fresh[WAL_NAME_BYTES + 8];
-    wal_prepared_name(name, folder);
-    if (wal_is_unused(name, bytes))
+    if (wal_prepared_is_unused(folder, bytes))
         return 0;
+    wal_prepared_name(name, folder);
     unlink(name); /* a full disk needs its room for the new one */
     snprintf(fresh, sizeof(fresh), "%s.new", name);
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);

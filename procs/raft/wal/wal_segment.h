@@ -26,6 +26,9 @@ int wal_list_segments(const char *folder, uint64_t **out, size_t *count);
 /* Asks the kernel to drop the segment from the page cache, if it still exists. */
 void wal_evict_segment(const char *folder, uint64_t sequence);
 
+/* Whether <folder>/prepared exists with this size, and has no header yet. */
+bool wal_prepared_is_unused(const char *folder, size_t bytes);
+
 /* Makes <folder>/prepared, unless it exists with this size and unused. A used one is replaced, so
  * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It rests for up to spare_ns in all,
  * so that the zeros do not delay the log's syncs. When is_awaited becomes true in the meantime, the

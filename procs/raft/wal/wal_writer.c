@@ -122,7 +122,6 @@ void wal_begin_segment(struct wal *wal)
     wal_writer_open_segment(wal);
     wal_writer_sync(wal, wal->tail.fd);
     wal_writer_link_segment(wal);
-    wal_sync_folder(wal);
 }
 
 /* Extends the file in advance, because a write that finds the disk full would end the process. */
