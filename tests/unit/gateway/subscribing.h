@@ -48,13 +48,13 @@ void subscribing_close(struct subscriber *subscriber, unsigned code);
 void subscribing_abort(struct subscriber *subscriber);
 uint64_t subscribing_taken(struct subscriber *subscriber);
 
-/* What a client does. */
+/* These functions play a client. */
 void subscribing_begin(struct client *client, const uint8_t *key, bool from_now, uint64_t after);
 void subscribing_open_with(struct client *client, const struct subscriber_transport *transport,
                            const uint8_t *key);
 void subscribing_wrote(struct client *client);
 
-/* What the worker sends. */
+/* These functions play the events worker. */
 void subscribing_answer(uint64_t index); /* to the last SUBSCRIBE */
 void subscribing_emit(const struct client *client, uint64_t index, unsigned count);
 void subscribing_place(void (*on_place)(struct subscribers *, const struct msg_event_place *),

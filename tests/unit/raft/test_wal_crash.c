@@ -156,7 +156,7 @@ static void crash_fill_two_segments(const struct wal_io *io)
     }
 }
 
-/* What the writer does, in order: (h)eader, (b)atch, sea(l), (s)ync. Marks are left out. */
+/* The hooks note each step of the writer but marks: (h)eader, (b)atch, sea(l), (s)ync. */
 static char steps[1024];
 static bool is_mark;
 
