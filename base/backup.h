@@ -6,7 +6,7 @@
  *     SHA-256 of everything before it
  *
  * Numbers are little-endian. The first file is the snapshot's manifest, which says what the others
- * are (docs/snapshots.md). So a backup opens wherever its snapshot does.
+ * are (docs/internals/snapshots.md). So a backup opens wherever its snapshot does.
  */
 #ifndef INSI_BASE_BACKUP_H
 #define INSI_BASE_BACKUP_H

@@ -1,4 +1,4 @@
-/* config.h - cluster.yaml as a struct (keys, defaults and ranges: docs/configuration.md).
+/* config.h - cluster.yaml as a struct (keys, defaults and ranges: docs/reference/configuration.md).
  *
  * config_parse reads the whole text and reports all errors in one run, each with file, line and
  * key. It fills the struct only if there are no errors. It refuses unknown keys, duplicate keys,

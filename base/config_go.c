@@ -1,4 +1,4 @@
-/* config_go.c - advice on the settings that only the Go INSI has (docs/moving.md). */
+/* config_go.c - advice on the settings that only the Go INSI has (docs/reference/go.md). */
 #include <string.h>
 
 #include "base/config_table.h"

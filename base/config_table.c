@@ -1,5 +1,5 @@
-/* config_table.c - the settings of cluster.yaml. docs/configuration.md describes them in this
- * order. */
+/* config_table.c - the settings of cluster.yaml. docs/reference/configuration.md describes them in
+ * this order. */
 #include "base/config_table.h"
 
 #include <stddef.h>

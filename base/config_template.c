@@ -1,7 +1,8 @@
 /* config_template.c - the configuration file that insid writes for a new cluster.
  *
- * cluster.yaml.example is the same text with well-known secrets, and docs/configuration.md explains
- * each setting. A test compares the example and the defaults of config_table.c with this text. */
+ * cluster.yaml.example is the same text with well-known secrets, and
+ * docs/reference/configuration.md explains each setting. A test compares the example and the
+ * defaults of config_table.c with this text. */
 #include <stdio.h>
 #include <stdlib.h>
 

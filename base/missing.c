@@ -45,7 +45,7 @@ void missing_describe_members(char out[MISSING_TEXT_BYTES], const struct config 
     len = missing_list(out, len, config, nodes);
     snprintf(out + len, MISSING_TEXT_BYTES - len,
              "%s; start enough of them with their data, or, if that is lost for good, follow "
-             "docs/runbook.md (insid --as %s --found-anew)",
+             "docs/operations/runbook.md (insid --as %s --found-anew)",
              (nodes & (nodes - 1)) == 0 ? " does not answer or has lost its data"
                                         : " do not answer or have lost their data",
              node);

@@ -3,8 +3,8 @@
  *   <dataDir>/<node>/            lock, lock.workers             (insid)
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
  *   <dataDir>/<node>/ballast     space for a full disk          (base/ballast.h)
- *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/log.md)
- *   <dataDir>/<node>/values/     values.mdb, mark               (storage; docs/storage.md)
+ *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
+ *   <dataDir>/<node>/values/     values.mdb, mark   (storage; docs/internals/storage.md)
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/

@@ -1,4 +1,4 @@
-/* token.h - secrets and the tokens derived from them (their use: docs/http.md, "Tokens").
+/* token.h - secrets and the tokens derived from them (their use: docs/reference/http.md, "Tokens").
  *
  * The root token is the base64 (standard alphabet, padded) of the 64 lower-case hex characters of
  * SHA-256(instanceSecret). An API key is "insi_" and 32 random bytes in unpadded base64url; only

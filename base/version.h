@@ -6,7 +6,7 @@
 
 /* The highest level of the replicated log that this program understands. Raise it when you add a
  * command or change what a command does. A cluster uses a level only when all its members know it
- * (docs/design.md). Commit 41cd567 has level 0, and c16bf50 level 1. */
+ * (docs/internals/architecture.md). Commit 41cd567 has level 0, and c16bf50 level 1. */
 #define INSI_LEVEL 2
 
 #endif

@@ -159,7 +159,7 @@ static void cluster_print_level(const json_t *answer, const json_t *list)
         const json_t *level = json_object_get(member, "level");
         if (json_equal(level, at))
             continue;
-        print_note("The cluster is at level %lld: see \"Upgrade\" in docs/operations.md.",
+        print_note("The cluster is at level %lld: see \"Upgrade\" in docs/operations/install.md.",
                    (long long)json_integer_value(at));
         return;
     }

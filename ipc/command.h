@@ -63,9 +63,9 @@
 
 /* X(name, number, level, operands, item, room)
  *
- * level: of the cluster, from which the command exists (docs/design.md, "Adding a call"). Below
- * it gateways refuse the command with E_UPGRADE_PENDING, and should it get into the log all the
- * same, every node says E_BAD_COMMAND, as a release does that does not know it.
+ * level: of the cluster, from which the command exists (docs/internals/architecture.md, "Adding a
+ * call"). Below it gateways refuse the command with E_UPGRADE_PENDING, and should it get into the
+ * log all the same, every node says E_BAD_COMMAND, as a release does that does not know it.
  *
  * operands: a letter each, in this order; command_operands (command.c) has a row for each letter.
  * item: NULL but of a batch, whose one operand is an array of items, each made of these letters.

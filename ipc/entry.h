@@ -8,10 +8,10 @@
  * that are harmless when repeated, proposed by workers themselves). floor: all smaller sequences of
  * the session have been answered, so their remembered results can go.
  *
- * version: ENTRY_VERSION, and 1 more for each level (docs/design.md) that a node must know to have
- * this entry in its log. The only entry with a level is the one that raises the cluster to it: a
- * release that does not know the level refuses that entry, from a peer and from its own disk, and
- * so never applies anything after it.
+ * version: ENTRY_VERSION, and 1 more for each level (docs/internals/architecture.md) that a node
+ * must know to have this entry in its log. The only entry with a level is the one that raises the
+ * cluster to it: a release that does not know the level refuses that entry, from a peer and from
+ * its own disk, and so never applies anything after it.
  */
 #ifndef INSI_IPC_ENTRY_H
 #define INSI_IPC_ENTRY_H

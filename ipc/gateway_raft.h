@@ -102,7 +102,7 @@ void msg_cluster_member_fields(const struct fields *fields, struct msg_cluster_m
 
 struct msg_cluster_release { /* the release that a member runs, as it has told this node */
     bool is_known;
-    uint64_t level;       /* the highest that it knows (docs/design.md) */
+    uint64_t level;       /* the highest that it knows (docs/internals/architecture.md) */
     struct slice version; /* empty: unknown; releases of level 0 do not report it */
 };
 

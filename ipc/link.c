@@ -1,5 +1,5 @@
-/* link.c - see link.h; docs/ipc.md describes the bytes. Below it: link_meet.c (listening, dialling
- * and hello, by NNG), link_pipes.c (the way of the batches), and link_send.c (batches).
+/* link.c - see link.h; docs/internals/ipc.md describes the bytes. Below it: link_meet.c (listening,
+ * dialling and hello, by NNG), link_pipes.c (the way of the batches), and link_send.c (batches).
  */
 #include "ipc/link_private.h"
 

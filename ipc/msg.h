@@ -1,8 +1,9 @@
 /* msg.h - the one list of messages between the processes of a node.
  *
- * On the wire: msgpack arrays [type, elements...], each in a frame of its own (docs/ipc.md).
- * Their fields have one file per conversation: gateway_raft.h, raft_worker.h, worker_gateway.h,
- * worker_worker.h, events_gateway.h. A change here raises LINK_PROTOCOL_VERSION.
+ * On the wire: msgpack arrays [type, elements...], each in a frame of its own
+ * (docs/internals/ipc.md). Their fields have one file per conversation: gateway_raft.h,
+ * raft_worker.h, worker_gateway.h, worker_worker.h, events_gateway.h. A change here raises
+ * LINK_PROTOCOL_VERSION.
  */
 #ifndef INSI_IPC_MSG_H
 #define INSI_IPC_MSG_H

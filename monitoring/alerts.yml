@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/operations.md says how to use them ("The log, and what to alert on").
+# Alerts for Prometheus. docs/operations/install.md says how to use them ("The log, and what to alert on").
 groups:
   - name: insi
     rules:
@@ -66,7 +66,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "INSI node {{ $labels.instance }} fails more than 1% of the requests"
-          description: "The dashboard shows with which status, and docs/http.md explains it."
+          description: "The dashboard shows with which status, and docs/reference/http.md explains it."
 
       - alert: InsiDiskFills
         expr: insi_disk_free_bytes < insi_disk_size_bytes / 8
@@ -74,7 +74,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of INSI node {{ $labels.instance }} fills up"
-          description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/runbook.md."
+          description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/operations/runbook.md."
 
       - alert: InsiCacheFills
         expr: insi_cache_used_bytes > 0.9 * insi_cache_limit_bytes
@@ -89,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queue items of INSI failed too often"
-          description: "They wait in a queue for dead items. docs/jobs.md says what to do with them."
+          description: "They wait in a queue for dead items. docs/guide/jobs.md says what to do with them."
 
       - alert: InsiSubscribersAtLimit
         expr: insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
@@ -113,4 +113,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of INSI node {{ $labels.instance }} expires soon"
-          description: "In {{ $value | humanizeDuration }}. See \"New certificates\" in docs/runbook.md."
+          description: "In {{ $value | humanizeDuration }}. See \"New certificates\" in docs/operations/runbook.md."

@@ -14,13 +14,12 @@ DOC      := $(IN)/share/doc/insi
 install: all
 	install -d $(IN)/bin $(IN)/libexec/insi $(IN)/lib/systemd/system $(IN)/share/man/man1 \
 	    $(IN)/share/man/man8 $(IN)/$(BASH_COMPLETION) $(IN)/$(ZSH_COMPLETION) \
-	    $(DOC)/docs/pictures $(DOC)/monitoring
+	    $(DOC)/monitoring
 	install -m 0755 $(BIN) $(IN)/bin
 	install -m 0755 $(WORKERS) $(IN)/libexec/insi
 	install -m 0755 packaging/setup.sh $(IN)/libexec/insi/setup
 	install -m 0644 README.md CONTRIBUTING.md cluster.yaml.example $(DOC)
-	install -m 0644 docs/*.md docs/*.html $(DOC)/docs
-	install -m 0644 docs/pictures/* $(DOC)/docs/pictures
+	find docs -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
 	install -m 0644 monitoring/* $(DOC)/monitoring
 	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.service >$(IN)/lib/systemd/system/insi.service
 	packaging/man.sh $(BUILD)/insid 8 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man8/insid.8

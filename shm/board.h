@@ -153,9 +153,9 @@ uint64_t board_read_generation(const struct board *board, enum proc worker);
 /* Returns the cluster time, in which deadlines are measured. Do not call this before raft has set
  * it. Within a process it never runs backwards: it stands still when the offset is reduced. */
 uint64_t board_cluster_time_ms(const struct board *board);
-/* Returns the cluster's level (docs/design.md): the entry that raises the cluster to this level is
- * committed. So any entry that is proposed after reading the level follows that entry in the log,
- * whoever leads by then. */
+/* Returns the cluster's level (docs/internals/architecture.md): the entry that raises the cluster
+ * to this level is committed. So any entry that is proposed after reading the level follows that
+ * entry in the log, whoever leads by then. */
 uint32_t board_level(const struct board *board);
 bool board_has_cluster_time(const struct board *board);
 int64_t board_clock_offset_ms(const struct board *board);

@@ -220,12 +220,12 @@ cppcheck:
 console-check:
 	$(Q)tsc --project procs/gateway/console
 	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}|\s$$' $(CONSOLE_FILES)
-## make pictures      take the pictures of docs/console.md again (a minute; needs chromium)
+## make pictures      take the pictures of docs/guide/console.md again (a minute; needs chromium)
 pictures: all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTHONPATH=tests:tests/system \
 	    /usr/bin/python3 tests/docs/pictures.py docs/pictures
 ## make docs-check    what the documents name is there: links, headings, log events, source files;
-##                    and folders include each other in the order of docs/design.md
+##                    and folders include each other in the order of docs/internals/architecture.md
 docs-check:
 	$(Q)/usr/bin/python3 tests/docs/check.py
 ## make san           unit tests under AddressSanitizer and UBSan, in build-san

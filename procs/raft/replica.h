@@ -1,5 +1,5 @@
 /* replica.h - this node's replica of the log: runs the Raft core, feeds it events and carries out
- * its updates in the order that core/raft.h asks for (docs/raft.md).
+ * its updates in the order that core/raft.h asks for (docs/internals/raft.md).
  *
  * Everything runs on one thread, the process's loop. Events come from the log's thread, gateways,
  * state workers, peers, timers and the supervisor. Proposals and read-index requests are collected

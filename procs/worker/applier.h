@@ -72,7 +72,7 @@ struct applier {
     uint64_t last_index;       /* applied, including the open transaction */
     uint64_t last_stamp_ms;    /* of the last entry; 0: none since the map was opened */
     uint64_t state_hash;       /* at last_index */
-    uint32_t level;            /* the cluster's at last_index (docs/design.md) */
+    uint32_t level;            /* the cluster's at last_index (docs/internals/architecture.md) */
     uint64_t checkpoint_index; /* 0: none */
     uint64_t checkpoint_hash;
     uint8_t lineage[RAFT_LINEAGE_BYTES]; /* zeros: none yet */

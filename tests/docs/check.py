@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """What the documents name must exist: linked files and headings, log events, files of the sources,
 and commits; and the metrics that monitoring/ asks for.
-And the folders include each other only in the order that docs/design.md gives.
+And the folders include each other only in the order that docs/internals/architecture.md gives.
 
     python3 tests/docs/check.py          prints what is wrong, one line each; status 1 if anything is
 """
 
 import collections
+import glob
 import os
 import re
 import subprocess
@@ -23,7 +24,7 @@ def read(path):
 
 def documents():
     return ["README.md", "CONTRIBUTING.md"] + sorted(
-        f"docs/{name}" for name in os.listdir(os.path.join(ROOT, "docs")) if name.endswith(".md")
+        glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)
     )
 
 
@@ -81,12 +82,12 @@ def unknown_events(path, known):
 
 
 def unknown_metrics():
-    """What alerts and dashboard ask for, and docs/metrics.md does not describe."""
-    known = set(re.findall(r"insi_[a-z_]+", read("docs/metrics.md")))
+    """What alerts and dashboard ask for, and docs/reference/metrics.md does not describe."""
+    known = set(re.findall(r"insi_[a-z_]+", read("docs/reference/metrics.md")))
     for name in sorted(os.listdir(os.path.join(ROOT, "monitoring"))):
         for metric in sorted(set(re.findall(r"insi_[a-z_]+", read(f"monitoring/{name}")))):
             if metric.removesuffix("_bucket") not in known:
-                yield f"monitoring/{name}: docs/metrics.md has no {metric}"
+                yield f"monitoring/{name}: docs/reference/metrics.md has no {metric}"
 
 
 def git(*arguments):
@@ -97,19 +98,19 @@ def git(*arguments):
 
 def foreign_commits():
     """Those that the table of formats names, unless the history is missing."""
-    page = read("docs/operations.md")
+    page = read("docs/operations/install.md")
     formats = re.search(r"^### Formats\n(.*?)(?=^#|\Z)", page, re.M | re.S)[1]
     if git("rev-parse", "--is-shallow-repository").stdout != "false\n":
         return
     for commit in sorted(set(re.findall(r"\b[0-9a-f]{7}\b", formats))):
         if git("merge-base", "--is-ancestor", commit, "HEAD").returncode != 0:
-            yield f"docs/operations.md: the history has no commit {commit}"
+            yield f"docs/operations/install.md: the history has no commit {commit}"
 
 
 def folders_before():
     """The folders that each folder may include, from lines such as "procs/: process ← worker"."""
     before = collections.defaultdict(set)
-    lines = re.findall(r"^    (?:(\S+)/: )?(\S.* ← .*)$", read("docs/design.md"), re.M)
+    lines = re.findall(r"^    (?:(\S+)/: )?(\S.* ← .*)$", read("docs/internals/architecture.md"), re.M)
     for parent, chain in lines:
         left = set(before[parent])
         for group in chain.split(" ← "):
@@ -128,7 +129,7 @@ def wrong_includes():
             for name in sorted(name for name in names if name.endswith((".c", ".h"))):
                 used = re.findall(r'^#include "(.+)/', read(f"{own}/{name}"), re.M)
                 for other in sorted(set(used) - before[own] - {own}):
-                    yield f"{own}/{name}: includes {other}, against the order in docs/design.md"
+                    yield f"{own}/{name}: includes {other}, against the order in docs/internals/architecture.md"
 
 
 def main():

@@ -1,4 +1,4 @@
-"""Takes the pictures of docs/console.md, of three real nodes with the data of a small shop.
+"""Takes the pictures of docs/guide/console.md, of three real nodes with the data of a small shop.
 
     make pictures
 """

@@ -1,4 +1,4 @@
-/* fuzz.h - tests of decoders with damaged input (docs/testing.md).
+/* fuzz.h - tests of decoders with damaged input (docs/internals/testing.md).
  *
  * A target decodes one input. If that succeeds, it encodes the result, decodes that, and encodes it
  * again. Both encodings must be equal. Each other file here, but for mutate.c and libfuzzer.c, is a

@@ -6,8 +6,8 @@
  *   it, which takes some seconds. Each message names its sender's cluster, and a link keeps the
  *   order.
  *   Some seeds start nodes with --found. Then all links work, and nodes with data stay up, as
- *   docs/peers.md asks for. In the others links are cut, nodes with data die, too, and they lose
- *   their disks while another one still has its data.
+ *   docs/internals/peers.md asks for. In the others links are cut, nodes with data die, too, and
+ *   they lose their disks while another one still has its data.
  */
 #include <stdlib.h>
 #include <string.h>

@@ -215,5 +215,5 @@ def test_insic_manages_aliases_and_scopes(shared, tenant, insic):
 
 
 def test_the_guide_does_what_it_says(shared, root, tmp_path):
-    printed = Shell(tmp_path, shared, root.token).run("".join(scripts("tenants.md")[:3]))
+    printed = Shell(tmp_path, shared, root.token).run("".join(scripts("guide/tenants.md")[:3]))
     assert printed == "OK\nit cannot read\nit gets no other topics\nOK\nhello\nthe old key has ended\n"

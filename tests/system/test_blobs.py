@@ -1,4 +1,4 @@
-"""Blobs on one node (docs/blobs.md)."""
+"""Blobs on one node (docs/guide/blobs.md)."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""The console (docs/console.md) in a real browser."""
+"""The console (docs/guide/console.md) in a real browser."""
 
 import base64
 import pathlib

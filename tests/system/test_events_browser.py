@@ -1,4 +1,4 @@
-"""docs/subscribe.html in a real browser: Debian's Chromium, without a window."""
+"""docs/guide/subscribe.html in a real browser: Debian's Chromium, without a window."""
 
 import http.server
 import json
@@ -13,7 +13,7 @@ from harness.client import BASE, expect
 from harness.subscriber import subscription
 from harness.wait import until
 
-DOCS = os.path.join(binaries.SOURCE, "docs")
+DOCS = os.path.join(binaries.SOURCE, "docs/guide")
 ROWS = """[...document.querySelectorAll("#rows tr.event")].reverse()
     .map((row) => [...row.children].map((cell) => cell.textContent))"""
 NOTES = """[...document.querySelectorAll("#rows tr.note")].reverse().map((row) => row.textContent)"""

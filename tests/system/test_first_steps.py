@@ -1,5 +1,5 @@
 """What a newcomer does: the installed programs, the development node, the commands of the README,
-and the examples of docs/http.md."""
+and the examples of docs/reference/http.md."""
 
 import os
 import re
@@ -154,7 +154,7 @@ def test_a_development_node_keeps_its_data_and_secrets_private(development, name
     again.close()
 
 
-# ---- docs/http.md
+# ---- docs/reference/http.md
 
 EXAMPLE = re.compile(r"^```sh\n(.*?)^```$(?:\n```(?:json)?\n(.*?)^```$)?", re.M | re.S)
 VARIES = re.compile(r',?[\w-]*…|"\d+"|\b[0-9a-f]{16}\b|\d[\d.]*|\s+')
@@ -200,7 +200,7 @@ def test_the_examples_of_the_http_page_print_what_it_shows(development, namespac
     _, folder = development
     with open(os.path.join(folder, ".curlrc"), "w", encoding="utf-8") as file:
         file.write("silent\nshow-error\n")
-    with open(os.path.join(binaries.SOURCE, "docs/http.md"), encoding="utf-8") as file:
+    with open(os.path.join(binaries.SOURCE, "docs/reference/http.md"), encoding="utf-8") as file:
         examples = EXAMPLE.findall(file.read())
     terminal, later = Terminal(namespace, folder, clean_environment(HOME=folder)), {}
     for block, shown in examples:

@@ -1,4 +1,4 @@
-"""What docs/moving.md promises to users of the Go INSI. The requests are those of its client."""
+"""What docs/reference/go.md promises to users of the Go INSI. The requests are those of its client."""
 
 import pathlib
 import re
@@ -12,7 +12,7 @@ from harness.client import expect, query
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/moving.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs/reference/go.md"
 NO_LIMIT = 2**63 - 1
 LIMITS = {
     "bytes_on_disk": 5000,

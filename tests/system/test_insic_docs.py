@@ -1,4 +1,4 @@
-"""docs/insic.md: every example, run against three real nodes, prints what stands there."""
+"""docs/reference/insic.md: every example, run against three real nodes, prints what stands there."""
 
 import os
 import re
@@ -8,7 +8,7 @@ from harness import binaries
 from harness.wait import Timeout, until
 from insic_tool import Tool
 
-DOCUMENT = os.path.join(binaries.SOURCE, "docs/insic.md")
+DOCUMENT = os.path.join(binaries.SOURCE, "docs/reference/insic.md")
 KEY = re.compile(r"insi_[A-Za-z0-9_-]{43}")
 MASKS = [  # what differs from run to run
     (r"key_[0-9a-f]{24}", "<id>"),

@@ -1,4 +1,4 @@
-"""docs/jobs.md: its scripts run as they are printed, and workers are killed meanwhile."""
+"""docs/guide/jobs.md: its scripts run as they are printed, and workers are killed meanwhile."""
 
 import hashlib
 import os
@@ -73,7 +73,7 @@ def check_cleaning(shell, client, folder, new, clean):
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    prepare, new, work, push, clean_new, clean, at = scripts("jobs.md")
+    prepare, new, work, push, clean_new, clean, at = scripts("guide/jobs.md")
     token = prepared(cluster, node, tmp_path, prepare)
     client = node.client(token)
     with Shell(tmp_path, node, token) as shell:

@@ -1,4 +1,4 @@
-"""docs/locks.md: its scripts run as they are printed, and a leader may be killed meanwhile."""
+"""docs/guide/locks.md: its scripts run as they are printed, and a leader may be killed meanwhile."""
 
 from harness.shell import Shell, scripts
 from harness.wait import until
@@ -14,7 +14,7 @@ def served(folder):
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    prepare, write, lead, show, limit = scripts("locks.md")
+    prepare, write, lead, show, limit = scripts("guide/locks.md")
     token = cluster.create_key("locks")
     client = node.client(token)
     with Shell(tmp_path, node, token) as shell:

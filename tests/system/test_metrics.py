@@ -17,11 +17,11 @@ COUNTERS = ("_total", "_count", "_sum", "_bucket")
 
 
 def test_the_manual_explains_every_metric(root):
-    with open(os.path.join(binaries.SOURCE, "docs/metrics.md"), encoding="utf-8") as file:
+    with open(os.path.join(binaries.SOURCE, "docs/reference/metrics.md"), encoding="utf-8") as file:
         explained = set(re.findall(r"^\| (`.*?) \|", file.read(), re.M))
     names = {name for cell in explained for name in re.findall(r"`(\w+)`", cell)}
     seen = metrics.read(root)
-    assert set(seen.families) <= names, "docs/metrics.md lacks metrics"
+    assert set(seen.families) <= names, "docs/reference/metrics.md lacks metrics"
 
 
 def test_requests_are_counted_by_call_and_status(cluster, node):

@@ -90,7 +90,7 @@ def statuses(node, client, method, path, name):
 
 
 def test_the_table_of_rights_agrees_with_the_routes():
-    section = (SOURCE / "docs/http.md").read_text().split("### Rights\n")[1].split("\n#")[0]
+    section = (SOURCE / "docs/reference/http.md").read_text().split("### Rights\n")[1].split("\n#")[0]
     table = {
         (call, needs)
         for needs, calls in re.findall(r"^\| (.*?) \| (.*) \|$", section, re.M)

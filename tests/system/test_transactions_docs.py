@@ -1,4 +1,4 @@
-"""docs/transactions.md: its scripts run as they are printed, also in the cases that it warns of."""
+"""docs/guide/transactions.md: its scripts run as they are printed, also in the cases that it warns of."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 from harness.shell import Shell, scripts
 from harness.wait import until
 
-ORDER, DEPOSIT, TRANSFER, READ, WORK, REPORT = scripts("transactions.md")
+ORDER, DEPOSIT, TRANSFER, READ, WORK, REPORT = scripts("guide/transactions.md")
 # The first run does not end until the test removes the file "held".
 PRICE_OF = """#!/bin/bash
 if mv hold held 2> /dev/null; then while [ -e held ]; do sleep 0.01; done; fi

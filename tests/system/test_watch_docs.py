@@ -1,4 +1,4 @@
-"""docs/watch.md: its scripts run as they are printed."""
+"""docs/guide/watch.md: its scripts run as they are printed."""
 
 from harness.client import expect
 from harness.shell import Shell, scripts
@@ -13,7 +13,7 @@ while true; do sleep 0.05; done
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    watch, change, copy = scripts("watch.md")
+    watch, change, copy = scripts("guide/watch.md")
     token = cluster.create_key("watch")
     client = node.client(token)
 

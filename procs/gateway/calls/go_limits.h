@@ -1,4 +1,4 @@
-/* go_limits.h - translates between our limits and those of the Go INSI (docs/moving.md). */
+/* go_limits.h - translates between our limits and those of the Go INSI (docs/reference/go.md). */
 #ifndef INSI_GATEWAY_GO_LIMITS_H
 #define INSI_GATEWAY_GO_LIMITS_H
 

@@ -207,8 +207,8 @@ const struct route routes_table[] = {
     {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .subscribe = call_backup_begin,
      .asked = call_backup_ready},
 
-    /* For clients of the Go INSI (docs/moving.md). /join is of the kind that has a query, but does
-     * not answer HEAD. */
+    /* For clients of the Go INSI (docs/reference/go.md). /join is of the kind that has a query, but
+     * does not answer HEAD. */
     {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
      .subscribe = call_cluster_join_by_query, .asked = call_cluster_join_if_absent},
     {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_go_ops},

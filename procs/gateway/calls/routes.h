@@ -1,5 +1,5 @@
 /* routes.h - the table of all calls that this gateway answers, a row for each (requests/route.h).
- * docs/design.md, "Adding a call", says how to add one.
+ * docs/internals/architecture.md, "Adding a call", says how to add one.
  */
 #ifndef INSI_GATEWAY_ROUTES_H
 #define INSI_GATEWAY_ROUTES_H

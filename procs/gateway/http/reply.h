@@ -12,7 +12,7 @@
 
 #include "base/buf.h"
 
-/* X(error_type, status): docs/http.md says when */
+/* X(error_type, status): docs/reference/http.md says when */
 #define REPLY_ERRORS(X)                                                                            \
     X(BAD_REQUEST, 400)                                                                            \
     X(KEY_TOO_LONG, 400)                                                                           \

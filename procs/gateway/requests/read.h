@@ -18,7 +18,7 @@
  *
  *   Why this is linearizable: while the lease held, no other node led. So this node's workers had
  *   applied every write that anybody knew of before step 1: writes of its own term before anybody
- *   was told (I3), and earlier ones before the lease began (docs/raft.md).
+ *   was told (I3), and earlier ones before the lease began (docs/internals/raft.md).
  *
  *   Why step 3 compares indexes: a worker may discard its state and rebuild it. As long as its
  *   state only grows, step 3 adds nothing. L.commit_index alone would not be enough. Clients get

@@ -21,7 +21,7 @@ enum route_kind {
     ROUTE_SUBSCRIBE /* subscribe(), when this node is up to date; the answer may last */
 };
 
-/* The right that a token needs. docs/http.md has a table of them. */
+/* The right that a token needs. docs/reference/http.md has a table of them. */
 enum route_right {
     ROUTE_ANYBODY, /* no token is needed */
     ROUTE_ANY_TOKEN,

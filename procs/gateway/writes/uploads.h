@@ -9,8 +9,8 @@
  * A transaction has a command for each of its workers. Those of more than one piece travel side by
  * side, so that no worker takes its pieces for abandoned. The small ones go with the last entry.
  *
- * If the cluster's level has no pieces yet (docs/design.md), the command goes as one entry, or ends
- * with E_UPGRADE_PENDING if it is too large for one.
+ * If the cluster's level has no pieces yet (docs/internals/architecture.md), the command goes as
+ * one entry, or ends with E_UPGRADE_PENDING if it is too large for one.
  *
  * Time limits: each piece may take patience_ms. So an upload takes as long as it needs. It fails if
  * none of its pieces is applied for that long, and then nothing was written.

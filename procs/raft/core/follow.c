@@ -12,7 +12,7 @@
  *   5. An APPEND of round 0 only announces a commit index. It gets no answer, unless its term is
  *      old.
  *   6. A node that receives a leader's APPEND promises to vote for no other node within T ("The
- *      lease" in docs/raft.md; thesis 4.2.3, 6.4.1).
+ *      lease" in docs/internals/raft.md; thesis 4.2.3, 6.4.1).
  */
 #include "base/check.h"
 #include "base/error.h"

@@ -1,5 +1,5 @@
 /* admission.h - decides who may join this cluster, and answers nodes that ask (joining.h is their
- * side). It also keeps the members' addresses up to date (docs/peers.md).
+ * side). It also keeps the members' addresses up to date (docs/internals/peers.md).
  *
  *   1. The leader lets in new nodes. If a member of the same name exists and is down (a node that
  *      lost its disk comes back under a new id), the leader removes that member first. Ids are

@@ -1,5 +1,5 @@
 /* joining.h - how a node without a leader finds its cluster, founds one, or learns that it may not
- * join (docs/peers.md). admission.h is the side that answers.
+ * join (docs/internals/peers.md). admission.h is the side that answers.
  *
  *   1. A node without a leader sends JOIN to all nodes that it can reach, again and again. A new
  *      node starts at once, a node with a log after two election timeouts.

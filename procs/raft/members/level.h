@@ -1,5 +1,5 @@
 /* level.h - the cluster's level: reads it from the log, raises it at the leader, and keeps out
- * nodes that do not know it (docs/design.md).
+ * nodes that do not know it (docs/internals/architecture.md).
  *
  *   1. An entry raises the level (ipc/entry.h). The log is at the new level from that entry on. The
  *      cluster is at it when the entry is committed. Snapshots store the level of their state.

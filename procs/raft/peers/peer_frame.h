@@ -1,4 +1,5 @@
-/* peer_frame.h - the bytes that travel between the raft processes of two nodes (docs/peers.md).
+/* peer_frame.h - the bytes that travel between the raft processes of two nodes
+ * (docs/internals/peers.md).
  *
  * A connection has one direction: the node that dialed sends messages. The node that listens
  * answers only once.

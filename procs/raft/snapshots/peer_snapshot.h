@@ -1,4 +1,4 @@
-/* peer_snapshot.h - messages about snapshots and state hashes (docs/snapshots.md).
+/* peer_snapshot.h - messages about snapshots and state hashes (docs/internals/snapshots.md).
  *
  *     sender                      receiver
  *     OFFER transfer, manifest ->

@@ -1,5 +1,5 @@
 /* snapshot_intake.h - decides which snapshots this node accepts from others, and what becomes of
- * them (docs/snapshots.md). snapshot_receive.h does the transfer.
+ * them (docs/internals/snapshots.md). snapshot_receive.h does the transfer.
  *
  * This node accepts a snapshot from the leader of the current term if it leads to entries that are
  * missing here. When the snapshot is in place, the core decides. Either the log is reset to begin

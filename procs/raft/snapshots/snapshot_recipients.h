@@ -1,5 +1,5 @@
 /* snapshot_recipients.h - decides which nodes this leader sends its newest snapshot to, and when
- * (docs/snapshots.md). snapshot_send.h does one transfer.
+ * (docs/internals/snapshots.md). snapshot_send.h does one transfer.
  *
  * Two kinds of nodes get one: those that the core names, because the log no longer holds the
  * entries that they lack, and those that ask because none of their snapshots reaches the beginning

@@ -1,5 +1,5 @@
 /* snapshot_store.h - the folder of snapshots: names, manifests, and steps that a crash may
- * interrupt at any point (docs/snapshots.md).
+ * interrupt at any point (docs/internals/snapshots.md).
  *
  *     <folder>/<index>/            a snapshot: storage.mdb, cacheq.mdb, events.mdb, manifest
  *     <folder>/<index>.damaged/    a damaged one, kept for a person to look at

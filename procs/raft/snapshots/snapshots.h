@@ -1,5 +1,5 @@
 /* snapshots.h - this node's snapshots: keeps the list, makes new ones, and removes old ones
- * (docs/snapshots.md).
+ * (docs/internals/snapshots.md).
  *
  * A new snapshot is due when the log has grown enough since the last one was begun: by
  * snapshotLogSize or by half of the data, whichever is larger. So the work stays in proportion to

@@ -1,5 +1,5 @@
 /* state_check.h - compares the state hashes that the nodes report at the same index, and finds the
- * nodes that differ from the majority (docs/snapshots.md).
+ * nodes that differ from the majority (docs/internals/snapshots.md).
  *
  * The leader keeps the hashes of all nodes, itself included, for the last STATE_CHECK_POINTS
  * checkpoints of each worker. Reports about earlier checkpoints are ignored. A hash is right if

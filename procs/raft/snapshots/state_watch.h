@@ -1,4 +1,5 @@
-/* state_watch.h - keeps the nodes' states equal (docs/snapshots.md). state_check.h compares them.
+/* state_watch.h - keeps the nodes' states equal (docs/internals/snapshots.md). state_check.h
+ * compares them.
  *
  * Every node reports its workers' hashes at checkpoints to the leader. A node that differs from the
  * majority discards that worker's state and its own snapshots. Then it rebuilds the state from its

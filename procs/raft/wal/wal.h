@@ -1,5 +1,5 @@
 /* wal.h - the write-ahead log: everything that was acknowledged is on disk (format and recovery:
- * docs/log.md).
+ * docs/internals/log.md).
  *
  * All calls below are for one thread, the loop of insi-raft. The log has two threads of its own.
  * One writes and syncs. Everything that is queued during one sync goes into the next batch (group

@@ -1,4 +1,5 @@
-/* wal_format.h - the log's format on disk (docs/log.md): headers, batches and records as bytes.
+/* wal_format.h - the log's format on disk (docs/internals/log.md): headers, batches and records as
+ * bytes.
  *
  * A segment has a header of WAL_HEADER_BYTES, then batches, then zeros. A batch is a header and
  * records, and one sync made it durable. Batch n+1 is written only after batch n was synced. So a

@@ -1,4 +1,5 @@
-/* wal_recover.h - recovers the log's state from its files (rules and reasons: docs/log.md).
+/* wal_recover.h - recovers the log's state from its files (rules and reasons:
+ * docs/internals/log.md).
  *
  *   1. Batches are numbered through all segments, and none is acknowledged before all earlier ones
  *      are synced. Only the first batch of a segment is written earlier than that, before the seal.

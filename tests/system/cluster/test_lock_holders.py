@@ -12,7 +12,7 @@ from harness.wait import until
 from insic_tool import Tool
 
 CLIENTS = 12
-CLOCK_ERROR = 0.005  # of cluster time, at each change of the leader (docs/design.md, "Time")
+CLOCK_ERROR = 0.005  # of cluster time, at each change of the leader (docs/internals/architecture.md, "Time")
 PROCESSES = ["storage", "gateway", "raft"]
 
 

@@ -1,4 +1,4 @@
-"""The pages of docs/runbook.md, with their steps as printed, while clients write. (Those about lost
+"""The pages of docs/operations/runbook.md, with their steps as printed, while clients write. (Those about lost
 majorities and backups are in test_majority_lost.py and test_backup.py.)"""
 
 import os
@@ -162,7 +162,7 @@ def test_all_nodes_move_and_no_request_fails(three):
 
 def test_all_nodes_are_upgraded_and_no_request_fails(three):
     installs = "make() { [ install = $1 ]; }"
-    manual = Manual(three, "Upgrade", shell=installs, document="operations.md")
+    manual = Manual(three, "Upgrade", shell=installs, document="operations/install.md")
     with Workload(three) as work:
         for number, node in enumerate(three.nodes):
             other = three.nodes[number - 1]

@@ -8,7 +8,7 @@ from .wait import until
 
 SIZES = [30, 300, 1500, 2100, 20_000, 200_000, 900_000]  # in pages of others, or of their own
 KEYS = 3000
-KNOWN = {200, 429, 503, 507}  # as docs/http.md has them
+KNOWN = {200, 429, 503, 507}  # as docs/reference/http.md has them
 
 
 class CacheLoad:

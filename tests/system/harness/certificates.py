@@ -58,8 +58,8 @@ class Authority:
 
 
 def paste_recipe(folder):
-    """The files that docs/operations.md makes, as printed there; the tls section that uses them."""
-    recipe = "\n".join(blocks("Certificates", "operations.md")[0])
+    """The files that docs/operations/install.md makes, as printed there; the tls section that uses them."""
+    recipe = "\n".join(blocks("Certificates", "operations/install.md")[0])
     subprocess.run(["bash", "-ec", recipe], cwd=folder, check=True, capture_output=True)
     names = {"cert": "server.crt", "key": "server.key", "ca": "ca.crt"}
     return {setting: os.path.join(folder, name) for setting, name in names.items()}

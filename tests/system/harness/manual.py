@@ -18,7 +18,7 @@ journalctl() { cat "$LOG"; }
 """
 
 
-def blocks(heading, document="runbook.md"):
+def blocks(heading, document="operations/runbook.md"):
     """The commands of each step below this heading."""
     with open(os.path.join(binaries.SOURCE, "docs", document), encoding="utf-8") as file:
         section = re.split(r"^#+ ", file.read().split(f"# {heading}\n")[1], flags=re.M)[0]
@@ -27,12 +27,12 @@ def blocks(heading, document="runbook.md"):
 
 
 class Manual:
-    """A page of docs/runbook.md, or of another document. names: which node of the cluster stands for the one on the page, where that is another one.
+    """A page of docs/operations/runbook.md, or of another document. names: which node of the cluster stands for the one on the page, where that is another one.
     paths: what stands for a path on the page, besides those of the node. shell: functions that stand
     for programs which would change this machine. folder: where the commands run."""
 
     def __init__(
-        self, cluster, heading, names=None, paths=(), shell="", folder=None, document="runbook.md"
+        self, cluster, heading, names=None, paths=(), shell="", folder=None, document="operations/runbook.md"
     ):
         self.cluster, self.names = cluster, names or {}
         self.blocks = blocks(heading, document)

@@ -1,4 +1,4 @@
-"""Reading and damaging the write-ahead log of a stopped node (format: docs/log.md)."""
+"""Reading and damaging the write-ahead log of a stopped node (format: docs/internals/log.md)."""
 
 import os
 import struct

@@ -172,7 +172,7 @@ static void expect_described(const char *text, const struct setting *settings)
 
 Test(config_template, every_setting_and_its_default_are_described)
 {
-    char *text = read_file("docs/configuration.md");
+    char *text = read_file("docs/reference/configuration.md");
     expect_described(text, config_settings);
     expect_described(text, config_node_settings);
     free(text);

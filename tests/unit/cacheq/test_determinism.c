@@ -430,7 +430,7 @@ Test(determinism, no_item_is_lost)
     }
 }
 
-/* What a record counts for, as docs/cacheq.md says. */
+/* What a record counts for, as docs/internals/cacheq.md says. */
 static uint64_t size_of(MDB_dbi database, const MDB_val *key, const MDB_val *stored)
 {
     const uint8_t *record = stored->mv_data;

@@ -83,7 +83,7 @@ Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_s
     }
 }
 
-/* Where NNG's sockets got stuck, once in 30 to 1000 times: see docs/ipc.md. */
+/* Where NNG's sockets got stuck, once in 30 to 1000 times: see docs/internals/ipc.md. */
 Test(link_peers, a_peer_killed_under_traffic_both_ways_is_noticed_every_time)
 {
     char window[] = "5000";
