@@ -2,11 +2,11 @@
 #ifndef INSI_BASE_VERSION_H
 #define INSI_BASE_VERSION_H
 
-#define INSI_VERSION "0.1.0"
+#define INSI_VERSION "0.4.0"
 
-/* The highest level of the replicated log that this program understands. Raise it when you add a
- * command or change what a command does. A cluster uses a level only when all its members know it
- * (docs/internals/architecture.md). Commit 41cd567 has level 0, and c16bf50 level 1. */
-#define INSI_LEVEL 2
+/* The highest level of the replicated log that this program understands. Raise it with the first
+ * new or changed command after a release. A cluster uses a level only when all its members know it
+ * (docs/internals/architecture.md). The file RELEASES has the levels of earlier releases. */
+#define INSI_LEVEL 3
 
 #endif

@@ -146,7 +146,7 @@ system: all $(PRELOADS)
 ## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
 ##                    also in any order, with faults (SEED= to choose them again)
 # One release for each level, from 0 on. They are built once, from this repository's history.
-RELEASES := 41cd567ded12fb5e3fe6a6725ea899c532673348 c16bf50bc90c32ef3558aeabeddfb8b852ceff4d
+RELEASES := $(shell awk '/^[0-9]/ { print $$3 }' RELEASES)
 RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
 $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	$(Q)git cat-file -e $(*F)^{commit} 2>/dev/null || { \
