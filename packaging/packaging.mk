@@ -18,7 +18,7 @@ install: all
 	install -m 0755 $(BIN) $(IN)/bin
 	install -m 0755 $(WORKERS) $(IN)/libexec/insi
 	install -m 0755 packaging/setup.sh $(IN)/libexec/insi/setup
-	install -m 0644 README.md CONTRIBUTING.md cluster.yaml.example $(DOC)
+	install -m 0644 README.md CHANGELOG.md CONTRIBUTING.md RELEASES cluster.yaml.example $(DOC)
 	find docs -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
 	install -m 0644 monitoring/* $(DOC)/monitoring
 	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.service >$(IN)/lib/systemd/system/insi.service
