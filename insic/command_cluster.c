@@ -51,7 +51,7 @@ int command_join(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &call);
 }
 
-/* Nodes of the first release report neither. Of other nodes they are unknown before the first
+/* Nodes of release 0.1.0 report neither. Of other nodes they are unknown before the first
  * contact. */
 static void cluster_name_unknown(const json_t *list)
 {
@@ -114,7 +114,7 @@ static const struct cluster_column cluster_load[] = {
     {NULL, NULL, NULL},
 };
 
-/* Nodes of the first release report no figures, and neither does a node that is down. */
+/* Nodes of release 0.1.0 report no figures, and neither does a node that is down. */
 static void cluster_word_figure(json_t *member, const struct cluster_column *column)
 {
     const json_t *figure = json_object_get(member, column->member);
@@ -159,7 +159,7 @@ static void cluster_print_level(const json_t *answer, const json_t *list)
         const json_t *level = json_object_get(member, "level");
         if (json_equal(level, at))
             continue;
-        print_note("The cluster is at level %lld: see \"Upgrade\" in docs/operations/install.md.",
+        print_note("The cluster is at level %lld: see docs/operations/upgrade.md.",
                    (long long)json_integer_value(at));
         return;
     }

@@ -162,7 +162,7 @@ def test_all_nodes_move_and_no_request_fails(three):
 
 def test_all_nodes_are_upgraded_and_no_request_fails(three):
     installs = "make() { [ install = $1 ]; }"
-    manual = Manual(three, "Upgrade", shell=installs, document="operations/install.md")
+    manual = Manual(three, "Upgrade", shell=installs, document="operations/upgrade.md")
     with Workload(three) as work:
         for number, node in enumerate(three.nodes):
             other = three.nodes[number - 1]
