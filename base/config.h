@@ -136,14 +136,14 @@ struct config_reading {
 typedef void config_error_fn(const char *message, void *arg);
 
 /* Returns 0, or E_INVALID after reporting all errors. name is the file's name in the messages. It
- * uses secrets and paths literally, as commit 41cd567 does. */
+ * uses secrets and paths literally, as release 0.1.0 does. */
 int config_parse(struct config *config, struct slice text, const char *name,
                  config_error_fn *report, void *arg);
 
 /* Does the same for the file that people write. It replaces ${VARIABLE}, reads the files of
  * secrets, and refuses secrets, paths, origins and bindings that cannot work.
  *
- * Commit 41cd567 used such texts literally: the secret of a node may be "${INSI_SECRET}". A node
+ * Release 0.1.0 used such texts literally: the secret of a node may be "${INSI_SECRET}". A node
  * with data from that time (see PATH_FILLED_IN) must continue to work. For such a node config_read
  * uses these texts literally, too, sets keeps_text, and adds a note about each of them. */
 int config_read(struct config *config, struct slice text, const char *name,

@@ -216,7 +216,7 @@ static bool config_fill_path(struct config_reader *reader, unsigned line, const 
     return true;
 }
 
-/* Settings of which the first release took any text. */
+/* Settings of which release 0.1.0 took any text. */
 static bool fill_is_text(const struct setting *setting)
 {
     return setting->kind == SETTING_SECRET || setting->kind == SETTING_PATH ||

@@ -13,7 +13,7 @@ static void config_ignore(const char *message, void *arg)
 
 enum data_age { DATA_NONE, DATA_OLD, DATA_NEW };
 
-/* Returns whether the data of a node on this machine was created by commit 41cd567. */
+/* Returns whether the data of a node on this machine was created by release 0.1.0. */
 static enum data_age config_data_age(const struct config *config, const char *node)
 {
     struct node_paths paths;
@@ -32,7 +32,7 @@ static bool config_is_old(struct slice text, const struct config_reading *readin
     struct config config;
     enum data_age age = DATA_NONE;
     if (config_parse(&config, text, "", config_ignore, NULL) != 0)
-        return false; /* commit 41cd567 refuses it too */
+        return false; /* release 0.1.0 refuses it too */
     if (reading->node && config_find_node(&config, reading->node))
         age = config_data_age(&config, reading->node);
     for (unsigned i = 0; i < config.node_count && age == DATA_NONE; i++)

@@ -76,7 +76,7 @@ bool config_is_utf8(const char *text);
 void config_note(struct config_reader *reader, unsigned line, const char *path, const char *what,
                  const char *outcome);
 
-/* Handles a text that cannot work, but that commit 41cd567 accepted. Returns true after reporting
+/* Handles a text that cannot work, but that release 0.1.0 accepted. Returns true after reporting
  * it as an error. Returns false if this reader does not need the setting, or if the node keeps the
  * text. */
 bool config_object(struct config_reader *reader, unsigned line, const char *path,

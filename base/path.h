@@ -22,7 +22,7 @@
 
 #define PATH_BYTES 1024
 /* An empty file in a node's folder. It means that insid replaces variables in the node's secrets
- * and paths. insid creates it before the node has data. A node of commit 41cd567 gets it at the
+ * and paths. insid creates it before the node has data. A node of release 0.1.0 gets it at the
  * first start with a configuration that has no variables there. */
 #define PATH_FILLED_IN "variables"
 

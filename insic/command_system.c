@@ -242,7 +242,7 @@ static void api_list_print(json_t *rows)
     print_table(stdout, rows, members, titles);
 }
 
-/* Fetches the list page by page. A node of the first release sends all keys at once. */
+/* Fetches the list page by page. A node of release 0.1.0 sends all keys at once. */
 static int api_list_table(struct client *client)
 {
     json_t *keys = json_array();

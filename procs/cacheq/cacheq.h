@@ -162,7 +162,7 @@ uint64_t items_cost(size_t item_len);
 uint64_t items_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
 /* The number of a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);
-/* The item that got the last number is not kept. Commit 41cd567 needs numbers without gaps. It also
+/* The item that got the last number is not kept. Release 0.1.0 needs numbers without gaps. It also
  * gives none to an item that a waiting pop gets at once. Nodes of both releases must agree, because
  * numbers are a part of ids of leases. */
 void items_forgo_number(struct queue_view *queue);

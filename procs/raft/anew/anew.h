@@ -1,5 +1,5 @@
 /* anew.h - makes the log and the snapshot of a new cluster that continues with the data of an
- * earlier one (docs/operations/install.md). This node is its only member.
+ * earlier one (docs/operations/runbook.md). This node is its only member.
  *
  *   1. Everything is made in <dataDir>/<node>/anew/. Until it is complete, the node's own log and
  *      snapshots stay as they are, and a start without the request removes the folder.

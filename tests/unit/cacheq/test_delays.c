@@ -178,7 +178,7 @@ Test(delays, what_earlier_maps_have_for_later_is_done)
     cr_assert_eq(count(cacheq.acked), 0);
 }
 
-/* ---- volatile.mdb of commit 41cd567 ---- */
+/* ---- volatile.mdb of release 0.1.0 ---- */
 
 static void put_raw(MDB_dbi database, const void *key, size_t key_len, const void *value,
                     size_t value_len)

@@ -1,7 +1,7 @@
-/* Below level 1, commands have the same results as in commit 41cd567, and leave the same records.
+/* Below level 1, commands have the same results as in release 0.1.0, and leave the same records.
  * Otherwise nodes that were upgraded at different times would differ: the numbers of items become a
  * part of the ids of leases, for example. The expected checksums come from this file, built in a
- * tree of that commit. */
+ * tree of that release. */
 #include <stdio.h>
 
 #include "base/hash.h"

@@ -165,7 +165,7 @@ Test(leading, a_nearly_full_disk_of_a_voter_refuses_what_grows)
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
 
-/* As a node of the first release says it: how full the disk is remains unknown. */
+/* As a node of release 0.1.0 says it: how full the disk is remains unknown. */
 Test(leading, a_full_disk_of_an_old_voter_refuses_all)
 {
     leading_have_voter();

@@ -1,4 +1,4 @@
-/* test_peer_messages.c - the bytes of every message between nodes, as commit 41cd567 and later
+/* test_peer_messages.c - the bytes of every message between nodes, as release 0.1.0 and later
  * releases know them: nodes of different releases work together while a cluster is upgraded. */
 #include <criterion/criterion.h>
 

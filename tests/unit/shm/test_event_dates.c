@@ -19,7 +19,7 @@ Test(event_dates, without_a_date_it_is_the_stamp)
 {
     cr_assert_eq(next(1, 0, 0), T);
     cr_assert_eq(next(2, 5, 0), T + 5);
-    cr_assert_eq(dates.stamp_ms, 0, "nothing to remember: as the first release has it");
+    cr_assert_eq(dates.stamp_ms, 0, "nothing to remember: as release 0.1.0 has it");
 }
 
 Test(event_dates, a_clock_that_was_behind_is_right_at_once)
