@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/operations/install.md says how to use them ("The log, and what to alert on").
+# Alerts for Prometheus. docs/operations/monitoring.md says how to use them.
 groups:
   - name: insi
     rules:

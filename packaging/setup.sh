@@ -13,7 +13,7 @@ install -d -m 0700 -o insi -g insi /var/lib/insi
 install -d -m 0755 /etc/insi
 rm -f $config.new
 "$insid" --new-cfg $config.new >/dev/null
-more='To add nodes, see "From one node to three" in docs/operations/runbook.md.'
+more='To add nodes, see "From one node to three" in docs/operations/cluster.md.'
 sed -i -e "s/^\(# INSI configuration\) of .*/\1. $more/" \
     -e 's|^dataDir: \./insi-data|dataDir: /var/lib/insi|' \
     -e '/^  node1:/,/^$/{/^$/!d}' $config.new

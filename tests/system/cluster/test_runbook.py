@@ -1,4 +1,4 @@
-"""The pages of docs/operations/runbook.md, with their steps as printed, while clients write. (Those about lost
+"""docs/operations/runbook.md and cluster.md, with their steps as printed, while clients write. (Those about lost
 majorities and backups are in test_majority_lost.py and test_backup.py.)"""
 
 import os
@@ -18,6 +18,7 @@ from harness.manual import Manual
 from harness.wait import until
 from harness.workload import Workload
 
+CLUSTER = "operations/cluster.md"
 DISK_MIB = 256
 NEARLY_FULL_MIB = 56  # free: below the first floor, above the second
 
@@ -47,7 +48,9 @@ def test_a_new_machine_is_prepared_for_its_node(make_cluster):
     cluster = make_cluster(3)
     path = cluster.scratch.file("defaults")
     others = "apt() { [ install = $1 ]; }; chown() { [ insi = $2 ]; }"  # they change a machine
-    manual = Manual(cluster, "A new machine", paths={"/etc/default/insi": path}, shell=others)
+    manual = Manual(
+        cluster, "A new machine", paths={"/etc/default/insi": path}, shell=others, document=CLUSTER
+    )
     assert "valid configuration" in manual.run(0)
     with open(path, encoding="utf-8") as file:
         assert file.read() == "NODE=node2\n"
@@ -140,7 +143,7 @@ def test_a_wrong_clock_is_set(make_cluster):
 def test_all_nodes_move_and_no_request_fails(three):
     old = list(three.nodes)
     new = [three.add_node() for _ in old]
-    manual = Manual(three, "Moving all nodes to other machines")
+    manual = Manual(three, "Moving all nodes to other machines", document=CLUSTER)
     with Workload(three, old) as work:
         for here, there in zip(old, new):
             assert is_ready(there, manual.run(0, on=there, node3=there))
@@ -181,7 +184,7 @@ def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster)
     cluster.move_node(first)  # it had a binding that others could not reach
     first.start()
     others = [cluster.add_node(), cluster.add_node()]
-    manual = Manual(cluster, "From one node to three, and back")
+    manual = Manual(cluster, "From one node to three, and back", document=CLUSTER)
     with Workload(cluster, [first]) as work:
         for node in others:
             assert is_ready(node, manual.run(0, on=node, node1=node))
