@@ -1,0 +1,101 @@
+"""docs/operations/load-balancer.md: HAProxy runs its configuration in front of three nodes."""
+
+import copy
+import pathlib
+import re
+import shutil
+import socket
+import subprocess
+
+import pytest
+
+from harness import binaries
+from harness.client import Dropped, expect
+from harness.subscriber import Stream, Subscriber
+from harness.wait import until
+
+PAGE = pathlib.Path(binaries.SOURCE, "docs/operations/load-balancer.md")
+HAPROXY = shutil.which("haproxy") or shutil.which("haproxy", path="/usr/sbin")
+
+pytestmark = pytest.mark.skipif(not HAPROXY, reason="needs haproxy")
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+@pytest.fixture
+def front(three, tmp_path):
+    """The load balancer, with the attributes of a node that clients use, and its log."""
+    balancer = copy.copy(three.nodes[0])
+    balancer.http_port, balancer.requests = three.ports.take(), tmp_path / "log"
+    text = re.search(r"^```haproxy\n(.*?)^```", PAGE.read_text(), re.M | re.S)[1]
+    places = {f"db{n}.internal:8443": f"127.0.0.1:{three.nodes[n].http_port}" for n in range(3)}
+    places |= {"bind :8443": f"bind 127.0.0.1:{balancer.http_port}", "/dev/log": "stdout"}
+    for shown, real in places.items():
+        assert shown in text
+        text = text.replace(shown, real)
+    (tmp_path / "haproxy.cfg").write_text(text)
+    with balancer.requests.open("w") as log:
+        process = subprocess.Popen([HAPROXY, "-db", "-f", tmp_path / "haproxy.cfg"], stdout=log)
+    try:
+        until(lambda: listens(balancer.http_port), "HAProxy listens", 30)
+        yield balancer
+    finally:
+        process.kill()
+        process.wait()
+
+
+def check_streams(front, token, client):
+    with Stream(front, token, "t", in_query=True) as stream, Subscriber(front, token, "t") as web:
+        expect(client.publish("t", "now"), 200)
+        for subscriber in (stream, web):
+            until(lambda one=subscriber: one.frames, "the event arrives", 20)
+            assert subscriber.frames[0]["data"] == "now"
+    until(lambda: "/events/stream" in front.requests.read_text(), "the stream is logged", 20)
+    assert token not in front.requests.read_text()
+
+
+def check_leaving(front, token, client):
+    expect(client.acquire("lock", ttl=600), 200)
+    leaver = front.client(token)
+    headers = {"Authorization": f"Bearer {token}"}
+    leaver.connection.request(
+        "POST", "/db/api/v1/lock/acquire", '{"key":"lock","wait":60}', headers
+    )
+    until(lambda: client.lock_get("lock").json["waiting"] == 1, "it waits", 20)
+    leaver.close()
+    until(lambda: client.lock_get("lock").json["waiting"] == 0, "it has left the line", 20)
+
+
+def bump(front, token, key):
+    """One attempt, on a new connection. Returns the sum, or None."""
+    client = front.client(token)
+    try:
+        answer = client.post("/bump", {"key": "count", "value": 1}, key)
+    except Dropped:
+        return None
+    finally:
+        client.close()
+    return expect(answer, 200).json["value"] if answer.status < 502 else None
+
+
+def test_clients_work_through_haproxy_and_outlast_the_leader(three, front):
+    three.wait_voters()
+    token = three.create_key("shop")
+    client = front.client(token)
+    until(lambda: client.ping().status == 200, "a node has passed its check", 30, 0.05)
+    content = bytes(range(256)) * 8192
+    expect(client.blob("PUT", "a//b", content), 200)
+    assert client.blob("GET", "a//b").body == content
+    check_streams(front, token, client)
+    check_leaving(front, token, client)
+    client.close()
+    leader = three.wait_leader()
+    leader.kill()
+    for number in range(1, 10):
+        key = f"write-{number}"
+        assert until(lambda key=key: bump(front, token, key), key, 30, 0.05) == str(number)
+    down = f"insi/{leader.id} is DOWN"
+    until(lambda: down in front.requests.read_text(), "the check has noticed", 30, 0.05)
