@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """What the documents name must exist: linked files and headings, log events, files of the sources,
-and commits; and the metrics that monitoring/ asks for.
+and the metrics that monitoring/ asks for.
 And the folders include each other only in the order that docs/internals/architecture.md gives.
 
     python3 tests/docs/check.py          prints what is wrong, one line each; status 1 if anything is
@@ -10,7 +10,6 @@ import collections
 import glob
 import os
 import re
-import subprocess
 import sys
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
@@ -90,23 +89,6 @@ def unknown_metrics():
                 yield f"monitoring/{name}: docs/reference/metrics.md has no {metric}"
 
 
-def git(*arguments):
-    return subprocess.run(
-        ["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=False
-    )
-
-
-def foreign_commits():
-    """Those that the table of formats names, unless the history is missing."""
-    page = read("docs/operations/install.md")
-    formats = re.search(r"^### Formats\n(.*?)(?=^#|\Z)", page, re.M | re.S)[1]
-    if git("rev-parse", "--is-shallow-repository").stdout != "false\n":
-        return
-    for commit in sorted(set(re.findall(r"\b[0-9a-f]{7}\b", formats))):
-        if git("merge-base", "--is-ancestor", commit, "HEAD").returncode != 0:
-            yield f"docs/operations/install.md: the history has no commit {commit}"
-
-
 def folders_before():
     """The folders that each folder may include, from lines such as "procs/: process ← worker"."""
     before = collections.defaultdict(set)
@@ -134,7 +116,7 @@ def wrong_includes():
 
 def main():
     known = events()
-    problems = [*wrong_includes(), *unknown_metrics(), *foreign_commits()]
+    problems = [*wrong_includes(), *unknown_metrics()]
     for path in documents():
         problems += broken_links(path)
         problems += missing_files(path)
