@@ -1,5 +1,5 @@
 """What a newcomer does: the installed programs, the development node, the commands of the README,
-and the examples of docs/reference/http.md."""
+and the examples of the HTTP reference."""
 
 import os
 import re
@@ -154,8 +154,9 @@ def test_a_development_node_keeps_its_data_and_secrets_private(development, name
     again.close()
 
 
-# ---- docs/reference/http.md
+# ---- the HTTP reference
 
+HTTP_PAGES = ("http.md", "data.md", "streams.md", "admin.md")  # their examples run in this order
 EXAMPLE = re.compile(r"^```sh\n(.*?)^```$(?:\n```(?:json)?\n(.*?)^```$)?", re.M | re.S)
 VARIES = re.compile(r',?[\w-]*…|"\d+"|\b[0-9a-f]{16}\b|\d[\d.]*|\s+')
 FOR_LATER = re.compile(r'"fence":\d+|"id":"[\d-]+"')  # in a response, and in the next requests
@@ -196,12 +197,14 @@ def run_example(terminal, block, shown, later):
         later.update(zip(FOR_LATER.findall(expected), FOR_LATER.findall(printed)))
 
 
-def test_the_examples_of_the_http_page_print_what_it_shows(development, namespace):
+def test_the_examples_of_the_http_pages_print_what_they_show(development, namespace):
     _, folder = development
     with open(os.path.join(folder, ".curlrc"), "w", encoding="utf-8") as file:
         file.write("silent\nshow-error\n")
-    with open(os.path.join(binaries.SOURCE, "docs/reference/http.md"), encoding="utf-8") as file:
-        examples = EXAMPLE.findall(file.read())
+    examples = []
+    for page in HTTP_PAGES:
+        with open(os.path.join(binaries.SOURCE, "docs/reference", page), encoding="utf-8") as file:
+            examples += EXAMPLE.findall(file.read())
     terminal, later = Terminal(namespace, folder, clean_environment(HOME=folder)), {}
     for block, shown in examples:
         if "/events/stream" not in block:
@@ -216,7 +219,7 @@ def test_the_examples_of_the_http_page_print_what_it_shows(development, namespac
 
             until(has_come, f"{comes} comes", 60)
     terminal.close()
-    assert len(examples) > 15 and len(later) == 2
+    assert len(examples) > 25 and len(later) == 2
 
 
 # ---- the README
