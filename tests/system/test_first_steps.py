@@ -93,7 +93,7 @@ def test_the_installed_programs_work_from_where_they_are(installed):
 def test_an_installation_has_its_documents(installed):
     _, prefix = installed
     names = os.listdir(os.path.join(prefix, "share/doc/insi"))
-    files = {"README.md", "CONTRIBUTING.md", "cluster.yaml.example"}
+    files = {"README.md", "CHANGELOG.md", "CONTRIBUTING.md", "RELEASES", "cluster.yaml.example"}
     assert set(names) == files | {"docs", "monitoring"}
     for folder in ("docs", "monitoring"):
         files = os.listdir(os.path.join(binaries.SOURCE, folder))
