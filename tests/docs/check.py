@@ -1,6 +1,7 @@
 #!/usr/bin/python3
-"""What the documents name must exist: linked files and headings, log events, files of the sources,
-and the metrics that monitoring/ asks for.
+"""What the documents name must exist: linked files and headings, log events, files of the sources.
+So must the pages that other files name, the commits of RELEASES, and the metrics that monitoring/
+asks for. No document names a commit.
 And the folders include each other only in the order that docs/internals/architecture.md gives.
 
     python3 tests/docs/check.py          prints what is wrong, one line each; status 1 if anything is
@@ -10,10 +11,12 @@ import collections
 import glob
 import os
 import re
+import subprocess
 import sys
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 SOURCES = ("base", "ipc", "shm", "procs", "insid-supervisor", "insic", "tests")
+NAMING_PAGES = (*SOURCES, "packaging", "monitoring", ".ci", "Makefile", "cluster.yaml.example")
 
 
 def read(path):
@@ -22,7 +25,7 @@ def read(path):
 
 
 def documents():
-    return ["README.md", "CONTRIBUTING.md"] + sorted(
+    return ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"] + sorted(
         glob.glob("docs/**/*.md", root_dir=ROOT, recursive=True)
     )
 
@@ -89,6 +92,67 @@ def unknown_metrics():
                 yield f"monitoring/{name}: docs/reference/metrics.md has no {metric}"
 
 
+def git(*arguments):
+    return subprocess.run(
+        ["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=False
+    )
+
+
+def is_in_history(commit):
+    return git("merge-base", "--is-ancestor", commit, "HEAD").returncode == 0
+
+
+def wrong_releases():
+    """Each release is in the changelog, and is a commit of this history with the named level."""
+    headings = re.findall(r"^## (\S+)", read("CHANGELOG.md"), re.M)
+    has_history = git("rev-parse", "--is-shallow-repository").stdout == "false\n"
+    for row in re.findall(r"^[^#\s].*", read("RELEASES"), re.M):
+        if not re.fullmatch(r"\d+\.\d+\.\d+ +\d+ +[0-9a-f]{40}", row):
+            yield f"RELEASES: expected a release, a level and a full commit hash: {row}"
+            continue
+        release, level, commit = row.split()
+        if release not in headings:
+            yield f"CHANGELOG.md: there is no section for {release}"
+        if not has_history:
+            continue
+        if not is_in_history(commit):
+            yield f"RELEASES: the history has no commit {commit}"
+            continue
+        header = git("show", f"{commit}:base/version.h").stdout
+        found = re.search(r"^#define INSI_LEVEL (\d+)", header, re.M)
+        known = found[1] if found else "0"
+        if known != level:
+            yield f"RELEASES: {release} has level {known}, not {level}"
+
+
+def named_commits(path):
+    """Hashes of the usual lengths. Examples have ids of other lengths, so git decides on those."""
+    for word in sorted(set(re.findall(r"\b[0-9a-f]{7,40}\b", read(path)))):
+        is_usual = len(word) in (7, 40) and not word.isdigit() and not word.isalpha()
+        if is_usual or is_in_history(word):
+            yield f"{path}: names the commit {word}; name a release instead"
+
+
+def files_in(path):
+    if os.path.isfile(os.path.join(ROOT, path)):
+        yield path
+    for parent, _, names in os.walk(os.path.join(ROOT, path)):
+        if os.path.basename(parent) != "__pycache__":
+            yield from (os.path.relpath(os.path.join(parent, name), ROOT) for name in names)
+
+
+def missing_pages():
+    """Those that comments, messages, scripts and alerts name, with or without a heading."""
+    for path in sorted(path for place in NAMING_PAGES for path in files_in(place)):
+        with open(os.path.join(ROOT, path), encoding="utf-8", errors="replace") as file:
+            named = set(re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", file.read()))
+        for page, anchor in sorted(named):
+            if not os.path.exists(os.path.join(ROOT, page)):
+                yield f"{path}: there is no {page}"
+            elif anchor and anchor not in anchors(page):
+                yield f"{path}: {page} has no heading for #{anchor}"
+
+
 def folders_before():
     """The folders that each folder may include, from lines such as "procs/: process ← worker"."""
     before = collections.defaultdict(set)
@@ -116,10 +180,11 @@ def wrong_includes():
 
 def main():
     known = events()
-    problems = [*wrong_includes(), *unknown_metrics()]
+    problems = [*wrong_includes(), *unknown_metrics(), *wrong_releases(), *missing_pages()]
     for path in documents():
         problems += broken_links(path)
         problems += missing_files(path)
+        problems += named_commits(path)
         problems += unknown_events(path, known)
     print("\n".join(problems), end="\n" if problems else "")
     return 1 if problems else 0
