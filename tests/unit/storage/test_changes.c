@@ -162,5 +162,6 @@ Test(changes, are_all_there_or_known_to_be_missing)
     }
     cr_assert_gt(rewriting_compactions, 3);
     cr_assert_gt(found_count, 10ul * STEPS);
+    storing_commit(); /* a compaction that is under way ends only between transactions */
     rewriting_end();
 }
