@@ -23,8 +23,9 @@ DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist pytho
 	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
 	adduser
 DEPS_DEB   := dpkg-dev
-DEPS_BROWSER := chromium
-DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1
+DEPS_MORE  := chromium prometheus haproxy
+DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
+	python3-venv
 DEPS_FUZZ  := clang libclang-rt-14-dev
 DEPS_BENCH := wrk redis-server nats-server
 
@@ -91,7 +92,7 @@ SYS_GATEWAY := -lh2o-evloop -lssl -lwslay $(SYS_STATE)
 
 .DEFAULT_GOAL := all
 
-.PHONY: all help deps deps-build deps-check deps-fuzz deps-bench deps-bench-packages run clean FORCE
+.PHONY: all help deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
 .DELETE_ON_ERROR:
 .SUFFIXES:
 
@@ -110,7 +111,8 @@ help:
 # missing(packages): those that dpkg does not list as installed
 missing = for p in $(1); do dpkg-query -W -f='$${Status}' $$p 2>/dev/null | \
 	grep -q 'ok installed' || printf '%s ' $$p; done
-# Nothing of what is installed here is to run as a service of the machine.
+# Nothing of what is installed here is to run as a service of the machine, now or after a boot.
+SERVERS := redis-server nats-server prometheus haproxy
 no_services = policy=/usr/sbin/policy-rc.d; [ -e $$policy ] || { trap "rm -f $$policy" EXIT INT TERM; \
 	printf '\#!/bin/sh\nexit 101\n' >$$policy; chmod 0755 $$policy; };
 # Another installation may run: a new machine's own one, say.
@@ -120,27 +122,23 @@ install_missing = $(Q)list=$$($(call missing,$(1))); [ -z "$$list" ] && exit 0; 
 	    echo "installing: $$list"; $(no_services) \
 	    { $(apt_get) install -y -qq --no-install-recommends $$list >/dev/null 2>&1 || \
 	    { $(apt_get) update -qq && DEBIAN_FRONTEND=noninteractive \
-	      $(apt_get) install -y -qq --no-install-recommends $$list >/dev/null; }; } ; \
+	      $(apt_get) install -y -qq --no-install-recommends $$list >/dev/null; }; } || exit; \
+	    for p in $$list; do case " $(SERVERS) " in *" $$p "*) \
+	        ! command -v systemctl >/dev/null || systemctl --quiet disable $$p || exit;; esac; done; \
 	else echo "missing Debian packages, install them with:"; \
 	    echo "  sudo apt-get install $$list"; exit 1; fi
 
-# Without root the browser is no condition: its test is skipped, with a line that says so.
-is_root := $(filter 0,$(shell id -u))
 deps:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_DEB) $(if $(is_root),$(DEPS_BROWSER)))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST))
+deps-more:
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE))
 deps-build:
 	$(call install_missing,$(DEPS_BUILD))
 deps-check:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK))
 deps-fuzz:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_FUZZ))
-# The servers that INSI is compared with are not to start with the machine, either, when it is us
-# who installed them.
 deps-bench:
-	$(Q)servers=$$($(call missing,redis-server nats-server)); \
-	$(MAKE) --no-print-directory deps-bench-packages || exit 1; [ -z "$$servers" ] || \
-	! command -v systemctl >/dev/null || systemctl --quiet disable $$servers
-deps-bench-packages:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_BENCH))
 
 # ---- compile and link -------------------------------------------------------------------------

@@ -1,23 +1,43 @@
 # tests.mk - what `make test`, `make check` and `make bench` do (included by the top Makefile).
 
-.PHONY: test unit units sim core-pure system test-upgrade nemesis soak check check-ahead docs-check \
-	format format-check tidy cppcheck san leak-is-found fakes bench bench-apply bench-cacheq bench-publish \
-	bench-blobs bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
+.PHONY: test test-more test-long test-programs unit units sim sim-short core-pure system system-quick \
+	system-more system-long system-san test-upgrade releases wakeups nemesis soak check check-ahead \
+	docs-check format format-check tidy cppcheck ruff shellcheck san san-programs fakes \
+	failures-are-found bench bench-apply bench-cacheq bench-publish bench-blobs bench-cluster bench-events \
+	wait-ahead bench-large bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
-PYTEST  := /usr/bin/python3 -m pytest
 without_main = $(filter-out %_main.c %/main.c,$(1))
+submake := $(MAKE) --no-print-directory
 
-## make test          dependencies, build, all tests
-# One after the other: the system tests measure times, and a busy machine would disturb them.
+# suite.py runs a suite, prints one line for it, and keeps its output and result in this folder.
+RESULTS ?= $(BUILD)/results
+SUITE    = INSI_BUILD=$(abspath $(BUILD)) $(if $(SEED),INSI_TEST_SEED=$(SEED)) \
+	/usr/bin/python3 tests/suite.py $(RESULTS)
+# suites(targets): runs them one after the other, also after a failure, and prints the total.
+suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; status=0; \
+	for target in $(1); do $(submake) RESULTS=$$results $$target || status=1; done; \
+	/usr/bin/python3 tests/suite.py $$results total && exit $$status
+
+## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
+##                    the API on a shared node, and failover and restarts on three nodes
 test: deps
-	$(Q)$(MAKE) --no-print-directory all
-	$(Q)$(MAKE) --no-print-directory unit
-	$(Q)$(MAKE) --no-print-directory fuzz-short
-	$(Q)$(MAKE) --no-print-directory sim
-	$(Q)$(MAKE) --no-print-directory system
-	$(Q)$(MAKE) --no-print-directory bench-wakeups BENCH_ARGS=--check
+	+$(Q)$(submake) test-programs
+	$(call suites,unit fuzz-short sim-short system-quick)
+
+## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
+# AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
+test-more: deps-more
+	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups sim check)
+wait-ahead:
+	$(Q)tail --pid=$(AHEAD) -f /dev/null
+
+## make test-long     before a release: long faults, power cuts, real time limits, system tests under
+##                    sanitizers, long simulation and fuzzing, and a soak (about two hours)
+test-long: deps-more
+	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
+	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' soak)
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -68,14 +88,11 @@ $(BUILD)/tests/unit-supervisor: | $(FAKES)
 
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (build/tests/unit-shm --filter 'map/*')
-# Many tests wait, so more run at a time than there are cores. Many give processes a time in which
-# they must answer, and a machine may stand still for longer. So whatever fails gets a second try, and
-# is named in any case.
+# Many tests wait, so more run at a time than there are cores.
 unit: $(UNITS)
-	$(Q)failed=; for t in $(UNITS); do \
-	    echo "== $$t"; $$t -j $$((2 * $$(nproc))) && continue; \
-	    echo "== $$t, a second time"; $$t && echo "unsteady: $$t" || failed="$$failed $$t"; done; \
-	    [ -z "$$failed" ] || { echo "failed:$$failed"; exit 1; }
+	$(Q)status=0; for program in $(UNITS); do \
+	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) || \
+	    status=1; done; exit $$status
 
 # ---- decoders against damaged input: one program per layer, with the samples of its unit tests --
 # With FUZZ=1, by clang, they are run by libFuzzer.
@@ -94,7 +111,8 @@ $(eval $(call fuzz,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),$(
 FUZZ_INPUTS ?= 200000
 FUZZ_SEED ?= 1
 fuzz-short: $(FUZZERS)
-	$(Q)for f in $(FUZZERS); do $$f --inputs $(FUZZ_INPUTS) --seed $(FUZZ_SEED) || exit 1; done
+	$(Q)printf '%s\n' $(notdir $(FUZZERS)) | xargs -P $$(nproc) -I % env $(SUITE) command \
+	    %$(if $(SAN),-san) $(BUILD)/tests/% --inputs $(FUZZ_INPUTS) --seed $(FUZZ_SEED)
 
 ## make fuzz          libFuzzer on every decoder in turn, MINUTES=10 in all (needs clang)
 FUZZ_BUILD := $(BUILD)-fuzz
@@ -131,116 +149,42 @@ core-pure: $(LIB_CORE)
 
 ## make sim SEEDS=N   N seeds of the cluster simulation, the scenarios, the core's planted faults
 SEEDS ?= 6000
-sim: core-pure $(BUILD)/tests/raft-sim $(BUILD)/tests/raft-mutants
-	$(Q)$(BUILD)/tests/raft-sim --scripts tests/sim/data/*.txt
-	$(Q)$(BUILD)/tests/raft-sim --repeat --seeds 100
-	$(Q)$(BUILD)/tests/raft-sim --seeds $(SEEDS)
-	$(Q)$(BUILD)/tests/raft-mutants
+SIM := $(BUILD)/tests/raft-sim
+sim-short: core-pure $(SIM)
+	$(Q)$(SUITE) command sim-scenarios $(SIM) --scripts tests/sim/data/*.txt
+	$(Q)$(SUITE) command sim-short $(SIM) --seeds 500
+sim: core-pure $(SIM) $(BUILD)/tests/raft-mutants
+	$(Q)$(SUITE) command sim-scenarios $(SIM) --scripts tests/sim/data/*.txt
+	$(Q)$(SUITE) command sim-repeats $(SIM) --repeat --seeds 100
+	$(Q)$(SUITE) command sim $(SIM) --seeds $(SEEDS)
+	$(Q)$(SUITE) command sim-mutants $(BUILD)/tests/raft-mutants
+
+test-programs: all $(UNITS) $(FUZZERS) $(SIM) $(PRELOADS)
 
 # ---- system tests and checks ------------------------------------------------------------------
-## make system        system tests: real nodes, killed for real (PYTEST_ARGS="-k restart")
-system: all $(PRELOADS)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTEST="$(PYTEST) -q -o cache_dir=$(abspath $(BUILD))/pytest" \
-	    tests/twice.sh -n 6 tests/check tests/system $(PYTEST_ARGS)
+## make system        system tests: real nodes, killed for real (PYTEST_ARGS="-k restart", SEED=)
+# tests/pytest.ini explains the marks. loadgroup hands out single tests: the default would give all
+# slow ones to the first process.
+PARALLEL = --dist loadgroup -n $(1)
+system:       MARKS := not long
+system-quick: MARKS := quick
+system-more:  MARKS := not quick and not long
+system-long:  MARKS := long
+system system-quick system-more system-long: all $(PRELOADS)
+	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(if $(filter %-quick,$@),3,6)) \
+	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)
+system-san: san-programs
+	+$(Q)$(submake) -j1 SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 -k \
+	    failures-are-found unit fuzz-short
+san-programs:
+	+$(Q)$(submake) SAN=1 BUILD=$(SAN_BUILD) units fuzzers $(SAN_BUILD)/tests/planted
 
-## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
-##                    also in any order, with faults (SEED= to choose them again)
-# One release for each level, from 0 on. They are built once, from this repository's history.
-RELEASES := $(shell awk '/^[0-9]/ { print $$3 }' RELEASES)
-RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
-$(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
-	$(Q)git cat-file -e $(*F)^{commit} 2>/dev/null || { \
-	    echo "make test-upgrade builds commit $(*F) from the history, which is not here:"; \
-	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
-	$(call say,BUILD,$(*F))
-	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
-	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS=-g0 PREFIX= \
-	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
-	$(Q)rm -rf $*/source
-test-upgrade: all $(RELEASE_BUILDS:%=%/bin/insid)
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" \
-	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
-	    $(if $(SEED),INSI_TEST_NEMESIS_SEED=$(SEED)) \
-	    PYTEST="$(PYTEST) -q -o cache_dir=$(abspath $(BUILD))/pytest-upgrade" \
-	    tests/twice.sh -n 4 tests/system/upgrade $(PYTEST_ARGS)
-
-## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
-MINUTES ?= 10
-nemesis: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) INSI_TEST_NEMESIS_SECONDS=$$(($(MINUTES) * 20)) \
-	    $(if $(SEED),INSI_TEST_NEMESIS_SEED=$(SEED)) \
-	    $(PYTEST) -q -s -p no:cacheprovider -o timeout=0 \
-	    tests/system/cluster/test_nemesis.py tests/system/cluster/test_mirrors.py
-
-## make soak          fills, deletes, expires and snapshots, and watches the room it takes (MINUTES=30,
-##                    SOAK_ARGS='--nodes 3'; SOAK_ARGS=--help lists all)
-soak: MINUTES = 30
-soak: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) $(SOAK_ARGS)
-
-## make check         format, clang-tidy, cppcheck, console, documents, unit tests under sanitizers
-check: deps-check
-	$(Q)$(MAKE) --no-print-directory format-check
-	$(Q)$(MAKE) --no-print-directory tidy
-	$(Q)$(MAKE) --no-print-directory cppcheck
-	$(Q)$(MAKE) --no-print-directory console-check
-	$(Q)$(MAKE) --no-print-directory docs-check
-	$(Q)$(MAKE) --no-print-directory san
-
-# What `make check` builds, without its tests.
-check-ahead:
-	$(Q)$(MAKE) --no-print-directory tidy
-	$(Q)$(MAKE) --no-print-directory SAN=1 BUILD=$(BUILD)-san units fuzzers $(BUILD)-san/tests/planted-leak
-
-## make format        rewrite every C file in the project's style
-format:
-	$(Q)clang-format -i $(C_FILES)
-format-check:
-	$(Q)clang-format --dry-run -Werror $(C_FILES)
-	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}' $(C_FILES) # comments, which it does not break
-tidy: $(patsubst %.c,$(BUILD)/tidy/%.ok,$(filter %.c,$(C_FILES)))
-# The analyzer needs most of the time. It looks for paths that fail, and tests take theirs.
-$(BUILD)/tidy/tests/%.ok: TIDY_CHECKS := --checks=-clang-analyzer-*
-$(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags
-	@mkdir -p $(@D)
-	$(call say,TIDY,$<)
-	$(Q)clang-tidy --quiet $(TIDY_CHECKS) $< -- $(CPPFLAGS_ALL) -Wno-unknown-warning-option 2>$@.err || \
-	    { cat $@.err; exit 1; }
-	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $(@:.ok=.d) $<
-	@touch $@
-# cppcheck ignores the system's headers, but has to know the loops of this one.
-QUEUE_H := /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
-cppcheck:
-	$(Q)cppcheck --quiet -j $(shell nproc) --std=c11 --enable=warning,performance,portability --inline-suppr \
-	    --include=$(QUEUE_H) \
-	    --suppress=missingIncludeSystem --error-exitcode=1 -I. \
-	    $(filter-out tests/%,$(filter %.c,$(C_FILES)))
-## make console-check the console's scripts: types, unused and unreachable code, long lines
-.PHONY: console-check pictures
-console-check:
-	$(Q)tsc --project procs/gateway/console
-	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}|\s$$' $(CONSOLE_FILES)
-## make pictures      take the pictures of docs/guide/console.md again (a minute; needs chromium)
-pictures: all
-	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTHONPATH=tests:tests/system \
-	    /usr/bin/python3 tests/docs/pictures.py docs/pictures
-## make docs-check    what the documents name is there: links, headings, log events, source files;
-##                    and folders include each other in the order of docs/internals/architecture.md
-docs-check:
-	$(Q)/usr/bin/python3 tests/docs/check.py
-## make san           unit tests under AddressSanitizer and UBSan, in build-san
-san:
-	$(Q)$(MAKE) --no-print-directory SAN=1 BUILD=$(BUILD)$(if $(SAN),,-san) FUZZ_INPUTS=20000 \
-	    leak-is-found unit fuzz-short
-
-# A leak, or what else a sanitizer finds, must fail the program of a test.
-PLANTED_LEAK := $(BUILD)/tests/planted-leak
-PLANTED_SRC  := tests/fake/planted_leak.c $(call src,tests/unit/lib)
-$(eval $(call program,$(PLANTED_LEAK),$(PLANTED_SRC),$(LIB_BASE),-lcriterion $(SYS_BASE)))
-leak-is-found: $(PLANTED_LEAK)
-	$(Q)! $(PLANTED_LEAK) --filter 'planted/leak' >$(PLANTED_LEAK).out 2>&1 && \
-	    $(PLANTED_LEAK) --filter 'planted/nothing' || \
-	    { cat $(PLANTED_LEAK).out; echo "a planted leak was not found"; exit 1; }
+# Leaks, crashes in a teardown and failures that show only once must fail a suite.
+PLANTED     := $(BUILD)/tests/planted
+PLANTED_SRC := tests/fake/planted.c $(call src,tests/unit/lib)
+$(eval $(call program,$(PLANTED),$(PLANTED_SRC),$(LIB_BASE),-lcriterion $(SYS_BASE)))
+failures-are-found: $(PLANTED)
+	$(Q)$(SUITE) pytest $@ tests/test_suite.py
 
 # ---- measuring --------------------------------------------------------------------------------
 ## make bench-apply   how fast storage applies the log, without links (FOLDER=, KEYS=, SETS=)

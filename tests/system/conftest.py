@@ -4,27 +4,64 @@ import os
 
 import pytest
 
-from harness import binaries, browser, scratch
+from harness import binaries, browser, scratch, seeds, timing
 from harness.client import Client
 from harness.cluster import Cluster
 from harness.tenants import Tenant
 from insic_tool import Tool
 
 FAILED = pytest.StashKey()
+MODULE_FIXTURES = {"shared_chromium", "turns", "arena"}
 
 
 # ---- order and outcome of tests
 
 
+def is_quick(item):
+    """Whether the test needs only the shared node, and little time."""
+    fixtures = set(item.fixturenames)
+    marks = {mark.name for mark in item.iter_markers()}
+    return (
+        "shared" in fixtures
+        and not fixtures & {"make_cluster", "shared_chromium"}
+        and not marks & {"slow", "long", "timing"}
+        and not item.path.name.endswith("_docs.py")
+    )
+
+
+@pytest.hookimpl(tryfirst=True)  # before -m and xdist read the marks
 def pytest_collection_modifyitems(items):
-    """The long ones first, or the last minute belongs to one of four processes."""
-    items.sort(key=lambda item: 0 if item.get_closest_marker("slow") else 1)
+    for item in items:
+        if is_quick(item):
+            item.add_marker("quick")
+        # Costly fixtures of a module are made once, in one process.
+        if MODULE_FIXTURES & set(item.fixturenames):
+            item.add_marker(pytest.mark.xdist_group(item.path.stem))
+    # The long ones first, or the last minute belongs to one process.
+    items.sort(key=lambda item: not any(map(item.get_closest_marker, ("slow", "xdist_group"))))
+
+
+def pytest_configure():
+    seeds.of_run()  # before xdist starts its processes
+
+
+def pytest_report_header():
+    return f"{seeds.VARIABLE}={seeds.of_run()}"
+
+
+@pytest.hookimpl(tryfirst=True)  # before the fixtures
+def pytest_runtest_setup(item):
+    seeds.begin(f"{item.path.name}::{item.name}")
+    timing.missed.clear()
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
-    if call.excinfo is not None and not report.skipped:
+    if call.when == "call" and report.passed and timing.missed:
+        begin = timing.TOO_SLOW if item.get_closest_marker("timing") else "lacks the mark timing:"
+        report.outcome, report.longrepr = "failed", f"{begin} {'; '.join(timing.missed)}"
+    if report.failed:
         item.stash[FAILED] = True
 
 
@@ -155,8 +192,8 @@ def insic(tmp_path):
 @pytest.fixture(scope="module")
 def shared_chromium(tmp_path_factory):
     if not browser.is_there():
-        assert os.getuid() != 0, "chromium is not installed: make deps"
-        pytest.skip("chromium is not installed (make deps installs it as root)")
+        assert os.getuid() != 0, "chromium is not installed: make deps-more"
+        pytest.skip("chromium is not installed (make deps-more installs it)")
     started = browser.Browser(tmp_path_factory.mktemp("browser") / "chromium.log")
     yield started
     started.close()

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import maps, wal
+from harness import maps, seeds, wal
 from harness.binaries import WORKERS
 from harness.certificates import Authority
 from harness.client import expect
@@ -65,7 +65,7 @@ def test_a_node_killed_while_clients_write_loses_nothing(cluster, node, how):
 @pytest.mark.slow
 def test_a_node_killed_again_and_again_loses_nothing(cluster, node):
     """Also while it is still starting."""
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     client = cluster.tenant("tenant")

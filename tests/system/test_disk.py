@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from harness import seeds
 from harness.backups import Backups
 from harness.client import expect
 from harness.disk import Disk, Unavailable
@@ -255,7 +256,7 @@ def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk
 def test_what_was_acknowledged_survives_power_cuts(make_cluster, disk_of):
     """A real file system that forgets what was not synced; memory is lost; another boot. Some cuts
     are in the middle of a snapshot."""
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     cluster = make_cluster()

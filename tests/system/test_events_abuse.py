@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import binaries
+from harness import binaries, seeds
 from harness.client import expect
 from harness.cluster import Cluster
 from harness.processes import open_files, private_kib
@@ -391,7 +391,7 @@ def test_sessions_that_come_and_go_leave_nothing(node, token):
 
 
 def test_frames_at_random_and_damaged_ones_end_in_order_or_go_on(node, token):
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     good = [frame(TEXT, b"hello"), frame(PING, b"x"), frame(PONG), frame(TEXT, b"a", fin=False)]

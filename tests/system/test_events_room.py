@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from harness import seeds
 from harness.client import expect
 from harness.disk import Disk, Unavailable
 from harness.publisher import publish_all
@@ -28,7 +29,7 @@ def tight(make_cluster, request):
 
 
 def data_at_random(count):
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     return ["x" * int(10 ** chance.uniform(0, 5.7)) for _ in range(count)]

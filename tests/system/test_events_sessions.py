@@ -11,6 +11,7 @@ import urllib.parse
 
 import pytest
 
+from harness import timing
 from harness.certificates import Authority
 from harness.client import Client, expect
 from harness.publisher import publish_all
@@ -217,6 +218,7 @@ def test_a_gateway_that_stops_says_1012(small):
 # ---- pings
 
 
+@pytest.mark.timing
 def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
     cluster = make_cluster(sessions={"pingInterval": "300ms"}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
@@ -227,7 +229,8 @@ def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
                 opcode, payload = good.next()
                 assert opcode == PING
                 good.send(frame(PONG, payload))
-            assert 1.1 < time.monotonic() - started < 6
+            assert 1.1 < time.monotonic() - started
+            timing.expect_below(time.monotonic() - started, 6)
             mute.end(10)
             assert mute.is_closed_within(0.1)
             until(lambda: len(stream.comments) >= 3, "comments keep the stream alive")

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import binaries
+from harness import binaries, timing
 from harness.certificates import Authority
 from harness.client import expect
 from harness.processes import private_kib
@@ -86,6 +86,7 @@ def read_to(raw, last):
     return got, None
 
 
+@pytest.mark.timing
 def test_who_does_not_read_is_closed_with_4008_and_resumes_without_hole_or_double(slow_cluster):
     node, token = slow_cluster.nodes[0], slow_cluster.create_key("tenant")
     with Subscriber(node, token, "t") as good, Stream(node, token, "t") as stream:
@@ -105,7 +106,7 @@ def test_who_does_not_read_is_closed_with_4008_and_resumes_without_hole_or_doubl
         with Subscriber(node, token, "t", **after) as resumed:
             resumed.wait_index(indexes[-1])
             assert got + resumed.indexes == indexes and not resumed.gaps
-        assert steady.slowest < 2
+        timing.expect_below(steady.slowest, 2)
 
 
 def test_a_stream_that_does_not_read_is_closed(slow_cluster):

@@ -4,6 +4,7 @@ import json
 import os
 import random
 
+from harness import seeds
 from harness.client import expect
 from harness.raw import Raw, request
 
@@ -57,7 +58,7 @@ def read_briefly(raw):
 
 
 def test_damaged_requests_never_end_the_gateway(shared, token, api):
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance, pool = random.Random(seed), samples(token)
     pids = [process.pid for process in shared.all_processes()]

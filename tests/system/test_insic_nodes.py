@@ -17,6 +17,7 @@ from fake_server import (
     refusal,
     three,
 )
+from harness import timing
 from insic_tool import KEY
 
 ROOT = "OTg0Y2E1MTYyMjAwNzM0YzU5MjE0OGYxODIwYjcxMDU3ZjA5ODU3M2QxMzg2NjZiNDg2NjNlNGUzMGNkOGQzYQ=="
@@ -134,13 +135,15 @@ def test_a_write_that_may_have_arrived_is_not_repeated(insic, loss):
     )
 
 
+@pytest.mark.timing
 def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
     with three(insic, [HANG], [DONE], [DONE]) as servers:
         begin = time.monotonic()
         run = insic("--root", "--timeout", "1s", *WRITE)
         took = time.monotonic() - begin
         assert counts(servers) == [1, 0, 0]
-    assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error and 0.9 < took < 5
+    assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error and 0.9 < took
+    timing.expect_below(took, 5)
 
 
 @pytest.mark.parametrize("loss", [DROP, Answer(body=VALUE.body, cut=True)])

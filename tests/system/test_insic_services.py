@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from harness import timing
 from fake_server import FakeServer, answer, refusal
 
 
@@ -229,6 +230,7 @@ def test_a_wait_is_a_duration_of_a_minute_at_most(insic, wait):
     assert run.status == 2 and not server.asked and "up to 60s" in run.error
 
 
+@pytest.mark.timing
 def test_the_wait_comes_on_top_of_the_timeout(insic):
     def late(_):
         time.sleep(1.5)
@@ -240,7 +242,7 @@ def test_the_wait_comes_on_top_of_the_timeout(insic):
         begun = time.monotonic()
         run = insic.at(server, "--timeout", "300ms", "queue", "pop", "jobs")
         assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
-        assert time.monotonic() - begun < 1.4
+        timing.expect_below(time.monotonic() - begun, 1.4)
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ import time
 
 import pytest
 
+from harness import timing
 from fake_server import (
     DROP,
     HANG,
@@ -310,6 +311,7 @@ def test_it_keeps_trying_and_says_so_once(insic):
     assert len(run.error.splitlines()) == 3
 
 
+@pytest.mark.timing
 def test_the_pauses_grow(insic):
     times = []
 
@@ -320,9 +322,10 @@ def test_the_pauses_grow(insic):
     with FakeServer(respond=respond) as server, follow(insic, server, "t"):
         until(lambda: len(times) == 6, "six attempts", timeout=20)
     pauses = [after - before for before, after in zip(times, times[1:])]
-    assert pauses[0] < 1 and all(
+    assert all(
         pause >= least for pause, least in zip(pauses[1:], [0.1, 0.2, 0.4, 0.8])
     )
+    timing.expect_below(pauses[0], 1)
 
 
 def test_a_target_is_asked_alone(insic):

@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness import timing
 from harness.client import expect
 from harness.wait import until
 
@@ -81,6 +82,7 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     client.close()
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("worker", ["storage", "raft"])
 def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster, worker):
     """And happens once or not at all, when the worker goes on."""
@@ -93,7 +95,8 @@ def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster,
     started = time.monotonic()
     try:
         expect(client.bump("n", 1), 503, "OUTCOME_UNKNOWN")
-        assert 0.4 < time.monotonic() - started < 3
+        assert 0.4 < time.monotonic() - started
+        timing.expect_below(time.monotonic() - started, 3)
     finally:
         process.signal(signal.SIGCONT)
     now = until(lambda: bumped(client), "writes go on")

@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from harness import timing
 from harness.client import BASE, Client, expect
 from harness.wait import until
 
@@ -172,13 +173,15 @@ def measure_wake(api, waiter, pool, free):
     return statistics.median(times)
 
 
+@pytest.mark.timing
 def test_a_waiter_is_answered_at_once(api, clients, pool, record_property):
     (waiter,) = clients(1)
     released = measure_wake(api, waiter, pool, lambda fence: expect(api.release("l", fence), 200))
     ended = measure_wake(api, waiter, pool, None)
     record_property("measured lock after a release", f"{released * 1000:.1f} ms")
     record_property("measured lock after the end of a ttl", f"{ended * 1000:.1f} ms")
-    assert released < 0.5 and ended < 0.5  # the machine may be busy
+    timing.expect_below(released, 0.5)
+    timing.expect_below(ended, 0.5)  # the machine may be busy
 
 
 def test_a_deleted_key_ends_its_waits(shared, shared_cluster, root, pool):

@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from harness import timing
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
 
@@ -194,6 +195,7 @@ def test_an_item_that_is_there_is_had_without_waiting(queue):
     assert time.monotonic() - begun < 5
 
 
+@pytest.mark.timing
 def test_a_push_feeds_the_pop_that_waits(queue, more, shared_cluster, patience):
     popper = Popper(more(), 30)
     wait_for_pops(shared_cluster, 1)
@@ -203,14 +205,16 @@ def test_a_push_feeds_the_pop_that_waits(queue, more, shared_cluster, patience):
     assert answer == {"key": "q", "value": "item", "index": pushed.index}
     assert pushed.json["new_length"] == 0
     assert expect(queue.queue_length("q"), 200).json["length"] == 0
-    assert popper.at - at < 0.25 * patience
+    timing.expect_below(popper.at - at, 0.25 * patience)
 
 
+@pytest.mark.timing
 def test_an_empty_wait_ends_in_time_with_queue_empty(queue, patience):
     for wait in (0.001, 0.3, 1):
         begun = time.monotonic()
         expect(queue.pop("q", wait=wait), 404, "QUEUE_EMPTY")
-        assert wait <= time.monotonic() - begun < wait + 2 * patience
+        assert wait <= time.monotonic() - begun
+        timing.expect_below(time.monotonic() - begun, wait + 2 * patience)
     assert expect(queue.push("q", "item"), 200).json["new_length"] == 1  # nobody waits any more
 
 

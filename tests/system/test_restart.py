@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import processes
+from harness import processes, seeds, timing
 from harness.binaries import WORKERS
 from harness.client import Dropped, expect
 from harness.wait import until
@@ -100,6 +100,7 @@ def test_a_gateway_that_is_told_to_stop_answers_what_it_holds(cluster, node):
     client.close()
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("worker", WORKERS)
 def test_a_killed_worker_serves_again_soon(cluster, node, worker, record_property, patience):
     """What a client waits for when the worker is killed with -9. The first restart of a node, so no
@@ -121,7 +122,7 @@ def test_a_killed_worker_serves_again_soon(cluster, node, worker, record_propert
     ready = time.monotonic() - started
     shown = served if worker in ("gateway", "raft", "storage") else ready
     record_property(f"measured restart of {worker} after kill -9", f"{shown * 1000:.0f} ms")
-    assert shown < RESTART_BOUND * patience
+    timing.expect_below(shown, RESTART_BOUND * patience)
     client.close()
 
 
@@ -201,7 +202,7 @@ def failed_starts(node, worker):
 @pytest.mark.slow
 def test_a_day_of_restarts_in_miniature(make_cluster, patience):
     """50 workers, chosen at random, end by a random signal at random moments."""
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     # Killed again and again, a worker is started after a growing delay (5 s at most).

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import maps
+from harness import maps, timing
 from harness.client import Client, expect, query
 from harness.wait import until
 
@@ -346,6 +346,7 @@ def test_a_deleted_keys_data_disappears_in_the_background(cluster, node, disturb
         client.close()
 
 
+@pytest.mark.timing
 def test_others_are_served_while_a_large_scope_is_removed(cluster, node):
     doomed, other, root = cluster.tenant("doomed"), cluster.tenant("other"), node.root()
     fill(doomed, 50_000, "doomed")
@@ -356,7 +357,7 @@ def test_others_are_served_while_a_large_scope_is_removed(cluster, node):
         expect(other.set("k", "v"), 200)
         expect(other.get("k"), 200)
         slowest = max(slowest, time.monotonic() - started)
-    assert slowest < 1.0, "removal goes in small steps"
+    timing.expect_below(slowest, 1.0, "removal goes in small steps")
     for client in (doomed, other, root):
         client.close()
 

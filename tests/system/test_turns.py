@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import processes
+from harness import processes, timing
 from harness.client import BASE, expect
 from harness.cluster import Cluster
 from harness.raw import Raw, request
@@ -134,6 +134,7 @@ def test_others_are_served_while_large_offsets_are_walked(large_node, record_pro
     assert all(answers), "and all of them get answers"
 
 
+@pytest.mark.timing
 def test_no_offset_holds_the_loop(large_node, turns, record_property):
     node, token = large_node
     client = node.client(token)
@@ -145,7 +146,7 @@ def test_no_offset_holds_the_loop(large_node, turns, record_property):
         assert turns.total_ms() > 3 * min(longest), "too little work to see anything"
     client.close()
     record_property("measured longest turn for an offset of 300,000", f"{min(longest):.2f} ms")
-    assert min(longest) < 3
+    timing.expect_below(min(longest), 3)
 
 
 def test_pages_behind_large_offsets_are_exact(large_node):
@@ -241,6 +242,7 @@ USUAL = {  # with the default limits
 }
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("kind", USUAL)
 def test_a_request_holds_the_loop_no_longer_than_its_size_allows(
     large_node, turns, record_property, kind
@@ -257,12 +259,13 @@ def test_a_request_holds_the_loop_no_longer_than_its_size_allows(
     client.close()
     size = len(sent or b"") + len(expect(answers[0], 200).body)
     record_property(f"measured turn of {kind}", f"{held:.1f} ms for {size / (1 << 20):.1f} MiB")
-    assert held < allowed_ms(size)
+    timing.expect_below(held, allowed_ms(size))
 
 
 UNITS = {"letters": "x", "escapes": "\n", "accents": "\u00e9"}
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("kind", UNITS)
 def test_the_largest_values_hold_the_loop_no_longer_than_their_size_allows(
     wide_node, turns, record_property, kind
@@ -277,12 +280,14 @@ def test_the_largest_values_hold_the_loop_no_longer_than_their_size_allows(
         f"measured turns of a value of {len(sent) >> 20} MiB, {kind}",
         f"{write:.0f} ms to set it, {read:.0f} ms to get it",
     )
-    assert write < allowed_ms(len(sent)) and read < 50
+    timing.expect_below(write, allowed_ms(len(sent)))
+    timing.expect_below(read, 50)
 
 
 # ---- much to do for others
 
 
+@pytest.mark.timing
 def test_an_event_for_many_and_their_deleted_key(large_node, turns, record_property):
     node = large_node[0]
     root = node.root()
@@ -304,9 +309,10 @@ def test_an_event_for_many_and_their_deleted_key(large_node, turns, record_prope
     client.close()
     root.close()
     record_property("measured turn of an event for 900", f"{held:.1f} ms")
-    assert held < allowed_ms(len(crowd) * 300)
+    timing.expect_below(held, allowed_ms(len(crowd) * 300))
 
 
+@pytest.mark.timing
 def test_a_pop_that_is_left_costs_nothing_for_the_others(large_node, turns, record_property):
     node, token = large_node
     client = node.client(token)
@@ -321,7 +327,7 @@ def test_a_pop_that_is_left_costs_nothing_for_the_others(large_node, turns, reco
     fed.close()
     held = held_ms(turns, lambda: (waiting.pop().close(), time.sleep(0.02)), 20)
     record_property("measured turn of a client that leaves, of 1,500 that pop", f"{held:.2f} ms")
-    assert held < 1
+    timing.expect_below(held, 1)
     for raw in waiting:
         raw.close()
     client.close()
@@ -395,6 +401,7 @@ def test_a_large_value_is_read_whole_while_others_set_it(wide_node):
     assert len(seen) == 2
 
 
+@pytest.mark.timing
 def test_the_response_to_a_transaction_is_made_while_it_is_read(make_cluster, turns, record_property):
     """32 MB of control characters are 192 MB of JSON."""
     node = make_cluster().start(environment=turns.environment).nodes[0]
@@ -407,7 +414,7 @@ def test_the_response_to_a_transaction_is_made_while_it_is_read(make_cluster, tu
     longest_ms = turns.longest_ms()
     record_property("measured longest turn for a transaction's 192 MB", f"{longest_ms:.0f} ms")
     assert [result["data"] == value for result in results] == [True] * 32
-    assert longest_ms < SLACK * 32 * len(value) / (256 << 10)  # to receive and copy the results
+    timing.expect_below(longest_ms, SLACK * 32 * len(value) / (256 << 10))  # to receive and copy the results
 
     headers = {"Authorization": f"Bearer {client.token}"}
     client.connection.request("POST", BASE + "/transaction", json.dumps(body), headers)

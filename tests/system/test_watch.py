@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import metrics
+from harness import metrics, timing
 from harness.certificates import Authority
 from harness.client import BASE, Client, expect, query
 from harness.raw import Raw, request
@@ -86,6 +86,7 @@ def test_counters_and_cache_entries(shared, api, token):
         assert 59 < cache.frames[-1]["changes"][0]["ttl"] <= 60
 
 
+@pytest.mark.timing
 def test_an_entry_expires_at_its_deadline(shared, api, token):
     """Within 50 ms, in the best of some tries: the machine may be busy."""
     late = []
@@ -98,7 +99,7 @@ def test_an_entry_expires_at_its_deadline(shared, api, token):
             late.append(time.monotonic() - before - 0.1)
             if late[-1] < 0.05:
                 break
-    assert min(late) < 0.05, late
+    timing.expect_below(min(late), 0.05)
 
 
 def test_pings_say_the_position(make_cluster):

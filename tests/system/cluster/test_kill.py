@@ -30,6 +30,7 @@ def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record
     work.check()
 
 
+@pytest.mark.quick
 def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
     three, record_property
 ):
@@ -49,6 +50,7 @@ def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
     work.check()
 
 
+@pytest.mark.quick
 def test_a_follower_killed_with_all_it_has_is_nothing_to_the_others(three):
     with Workload(three) as work:
         for turn in range(3):
@@ -65,7 +67,7 @@ def test_a_follower_killed_with_all_it_has_is_nothing_to_the_others(three):
     work.check()
 
 
-@pytest.mark.parametrize("role", ["leader", "follower"])
+@pytest.mark.parametrize("role", [pytest.param("leader", marks=pytest.mark.quick), "follower"])
 def test_workers_killed_one_after_the_other_are_latency_only(three, role):
     with Workload(three) as work:
         for worker in BEHIND:

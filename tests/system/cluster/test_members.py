@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import nemesis
+from harness import nemesis, timing
 from harness.client import expect
 from harness.wait import until
 from harness.workload import Workload
@@ -165,6 +165,7 @@ def test_a_node_removed_while_away_stays_out(three):
     work.check([leader, stays])
 
 
+@pytest.mark.timing
 def test_a_leader_that_is_removed_hands_over_first(three):
     three.allow("event=node_removed")
     leader = three.wait_leader()
@@ -177,7 +178,7 @@ def test_a_leader_that_is_removed_hands_over_first(three):
         three.wait_voters([node.id for node in rest], rest[0])
         work.wait_progress()
     work.check_no_errors()
-    assert work.slowest() < 1, "they waited for an election"
+    timing.expect_below(work.slowest(), 1, "they waited for an election")
     work.check(rest)
 
 

@@ -1,6 +1,6 @@
 """Copies of the database that watchers keep, whatever happens to the nodes (harness/mirrors.py).
 
-`make nemesis` runs this for longer. INSI_TEST_NEMESIS_SEED chooses the same faults once more, though
+`make nemesis` runs this for longer. INSI_TEST_SEED chooses the same faults once more, though
 not the same moments."""
 
 import os
@@ -9,13 +9,13 @@ import time
 
 import pytest
 
+from harness import seeds
 from harness.mirrors import Mirrors
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
 from harness.truth import Truth
 
 SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "6"))
-SEED = os.environ.get("INSI_TEST_NEMESIS_SEED")
 ROUND = 15.0  # seconds; then all is judged and begun from scratch
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
 
@@ -47,7 +47,7 @@ def make(make_cluster, chance):
 
 @pytest.mark.slow
 def test_mirrors_are_right_at_each_index(make_cluster):
-    seed = int(SEED or random.SystemRandom().randrange(1 << 32))
+    seed = seeds.draw()
     cluster = make(make_cluster, random.Random(seed))
     cluster.allow(*ALLOWED)
     nemesis = Nemesis(cluster, seed)

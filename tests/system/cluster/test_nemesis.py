@@ -1,6 +1,6 @@
 """Faults of all kinds at random, several at once, again and again (harness/nemesis.py).
 
-`make nemesis MINUTES=30` goes on for that long; INSI_TEST_NEMESIS_SEED chooses the same faults once
+`make nemesis MINUTES=30` goes on for that long; INSI_TEST_SEED chooses the same faults once
 more, though not the same moments."""
 
 import os
@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from harness import disk
+from harness import disk, seeds
 from harness.bank import Bank
 from harness.cache_load import CacheLoad
 from harness.client import expect
@@ -19,7 +19,6 @@ from harness.wait import until
 from harness.workload import Workload
 
 SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "20"))
-SEED = os.environ.get("INSI_TEST_NEMESIS_SEED")
 ROUND = 15.0  # seconds; then the history is judged and another begun
 DISK_MIB = 1024
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
@@ -72,7 +71,7 @@ def run_round(cluster, nemesis, end):
 @pytest.mark.slow
 @pytest.mark.parametrize("place", ["network", "proxies"])
 def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, request):
-    seed = int(SEED or random.SystemRandom().randrange(1 << 32))
+    seed = seeds.draw()
     try:
         cluster = make_cluster(3, raft=settings(random.Random(seed)), **{place: True})
     except Unavailable as reason:

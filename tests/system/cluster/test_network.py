@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from harness import seeds, timing
 from harness.client import expect
 from harness.workload import Workload
 
@@ -34,6 +35,7 @@ def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked)
     work.check()
 
 
+@pytest.mark.timing
 def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(networked):
     """And shows what it has to those who want that."""
     leader = networked.wait_leader()
@@ -49,7 +51,7 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(networked):
         answer = call()
         assert answer.status == 503, answer
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        assert time.monotonic() - begun < REQUEST + 1
+        timing.expect_below(time.monotonic() - begun, REQUEST + 1)
     assert expect(client.get("k", consistency="stale"), 200).data == "before"
     expect(client.call("GET", "/readyz"), 503)
     assert expect(elsewhere.get("k"), 200).data == "after"
@@ -74,6 +76,7 @@ def test_a_follower_that_is_cut_off_is_nothing_to_the_others(networked):
     work.check()
 
 
+@pytest.mark.timing
 def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(networked):
     leader = networked.wait_leader()
     client = networked.tenant("tenant", networked.number(leader))
@@ -84,7 +87,7 @@ def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(networked):
         one, begun = node.client(client.token), time.monotonic()
         answer = one.set("k", node.id)
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        assert time.monotonic() - begun < REQUEST + 1
+        timing.expect_below(time.monotonic() - begun, REQUEST + 1)
         assert expect(one.get("k", consistency="stale"), 200).data == "v"
         one.close()
     networked.network.heal()
@@ -129,7 +132,7 @@ def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):
 
 @pytest.mark.slow
 def test_cuts_of_single_ways_at_random(networked):
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     with Workload(networked) as work:

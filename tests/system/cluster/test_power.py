@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+from harness import seeds
 from harness.backups import Backups
 from harness.disk import Disk, Unavailable
 from harness.workload import Workload
@@ -72,7 +73,7 @@ def machines(make_cluster, request):
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_power_cuts_lose_nothing_that_was_acknowledged(machines, count):
     cluster, all_machines = machines
-    seed = random.SystemRandom().randrange(1 << 32)
+    seed = seeds.draw()
     print(f"seed {seed}")
     chance = random.Random(seed)
     with Workload(cluster) as work, Backups(cluster.nodes):  # some cuts are within a snapshot

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import binaries
+from harness import binaries, timing
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
@@ -34,6 +34,7 @@ def stop_by_ctl(cluster, node):
     assert node.wait_exit() == 0
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("stop", [stop_by_signal, stop_by_ctl], ids=["signal", "ctl"])
 def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, record_property):
     with Workload(three, hopping=True) as work:
@@ -42,7 +43,7 @@ def test_a_rolling_restart_of_all_nodes_fails_no_request(three, stop, record_pro
             begun = time.monotonic()
             stop(three, node)
             work.wait_progress()
-            assert work.slowest(begun) < ELECTION, "they waited for an election"
+            timing.expect_below(work.slowest(begun), ELECTION, "they waited for an election")
             who = "the leader" if node is leader else "a follower"
             record_property(
                 f"measured slowest request, planned stop of {who}",
@@ -66,6 +67,7 @@ def test_a_rolling_restart_of_all_workers_is_latency(three):
     work.check()
 
 
+@pytest.mark.timing
 def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
     with Workload(three) as work:
         for _ in range(3):
@@ -77,11 +79,12 @@ def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
                 "measured slowest request, SIGTERM to the leader's raft",
                 f"{work.slowest(begun, survivors) * 1000:.0f} ms",
             )
-            assert work.slowest(begun, survivors) < ELECTION, "they waited for an election"
+            timing.expect_below(work.slowest(begun, survivors), ELECTION, "they waited for an election")
     work.check_no_errors()
     work.check()
 
 
+@pytest.mark.timing
 def test_transfers_under_load_are_unseen(three):
     with Workload(three) as work:
         for turn in range(6):
@@ -92,6 +95,6 @@ def test_transfers_under_load_are_unseen(three):
             client.close()
             assert three.wait_leader() is target
             work.wait_progress()
-            assert work.slowest(begun) < ELECTION
+            timing.expect_below(work.slowest(begun), ELECTION)
     work.check_no_errors()
     work.check()

@@ -11,6 +11,7 @@ import pytest
 from check import linear
 from check.history import OK, UNKNOWN, History
 from check.models import CONFLICT, EMPTY, MISSING
+from harness import timing
 from harness.client import Dropped, expect
 from harness.maps import wait_for_pops
 from harness.wait import until
@@ -62,6 +63,7 @@ def test_every_node_serves_what_any_node_wrote(three, clients):
 # ---- expiry
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("changes_leader", [False, True])
 def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
     make_cluster, clients, patience, record_property, changes_leader
@@ -98,8 +100,9 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
 
     times = run_all([lambda node=node: gone_at(node, consistency="stale") for node in cluster.nodes])
     record_property("measured expiry on three nodes", f"within {(max(times) - min(times)) * 1000:.1f} ms")
-    assert max(times) - min(times) < TOGETHER * patience
-    assert 3.9 < min(times) - begun < 4.1 + TOGETHER * patience
+    timing.expect_below(max(times) - min(times), TOGETHER * patience)
+    assert 3.9 < min(times) - begun
+    timing.expect_below(min(times) - begun, 4.1 + TOGETHER * patience)
     for node in cluster.nodes:
         expect(clients(node, token).cache_get("key"), 404, "NOT_FOUND")
 

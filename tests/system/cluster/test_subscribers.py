@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from harness import timing
 from harness.client import expect
 from harness.nemesis import wipe
 from harness.publisher import Publishers, publish_all
@@ -265,6 +266,7 @@ def test_a_rolling_restart_of_all_nodes_costs_no_event(three):
     three.wait_equal()
 
 
+@pytest.mark.timing
 def test_changes_of_the_leader_under_load_are_a_pause(three):
     token = three.create_key("tenant")
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
@@ -277,7 +279,7 @@ def test_changes_of_the_leader_under_load_are_a_pause(three):
         load.stop()
         load.check_no_errors()
         audience.check(load)
-        assert load.slowest < 2
+        timing.expect_below(load.slowest, 2)
 
 
 def test_without_a_majority_connections_stay_and_go_on(make_three):

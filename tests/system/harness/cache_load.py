@@ -3,6 +3,7 @@
 import random
 import threading
 
+from . import seeds
 from .client import Dropped
 from .wait import until
 
@@ -25,7 +26,7 @@ class CacheLoad:
         ]
 
     def _run(self, node):
-        client, chance = node.client(self.token, timeout=20), random.Random()
+        client, chance = node.client(self.token, timeout=20), random.Random(seeds.draw())
         while not self.ends.is_set():
             key, value = f"k{chance.randrange(self.keys)}", "v" * chance.choice(self.sizes)
             try:

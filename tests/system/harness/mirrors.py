@@ -9,6 +9,7 @@ import time
 
 from websockets.exceptions import ConnectionClosed, WebSocketException
 
+from . import seeds
 from .client import Dropped, expect
 from .subscriber import Refused
 from .truth import Entry, Past
@@ -66,7 +67,7 @@ class SlowSocket(Socket):
         super().__init__(node, token, topic, after, max_queue=1, read_limit=1024)
 
     async def _read(self):
-        chance = random.Random()
+        chance = random.Random(seeds.draw())
         kept = self.socket.transport.get_extra_info("socket")
         kept.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
         try:

@@ -20,6 +20,7 @@ from check import deadlines, linear, witness
 from check.history import FAIL, OK, UNKNOWN, History
 from check.models import CONFLICT, MISSING, NOT_A_NUMBER
 
+from . import seeds
 from .client import Dropped, Hung, expect
 from .wait import until
 
@@ -173,7 +174,7 @@ class Workload:
         weights = CALLS | CACHE_CALLS if caches else CALLS
         self.calls = list(weights), list(weights.values())
         self.entries = collections.deque(maxlen=ENTRIES)  # keys
-        self.seed = random.SystemRandom().randrange(1 << 32)
+        self.seed = seeds.draw()
         self.history = History()
         cluster.records[self.record] = self.history
         self.stopping = threading.Event()

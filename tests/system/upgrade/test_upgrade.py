@@ -9,7 +9,7 @@ import time
 import pytest
 from upgrading import OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, write_until
 
-from harness import binaries, maps
+from harness import binaries, maps, seeds
 from harness.client import expect
 from harness.nemesis import Nemesis, wipe
 from harness.publisher import Publishers
@@ -18,7 +18,6 @@ from harness.wait import until
 from harness.workload import Workload
 
 SECONDS = float(os.environ.get("INSI_TEST_UPGRADE_SECONDS", "15"))  # of faults at random
-SEED = os.environ.get("INSI_TEST_NEMESIS_SEED")
 SMALL = {"raft": {"snapshotLogSize": "64KiB"}}  # so that snapshots are made all the time
 
 
@@ -120,7 +119,7 @@ def test_half_way_any_node_may_die_and_any_may_lead(make_old):
 @pytest.mark.timeout(SECONDS * 3 + 180)
 def test_to_and_fro_among_faults(make_old):
     """Any node changes its release at any time, as long as one is left at the old one."""
-    ended, seed = time.monotonic() + SECONDS, int(SEED or random.SystemRandom().randrange(1 << 32))
+    ended, seed = time.monotonic() + SECONDS, seeds.draw()
     while True:
         upgrade, chance = make_old(**SMALL), random.Random(seed)
         cluster, nemesis = upgrade.cluster, Nemesis(upgrade.cluster, seed, clocks=False)

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "feeding.h"
+#include "tests/unit/lib/timing.h"
 
 #define MANY 100000
 
@@ -54,8 +55,7 @@ Test(many, each_gets_what_is_its_own_and_the_others_cost_nothing)
         deliveries += gateways[0].clients[i].events;
     cr_assert_eq(deliveries, 20000);
     cr_assert_eq(gateways[0].messages, 20000);
-    cr_assert_lt(many_ns, 20 * alone_ns + NS_PER_S, "%d ms, alone %d ms",
-                 (int)(many_ns / NS_PER_MS), (int)(alone_ns / NS_PER_MS));
+    timing_expect_below(many_ns, 20 * alone_ns + NS_PER_S);
     for (unsigned i = 1; i <= MANY; i++)
         unsubscribe(i);
     cr_assert_eq(events.feeds[0].topics.topics.count, 0);

@@ -8,6 +8,7 @@
 #include "fake_node.h"
 #include "fake_storage.h"
 #include "ipc/gateway_raft.h"
+#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
 #define CLUSTER BASE "/admin/cluster"
@@ -375,7 +376,7 @@ Test(cluster, a_removed_node_refuses_at_once_and_still_shows_its_own_view)
     start_as(BOARD_STANDING_REMOVED);
     uint64_t start_ms = clock_boot_ms();
     expect_no_leader("was removed from its cluster");
-    cr_expect_lt(clock_boot_ms() - start_ms, 600);
+    timing_expect_below(clock_boot_ms() - start_ms, 600);
     expect_call("GET", BASE "/get?key=k&consistency=stale", NULL, 404, "NOT_FOUND");
     expect_call("GET", BASE "/ping", NULL, 200, NULL);
     expect_call("GET", "/healthz", NULL, 200, NULL);
@@ -387,5 +388,5 @@ Test(cluster, a_node_of_another_cluster_refuses_at_once)
     start_as(BOARD_STANDING_FOREIGN);
     uint64_t start_ms = clock_boot_ms();
     expect_no_leader("belongs to a different cluster");
-    cr_expect_lt(clock_boot_ms() - start_ms, 600);
+    timing_expect_below(clock_boot_ms() - start_ms, 600);
 }

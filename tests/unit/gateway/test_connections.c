@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "fake_node.h"
+#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
 #define SET "{\"key\":\"k\",\"value\":\"v\"}"
@@ -332,7 +333,7 @@ Test(connections, a_stop_without_connections_is_at_once)
     uint64_t started_ms = clock_boot_ms();
     fake_supervisor_says(&fake, PROC_CONTROL_STOP);
     expect_end(0);
-    cr_assert_lt(clock_boot_ms() - started_ms, 4000);
+    timing_expect_below(clock_boot_ms() - started_ms, 4000);
 }
 
 Test(connections, a_stop_lets_requests_finish_and_idle_connections_go)

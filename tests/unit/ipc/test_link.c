@@ -16,6 +16,7 @@
 #include "base/path.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"
+#include "tests/unit/lib/timing.h"
 
 static struct end raft, gateway;
 
@@ -61,7 +62,7 @@ Test(link, who_dials_may_start_first)
     end_open(&raft, PROC_RAFT, 100);
     uint64_t start_ms = clock_boot_ms();
     WAIT_FOR(raft.ups == 1 && gateway.ups == 1);
-    cr_assert_lt(clock_boot_ms() - start_ms, 1000);
+    timing_expect_below(clock_boot_ms() - start_ms, 1000);
 }
 
 Test(link, nothing_can_be_queued_while_the_peer_is_down)
@@ -123,7 +124,7 @@ Test(link, a_closed_peer_is_down_and_a_new_one_is_up_again)
     end_open(&raft, PROC_RAFT, 101);
     uint64_t start_ms = clock_boot_ms();
     WAIT_FOR(both_are_up());
-    cr_assert_lt(clock_boot_ms() - start_ms, 1000);
+    timing_expect_below(clock_boot_ms() - start_ms, 1000);
     cr_assert_geq(gateway.ups, 2);
     cr_assert_eq(gateway.peer.start_id, 101);
 }

@@ -15,6 +15,7 @@
 #include "base/path.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"
+#include "tests/unit/lib/timing.h"
 
 static struct end raft, gateway;
 
@@ -77,7 +78,7 @@ Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_s
         uint64_t start_ms = clock_boot_ms();
         cr_assert_eq(waitpid(pids[i], NULL, 0), pids[i]);
         WAIT_FOR(raft.downs > downs);
-        cr_assert_lt(clock_boot_ms() - start_ms, 1000);
+        timing_expect_below(clock_boot_ms() - start_ms, 1000);
         cr_assert(!raft.has_gap);
         close(go[i]);
     }
@@ -105,7 +106,7 @@ Test(link_peers, a_peer_killed_under_traffic_both_ways_is_noticed_every_time)
         cr_assert(!raft.has_gap);
         close(go);
     }
-    cr_assert_lt(slowest_ms, 2000);
+    timing_expect_below(slowest_ms, 2000);
 }
 
 /* ---- peers that hang up at once, or say nothing ---- */
@@ -125,7 +126,7 @@ Test(link_peers, dialers_that_hang_up_at_once_do_not_end_the_listening)
     end_open(&gateway, PROC_GATEWAY, 200);
     uint64_t start_ms = clock_boot_ms();
     WAIT_FOR(both_are_up());
-    cr_assert_lt(clock_boot_ms() - start_ms, 4000);
+    timing_expect_below(clock_boot_ms() - start_ms, 4000);
 }
 
 Test(link_peers, a_listener_that_hangs_up_at_once_does_not_end_the_dialing)
@@ -151,7 +152,7 @@ Test(link_peers, a_listener_that_hangs_up_at_once_does_not_end_the_dialing)
     end_open(&raft, PROC_RAFT, 100);
     uint64_t start_ms = clock_boot_ms();
     WAIT_FOR(both_are_up());
-    cr_assert_lt(clock_boot_ms() - start_ms, 4000);
+    timing_expect_below(clock_boot_ms() - start_ms, 4000);
 }
 
 Test(link_peers, a_socket_file_that_vanished_is_made_again)

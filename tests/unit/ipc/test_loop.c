@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "ipc/loop.h"
+#include "tests/unit/lib/timing.h"
 
 static struct loop *loop;
 
@@ -131,7 +132,7 @@ Test(loop, a_timer_is_never_early_and_not_late_by_a_scheduler_tick)
         cr_assert_geq(now_ns, due_ns);
         best_ns = now_ns - due_ns < best_ns ? now_ns - due_ns : best_ns;
     }
-    cr_assert_lt(best_ns, 900000, "late by %llu ns at best", (unsigned long long)best_ns);
+    timing_expect_below(best_ns, 900000);
 }
 
 /* ---- descriptors ---- */

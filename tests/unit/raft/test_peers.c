@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/raft/peers/peer_socket.h"
+#include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/peer_nodes.h"
 
 #define SECRET "0123456789abcdef0123456789abcdef"
@@ -118,7 +119,7 @@ Test(peers, a_restart_takes_milliseconds_not_the_longest_delay)
     uint64_t begin_ms = clock_boot_ms();
     node_open(1, "c");
     peers_connect();
-    cr_assert_lt(clock_boot_ms() - begin_ms, 500);
+    timing_expect_below(clock_boot_ms() - begin_ms, 500);
 }
 
 Test(peers, a_peer_at_another_address_is_believed)

@@ -11,6 +11,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/raft/wal/wal_segment.h"
+#include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/rig.h"
 
 static void ending_setup(void)
@@ -67,7 +68,7 @@ static void ending_check_stop(int how)
     RIG_WAIT(rig_has(PROC_STORAGE, 1));
     uint64_t begin = clock_boot_ms();
     cr_assert_eq(rig_stop(how), 0);
-    cr_assert_lt(clock_boot_ms() - begin, 1000);
+    timing_expect_below(clock_boot_ms() - begin, 1000);
     cr_assert_eq(rig_logged("event=log_closed"), 1);
     uint64_t applied = rig_applied_index(PROC_STORAGE);
     size_t count = rig_worker_of(PROC_STORAGE)->count;
@@ -98,7 +99,7 @@ Test(ending, a_stop_does_not_wait_for_workers_that_are_gone)
     RIG_WAIT(rig_applied_index(PROC_EVENTS) == RIG_BEGINNING + 1);
     uint64_t begin = clock_boot_ms();
     cr_assert_eq(rig_stop(SIGTERM), 0);
-    cr_assert_lt(clock_boot_ms() - begin, 450);
+    timing_expect_below(clock_boot_ms() - begin, 450);
 }
 
 Test(ending, a_stop_does_not_wait_long_for_a_worker_that_stands_still)
@@ -109,7 +110,7 @@ Test(ending, a_stop_does_not_wait_long_for_a_worker_that_stands_still)
     RIG_WAIT(rig_worker_of(PROC_STORAGE)->pending == 1);
     uint64_t begin = clock_boot_ms();
     cr_assert_eq(rig_stop(SIGTERM), 0);
-    cr_assert_lt(clock_boot_ms() - begin, 1500);
+    timing_expect_below(clock_boot_ms() - begin, 1500);
 }
 
 /* ---- a full disk ---- */

@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "base/proc.h"
 #include "procs/raft/snapshots/snapshot_store.h"
+#include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/rig.h"
 
 static void setup(void)
@@ -347,7 +348,7 @@ Test(snapshot_process, one_that_is_gone_before_a_worker_opens_it_is_no_damage)
     uint64_t gone_ns = clock_boot_ns();
     rig_load(cacheq);
     RIG_WAIT(cacheq->loaded == 1);
-    cr_assert_lt(clock_boot_ns() - gone_ns, NS_PER_S, "the other one is offered at once");
+    timing_expect_below(clock_boot_ns() - gone_ns, NS_PER_S); /* the other one is offered at once */
     cr_assert_eq(cacheq->load_index, kept[0]);
     cr_assert_eq(rig_logged("event=worker_not_loaded"), 1, "storage");
     cr_assert_eq(rig_logged("kept_as="), 1);

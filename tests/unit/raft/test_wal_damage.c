@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/log_folder.h"
 
 static struct log_folder folder;
@@ -331,8 +332,7 @@ Test(damage, a_log_of_64_mib_is_open_and_read_within_two_seconds)
     cr_assert_eq(wal_read(folder.wal, 1, SIZE_MAX, damage_skip, &last), 0);
     uint64_t read_ms = (clock_boot_ns() - begin) / NS_PER_MS;
     cr_assert_eq(last, folder.state.last_index);
-    cr_assert_leq(ms + read_ms, 2000 * DAMAGE_SLOWER, "%lu entries: opened in %lu ms, read in %lu",
-                  last, ms, read_ms);
+    timing_expect_below(ms + read_ms, 2000 * DAMAGE_SLOWER);
 }
 
 /* A torn batch full of what looks like headers: each place is looked at once. */
@@ -360,5 +360,5 @@ Test(damage, looking_for_a_later_batch_takes_one_pass_whatever_the_bytes_are)
     uint64_t ms = damage_open_ms();
     cr_assert_eq(folder.state.last_index, 1);
     cr_assert_gt(folder.state.torn_bytes, 40u << 20);
-    cr_assert_leq(ms, 1500 * DAMAGE_SLOWER, "%lu ms", ms);
+    timing_expect_below(ms, 1500 * DAMAGE_SLOWER);
 }

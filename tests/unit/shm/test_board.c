@@ -13,6 +13,7 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "shm/board.h"
+#include "tests/unit/lib/timing.h"
 
 /* where the words are: board.c's layout, part of what BOARD_VERSION stands for */
 #define VERSION_AT 8
@@ -157,7 +158,8 @@ Test(board, readers_give_up_on_a_writer_stopped_half_way_until_the_next_start_of
     poke(SEQUENCE_AT, &odd, sizeof(odd));
     uint64_t start_ns = clock_boot_ns();
     cr_assert_eq(board_read_lease(board, &lease), E_BUSY);
-    cr_assert_lt(clock_boot_ns() - start_ns, 100 * NS_PER_MS, "it does not spin for long");
+    timing_expect_below(clock_boot_ns() - start_ns,
+                        100 * NS_PER_MS); /* it does not spin for long */
     cr_assert_eq(lease.lease_end_ns, 0);
     cr_assert_eq(board_raise_epoch(board), 4);
     cr_assert_eq(board_read_lease(board, &lease), 0);

@@ -11,6 +11,7 @@
 
 #include "fakes.h"
 #include "insid-supervisor/control.h"
+#include "tests/unit/lib/timing.h"
 
 TestSuite(control, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
@@ -344,7 +345,7 @@ Test(control, connections_are_few_and_those_that_say_nothing_end)
     FAKES_WAIT_FOR(ask("status")[0] == '+');
     uint64_t start_ms = clock_boot_ms();
     cr_assert_str_eq(hear(fds[1]), "");
-    cr_assert_lt(clock_boot_ms() - start_ms, CONTROL_SILENT_MS + 1000);
+    timing_expect_below(clock_boot_ms() - start_ms, CONTROL_SILENT_MS + 1000);
     for (unsigned i = 1; i < CONTROL_CLIENTS_MAX; i++)
         close(fds[i]);
     stop();

@@ -24,6 +24,7 @@
 #include "insid-supervisor/reload.h"
 #include "insid-supervisor/restore.h"
 #include "tests/unit/lib/ports.h"
+#include "tests/unit/lib/timing.h"
 
 static char folder[64];
 
@@ -71,7 +72,7 @@ Test(node, a_second_one_on_the_same_folder_is_refused_until_the_first_lets_go)
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(node_lock(&second, &config, "node0"), E_BUSY);
     cr_assert_geq(clock_boot_ms() - start_ms, 400, "the first one might have been dying");
-    cr_assert_lt(clock_boot_ms() - start_ms, 5000);
+    timing_expect_below(clock_boot_ms() - start_ms, 5000);
     cr_assert_eq(second.lock_fd, -1);
     node_release(&first);
     cr_assert_eq(node_lock(&second, &config, "node0"), 0);
@@ -96,7 +97,7 @@ Test(node, a_lock_that_is_let_go_while_it_is_waited_for_is_taken_at_once)
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(node_lock(&node, &config, "node0"), 0);
     cr_assert_geq(clock_boot_ms() - start_ms, 150);
-    cr_assert_lt(clock_boot_ms() - start_ms, 5000);
+    timing_expect_below(clock_boot_ms() - start_ms, 5000);
     cr_assert_eq(waitpid(pid, NULL, 0), pid);
     node_release(&node);
     config_fini(&config);

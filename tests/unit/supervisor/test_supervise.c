@@ -11,6 +11,7 @@
 #include "base/path.h"
 #include "fakes.h"
 #include "shm/board.h"
+#include "tests/unit/lib/timing.h"
 
 TestSuite(supervise, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
@@ -107,7 +108,7 @@ Test(supervise, a_raft_that_ends_instead_of_handing_over_is_not_waited_for)
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
-    cr_assert_lt(clock_boot_ms() - start_ms, 3000);
+    timing_expect_below(clock_boot_ms() - start_ms, 3000);
     cr_assert_eq(fakes_traced("raft", "yield"), 1);
     cr_assert_eq(fakes_traced("gateway0", "end"), 1);
 }
@@ -119,7 +120,7 @@ Test(supervise, a_raft_that_is_not_ready_has_nothing_to_hand_over)
     FAKES_WAIT_FOR(fakes_traced("raft", "start") == 1 && fakes_traced("gateway0", "ready") == 1);
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
-    cr_assert_lt(clock_boot_ms() - start_ms, 3000);
+    timing_expect_below(clock_boot_ms() - start_ms, 3000);
     cr_assert_eq(fakes_traced("raft", "yield"), 0);
 }
 

@@ -1,0 +1,60 @@
+/* Tests with planted faults, for tests/test_suite.py. Built with sanitizers. */
+#include <criterion/criterion.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "base/check.h"
+#include "tests/unit/lib/timing.h"
+
+static void *volatile planted;
+
+static bool is_first_try(void)
+{
+    return mkdir("tried", 0700) == 0;
+}
+
+Test(planted, nothing)
+{
+    cr_assert_null(planted);
+}
+
+Test(planted, leak)
+{
+    planted = mem_alloc(77);
+    planted = NULL;
+    cr_assert_null(planted);
+}
+
+Test(planted, crash_in_teardown, .fini = abort)
+{
+    cr_assert_null(planted);
+}
+
+Test(planted, wrong_once)
+{
+    cr_assert(!is_first_try());
+}
+
+Test(planted, slow_once)
+{
+    timing_expect_below(is_first_try() ? 2 : 0, 1);
+}
+
+Test(planted, slow_always)
+{
+    timing_expect_below(2, 1);
+}
+
+Test(planted, slow_and_wrong_once)
+{
+    const bool is_first = is_first_try();
+    timing_expect_below(is_first ? 2 : 0, 1);
+    cr_assert(!is_first);
+}
+
+Test(planted, slow_and_crash_once)
+{
+    const bool is_first = is_first_try();
+    timing_expect_below(is_first ? 2 : 0, 1);
+    CHECK(!is_first);
+}

@@ -1,0 +1,220 @@
+#!/usr/bin/python3
+"""Runs one suite of tests, and prints one line for it. tests.mk calls this for every suite.
+
+    suite.py FOLDER criterion NAME PROGRAM [ARGUMENT...]
+    suite.py FOLDER pytest NAME [ARGUMENT...]
+    suite.py FOLDER command NAME PROGRAM [ARGUMENT...]    counts as one test
+    suite.py FOLDER total                                 adds up the suites in the folder
+
+FOLDER receives the output and the result of each suite. Each failure is printed with the command
+that replays it, and makes the exit status 1.
+
+No test gets a second try, with one exception. A test whose only failures are marked as durations
+(system/harness/timing.py, unit/lib/timing.h) runs once more, alone, with the same seed.
+"""
+
+import dataclasses
+import json
+import os
+import re
+import shlex
+import subprocess
+import sys
+import time
+from pathlib import Path
+from xml.etree import ElementTree
+
+from system.harness import seeds
+from system.harness.timing import TOO_SLOW
+
+TESTS = Path(os.path.relpath(Path(__file__).parent))
+PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
+PYTEST_VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
+SHOWN_LINES = 120  # of one failure; the log has the rest
+
+# Criterion only warns of a crash outside a test's body, and a child of a test may have a finding
+# that nobody notices.
+ALARM = re.compile(r".*(?:during its setup or teardown|ERROR: \w+Sanitizer|runtime error:).*")
+
+
+@dataclasses.dataclass
+class Failure:
+    test: str
+    text: str
+    replay: list[str]
+    is_duration: bool = False  # and nothing else
+
+
+@dataclasses.dataclass
+class Result:
+    passed: int = 0
+    skipped: dict[str, str] = dataclasses.field(default_factory=dict)  # test: why
+    failures: list[Failure] = dataclasses.field(default_factory=list)
+
+
+def execute(command: list[str], log: Path) -> tuple[int, str]:
+    """Returns the exit status and the output, which the log keeps."""
+    with log.open("wb") as output:
+        run = subprocess.run(
+            command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False
+        )
+    return run.returncode, log.read_text(errors="replace")
+
+
+def run_command(command: list[str], log: Path) -> Result:
+    status, output = execute(command, log)
+    if status == 0:
+        return Result(passed=1)
+    return Result(failures=[Failure(f"exit status {status}", output, command)])
+
+
+def run_criterion(command: list[str], log: Path) -> Result:
+    report = log.with_suffix(".tap")
+    report.write_text("")
+    status, output = execute([*command, f"--tap={report}"], log)
+    tests = re.findall(
+        r"^(not )?ok - (\w+)::(\w+)(.*)\n((?:(?!ok - |not ok - |# Running ).*\n)*)",
+        report.read_text(errors="replace"),
+        re.MULTILINE,
+    )
+    result = Result()
+    for has_failed, suite, name, remark, text in tests:
+        test = f"{suite}/{name}"
+        if has_failed:
+            # A remark other than the test's duration names a crash or a timeout.
+            messages = re.findall(r"^ +Assertion failed: (.*)", text, re.MULTILINE)
+            is_duration = bool(messages and re.fullmatch(r"\s*(\([\d.]+s\))?", remark)) and all(
+                message.startswith(TOO_SLOW) for message in messages
+            )
+            replay = [command[0], "--filter", test]
+            result.failures.append(Failure(test, f"{remark}\n{text}", replay, is_duration))
+        elif "# SKIP" not in remark:
+            result.passed += 1
+        elif "disabled" not in remark:
+            result.skipped[test] = remark.partition("# SKIP")[2].strip()
+    alarms = ALARM.findall(output)
+    if alarms or (not result.failures and (status != 0 or not (result.passed or result.skipped))):
+        result.failures.append(Failure(alarms[0] if alarms else command[0], output, command))
+    return result
+
+
+def run_pytest(command: list[str], log: Path) -> Result:
+    report = log.with_suffix(".xml")
+    report.unlink(missing_ok=True)
+    options = ["junit_family=xunit1", "junit_logging=system-out", "junit_log_passing_tests=false"]
+    status, output = execute(
+        [*command, f"--junitxml={report}", *(f"-o{option}" for option in options)], log
+    )
+    variables = [
+        f"{name}={os.environ[name]}" for name in filter(PYTEST_VARIABLES.match, os.environ)
+    ]
+
+    # A test that fails in its teardown, too, has two elements.
+    tests: dict[str, list[ElementTree.Element]] = {}
+    for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
+        name = re.sub(r"@\w+$", "", case.get("name", ""))  # its group in xdist
+        tests.setdefault(f"{TESTS / case.get('file', '')}::{name}", []).extend(case)
+
+    result = Result()
+    for test, parts in tests.items():
+        problems = [part for part in parts if part.tag in ("failure", "error")]
+        skips = [part.get("message", "") for part in parts if part.tag == "skipped"]
+        if problems:
+            is_duration = all(part.get("message", "").startswith(TOO_SLOW) for part in problems)
+            text = "\n".join(part.text or "" for part in reversed(parts))
+            replay = ["env", *variables, *PYTEST, test]
+            result.failures.append(Failure(test, text, replay, is_duration))
+        elif skips:
+            result.skipped[test] = skips[0]
+        else:
+            result.passed += 1
+    if status not in (0, 1) or (status == 1 and not result.failures):
+        replay = ["env", *variables, *command]
+        result.failures.append(Failure(f"exit status {status}", output, replay))
+    return result
+
+
+RUNNERS = {"command": run_command, "criterion": run_criterion, "pytest": run_pytest}
+
+
+def repeat_durations(kind: str, result: Result, log: Path) -> list[str]:
+    """Replaces each failure that is only a duration by the result of one more try. Returns a note
+    on each test that passed then."""
+    notes = []
+    failures, result.failures = result.failures, []
+    for number, failure in enumerate(failures):
+        if not failure.is_duration:
+            result.failures.append(failure)
+            continue
+        again = RUNNERS[kind](failure.replay, log.with_stem(f"{log.stem}-again-{number}"))
+        if again.passed == 1 and not again.failures:
+            result.passed += 1
+            missed = re.search(f"{TOO_SLOW}.*", failure.text)
+            notes.append(f"repeated: {failure.test} ({missed[0] if missed else TOO_SLOW})")
+        else:
+            result.failures += again.failures or [failure]
+    return notes
+
+
+def describe_skipped(skipped: dict[str, str]) -> list[str]:
+    """One line for each reason, with the files or suites whose tests it concerns."""
+    places: dict[str, list[str]] = {}
+    for test, why in skipped.items():
+        place = Path(test.partition("::")[0]).name if "::" in test else test.partition("/")[0]
+        places.setdefault(why, []).append(place)
+    return [
+        f"skipped: {len(names)} of {', '.join(sorted(set(names)))}: {why}"
+        for why, names in places.items()
+    ]
+
+
+def describe_counts(passed: int, failed: int, skipped: int) -> str:
+    return f"{passed} passed, {failed} failed, {skipped} skipped"
+
+
+def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
+    folder.mkdir(parents=True, exist_ok=True)
+    log, begun = folder / f"{name}.log", time.monotonic()
+    seeds.of_run()
+    result = RUNNERS[kind]([*PYTEST, *arguments] if kind == "pytest" else arguments, log)
+    notes = repeat_durations(kind, result, log) + describe_skipped(result.skipped)
+
+    counts = [result.passed, len(result.failures), len(result.skipped)]
+    log.with_suffix(".json").write_text(json.dumps(counts))
+    lines = []
+    for failure in result.failures:
+        shown = failure.text.strip().splitlines()[-SHOWN_LINES:]
+        lines += [f"---- {name}: {failure.test}", *shown]
+        lines += [f"replay: {shlex.join(failure.replay)}", f"log: {log}", ""]
+    verdict = "FAILED" if result.failures else "ok"
+    seconds = time.monotonic() - begun
+    lines.append(f"{verdict:<7}{name:<22}{seconds:5.0f} s  {describe_counts(*counts)}")
+    print("\n".join(lines + [f"{'':7}{note}" for note in notes]), flush=True)
+    return 1 if result.failures else 0
+
+
+def print_total(folder: Path) -> int:
+    suites = {path.stem: json.loads(path.read_text()) for path in sorted(folder.glob("*.json"))}
+    failed = [name for name, counts in suites.items() if counts[1] > 0]
+    if failed:
+        print(f"failed suites: {', '.join(failed)}")
+    totals = [sum(counts[column] for counts in suites.values()) for column in range(3)]
+    print(f"total: {describe_counts(*totals)}")
+    return 1 if failed or not suites else 0
+
+
+def main(arguments: list[str]) -> int:
+    match arguments:
+        case [folder, "total"]:
+            return print_total(Path(folder))
+        case [folder, kind, name, *rest] if kind in RUNNERS:
+            return run_suite(Path(folder), kind, name, rest)
+    print(__doc__, file=sys.stderr)
+    return 2
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except KeyboardInterrupt:
+        sys.exit(130)

@@ -1,0 +1,17 @@
+/* timing.h - upper bounds of durations, which a busy machine can miss without any fault of ours. */
+#ifndef INSI_TESTS_UNIT_LIB_TIMING_H
+#define INSI_TESTS_UNIT_LIB_TIMING_H
+
+#include <criterion/criterion.h>
+#include <stdint.h>
+
+/* A missed bound fails the test, but does not end it. If nothing else fails, tests/suite.py knows
+ * this by the message, and repeats the test once, alone. Both operands have the same unit. */
+#define timing_expect_below(duration, bound)                                                       \
+    do {                                                                                           \
+        const uint64_t duration_ = (duration), bound_ = (bound);                                   \
+        cr_expect_lt(duration_, bound_, "too slow: %s is %llu, not below %llu", #duration,         \
+                     (unsigned long long)duration_, (unsigned long long)bound_);                   \
+    } while (0)
+
+#endif
