@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """Fills, changes, deletes and expires data on real nodes for as long as told, with snapshots all the
-time, and fails when a node's files take more than docs/operations/install.md promises at any moment.
+time, and fails when a node's files take more than docs/operations/capacity.md promises at any moment.
 
     make soak MINUTES=30
     python3 tests/soak/soak.py [--minutes N] [--nodes 1|3] [--keys N] [--longest BYTES]

@@ -1,5 +1,5 @@
 /* change_json.h - changes as watchers get them: the parts of a frame's JSON
- * (docs/reference/http.md). */
+ * (docs/reference/streams.md). */
 #ifndef INSI_GATEWAY_CHANGE_JSON_H
 #define INSI_GATEWAY_CHANGE_JSON_H
 
