@@ -1,5 +1,5 @@
-"""What a newcomer does: the installed programs, the development node, the commands of the README,
-and the examples of the HTTP reference."""
+"""What a newcomer does: the installed programs, the development node, the commands of the README
+and of the tour, and the examples of the HTTP reference."""
 
 import os
 import re
@@ -222,11 +222,12 @@ def test_the_examples_of_the_http_pages_print_what_they_show(development, namesp
     assert len(examples) > 25 and len(later) == 2
 
 
-# ---- the README
+# ---- the README, and the tour of docs/guide/start.md
 
 SERVER = re.compile(r"^(make run|\./build/insid (--host|--as)\b[^&;|]*)$")
 IS_THIS_TEST = re.compile(r"^make test\b")
-EXPECTED = {  # a command of the README, and what it must print
+EXPECTED = {  # a command of the two pages, and what it must print
+    "python3 first.py": r"^3 apples$",
     "insic --root get greeting": r"^hello, world$",
     "insic --root iterate prefix gre": r"^greeting$",
     "api add shop\n": r"insi_[A-Za-z0-9_-]{43}",
@@ -249,17 +250,17 @@ EXPECTED = {  # a command of the README, and what it must print
 }
 
 
-def blocks_of(path):
-    """The shell blocks of a Markdown file."""
-    with open(path, encoding="utf-8") as file:
-        return re.findall(r"^```sh\n(.*?)^```$", file.read(), re.M | re.S)
+def blocks_of(page, language="sh"):
+    """The blocks of code of a Markdown file."""
+    with open(os.path.join(binaries.SOURCE, page), encoding="utf-8") as file:
+        return re.findall(rf"^```{language}\n(.*?)^```$", file.read(), re.M | re.S)
 
 
 def source_tree(folder):
     """A folder that looks like a fresh clone that has been built."""
     os.mkdir(folder)
     for name in os.listdir(binaries.SOURCE):
-        if not name.startswith((".git", "build", "insi-data")) and name != "cluster.yaml":
+        if not name.startswith((".git", "build", "insi-data")) and name not in ("cluster.yaml", "first.py"):
             os.symlink(os.path.join(binaries.SOURCE, name), os.path.join(folder, name))
     os.symlink(binaries.BUILD, os.path.join(folder, "build"))
     return folder
@@ -330,7 +331,10 @@ def split_servers(block):
 def test_the_readmes_commands_work_as_printed(namespace, make_cluster):
     cluster = make_cluster()
     newcomer = Newcomer(namespace, source_tree(cluster.scratch.file("insi")))
-    blocks = blocks_of(os.path.join(binaries.SOURCE, "README.md"))
+    (program,) = blocks_of("README.md", "python")
+    with open(os.path.join(newcomer.folder, "first.py"), "x", encoding="utf-8") as file:
+        file.write(program)
+    blocks = blocks_of("README.md") + blocks_of("docs/guide/start.md")
     assert len(blocks) >= 5
     missing = dict(EXPECTED)
     try:
@@ -343,4 +347,4 @@ def test_the_readmes_commands_work_as_printed(namespace, make_cluster):
                     missing.pop(command, None)
     finally:
         newcomer.close()
-    assert not missing, f"no longer in the README: {list(missing)}"
+    assert not missing, f"no longer on the pages: {list(missing)}"

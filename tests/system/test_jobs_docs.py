@@ -73,7 +73,8 @@ def check_cleaning(shell, client, folder, new, clean):
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    prepare, new, work, push, clean_new, clean, at = scripts("guide/jobs.md")
+    prepare = scripts("guide/values.md")[0]
+    new, work, push, clean_new, clean, at = scripts("guide/jobs.md")
     token = prepared(cluster, node, tmp_path, prepare)
     client = node.client(token)
     with Shell(tmp_path, node, token) as shell:

@@ -30,7 +30,7 @@ def front(three, tmp_path):
     """The load balancer, with the attributes of a node that clients use, and its log."""
     balancer = copy.copy(three.nodes[0])
     balancer.http_port, balancer.requests = three.ports.take(), tmp_path / "log"
-    text = re.search(r"^```haproxy\n(.*?)^```", PAGE.read_text(), re.M | re.S)[1]
+    text = re.search(r"^```haproxy\n(.*?)^```", PAGE.read_text(), re.MULTILINE | re.DOTALL)[1]
     places = {f"db{n}.internal:8443": f"127.0.0.1:{three.nodes[n].http_port}" for n in range(3)}
     places |= {"bind :8443": f"bind 127.0.0.1:{balancer.http_port}", "/dev/log": "stdout"}
     for shown, real in places.items():
