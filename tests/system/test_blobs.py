@@ -1,4 +1,4 @@
-"""Blobs on one node (docs/guide/blobs.md)."""
+"""Blobs on one node (docs/reference/data.md)."""
 
 import os
 import shutil
