@@ -3,23 +3,14 @@
  * A thread renews the lock. The main thread watches the command, and ends it before anybody else
  * can hold the lock, whatever the network does meanwhile: the lock ends a time to live after insic
  * sent the last renewal that succeeded, or later. Boot time measures this, because it includes the
- * time for which the machine was suspended.
- *
- * insic adopts the orphans among its descendants. So ending the command also ends what it has
- * started, even if the command itself has ended before.
- *
- * These are two processes. The child holds the lock and runs the command. The parent passes on
- * signals and the exit status. If one of them is killed, the other one ends the command and all
- * that it has started, because nobody would renew the lock. */
-#include <errno.h>
+ * time for which the machine was suspended. The lock is released when the command and all that it
+ * has started have ended (child.h). */
 #include <inttypes.h>
 #include <pthread.h>
 #include <semaphore.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -29,6 +20,7 @@
 #include "base/config.h"
 #include "base/error.h"
 #include "base/token.h"
+#include "insic/child.h"
 #include "insic/command.h"
 #include "insic/print.h"
 #include "insic/url.h"
@@ -48,7 +40,6 @@
 
 struct lock {
     struct client *client; /* of the thread, while it runs */
-    pid_t guard;           /* the parent process */
     const char *key;
     char owner[128]; /* names this run */
     uint64_t ttl_ms, fence;
@@ -200,11 +191,6 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
 
 /* ---- the thread that renews it --------------------------------------------------------------- */
 
-static void lock_wake_main(void)
-{
-    CHECK(kill(getpid(), SIGALRM) == 0);
-}
-
 /* Waits for the end of the command. False: it goes on. */
 static bool lock_is_over(struct lock *lock, uint64_t wait_ms)
 {
@@ -235,7 +221,7 @@ static void *lock_run_renewals(void *arg)
         if (error != E_CONFLICT)
             continue;
         atomic_store(&lock->is_lost, true);
-        lock_wake_main();
+        child_wake();
         return NULL;
     }
     if (lock_send(lock, "/lock/release", 0) == E_CONFLICT)
@@ -245,146 +231,40 @@ static void *lock_run_renewals(void *arg)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-_Noreturn static void lock_exec(const struct lock *lock, char *const *words, const sigset_t *mask)
+static struct child_deadline lock_deadline(void *arg)
 {
-    char fence[24];
-    snprintf(fence, sizeof(fence), "%" PRIu64, lock->fence);
-    CHECK(setenv("INSI_LOCK", lock->key, 1) == 0 && setenv("INSI_FENCE", fence, 1) == 0);
-    CHECK(signal(SIGPIPE, SIG_DFL) != SIG_ERR && sigprocmask(SIG_SETMASK, mask, NULL) == 0);
-    execvp(words[0], words);
-    int reason = errno;
-    print_error("Error", "cannot run '%s': %s", words[0], strerror(reason));
-    _exit(reason == ENOENT ? 127 : 126);
-}
-
-/* Kills all children. Their children become ours, so nobody is left in the end. */
-static void lock_kill_children(void)
-{
-    char path[64];
-    snprintf(path, sizeof(path), "/proc/self/task/%d/children", (int)getpid());
-    while (waitpid(-1, NULL, WNOHANG) >= 0) {
-        FILE *children = fopen(path, "re");
-        char child[16];
-        CHECK(children);
-        while (fscanf(children, "%15s", child) == 1)
-            kill((pid_t)strtol(child, NULL, 10), SIGKILL);
-        fclose(children);
-        usleep(1000);
-    }
-}
-
-static void lock_set_timer(timer_t timer, uint64_t at_ms)
-{
-    const struct itimerspec when = {
-        .it_value = {(time_t)(at_ms / 1000), (long)(at_ms % 1000) * 1000000 + 1}};
-    CHECK(timer_settime(timer, TIMER_ABSTIME, &when, NULL) == 0);
-}
-
-/* Also takes note of the end of orphans. */
-static bool lock_has_ended(pid_t command, int *status)
-{
-    pid_t ended;
-    do
-        ended = waitpid(-1, status, WNOHANG);
-    while (ended > 0 && ended != command);
-    return ended == command;
-}
-
-/* Waits for a signal, and passes it on. The terminal sends its signals to all of us by itself. */
-static void lock_pass_signal(const sigset_t *signals, pid_t to)
-{
-    siginfo_t info = {.si_code = 0};
-    int number = sigwaitinfo(signals, &info);
-    bool is_of_terminal = info.si_code == SI_KERNEL && (number == SIGINT || number == SIGQUIT);
-    if (number > 0 && number != SIGCHLD && number != SIGALRM && !is_of_terminal)
-        kill(to, number);
-}
-
-/* Waits for the command. Returns false if it and all that it has started have to be ended, because
- * the lock is lost, or is about to be lost, or because the parent was killed. */
-static bool lock_watch(const struct lock *lock, pid_t command, const sigset_t *signals, int *status)
-{
-    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGALRM};
-    bool is_asked = false;
-    timer_t timer;
-    CHECK(timer_create(CLOCK_BOOTTIME, &event, &timer) == 0);
-    for (;;) {
-        if (lock_has_ended(command, status))
-            return !is_asked && getppid() == lock->guard;
-        uint64_t end_ms = atomic_load(&lock->end_ms), now_ms = clock_boot_ms();
-        uint64_t term_ms = end_ms - LOCK_TERM_BEFORE(lock->ttl_ms);
-        uint64_t kill_ms = end_ms - LOCK_KILL_BEFORE(lock->ttl_ms);
-        if (atomic_load(&lock->is_lost) || now_ms >= kill_ms || getppid() != lock->guard)
-            return false;
-        if (now_ms >= term_ms && !is_asked)
-            is_asked = kill(command, SIGTERM) == 0;
-        lock_set_timer(timer, is_asked ? kill_ms : term_ms);
-        lock_pass_signal(signals, command);
-    }
-}
-
-/* As fork. The child gets this signal when its parent dies. */
-static pid_t lock_fork(int signal_of_death)
-{
-    pid_t parent = getpid(), child = fork();
-    CHECK(child >= 0);
-    if (child == 0) {
-        CHECK(prctl(PR_SET_PDEATHSIG, signal_of_death) == 0);
-        if (getppid() != parent)
-            _exit(1);
-    }
-    return child;
-}
-
-/* The child: holds the lock, and runs the command. */
-static int lock_hold(struct lock *lock, char *const *words, const sigset_t *signals,
-                     const sigset_t *before)
-{
-    pthread_t thread;
-    int status = 0;
-    CHECK(prctl(PR_SET_CHILD_SUBREAPER, 1) == 0);
-    pid_t command = lock_fork(SIGKILL);
-    if (command == 0)
-        lock_exec(lock, words, before);
-    CHECK(pthread_create(&thread, NULL, lock_run_renewals, lock) == 0);
-    bool is_whole = lock_watch(lock, command, signals, &status);
-    if (!is_whole)
-        lock_kill_children();
-    CHECK(sem_post(&lock->over) == 0);
-    CHECK(pthread_join(thread, NULL) == 0);
-    if (getppid() != lock->guard)
-        return E_IO;
-    if (!is_whole || atomic_load(&lock->is_lost)) {
-        print_error("Error", "lock '%s' was lost%s", lock->key,
-                    is_whole ? " before the command ended" : ", so the command was ended");
-        return E_IO;
-    }
-    return WIFSIGNALED(status) ? -(128 + WTERMSIG(status)) : -WEXITSTATUS(status);
+    struct lock *lock = arg;
+    uint64_t end_ms = atomic_load(&lock->end_ms);
+    if (atomic_load(&lock->is_lost))
+        return (struct child_deadline){0, 0};
+    return (struct child_deadline){end_ms - LOCK_TERM_BEFORE(lock->ttl_ms),
+                                   end_ms - LOCK_KILL_BEFORE(lock->ttl_ms)};
 }
 
 static int lock_run(struct lock *lock, char *const *words)
 {
-    sigset_t signals, before;
-    int status = 0;
-    sigemptyset(&signals);
-    for (const int *number =
-             (int[]){SIGCHLD, SIGALRM, SIGTERM, SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, 0};
-         *number; number++)
-        sigaddset(&signals, *number);
-    CHECK(sigprocmask(SIG_BLOCK, &signals, &before) == 0);
-    CHECK(prctl(PR_SET_CHILD_SUBREAPER, 1) == 0);
-    http_disconnect(lock->client->http); /* each process needs its own connection, or none */
-    lock->guard = getpid();
-    pid_t holder = lock_fork(SIGTERM);
-    if (holder == 0)
-        return lock_hold(lock, words, &signals, &before);
-    while (!lock_has_ended(holder, &status))
-        lock_pass_signal(&signals, holder);
-    if (WIFEXITED(status))
-        return -WEXITSTATUS(status);
-    lock_kill_children();
-    print_error("Error", "insic was killed, so the command was ended");
-    return E_IO;
+    struct child child = {
+        .words = words, .input = STDIN_FILENO, .deadline = lock_deadline, .arg = lock};
+    pthread_t thread;
+    char fence[24];
+    snprintf(fence, sizeof(fence), "%" PRIu64, lock->fence);
+    CHECK(setenv("INSI_LOCK", lock->key, 1) == 0 && setenv("INSI_FENCE", fence, 1) == 0);
+    http_disconnect(lock->client->http); /* the command must not inherit a connection */
+    child_split();
+    int failure = child_start(&child);
+    CHECK(pthread_create(&thread, NULL, lock_run_renewals, lock) == 0);
+    if (!failure)
+        child_wait(&child);
+    CHECK(sem_post(&lock->over) == 0);
+    CHECK(pthread_join(thread, NULL) == 0);
+    if (failure || child_guard_is_gone())
+        return failure ? -failure : E_IO;
+    if (child.is_cut || atomic_load(&lock->is_lost)) {
+        print_error("Error", "lock '%s' was lost%s", lock->key,
+                    child.is_cut ? ", so the command was ended" : " before the command ended");
+        return E_IO;
+    }
+    return WIFSIGNALED(child.status) ? -(128 + WTERMSIG(child.status)) : -WEXITSTATUS(child.status);
 }
 
 static int lock_duration(const struct arguments *arguments, const char *flag, uint64_t least_ms,

@@ -1,8 +1,5 @@
 /* command_watch.c - watch: prints the changes of keys, or runs a command for each. */
-#include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -12,6 +9,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "insic/child.h"
 #include "insic/command.h"
 #include "insic/following.h"
 #include "insic/json_text.h"
@@ -21,6 +19,7 @@
 
 #define WATCH_QUERY_BYTES_MAX (1u << 20)
 #define WATCH_VARIABLE_BYTES_MAX (100u << 10) /* the system allows 128 KiB */
+#define WATCH_PATIENCE_MS 2000 /* a short command is not stopped in the middle of its work */
 
 /* After a reset, the server sends the whole state again. insic remembers what it has reported, so
  * it reports only the difference. */
@@ -56,61 +55,28 @@ static void watch_set_variables(const char *kind, const char *key, struct slice 
     CHECK((fits ? setenv("INSI_VALUE", value.data, 1) : unsetenv("INSI_VALUE")) == 0);
 }
 
-/* mask: the signals that are blocked in the command */
-static int watch_spawn(char *const *words, int input, const sigset_t *mask, pid_t *child)
-{
-    posix_spawn_file_actions_t files;
-    posix_spawnattr_t attributes;
-    sigset_t signals;
-    sigemptyset(&signals);
-    sigaddset(&signals, SIGPIPE); /* insic ignores it */
-    CHECK(posix_spawn_file_actions_init(&files) == 0 && posix_spawnattr_init(&attributes) == 0);
-    CHECK(posix_spawn_file_actions_adddup2(&files, input, STDIN_FILENO) == 0);
-    CHECK(posix_spawnattr_setsigdefault(&attributes, &signals) == 0);
-    CHECK(posix_spawnattr_setsigmask(&attributes, mask) == 0);
-    CHECK(posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETSIGMASK) ==
-          0);
-    int reason = posix_spawnp(child, words[0], &files, &attributes, words, environ);
-    posix_spawn_file_actions_destroy(&files);
-    posix_spawnattr_destroy(&attributes);
-    return reason;
-}
-
-/* Returns why the command cannot run, or 0 when it has ended. A signal that ends insic waits until
- * then. Otherwise the command would still run when the next insic starts one. */
-static int watch_execute(char *const *words, int input, int *status)
-{
-    sigset_t ending, before;
-    pid_t child = 0;
-    sigemptyset(&ending);
-    sigaddset(&ending, SIGINT);
-    sigaddset(&ending, SIGTERM);
-    CHECK(sigprocmask(SIG_BLOCK, &ending, &before) == 0);
-    int reason = watch_spawn(words, input, &before, &child);
-    while (reason == 0 && waitpid(child, status, 0) < 0)
-        CHECK(errno == EINTR);
-    CHECK(sigprocmask(SIG_SETMASK, &before, NULL) == 0);
-    return reason;
-}
-
-/* A command that fails does not end insic, but one that cannot run does. */
+/* A command that fails does not end insic, but one that cannot run does. A signal ends insic only
+ * after the command. Otherwise the command would still run when the next insic starts one. */
 static int watch_run(struct watch *watch, const char *kind, const char *key, struct slice value)
 {
-    int input = watch_open_value(value), status = 0;
+    struct child child = {.words = watch->words,
+                          .input = watch_open_value(value),
+                          .patience_ms = WATCH_PATIENCE_MS,
+                          .leaves_rest = true};
     watch_set_variables(kind, key, value);
-    int reason = watch_execute(watch->words, input, &status);
-    close(input);
-    if (reason != 0) {
-        print_error("Error", "cannot run '%s': %s", watch->words[0], strerror(reason));
-        watch->status = reason == ENOENT ? 127 : 126;
+    watch->status = child_start(&child);
+    if (watch->status == 0)
+        child_wait(&child);
+    close(child.input);
+    child_unblock(child.signal);
+    if (watch->status != 0 || child.is_cut)
         return E_IO;
-    }
-    if (WIFSIGNALED(status))
-        print_error("Error", "signal %d ended '%s' for key '%s'", WTERMSIG(status), watch->words[0],
-                    key);
-    else if (WEXITSTATUS(status) != 0)
+    if (WIFSIGNALED(child.status))
+        print_error("Error", "signal %d ended '%s' for key '%s'", WTERMSIG(child.status),
+                    watch->words[0], key);
+    else if (WEXITSTATUS(child.status) != 0)
         print_error("Error", "'%s' failed for key '%s' with status %d", watch->words[0], key,
-                    WEXITSTATUS(status));
+                    WEXITSTATUS(child.status));
     return 0;
 }
 
@@ -286,7 +252,11 @@ int command_watch(struct client *client, struct arguments *arguments)
     watch_encode(&query, arguments);
     watch.following.query = (const char *)query.data;
     watch.known = json_object();
+    if (watch.words)
+        child_split();
     command_end_on_signals();
+    if (watch.words)
+        child_unblock(0);
     error = following_run(&watch.following);
     json_decref(watch.known);
     json_decref(watch.old);

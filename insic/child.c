@@ -1,0 +1,393 @@
+/* child.c - see child.h. */
+#include "insic/child.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <glob.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "insic/print.h"
+
+#define CHILD_TERM_MS 1000 /* after the end of the command */
+#define CHILD_KILL_MS 5000
+#define CHILD_POLL_MS 10 /* only the end of a direct child sends a signal */
+#define CHILD_NEVER UINT64_MAX
+#define CHILD_PATH_BYTES 64
+#define CHILD_WAKE SIGALRM /* of the timer, of child_wake, and of the guard's death */
+
+static struct {
+    pid_t guard;
+    sigset_t awaited; /* the signals for commands, SIGCHLD and CHILD_WAKE */
+    sigset_t mask;    /* with which insic was started */
+    timer_t timer;    /* in boot time, which includes the time for which the machine is suspended */
+    char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
+} child_self;
+
+/* ---- descendants ----------------------------------------------------------------------------- */
+
+/* Reaps all children that have ended, up to this one. Returns whether it was among them. */
+static bool child_reap(pid_t pid, int *status)
+{
+    pid_t ended;
+    do
+        ended = waitpid(-1, status, WNOHANG);
+    while (ended > 0 && ended != pid);
+    return ended == pid;
+}
+
+/* The children of a killed child become ours, so nobody is left in the end. A signal handler may
+ * call this. */
+static void child_kill_all(void)
+{
+    const struct timespec pause = {.tv_nsec = NS_PER_MS};
+    while (waitpid(-1, NULL, WNOHANG) >= 0) {
+        char list[4096]; /* each number ends with a space */
+        int fd = open(child_self.children, O_RDONLY | O_CLOEXEC);
+        CHECK(fd >= 0);
+        ssize_t len = read(fd, list, sizeof(list));
+        close(fd);
+        pid_t pid = 0;
+        for (ssize_t i = 0; i < len; i++) {
+            if (list[i] == ' ' && pid > 0)
+                kill(pid, SIGKILL);
+            pid = list[i] == ' ' ? 0 : 10 * pid + (list[i] - '0');
+        }
+        nanosleep(&pause, NULL);
+    }
+}
+
+static bool child_ignores(pid_t pid, int signal)
+{
+    static const char name[] = "SigIgn:";
+    char path[CHILD_PATH_BYTES], line[128];
+    unsigned long long ignored = 0;
+    snprintf(path, sizeof(path), "/proc/%d/status", (int)pid);
+    FILE *status = fopen(path, "re");
+    if (!status)
+        return false;
+    while (fgets(line, sizeof(line), status))
+        if (strncmp(line, name, strlen(name)) == 0)
+            ignored = strtoull(line + strlen(name), NULL, 16);
+    fclose(status);
+    return ignored >> (signal - 1) & 1;
+}
+
+/* If insic itself runs under nohup, all its descendants ignore SIGHUP. */
+static bool child_is_daemon(pid_t pid)
+{
+    return getsid(pid) != getsid(0) ||
+           (child_ignores(pid, SIGHUP) && !child_ignores(getpid(), SIGHUP));
+}
+
+static bool child_is_in_our_group(pid_t pid)
+{
+    return getpgid(pid) == getpgrp();
+}
+
+struct child_list {
+    pid_t *pids;
+    size_t count;
+};
+
+/* Each thread of the parent has its own children. */
+static void child_list_add(struct child_list *list, pid_t parent, bool with_daemons)
+{
+    char pattern[CHILD_PATH_BYTES], word[16];
+    glob_t threads;
+    snprintf(pattern, sizeof(pattern), "/proc/%d/task/*/children", (int)parent);
+    if (glob(pattern, GLOB_NOSORT, NULL, &threads) != 0)
+        return;
+    for (size_t i = 0; i < threads.gl_pathc; i++) {
+        FILE *children = fopen(threads.gl_pathv[i], "re");
+        if (!children)
+            continue;
+        while (fscanf(children, "%15s", word) == 1) {
+            pid_t pid = (pid_t)strtol(word, NULL, 10);
+            if (pid <= 0 || (!with_daemons && child_is_daemon(pid)))
+                continue;
+            list->pids = reallocarray(list->pids, list->count + 1, sizeof(pid));
+            CHECK(list->pids);
+            list->pids[list->count++] = pid;
+        }
+        fclose(children);
+    }
+    globfree(&threads);
+}
+
+/* Sends a signal to all descendants, or none if it is 0. Returns whether there are any. The list is
+ * made first, because a process that ends hands its children over. of_terminal: the process group of
+ * insic has the signal already. */
+static bool child_signal_all(int signal, bool with_daemons, bool of_terminal)
+{
+    struct child_list list = {0};
+    child_list_add(&list, getpid(), with_daemons);
+    for (size_t i = 0; signal != 0 && i < list.count; i++)
+        child_list_add(&list, list.pids[i], with_daemons);
+    for (size_t i = 0; signal != 0 && i < list.count; i++)
+        if (!of_terminal || !child_is_in_our_group(list.pids[i]))
+            kill(list.pids[i], signal);
+    free(list.pids);
+    return list.count > 0;
+}
+
+/* ---- signals --------------------------------------------------------------------------------- */
+
+/* A keeper that Ctrl-Z stops would not end the processes that keep running. */
+static void child_block(void)
+{
+    sigset_t blocked = child_self.awaited;
+    sigaddset(&blocked, SIGTSTP);
+    sigaddset(&blocked, SIGTTIN);
+    sigaddset(&blocked, SIGTTOU);
+    CHECK(pthread_sigmask(SIG_BLOCK, &blocked, NULL) == 0);
+}
+
+void child_unblock(int signal)
+{
+    sigset_t mask = child_self.mask;
+    sigaddset(&mask, SIGCHLD); /* so that no thread of libcurl takes it */
+    if (signal != 0)
+        CHECK(raise(signal) == 0);
+    CHECK(pthread_sigmask(SIG_SETMASK, &mask, NULL) == 0);
+}
+
+void child_wake(void)
+{
+    CHECK(kill(getpid(), CHILD_WAKE) == 0);
+}
+
+/* Waits until this time, or until something happens. Returns a signal for the command, or 0. */
+static int child_await(uint64_t until_ms, bool *of_terminal)
+{
+    struct itimerspec when = {0};
+    siginfo_t info = {.si_code = 0};
+    if (until_ms != CHILD_NEVER)
+        when.it_value =
+            (struct timespec){(time_t)(until_ms / 1000), (long)(until_ms % 1000 * NS_PER_MS) + 1};
+    CHECK(timer_settime(child_self.timer, TIMER_ABSTIME, &when, NULL) == 0);
+    int signal = sigwaitinfo(&child_self.awaited, &info);
+    *of_terminal = info.si_code == SI_KERNEL && (signal == SIGINT || signal == SIGQUIT);
+    return signal < 0 || signal == SIGCHLD || signal == CHILD_WAKE ? 0 : signal;
+}
+
+/* ---- a command ------------------------------------------------------------------------------- */
+
+/* As fork. The child gets this signal when its parent dies. */
+static pid_t child_fork(int signal_of_death)
+{
+    pid_t parent = getpid(), pid = fork();
+    if (pid == 0) {
+        CHECK(prctl(PR_SET_PDEATHSIG, signal_of_death) == 0);
+        if (getppid() != parent)
+            _exit(1);
+    }
+    return pid;
+}
+
+/* If the command cannot run, errno goes to the pipe. */
+_Noreturn static void child_exec(const struct child *child, int pipe)
+{
+    CHECK(dup2(child->input, STDIN_FILENO) == STDIN_FILENO);
+    CHECK(signal(SIGPIPE, SIG_DFL) != SIG_ERR);
+    CHECK(sigprocmask(SIG_SETMASK, &child_self.mask, NULL) == 0);
+    execvp(child->words[0], child->words);
+    int reason = errno;
+    CHECK(write(pipe, &reason, sizeof(reason)) == sizeof(reason));
+    _exit(1);
+}
+
+int child_start(struct child *child)
+{
+    int ends[2], reason = 0;
+    child_block();
+    CHECK(pipe2(ends, O_CLOEXEC) == 0);
+    child->pid = child_fork(SIGKILL);
+    if (child->pid == 0)
+        child_exec(child, ends[1]);
+    if (child->pid < 0)
+        reason = errno;
+    close(ends[1]);
+    if (read(ends[0], &reason, sizeof(reason)) > 0)
+        CHECK(waitpid(child->pid, NULL, 0) == child->pid);
+    close(ends[0]);
+    if (reason == 0)
+        return 0;
+    print_error("Error", "cannot run '%s': %s", child->words[0], strerror(reason));
+    return reason == ENOENT ? 127 : 126;
+}
+
+/* Acts on the deadline. Returns the time of its next step, or 0 if all processes were killed. */
+static uint64_t child_keep_deadline(struct child *child)
+{
+    struct child_deadline deadline = {CHILD_NEVER, CHILD_NEVER};
+    uint64_t now_ms = clock_boot_ms();
+    if (child->deadline)
+        deadline = child->deadline(child->arg);
+    if (now_ms >= deadline.kill_ms || child_guard_is_gone()) {
+        child->is_cut = true;
+        child_kill_all();
+        return 0;
+    }
+    if (now_ms >= deadline.term_ms && !child->is_cut) {
+        child->is_cut = true;
+        child_signal_all(SIGTERM, true, false);
+    }
+    return child->is_cut ? deadline.kill_ms : deadline.term_ms;
+}
+
+static void child_pass(struct child *child, int signal, bool of_terminal)
+{
+    if (signal == SIGINT || of_terminal)
+        child_signal_all(signal, true, of_terminal);
+    else
+        kill(child->pid, signal);
+    child->is_signalled = child->signal != 0;
+}
+
+/* Returns false if all processes were killed. */
+static bool child_wait_for_command(struct child *child)
+{
+    uint64_t pass_ms = CHILD_NEVER; /* when the patience is over */
+    while (!child_reap(child->pid, &child->status)) {
+        bool of_terminal;
+        uint64_t next_ms = child_keep_deadline(child);
+        if (next_ms == 0)
+            return false;
+        int signal = child_await(next_ms < pass_ms ? next_ms : pass_ms, &of_terminal);
+        bool is_first = signal != 0 && child->signal == 0;
+        if (signal != 0 && !child_ignores(getpid(), signal))
+            child->signal = signal;
+        if (is_first && child->signal != 0 && child->patience_ms > 0 && !of_terminal) {
+            pass_ms = clock_boot_ms() + child->patience_ms;
+        } else if (signal != 0 && (pass_ms == CHILD_NEVER || of_terminal)) {
+            child_pass(child, signal, of_terminal);
+        } else if (clock_boot_ms() >= pass_ms) {
+            child_pass(child, child->signal, false);
+            pass_ms = CHILD_NEVER;
+        }
+    }
+    return true;
+}
+
+/* Sends this signal to the rest, unless it is 0, and waits until the rest has ended. */
+static void child_end_rest(struct child *child, int signal, bool with_daemons)
+{
+    uint64_t begin_ms = clock_boot_ms();
+    bool is_asked = false, of_terminal = false;
+    for (;;) {
+        (void)child_reap(0, NULL);
+        uint64_t now_ms = clock_boot_ms();
+        if (now_ms >= begin_ms + (is_asked ? CHILD_KILL_MS : CHILD_TERM_MS)) {
+            signal = is_asked ? SIGKILL : SIGTERM;
+            of_terminal = false;
+        }
+        if (!child_signal_all(signal, with_daemons, of_terminal))
+            return;
+        if (signal == SIGTERM && !is_asked && !with_daemons && child->words)
+            print_note("Note: ending what '%s' left running; start a daemon with setsid or nohup",
+                       child->words[0]);
+        is_asked |= signal == SIGTERM;
+        if (child_keep_deadline(child) == 0)
+            return;
+        signal = child_await(now_ms + CHILD_POLL_MS, &of_terminal);
+    }
+}
+
+void child_wait(struct child *child)
+{
+    if (!child_wait_for_command(child))
+        return;
+    if (child_guard_is_gone()) {
+        (void)child_keep_deadline(child);
+        return;
+    }
+    /* After SIGINT and after the deadline, the rest has had its signal. */
+    if (child->is_signalled || child->is_cut)
+        child_end_rest(child, child->is_cut || child->signal == SIGINT ? 0 : child->signal, true);
+    else if (!child->leaves_rest)
+        child_end_rest(child, 0, WIFSIGNALED(child->status));
+}
+
+/* ---- the two processes ----------------------------------------------------------------------- */
+
+bool child_guard_is_gone(void)
+{
+    return getpid() != child_self.guard && getppid() != child_self.guard;
+}
+
+/* Runs only between two commands. */
+static void child_on_wake(int signal)
+{
+    (void)signal;
+    if (!child_guard_is_gone())
+        return;
+    child_kill_all();
+    _exit(1);
+}
+
+/* A forked process inherits none of this. */
+static void child_adopt_orphans(void)
+{
+    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = CHILD_WAKE};
+    CHECK(prctl(PR_SET_CHILD_SUBREAPER, 1) == 0);
+    CHECK(timer_create(CLOCK_BOOTTIME, &event, &child_self.timer) == 0);
+    snprintf(child_self.children, sizeof(child_self.children), "/proc/self/task/%d/children",
+             (int)getpid());
+}
+
+_Noreturn static void child_guard(pid_t keeper)
+{
+    sigset_t received;
+    int status = 0;
+    sigemptyset(&received);
+    while (!child_reap(keeper, &status)) {
+        bool of_terminal;
+        int signal = child_await(CHILD_NEVER, &of_terminal);
+        if (signal != 0)
+            sigaddset(&received, signal);
+        if (signal != 0 && !of_terminal)
+            kill(keeper, signal);
+    }
+    int signal = WIFSIGNALED(status)                   ? WTERMSIG(status)
+                 : WEXITSTATUS(status) == 128 + SIGINT ? SIGINT
+                                                       : 0;
+    bool is_ours = signal != 0 && sigismember(&received, signal);
+    if (WIFSIGNALED(status) && !is_ours) {
+        child_kill_all();
+        print_error("Error", "insic was killed, so the command was ended");
+        exit(1);
+    }
+    child_end_rest(&(struct child){0}, SIGTERM, false);
+    if (is_ours)
+        child_unblock(signal); /* returns only if insic ignores the signal */
+    exit(WIFSIGNALED(status) ? 128 + signal : WEXITSTATUS(status));
+}
+
+void child_split(void)
+{
+    static const int signals[] = {SIGHUP,  SIGINT,  SIGQUIT, SIGTERM,
+                                  SIGUSR1, SIGUSR2, SIGCHLD, CHILD_WAKE};
+    sigemptyset(&child_self.awaited);
+    for (size_t i = 0; i < sizeof(signals) / sizeof(signals[0]); i++)
+        sigaddset(&child_self.awaited, signals[i]);
+    CHECK(sigprocmask(SIG_BLOCK, &child_self.awaited, &child_self.mask) == 0);
+    CHECK(signal(SIGCHLD, SIG_DFL) != SIG_ERR); /* if it is ignored, no exit status is kept */
+    CHECK(signal(CHILD_WAKE, child_on_wake) != SIG_ERR);
+    child_self.guard = getpid();
+    child_adopt_orphans();
+    fflush(stdout);
+    pid_t keeper = child_fork(CHILD_WAKE);
+    CHECK(keeper >= 0);
+    if (keeper > 0)
+        child_guard(keeper);
+    child_adopt_orphans();
+    child_block();
+}
