@@ -1,4 +1,4 @@
-"""The limits of a scope, and what its data count as (docs/guide/tenants.md)."""
+"""The limits of a scope, and what its data count as (docs/reference/admin.md)."""
 
 from contextlib import closing
 
