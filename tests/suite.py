@@ -90,7 +90,7 @@ def run_criterion(command: list[str], log: Path) -> Result:
             result.failures.append(Failure(test, f"{remark}\n{text}", replay, is_duration))
         elif "# SKIP" not in remark:
             result.passed += 1
-        elif "disabled" not in remark:
+        elif "test was skipped" not in remark:  # by --filter
             result.skipped[test] = remark.partition("# SKIP")[2].strip()
     alarms = ALARM.findall(output)
     if alarms or (not result.failures and (status != 0 or not (result.passed or result.skipped))):
