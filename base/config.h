@@ -90,7 +90,7 @@ struct config {
     } cors;
     struct {
         uint64_t max_body_bytes, max_value_bytes, request_timeout_ms, max_idempotency_keys;
-        uint64_t max_blob_bytes;
+        uint64_t max_blob_bytes, idle_timeout_ms;
     } limits;
     struct {
         struct config_rate values, cache, atomics, queues, events, system;

@@ -71,6 +71,8 @@ const struct setting config_settings[] = {
      NULL},
     {"limits.requestTimeout", SETTING_DURATION, AT(limits.request_timeout_ms), false, 10, 600000,
      "5s", NULL},
+    {"limits.idleTimeout", SETTING_DURATION, AT(limits.idle_timeout_ms), false, 1000, MS_DAY, "75s",
+     NULL},
     {"limits.maxIdempotencyKeys", SETTING_NUMBER, AT(limits.max_idempotency_keys), false, 1,
      4000000, "1000000", NULL},
     RATE("values", values),

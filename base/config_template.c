@@ -29,6 +29,7 @@ static const char config_template_settings[] =
     "  maxValue: 1MiB            # largest value\n"
     "  maxBlob: 1GiB             # largest blob\n"
     "  requestTimeout: 5s        # answer 503 after waiting this long for a leader and a quorum\n"
+    "  idleTimeout: 75s          # close a connection after this long without a request\n"
     "  maxIdempotencyKeys: 1000000 # remembered for ten minutes each; above it 429\n"
     "\n"
     "cache:\n"

@@ -1,11 +1,14 @@
 """HTTP itself: connections, pipelines, clients that are slow, silent, gone, or many."""
 
 import resource
+import signal
 import threading
 import time
 
 import pytest
 
+from harness import http2
+from harness.certificates import Authority
 from harness.client import Client, expect
 from harness.processes import open_files
 from harness.raw import Closed, Raw, request
@@ -179,11 +182,15 @@ def test_a_silent_client_is_given_up(shared, api):
 
 
 @pytest.mark.slow
-def test_an_upload_may_take_longer_than_an_idle_connection_lasts(shared, token):
-    """Both begin with an answer. One then sends 80 KiB a second for 80 seconds."""
-    value = b"\\u0041" * (1 << 20)
+@pytest.mark.parametrize("seconds", [10, pytest.param(75, marks=pytest.mark.long)])
+def test_an_upload_may_take_longer_than_an_idle_connection_lasts(make_cluster, seconds):
+    """Both begin with an answer. One then sends 80 KiB a second for longer than the limit."""
+    limits = {} if seconds == 75 else {"idleTimeout": f"{seconds}s"}
+    cluster = make_cluster(limits=limits).start()
+    port, token = cluster.nodes[0].http_port, cluster.create_key("slow")
+    value = b"\\u0041" * ((seconds + 1) * (80 << 10) // 6 + 1000)
     whole = request("POST", "/set", token, b'{"key":"slow","value":"' + value + b'"}')
-    with Raw(shared.http_port) as idle, Raw(shared.http_port) as busy:
+    with Raw(port) as idle, Raw(port) as busy:
         for raw in (idle, busy):
             raw.send(request("GET", "/ping", token))
             expect(raw.answer(), 200)
@@ -192,7 +199,20 @@ def test_an_upload_may_take_longer_than_an_idle_connection_lasts(shared, token):
             time.sleep(max(0, started + at / (80 << 10) - time.monotonic()))
             busy.send(whole[at : at + (16 << 10)])
         expect(busy.answer(), 200)
-        assert time.monotonic() - started > 75 and idle.is_closed_within(5)
+        assert time.monotonic() - started > seconds and idle.is_closed_within(5)
+
+
+def test_a_reload_changes_how_long_connections_may_be_idle(make_cluster, tmp_path):
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign()).start()
+    node = cluster.nodes[0]
+    cluster.rewrite(limits={"idleTimeout": "1s"})
+    node.process.send_signal(signal.SIGHUP)
+    node.log.wait_for("config_reloaded", process="gateway0")
+    begun = time.monotonic()
+    with http2.connect(node) as idle:
+        while idle.recv(4096):  # times out after 10 s
+            pass
+    assert time.monotonic() - begun > 0.9
 
 
 @pytest.mark.slow

@@ -361,7 +361,7 @@ static void http_configure(struct http *http)
     config->server_name = h2o_iovec_init(H2O_STRLIT("insi"));
     config->http1.req_timeout = HTTP_NEVER_MS; /* it would count uploads: see http_sweep.c */
     config->http1.upgrade_to_http2 = 0;
-    config->http2.idle_timeout = HTTP_IDLE_MS;
+    config->http2.idle_timeout = http->process->config.limits.idle_timeout_ms;
     http_set_limits(http);
     /* Bodies stay in memory: h2o would move large ones to a file in /tmp. */
     h2o_socket_buffer_mmap_settings.threshold = SIZE_MAX;
@@ -444,6 +444,7 @@ void http_reload(struct http *http)
     struct http_listener *listener = &http->public;
     SSL_CTX *fresh = NULL, *old = listener->accept.ssl_ctx;
     http_set_limits(http);
+    http->context.http2.idle_timeout.timeout = http->process->config.limits.idle_timeout_ms;
     http_count_descriptors(http);
     if (!http->process->config.tls.enabled || old == NULL)
         return; /* whether there is TLS is settled at the start */

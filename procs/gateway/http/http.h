@@ -7,10 +7,10 @@
  * Bounds. Connections: as many as there are descriptors, less HTTP_RESERVED_FDS for everything
  * else; then nothing is accepted and clients wait in the backlog. The limit of descriptors is
  * raised to what sessions.maxConnections needs, as far as the system allows. An idle connection is
- * closed after HTTP_IDLE_MS. A request has HTTP_REQUEST_MS to arrive, and a second more for each
- * HTTP_BODY_BYTES_PER_S that it has brought; an answer has HTTP_ANSWER_MS to be taken, and a second
- * more for each HTTP_ANSWER_BYTES_PER_S of it. A connection that pipelines gets HTTP_PIPELINE_TURN
- * answers in a row, or HTTP_PIPELINE_NS, then the others have their turn.
+ * closed after limits.idleTimeout. A request has HTTP_REQUEST_MS to arrive, and a second more for
+ * each HTTP_BODY_BYTES_PER_S that it has brought; an answer has HTTP_ANSWER_MS to be taken, and a
+ * second more for each HTTP_ANSWER_BYTES_PER_S of it. A connection that pipelines gets
+ * HTTP_PIPELINE_TURN answers in a row, or HTTP_PIPELINE_NS, then the others have their turn.
  */
 #ifndef INSI_GATEWAY_HTTP_H
 #define INSI_GATEWAY_HTTP_H
@@ -26,7 +26,6 @@
 #include "procs/gateway/http/timers.h"
 #include "procs/process/process.h"
 
-#define HTTP_IDLE_MS 75000
 #define HTTP_NEVER_MS (365ull * 24 * 3600 * 1000)
 #define HTTP_REQUEST_MS 10000
 #define HTTP_BODY_BYTES_PER_S (64u << 10)

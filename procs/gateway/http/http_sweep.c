@@ -57,7 +57,8 @@ static bool http_is_idle_too_long(struct http *http, const h2o_req_t *request)
     if (socket->bytes_written == 0)
         return http_age_ms(http, request->conn->connected_at) > HTTP_REQUEST_MS;
     if (connection->idle_written == socket->bytes_written)
-        return now_ns - connection->idle_since_ns > HTTP_IDLE_MS * NS_PER_MS;
+        return now_ns - connection->idle_since_ns >
+               http->process->config.limits.idle_timeout_ms * NS_PER_MS;
     connection->idle_written = socket->bytes_written;
     connection->idle_since_ns = now_ns;
     return false;
