@@ -173,8 +173,110 @@ system-long:  MARKS := long
 system system-quick system-more system-long: all $(PRELOADS)
 	$(Q)$(SUITE) pytest $@$(if $(SAN),-san) $(call PARALLEL,$(if $(filter %-quick,$@),3,6)) \
 	    -m '$(MARKS)' tests/check tests/system $(PYTEST_ARGS)
-system-san: san-programs
-	+$(Q)$(submake) -j1 SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 -k \
+system-san:
+	+$(Q)$(submake) SAN=1 BUILD=$(SAN_BUILD) system
+
+wakeups: all
+	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/bench/wakeups.py --check
+
+## make test-upgrade  clusters of earlier releases, upgraded node by node under load; with MINUTES=10
+##                    also in any order, with faults (SEED= to choose them again)
+# One release for each level, from 0 on. They are built once, from this repository's history.
+RELEASES := $(shell awk '/^[0-9]/ { print $$3 }' RELEASES)
+RELEASE_BUILDS := $(RELEASES:%=$(BUILD)/releases/%)
+$(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
+	$(Q)git cat-file -e $(*F)^{commit} 2>/dev/null || { \
+	    echo "make test-upgrade builds commit $(*F) from the history, which is not here:"; \
+	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
+	$(call say,BUILD,$(*F))
+	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
+	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS=-g0 PREFIX= \
+	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
+	$(Q)rm -rf $*/source
+releases: $(RELEASE_BUILDS:%=%/bin/insid)
+test-upgrade: all releases
+	$(Q)INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" \
+	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
+	    $(SUITE) pytest upgrade $(call PARALLEL,4) tests/system/upgrade $(PYTEST_ARGS)
+
+## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
+MINUTES ?= 10
+nemesis: all
+	$(Q)INSI_TEST_NEMESIS_SECONDS=$$(($(MINUTES) * 20)) $(SUITE) pytest $@ -s -o timeout=0 \
+	    tests/system/cluster/test_nemesis.py tests/system/cluster/test_mirrors.py
+
+## make soak          fills, deletes, expires and snapshots, and watches the room it takes (MINUTES=30,
+##                    SOAK_ARGS='--nodes 3'; SOAK_ARGS=--help lists all)
+soak: MINUTES = 30
+soak: all
+	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) $(SOAK_ARGS)
+
+## make check         formats, linters, documents, and unit tests and fuzzing under sanitizers
+LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check
+SAN_BUILD := $(BUILD)$(if $(SAN),,-san)
+check: deps-check
+	+$(Q)status=0; for linter in $(LINTERS); do \
+	    $(SUITE) command $$linter $(submake) -j $$(nproc) $$linter || status=1; done; \
+	    $(submake) san && exit $$status
+
+# All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
+check-ahead: releases tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
+
+## make format        rewrite every C file in the project's style
+format:
+	$(Q)clang-format -i $(C_FILES)
+format-check:
+	$(Q)clang-format --dry-run -Werror $(C_FILES)
+	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}' $(C_FILES) # comments, which it does not break
+tidy: $(patsubst %.c,$(BUILD)/tidy/%.ok,$(filter %.c,$(C_FILES)))
+# The analyzer needs most of the time. It looks for paths that fail, and tests take theirs.
+$(BUILD)/tidy/tests/%.ok: TIDY_CHECKS := --checks=-clang-analyzer-*
+$(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags
+	@mkdir -p $(@D)
+	$(call say,TIDY,$<)
+	$(Q)clang-tidy --quiet $(TIDY_CHECKS) $< -- $(CPPFLAGS_ALL) -Wno-unknown-warning-option 2>$@.err || \
+	    { cat $@.err; exit 1; }
+	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $(@:.ok=.d) $<
+	@touch $@
+# cppcheck ignores the system's headers, but has to know the loops of this one.
+QUEUE_H := /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
+cppcheck: $(BUILD)/cppcheck.ok
+$(BUILD)/cppcheck.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES)
+	$(Q)cppcheck --quiet -j $(shell nproc) --std=c11 --enable=warning,performance,portability --inline-suppr \
+	    --include=$(QUEUE_H) \
+	    --suppress=missingIncludeSystem --error-exitcode=1 -I. \
+	    $(filter %.c,$^)
+	@mkdir -p $(@D) && touch $@
+
+# Python files and shell scripts are linted if they are newer than release 0.3.0.
+NEW_FILES = git diff --name-only --no-renames --diff-filter=A $(word 3,$(RELEASES))
+RUFF := $(BUILD)/ruff/bin/ruff
+$(RUFF): # Debian 12 has no package
+	$(Q)/usr/bin/python3 -m venv $(BUILD)/ruff && $(BUILD)/ruff/bin/pip install -q ruff==0.17.8
+ruff: $(RUFF)
+	$(Q)files=$$($(NEW_FILES) -- '*.py') && $(RUFF) check --no-cache $$files && \
+	    $(RUFF) format --no-cache --diff $$files
+shellcheck:
+	$(Q)files=$$($(NEW_FILES)) && \
+	    shellcheck .ci/run $$(awk 'FNR == 1 && (/^#!.*sh$$/ || FILENAME ~ /\.(ba)?sh$$/) \
+	    { print FILENAME } { nextfile }' $$files)
+
+## make console-check the console's scripts: types, unused and unreachable code, long lines
+.PHONY: console-check pictures
+console-check:
+	$(Q)tsc --project procs/gateway/console
+	$(Q)! LC_ALL=C.UTF-8 grep -nE '.{101}|\s$$' $(CONSOLE_FILES)
+## make pictures      take the pictures of docs/guide/console.md again (a minute; needs chromium)
+pictures: all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) PYTHONPATH=tests:tests/system \
+	    /usr/bin/python3 tests/docs/pictures.py docs/pictures
+## make docs-check    what the documents name is there: links, headings, log events, source files;
+##                    and folders include each other in the order of architecture.md
+docs-check:
+	$(Q)/usr/bin/python3 tests/docs/check.py
+## make san           unit tests under AddressSanitizer and UBSan, in build-san
+san: san-programs
+	+$(Q)$(submake) -j1 -k SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 \
 	    failures-are-found unit fuzz-short
 san-programs:
 	+$(Q)$(submake) SAN=1 BUILD=$(SAN_BUILD) units fuzzers $(SAN_BUILD)/tests/planted
