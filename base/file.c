@@ -64,6 +64,25 @@ int file_read(struct buf *out, const char *path)
     return error;
 }
 
+bool file_leads_to(const char *path, int fd)
+{
+    struct stat named, opened;
+    return strcmp(path, "-") == 0 ||
+           (stat(path, &named) == 0 && fstat(fd, &opened) == 0 && named.st_dev == opened.st_dev &&
+            named.st_ino == opened.st_ino);
+}
+
+/* Linux refuses to open /dev/stdin if it is a socket, or the pipe of another user. */
+int file_open_input(const char *path)
+{
+    int fd = strcmp(path, "-") == 0 ? -1 : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int saved = errno;
+    if (fd < 0 && file_leads_to(path, STDIN_FILENO))
+        return fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0);
+    errno = saved;
+    return fd;
+}
+
 int file_write(int fd, struct slice bytes)
 {
     const uint8_t *at = bytes.data;

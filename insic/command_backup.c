@@ -1,15 +1,15 @@
 /* command_backup.c - saves the state of the cluster in a file, and checks such a file. */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "base/backup.h"
 #include "base/error.h"
+#include "base/file.h"
 #include "insic/command.h"
 #include "insic/download.h"
+#include "insic/output.h"
 #include "insic/print.h"
 
 /* The server responds when it has made a snapshot. That takes minutes if there is much data. */
@@ -48,14 +48,13 @@ static void backup_on_progress(void *arg, const struct backup_check *check)
 static int backup_verify(const char *file)
 {
     struct backup_check check;
-    int fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
+    int fd = file_open_input(file);
     if (fd < 0)
         return print_file_error("read", file);
     int error = backup_check_file(&check, fd, backup_on_progress, NULL);
     int cause = errno;
     print_progress_end();
-    if (fd != STDIN_FILENO)
-        close(fd);
+    close(fd);
     errno = cause;
     if (error == E_IO)
         return print_file_error("read", file);
@@ -87,6 +86,6 @@ int command_backup(struct client *client, struct arguments *arguments)
     int error = download_save(client, &wish, &bytes);
     hash_sum_end(&check.sum, NULL); /* if the check has not come to its end */
     if (!error)
-        backup_print(strcmp(file, "-") == 0 ? stderr : stdout, file, &check);
+        backup_print(output_is_stdout(file) ? stderr : stdout, file, &check);
     return error;
 }

@@ -1,6 +1,5 @@
 /* command_blob.c - stores files as blobs, fetches them, and lists them. */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -8,8 +7,10 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/file.h"
 #include "insic/command.h"
 #include "insic/download.h"
+#include "insic/output.h"
 #include "insic/print.h"
 #include "insic/url.h"
 
@@ -75,10 +76,8 @@ int command_blob_put(struct client *client, struct arguments *arguments)
         print_error("Error", "--type must be up to %d printable characters", LIMIT_BLOB_TYPE_BYTES);
         return E_USAGE;
     }
-    struct http_upload upload = {.fd = is_stdin ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC),
-                                 .name = is_stdin ? "stdin" : file,
-                                 .type = type,
-                                 .length = -1};
+    struct http_upload upload = {
+        .fd = file_open_input(file), .name = is_stdin ? "stdin" : file, .type = type, .length = -1};
     if (upload.fd < 0)
         return print_file_error("read", file);
     buf_init(&upload.ahead, BLOB_AHEAD_BYTES);
@@ -86,8 +85,7 @@ int command_blob_put(struct client *client, struct arguments *arguments)
     error = error ? error : blob_read_ahead(&upload);
     error = error ? error : blob_send(client, arguments->list[0], &upload);
     buf_fini(&upload.ahead);
-    if (!is_stdin)
-        close(upload.fd);
+    close(upload.fd);
     return error;
 }
 
@@ -104,7 +102,7 @@ int command_blob_get(struct client *client, struct arguments *arguments)
                                        .silence_ms = client->options->timeout_ms};
     int error = download_save(client, &wish, &bytes);
     buf_fini(&text);
-    if (error || strcmp(wish.file, "-") == 0)
+    if (error || output_is_stdout(wish.file))
         return error;
     if (client->options->json)
         printf("{\"bytes\":%" PRIu64 "}\n", bytes);

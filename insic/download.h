@@ -1,8 +1,5 @@
-/* download.h - saves a large response in a file, which gets its name only when it is complete.
- *
- * Until then the file is <name>.part, and a file that has the name stays as it is. stdout, pipes
- * and devices get the bytes as they arrive. A terminal on stderr shows the progress.
- */
+/* download.h - saves a large response in a file (output.h). A terminal on stderr shows the
+ * progress. */
 #ifndef INSI_INSIC_DOWNLOAD_H
 #define INSI_INSIC_DOWNLOAD_H
 

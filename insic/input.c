@@ -16,12 +16,15 @@
 int input_read(struct buf *out, const char *path)
 {
     bool from_stdin = strcmp(path, "-") == 0;
-    int error = from_stdin ? file_read_from(out, STDIN_FILENO) : file_read(out, path);
+    int fd = file_open_input(path);
+    int error = fd < 0 ? E_IO : file_read_from(out, fd);
     if (error == E_TOO_LARGE)
         print_error("Error", "%s is larger than %zu MiB", from_stdin ? "stdin" : path,
                     out->max >> 20);
     else if (error)
         print_error("Error", "cannot read %s: %s", from_stdin ? "stdin" : path, strerror(errno));
+    if (fd >= 0)
+        close(fd);
     return error;
 }
 
@@ -42,6 +45,8 @@ int input_refuse_json(const char *name, const json_error_t *problem)
 {
     print_error("Error", "%s:%d:%d: not valid JSON: %s", name, problem->line, problem->column,
                 problem->text);
+    if (json_error_code(problem) == json_error_end_of_input_expected)
+        print_note("It must be one JSON value; 'jq -s .' makes an array of several.");
     return E_INVALID;
 }
 

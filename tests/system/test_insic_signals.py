@@ -1,12 +1,10 @@
 """What `insic lock` and `insic watch` start gets their signals, and ends before they give up."""
 
 import contextlib
-import fcntl
 import os
 import pty
 import signal
 import subprocess
-import termios
 
 import pytest
 
@@ -77,20 +75,13 @@ class Scene:
     def terminal(self, *words):
         """The process that owns a terminal, and the keyboard."""
         keyboard, device = pty.openpty()
-
-        def own():
-            default_signals()
-            fcntl.ioctl(0, termios.TIOCSCTTY, 0)
-
         process = subprocess.Popen(
-            words,
+            ["setsid", "--ctty", "env", "--default-signal", *words],
             cwd=self.folder,
             env={"PATH": os.environ["PATH"]} | self.insic.environment,
             stdin=device,
             stdout=device,
             stderr=device,
-            start_new_session=True,
-            preexec_fn=own,
         )
         try:
             yield process, keyboard

@@ -1,0 +1,35 @@
+/* output.h - writes to a file that the user has named.
+ *
+ * Names mean what they mean to cp. Links are followed. A file that exists must be writable, and
+ * keeps its owner, mode and other names. stdout, pipes and devices get the bytes as they arrive.
+ *
+ * Unlike with cp, a regular file changes only when its new content is complete. The content goes to
+ * <name>.part, which then replaces the file, or is copied into it if the file cannot be replaced.
+ */
+#ifndef INSI_INSIC_OUTPUT_H
+#define INSI_INSIC_OUTPUT_H
+
+#include <limits.h>
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct output {
+    int fd;               /* the caller writes to it */
+    char name[PATH_MAX];  /* of fd, for messages */
+    bool is_pending;      /* nothing is saved before output_keep */
+    bool has_part;        /* name has yet to be renamed or removed */
+    char path[PATH_MAX];  /* of the file, after all links */
+    int old_fd;           /* the regular file that exists; -1: none */
+    bool keeps_old_inode; /* a rename would lose something of that file */
+};
+
+/* Whether a name is "-", or leads to the same file as stdout. insic must print nothing else there. */
+bool output_is_stdout(const char *file);
+
+/* mode is that of a new file, before the umask. Both return E_IO after reporting the error. Call
+ * output_close in every case. */
+int output_open(struct output *output, const char *file, mode_t mode);
+int output_keep(struct output *output);
+void output_close(struct output *output);
+
+#endif
