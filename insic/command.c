@@ -58,11 +58,15 @@ const struct insic_command command_table[] = {
      .run = command_iterate},
     {"batchset", "<file.json>", TOKEN,
      "set many keys in one write: all or none\n"
-     "The file (or stdin, for '-') has [{\"key\":\"a\",\"value\":\"1\"}, ...], up to 1000 items.",
+     "The file (or stdin, for '-') has [{\"key\":\"a\",\"value\":\"1\"}, ...], or one such object "
+     "on\n"
+     "each line: up to 1000 items.",
      .run = command_batchset},
     {"batchdelete", "<file.json>", TOKEN,
      "delete many keys in one write: all or none\n"
-     "The file (or stdin, for '-') has [\"a\", \"b\", ...], up to 1000 items.",
+     "The file (or stdin, for '-') has [\"a\", \"b\", ...], or one such string on each line: up "
+     "to\n"
+     "1000 items.",
      .run = command_batchdelete},
     {"export", "[prefix]", TOKEN,
      "print keys and values as lines of JSON\n"
@@ -70,7 +74,9 @@ const struct insic_command command_table[] = {
      .run = command_export},
     {"import", "<file>", TOKEN,
      "set the keys of a file that 'insic export' printed\n"
-     "Each line of the file (or of stdin, for '-') is {\"key\":\"a\",\"value\":\"1\"}.",
+     "Each line of the file (or of stdin, for '-') is {\"key\":\"a\",\"value\":\"1\"}. The "
+     "objects\n"
+     "may also be indented, or in one array.",
      .run = command_import},
     {"cache set", "<key> <value> [ttl]", TOKEN, "set a cache entry that expires\n" TTL_HELP,
      .path = "/cache/set", BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS})},
@@ -140,7 +146,7 @@ const struct insic_command command_table[] = {
      .run = command_blob_put},
     {"blob get", "<key> [file]", TOKEN,
      "save a blob in a file, or print it\n"
-     "The file gets its name only when it is complete. '-' stands for stdout.",
+     "The file changes only when all of the blob has arrived. '-' stands for stdout.",
      .run = command_blob_get},
     {"blob delete", "<key>", TOKEN, "delete a blob", .path = "/blob/delete", BODY(KEY_FIELD)},
     {"blob list", "[prefix]", TOKEN, "list blobs with their sizes and types",

@@ -77,10 +77,6 @@ void command_end_on_signals(void);
 int command_call(struct client *client, const struct insic_command *command,
                  struct arguments *arguments);
 
-/* Checks that an item is {"key":"...","value":"..."}, perhaps with "encoding", which stays only if
- * the value needs it. Messages name the place: "a.json: item 3". */
-int command_take_item(const char *place, json_t *item);
-
 /* Adds the seconds of a flag to a body, if it is given. The server knows the limits. E_USAGE. */
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name);

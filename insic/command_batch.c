@@ -1,120 +1,70 @@
-/* command_batch.c - batchset and batchdelete. insic checks the items, so that a message can
- * name the place. The server checks how many items a batch has. */
+/* command_batch.c - batchset, batchdelete and import, which send the items of a file. insic checks
+ * the items, so that a message can name the place. The server checks how many items a batch has. */
+#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
-#include "insic/input.h"
+#include "insic/items.h"
 #include "insic/print.h"
-#include "insic/value.h"
 
-#define BATCH_MIB_MAX (LIMIT_BODY_MAX >> 20) /* no server takes more */
+#define IMPORT_BATCH_BYTES (256u << 10) /* far below limits.maxBody, unless one item is longer */
 
-/* Reads the array of a file. Returns E_IO, E_TOO_LARGE or E_INVALID after reporting the error. */
-static int batch_read(json_t **out, const char *path, const char *shape)
+/* Reads items into a new array, until it has this many, or more than this many bytes of the file.
+ * *is_over: the file has ended. The caller decrefs the array in every case. */
+static int batch_read(struct items *items, size_t count_max, uint64_t bytes_max, json_t **out,
+                      bool *is_over)
 {
-    struct buf text;
-    json_error_t problem;
-    buf_init(&text, BATCH_MIB_MAX << 20);
-    int error = input_read(&text, path);
-    struct slice json = buf_slice(&text);
-    error = error ? error : input_skip_mark(&json, path);
-    if (error) {
-        buf_fini(&text);
-        return error;
+    uint64_t end = items->bytes + bytes_max;
+    *out = json_array();
+    while (json_array_size(*out) < count_max && items->bytes <= end) {
+        json_t *item;
+        int error = items_next(items, &item);
+        *is_over = !item;
+        if (*is_over)
+            return error;
+        CHECK(json_array_append_new(*out, item) == 0);
     }
-    json_t *items = json_loadb(json.len > 0 ? json.data : "", json.len,
-                               JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL, &problem);
-    buf_fini(&text);
-    if (json_is_array(items)) {
-        *out = items;
-        return 0;
-    }
-    if (!items)
-        return input_refuse_json(path, &problem);
-    print_error("Error", "%s must hold an array: %s", path, shape);
-    json_decref(items);
-    return E_INVALID;
+    return 0;
 }
 
-int command_take_item(const char *place, json_t *item)
+/* Returns 0 with all items of a file, or an error after reporting it. */
+static int batch_read_all(enum items_kind kind, const char *path, json_t **out)
 {
-    static const char *const members[] = {"key", "value"};
-    const char *name;
-    json_t *value;
-    if (!json_is_object(item)) {
-        print_error("Error", "%s must be {\"key\":\"...\",\"value\":\"...\"}", place);
-        return E_INVALID;
+    struct items items;
+    bool is_over = false;
+    int error = items_open(&items, kind, path, path);
+    error = error ? error : batch_read(&items, SIZE_MAX, LIMIT_BODY_MAX, out, &is_over);
+    if (!error && items.bytes > LIMIT_BODY_MAX) { /* no server takes more */
+        print_error("Error", "%s is larger than %u MiB", path, (unsigned)(LIMIT_BODY_MAX >> 20));
+        error = E_TOO_LARGE;
     }
-    for (size_t i = 0; i < 2; i++)
-        if (!json_is_string(json_object_get(item, members[i]))) {
-            print_error("Error", "%s: \"%s\" is missing or not a string", place, members[i]);
-            return E_INVALID;
-        }
-    if (!value_decode(item)) {
-        print_error("Error", "%s: the value of key '%s' is not valid base64", place,
-                    json_string_value(json_object_get(item, "key")));
-        return E_INVALID;
-    }
-    if (json_object_size(item) == 2) {
-        value_encode(item);
-        return 0;
-    }
-    json_object_foreach(item, name, value)
-    {
-        if (strcmp(name, "encoding") == 0)
-            print_error("Error", "%s: \"encoding\" must be \"base64\"", place);
-        else if (strcmp(name, "key") != 0 && strcmp(name, "value") != 0)
-            print_error("Error", "%s: unknown member \"%s\"", place, name);
-    }
-    return E_INVALID;
-}
-
-static int batch_take_items(const char *path, const json_t *items)
-{
-    int error = 0;
-    for (size_t i = 0; i < json_array_size(items) && !error; i++) {
-        char *place = NULL;
-        CHECK(asprintf(&place, "%s: item %zu", path, i + 1) >= 0);
-        error = command_take_item(place, json_array_get(items, i));
-        free(place);
-    }
+    error = error ? error : items_check_not_empty(&items);
+    items_close(&items);
+    if (error)
+        json_decref(*out);
     return error;
 }
 
 int command_batchset(struct client *client, struct arguments *arguments)
 {
     json_t *items = NULL;
-    int error = batch_read(&items, arguments->list[0], "[{\"key\":\"a\",\"value\":\"1\"}, ...]");
+    int error = batch_read_all(ITEMS_VALUES, arguments->list[0], &items);
     if (error)
         return error;
-    error = batch_take_items(arguments->list[0], items);
-    if (error) {
-        json_decref(items);
-        return error;
-    }
     const struct call call = {.path = "/batchset", .body = json_pack("{s:o}", "items", items)};
     return client_call_ok(client, &call);
 }
 
 int command_batchdelete(struct client *client, struct arguments *arguments)
 {
-    size_t index;
-    json_t *key, *answer = NULL;
-    json_t *keys = NULL;
-    int error = batch_read(&keys, arguments->list[0], "[\"a\", \"b\", ...]");
+    json_t *keys = NULL, *answer = NULL;
+    int error = batch_read_all(ITEMS_KEYS, arguments->list[0], &keys);
     if (error)
         return error;
-    json_array_foreach(keys, index, key) if (!json_is_string(key))
-    {
-        print_error("Error", "%s: item %zu must be a string", arguments->list[0], index + 1);
-        json_decref(keys);
-        return E_INVALID;
-    }
     size_t asked = json_array_size(keys);
     const struct call call = {.path = "/batchdelete", .body = json_pack("{s:o}", "keys", keys)};
     error = client_call(client, &call, &answer);
@@ -124,4 +74,43 @@ int command_batchdelete(struct client *client, struct arguments *arguments)
         printf("OK (%zu keys processed)\n", asked);
     json_decref(answer);
     return 0;
+}
+
+/* *done counts the keys that were set. */
+static int import_run(struct client *client, struct items *items, uint64_t *done)
+{
+    int error = 0;
+    for (bool is_over = false; !error && !is_over;) {
+        json_t *batch, *answer = NULL;
+        error = batch_read(items, LIMIT_BATCH_ITEMS, IMPORT_BATCH_BYTES, &batch, &is_over);
+        if (!error && json_array_size(batch) > 0) {
+            json_t *body = json_pack("{s:O}", "items", batch);
+            error = client_call(client, &(struct call){.path = "/batchset", .body = body}, &answer);
+        }
+        if (answer) {
+            *done += json_array_size(batch);
+            print_progress(*done);
+        }
+        json_decref(answer);
+        json_decref(batch);
+    }
+    return error;
+}
+
+int command_import(struct client *client, struct arguments *arguments)
+{
+    const char *path = arguments->list[0];
+    struct items items;
+    uint64_t done = 0;
+    int error = items_open(&items, ITEMS_VALUES, path, strcmp(path, "-") == 0 ? "stdin" : path);
+    if (!error) {
+        error = import_run(client, &items, &done);
+        print_progress_end();
+        if (error)
+            print_note("Imported %" PRIu64 " keys before the error.", done);
+    }
+    if (!error && !client->options->json)
+        printf("OK (%" PRIu64 " keys imported)\n", done);
+    items_close(&items);
+    return error;
 }
