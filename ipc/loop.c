@@ -12,11 +12,11 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/heap.h"
 #include "base/log.h"
 
 #define LOOP_RUNNERS 96 /* a link each: raft has one per gateway and worker */
 #define LOOP_EVENTS 64
-#define LOOP_TIMERS_FIRST 16
 #define LOOP_RUNNER_ROUNDS 8 /* then descriptors get their turn again */
 
 struct loop_source {
@@ -42,8 +42,7 @@ struct loop {
     struct loop_source *removed; /* freed at the end of the turn: events may still name them */
     struct loop_runner runners[LOOP_RUNNERS];
     unsigned runner_count;
-    struct loop_timer **timers; /* binary heap by due_ns; timer->heap_slot is position + 1 */
-    unsigned timer_count, timer_capacity;
+    struct heap timers; /* by due_ns */
 };
 
 /* ---- descriptors ---- */
@@ -75,10 +74,8 @@ void loop_free(struct loop **loop_pointer)
     for (size_t i = 0; i < loop->source_capacity; i++)
         free(loop->sources[i]);
     loop_free_removed(loop);
-    for (unsigned i = 0; i < loop->timer_count; i++)
-        loop->timers[i]->heap_slot = 0;
+    heap_free(&loop->timers);
     free((void *)loop->sources);
-    free((void *)loop->timers);
     close(loop->epoll_fd);
     free(loop);
 }
@@ -173,76 +170,24 @@ static void loop_run_runners(struct loop *loop)
 
 /* ---- timers ---- */
 
-static void loop_timer_place(struct loop *loop, unsigned slot, struct loop_timer *timer)
-{
-    loop->timers[slot] = timer;
-    timer->heap_slot = slot + 1;
-}
-
-static void loop_timer_sift_up(struct loop *loop, unsigned slot, struct loop_timer *timer)
-{
-    while (slot > 0) {
-        unsigned parent = (slot - 1) / 2;
-        if (loop->timers[parent]->due_ns <= timer->due_ns)
-            break;
-        loop_timer_place(loop, slot, loop->timers[parent]);
-        slot = parent;
-    }
-    loop_timer_place(loop, slot, timer);
-}
-
-static void loop_timer_sift_down(struct loop *loop, unsigned slot, struct loop_timer *timer)
-{
-    for (;;) {
-        unsigned child = 2 * slot + 1;
-        if (child >= loop->timer_count)
-            break;
-        if (child + 1 < loop->timer_count &&
-            loop->timers[child + 1]->due_ns < loop->timers[child]->due_ns)
-            child++;
-        if (loop->timers[child]->due_ns >= timer->due_ns)
-            break;
-        loop_timer_place(loop, slot, loop->timers[child]);
-        slot = child;
-    }
-    loop_timer_place(loop, slot, timer);
-}
-
 void loop_timer_clear(struct loop *loop, struct loop_timer *timer)
 {
     timer->due_ns = 0;
-    if (timer->heap_slot == 0)
-        return;
-    unsigned slot = timer->heap_slot - 1;
-    CHECK(slot < loop->timer_count && loop->timers[slot] == timer);
-    timer->heap_slot = 0;
-    struct loop_timer *last = loop->timers[--loop->timer_count];
-    if (last == timer)
-        return;
-    if (slot > 0 && loop->timers[(slot - 1) / 2]->due_ns > last->due_ns)
-        loop_timer_sift_up(loop, slot, last);
-    else
-        loop_timer_sift_down(loop, slot, last);
+    heap_remove(&loop->timers, &timer->heap_slot);
 }
 
 void loop_timer_set(struct loop *loop, struct loop_timer *timer, uint64_t due_ns)
 {
     CHECK(timer->fire != NULL && due_ns != 0);
-    if (timer->heap_slot != 0 && timer->due_ns == due_ns)
-        return;
-    loop_timer_clear(loop, timer);
-    if (loop->timer_count == loop->timer_capacity)
-        loop->timers = mem_grow((void *)loop->timers, &loop->timer_capacity,
-                                sizeof(struct loop_timer *), LOOP_TIMERS_FIRST);
     timer->due_ns = due_ns;
-    loop_timer_sift_up(loop, loop->timer_count++, timer);
+    heap_set(&loop->timers, timer, &timer->heap_slot, due_ns);
 }
 
 /* Fires what is due now; what is set meanwhile, even for now, waits for the next turn. */
 static void loop_fire_timers(struct loop *loop)
 {
-    for (unsigned left = loop->timer_count; left > 0 && loop->timer_count > 0; left--) {
-        struct loop_timer *timer = loop->timers[0];
+    for (unsigned left = loop->timers.count; left > 0 && loop->timers.count > 0; left--) {
+        struct loop_timer *timer = heap_first(&loop->timers)->item;
         if (timer->due_ns > loop->now_ns)
             return;
         loop_timer_clear(loop, timer);
@@ -286,10 +231,10 @@ static int loop_wait(struct loop *loop, struct epoll_event *events)
     const struct timespec *limit = &timeout;
     if (loop->again) {
         /* runners have more to do: only look */
-    } else if (loop->timer_count == 0) {
+    } else if (loop->timers.count == 0) {
         limit = NULL;
     } else {
-        uint64_t due_ns = loop->timers[0]->due_ns;
+        uint64_t due_ns = heap_first(&loop->timers)->key;
         uint64_t now_ns = clock_boot_ns();
         uint64_t wait_ns = due_ns > now_ns ? due_ns - now_ns : 0;
         timeout.tv_sec = (time_t)(wait_ns / NS_PER_S);
