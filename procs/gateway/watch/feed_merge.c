@@ -6,6 +6,9 @@
  * frame has that index. A client that loses its connection before has an index at which its map is
  * right, too.
  *
+ * This concerns only the watchers that lack the replaced value. Others of the group may be past it,
+ * and need a frame for each index. They get those from the next sweep (feed_deliver).
+ *
  * If a group would have to wait too long for this frame, or it became too large, the group gets the
  * state again, in steps: large values that were replaced are not retained.
  */
@@ -32,9 +35,22 @@ void merge_add(struct reading *reading, struct group_part *part, struct slice ke
     feed->merged[feed->merged_count++] = (struct feed_merged){part, reading->index, key};
 }
 
+static bool merge_is_needed(const struct reading *reading, const struct group_part *part)
+{
+    const struct watcher *watcher;
+    LIST_FOREACH(watcher, &part->members, members)
+    {
+        if (watcher->position < reading->index)
+            return true;
+    }
+    return false;
+}
+
 void merge_begin(struct reading *reading, const struct feed_match *matches, unsigned count,
                  struct group_part *part)
 {
+    if (!merge_is_needed(reading, part))
+        return;
     part->is_merging = true;
     for (unsigned i = 0; i < count; i++)
         merge_add(reading, part, reading->feed->changes[matches[i].change].key);

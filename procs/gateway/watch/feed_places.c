@@ -121,12 +121,18 @@ static void feed_tell_behind(struct feed *feed, const struct watcher *watcher, u
     subscribers_on_behind(feed->subscribers, &place);
 }
 
-void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position)
+static void feed_hold_back(struct feed *feed, struct watcher *watcher, enum watcher_state state,
+                           uint64_t position)
 {
     bool was_live = watcher->state == WATCHER_LIVE;
-    feed_set_state(feed, watcher, WATCHER_PARKED, position);
+    feed_set_state(feed, watcher, state, position);
     if (was_live)
         feed_tell_behind(feed, watcher, position);
+}
+
+void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position)
+{
+    feed_hold_back(feed, watcher, WATCHER_PARKED, position);
 }
 
 void feed_begin_walk(struct feed *feed, struct watcher *watcher, uint64_t state_index)
@@ -178,6 +184,8 @@ static void feed_deliver_to(struct feed *feed, struct watcher *watcher,
         return;
     if (watcher->poll != NULL) {
         feed_wake_poll(feed, watcher);
+    } else if (has_index && watcher->position > delivery->after) { /* merged for other watchers */
+        feed_hold_back(feed, watcher, WATCHER_WAITING, watcher->position);
     } else if (delivery->frame == NULL) {
         feed_reset(feed, watcher, delivery->after);
     } else if (feed_has_window(watcher)) {

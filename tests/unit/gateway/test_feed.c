@@ -162,6 +162,62 @@ static void set_large(unsigned key)
     feeding_set(key);
 }
 
+/* Replaces a large value. Then come a change that `client` has, and `count` that it lacks. */
+static void replace_large_and_set(unsigned count)
+{
+    set_large(1);
+    feeding_set(1);
+    feeding_set(2);
+    watching_begin(&client, &all_a);
+    settle();
+    watching_end(&client);
+    for (unsigned i = 0; i < count; i++) {
+        feeding.versions += 7 - feeding.versions % 7; /* a small one follows */
+        feeding_set(3);
+    }
+    client.frames = client.changes = client.resets = 0;
+}
+
+static void leave_after_the_state(struct watching *watching, const struct feed_pattern *pattern)
+{
+    feeding_set(0);
+    watching_begin(watching, pattern);
+    watching_settle(watching);
+    watching_end(watching);
+    watching->frames = 0;
+}
+
+Test(feed, merges_only_for_watchers_that_lack_a_replaced_value)
+{
+    static struct watching early;
+    leave_after_the_state(&early, &all_a);
+    replace_large_and_set(3);
+    watching_begin(&early, &all_a);
+    watching_begin(&client, &all_a);
+    settle();
+    watching_settle(&early);
+    cr_assert_eq(early.frames, 1);
+    cr_assert_eq(early.index, feeding.last_index);
+    cr_assert_eq(client.frames, 3);
+    cr_assert_eq(client.changes, 3);
+    cr_assert_eq(client.resets, 0);
+    cr_assert_eq(client.index, feeding.last_index);
+}
+
+Test(feed, merges_nothing_because_a_watcher_of_other_keys_is_behind)
+{
+    static const struct feed_pattern all_b = {.is_prefix = true, .key = {"b/", 2}};
+    static struct watching early;
+    leave_after_the_state(&early, &all_b);
+    replace_large_and_set(3);
+    watching_begin(&early, &all_b);
+    watching_begin(&client, &all_a);
+    settle();
+    cr_assert_eq(client.frames, 3);
+    cr_assert_eq(client.changes, 3);
+    cr_assert_eq(client.index, feeding.last_index);
+}
+
 Test(feed, gives_slow_watchers_who_begin_the_same_frame)
 {
     static struct watching others[3];
