@@ -2,6 +2,7 @@
 #include "procs/gateway/audiences.h"
 
 #include <errno.h>
+#include <sys/param.h>
 
 #include "base/clock.h"
 #include "base/error.h"
@@ -13,6 +14,12 @@
 #include "procs/gateway/watch/feed.h"
 
 #define AUDIENCE_LOOK_KEYS 64 /* keys to check before it looks at the clock again */
+#define AUDIENCE_PROBE_MS 500
+/* How long a probe may take. An ordinary election is shorter. */
+#define AUDIENCE_PATIENCE_MS 5000
+#define AUDIENCE_PATIENCE_ELECTIONS 3 /* in election timeouts, if that is longer */
+/* A node with a leader gets this many times as long, so that insid can replace a hung worker. */
+#define AUDIENCE_BEHIND_FACTOR 3
 
 static struct subscribers *audience_subscribers(const struct audience *audience)
 {
@@ -91,6 +98,85 @@ static void audiences_on_waiting_timer(void *arg)
     polls_end(shared->polls, request_key_has_ended);
 }
 
+/* ---- a node that is cut off ------------------------------------------------------------------ */
+
+/* Long polls wait for changes in storage's map. NULL for other workers. */
+static struct polls *audience_polls(const struct audience *audience)
+{
+    return audience->worker == PROC_STORAGE ? audience->gateway->shared.polls : NULL;
+}
+
+static bool audience_has_clients(const struct audience *audience)
+{
+    const struct polls *polls = audience_polls(audience);
+    return subscribers_count(audience_subscribers(audience)) > 0 ||
+           (polls != NULL && polls_count(polls) > 0);
+}
+
+static void audience_cut_off(struct audience *audience, bool with_stale, const char *reason,
+                             const char *why)
+{
+    subscribers_cut_off(audience_subscribers(audience), with_stale, reason);
+    if (audience_polls(audience) != NULL)
+        polls_cut_off(audience_polls(audience), with_stale, why);
+}
+
+/* The probe has no deadline, so it ends only when the read is possible. */
+static void audience_on_probed(void *arg, int error, enum read_mode mode, uint64_t index)
+{
+    struct audience *audience = arg;
+    (void)mode;
+    (void)index;
+    if (error == 0)
+        audience->doubted_ns = 0;
+}
+
+static void audience_begin_probe(struct audience *audience, struct reads *reads, uint64_t now_ns)
+{
+    if (read_now(reads, READ_LINEARIZABLE, 0, reads_look_at_nothing, NULL) == 0) {
+        audience->doubted_ns = 0;
+        return;
+    }
+    if (audience->doubted_ns == 0)
+        audience->doubted_ns = now_ns;
+    audience->probe =
+        (struct read_wait){.wake = audience_on_probed, .arg = audience, .deadline_ns = UINT64_MAX};
+    /* If too many reads wait, the doubt stays, and the next check tries again. */
+    (void)read_wait_begin(reads, &audience->probe, READ_LINEARIZABLE, 0);
+}
+
+static void audience_check(struct audience *audience, uint64_t now_ns)
+{
+    const struct request_shared *shared = &audience->gateway->shared;
+    struct reads *reads = request_reads(shared, audience->worker);
+    const char *why = request_why_outcast(shared);
+    audience->probe_ns = now_ns + AUDIENCE_PROBE_MS * NS_PER_MS;
+    if (why != NULL) {
+        audience_cut_off(audience, true, "not_member", why);
+        return;
+    }
+    if (!audience->probe.is_waiting)
+        audience_begin_probe(audience, reads, now_ns);
+    bool is_behind = read_wait_has_index(&audience->probe) && reads_leader_is_known(reads);
+    uint64_t patience_ms =
+        MAX(AUDIENCE_PATIENCE_MS,
+            AUDIENCE_PATIENCE_ELECTIONS * shared->process->config.raft.election_timeout_ms) *
+        (is_behind ? AUDIENCE_BEHIND_FACTOR : 1);
+    if (audience->doubted_ns != 0 && now_ns - audience->doubted_ns >= patience_ms * NS_PER_MS)
+        audience_cut_off(audience, false, is_behind ? "behind" : "no_leader",
+                         read_wait_obstacle(reads, &audience->probe));
+}
+
+/* Without clients nobody probes, and the next client begins without the doubts of earlier ones. */
+static uint64_t audience_plan_check(struct audience *audience)
+{
+    if (audience_has_clients(audience))
+        return audience->probe_ns;
+    read_wait_end(request_reads(&audience->gateway->shared, audience->worker), &audience->probe);
+    audience->doubted_ns = 0;
+    return TIMER_NEVER;
+}
+
 /* ---- watchers and their feeds ---------------------------------------------------------------- */
 
 static int audience_subscribe(void *arg, const struct msg_subscribe *msg)
@@ -133,7 +219,11 @@ static void audience_open_feed(struct audience *audience)
 static void audiences_on_timer(void *arg)
 {
     struct gateway *gateway = arg;
+    uint64_t now_ns = clock_boot_ns();
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        struct audience *audience = &gateway->audiences.of[i];
+        if (audience_has_clients(audience) && audience->probe_ns <= now_ns)
+            audience_check(audience, now_ns);
         subscribers_tick(gateway->shared.subscribers[i]);
         if (gateway->shared.feeds[i] != NULL)
             feed_tick(gateway->shared.feeds[i]);
@@ -149,6 +239,7 @@ void audiences_end_turn(struct gateway *gateway)
         timer_set_by(&gateway->audiences.waiting_timer,
                      keys->is_looking ? 0 : clock_boot_ns() + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        timer_set_by(timer, audience_plan_check(&gateway->audiences.of[i]));
         timer_set_by(timer, subscribers_due_ns(gateway->shared.subscribers[i]));
         if (gateway->shared.feeds[i] != NULL)
             timer_set_by(timer, feed_due_ns(gateway->shared.feeds[i]));

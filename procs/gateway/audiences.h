@@ -1,12 +1,19 @@
 /* audiences.h - the subscribers of each worker's data: those of events, and the watchers of values,
  * atomics and the cache. subscribers.h knows neither links nor maps. An audience connects it with
  * what serves it: the link to the events worker (events_link.h), or a feed (watch/feed.h).
+ *
+ * Silence must mean that nothing has changed. So while an audience has subscribers or long polls,
+ * it probes the node twice a second with a linearizable read of its worker's map. That read needs
+ * everything that changes need: raft, a leader with a majority, and a worker that keeps up. If the
+ * probe does not succeed in time, the node is cut off, and its clients are sent to another node.
+ * Those with consistency=stale stay, unless the node is an outcast (request.h).
  */
 #ifndef INSI_GATEWAY_AUDIENCES_H
 #define INSI_GATEWAY_AUDIENCES_H
 
 #include "base/proc.h"
 #include "procs/gateway/http/timers.h"
+#include "procs/gateway/requests/read.h"
 
 struct gateway;
 
@@ -15,6 +22,9 @@ struct audience {
     enum proc worker;
     uint64_t keys_index;       /* at which its API keys were last checked */
     uint64_t keys_round_index; /* the same for the check that is under way */
+    struct read_wait probe;
+    uint64_t probe_ns;   /* when to check the probe, or to begin the next one */
+    uint64_t doubted_ns; /* since when no probe has succeeded; 0: the last one has */
 };
 
 struct audiences {

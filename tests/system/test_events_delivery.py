@@ -13,6 +13,7 @@ from harness.client import expect
 from harness.publisher import publish_all
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.wait import until
+from harness.watcher import WatchSocket, WatchStream
 
 KINDS = [Subscriber, Stream]
 
@@ -60,7 +61,7 @@ def test_an_event_arrives_as_documented(api, listen, kind):
 
 def test_a_stream_is_what_an_event_source_reads(api, listen):
     stream = listen("t", Stream)
-    assert stream.headers["content-type"].split(";")[0] == "text/event-stream"
+    assert stream.headers["content-type"] == "text/event-stream; charset=utf-8"
     assert stream.headers["cache-control"] in ("no-cache", "no-store")
     indexes = [expect(api.publish("t", n), 200).index for n in range(5)]
     stream.wait(5)
@@ -74,6 +75,60 @@ def test_websocket_and_stream_get_the_same_text(api, listen):
     subscriber.wait(20)
     stream.wait(20)
     assert subscriber.texts == stream.texts
+
+
+def test_no_line_reader_splits_a_frame(api, listen):
+    text = "a\u0085b\u2028c\u2029d"
+    streams = [listen("*", Stream), listen({"prefix": ""}, WatchStream)]
+    expect(api.set(text, text), 200)
+    publish_raw(api, text, f'{{"{text}":"{text}"}}')
+    assert streams[0].wait(1)[0]["topic"] == text and streams[0].data == [{text: text}]
+    streams[1].wait_map({text: text})
+    assert all(frame.splitlines() == [frame] for stream in streams for frame in stream.texts)
+
+
+# ---- pings
+
+
+@pytest.mark.parametrize("asked, granted", [("1", "1"), ("2.5", "2.5"), ("9999999999", "30")])
+def test_the_response_names_the_interval_of_pings(listen, asked, granted):
+    assert listen({"topic": "t", "ping": asked}, Stream).headers["ping-interval"] == granted
+    watcher = listen({"key": "k", "ping": asked}, WatchSocket)
+    assert watcher.socket.response_headers["ping-interval"] == granted
+
+
+@pytest.mark.parametrize("asked", ["0", "0.9", "-1", "", "1s", "often"])
+def test_pings_come_at_most_once_a_second(api, asked):
+    for path in ("/events/stream?topic=t", "/watch?key=k"):
+        answer = expect(api.call("GET", f"{path}&ping={asked}"), 400, "BAD_REQUEST")
+        assert answer.json["message"] == "'ping' must be a number of seconds, 1 or more"
+
+
+# ---- positions of another cluster
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("ahead", ["{}", "{}-1"])
+def test_rewind_reports_a_position_that_is_ahead_of_the_log(api, listen, kind, ahead):
+    old = expect(api.publish("t", "old"), 200).index
+    subscriber = listen({"topic": "t", "rewind": "true"}, kind, after=ahead.format(old + 1000))
+    new = expect(api.publish("t", "new"), 200).index
+    subscriber.wait(2)
+    gap = subscriber.frames[0]
+    assert gap["rewound"] is True and old <= gap["gap"]["to"] < new
+    assert subscriber.indexes == [new]
+
+
+def test_rewind_leaves_the_last_position_of_the_log_alone(api, listen):
+    last = expect(api.set("k", "of another worker"), 200).index
+    subscriber = listen({"topic": "t", "rewind": "true"}, after=last)
+    new = expect(api.publish("t", "new"), 200).index
+    subscriber.wait(1)
+    assert not subscriber.gaps and subscriber.indexes == [new]
+
+
+def test_rewind_needs_a_linearizable_request(api):
+    expect(api.call("GET", "/events/stream?topic=t&rewind=true&consistency=stale"), 400)
 
 
 # ---- data

@@ -1,5 +1,7 @@
 /* events.c - events: publishing, and what a subscription asks for. What becomes of it is
  * subscribers.h's. */
+#include <sys/param.h>
+
 #include "base/error.h"
 #include "ipc/command.h"
 #include "procs/gateway/calls/handlers.h"
@@ -168,13 +170,47 @@ static bool events_take_wish(struct request *request, struct subscriber_wish *wi
 {
     struct slice text;
     wish->from_now = !query_find(&request->query, "after", &text);
-    if (!events_take_pattern(request, &wish->topic))
+    if (!events_take_pattern(request, &wish->topic) || !subscribing_take_ping(request, wish))
         return false;
     if (wish->from_now || subscribing_parse_after(text, wish))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'after' must be an index such as 42, or a position such as 42-3");
     return false;
+}
+
+/* No index that this cluster handed out before the request is above this one, because the request
+ * has passed a linearizable read. A leader's workers show an index before raft announces it. */
+static uint64_t events_log_end(const struct request *request)
+{
+    const struct board *board = request->shared->board;
+    struct board_lease lease;
+    uint64_t index = request->index;
+    if (board_read_lease(board, &lease) == 0)
+        index = MAX(index, lease.commit_index);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        index = MAX(index, board_read_applied(board, worker));
+        index = MAX(index, board_read_shown(board, worker));
+    }
+    return index;
+}
+
+/* With `rewind`, a position that is ahead of the log counts as one of another cluster. */
+static void events_subscribe(struct request *request, struct subscriber_wish *wish)
+{
+    const struct position after = {wish->after, wish->after_extra};
+    bool may_rewind;
+    if (!params_flag(request, "rewind", &may_rewind))
+        return;
+    if (may_rewind && request->is_stale) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'rewind' does not work with consistency=stale, because this node may be "
+                       "behind the log");
+        return;
+    }
+    if (may_rewind && position_is_before(position_at(events_log_end(request)), after))
+        wish->rewinds = wish->from_now = true;
+    request_subscribe(request, PROC_EVENTS, wish);
 }
 
 /* ---- WebSockets ------------------------------------------------------------------------------ */
@@ -187,7 +223,7 @@ void call_events_subscribe(struct request *request)
         !events_take_wish(request, &wish) || !params_flag(request, "positions", &with_positions))
         return;
     wish.position_end = with_positions ? "}" : NULL;
-    request_subscribe(request, PROC_EVENTS, &wish);
+    events_subscribe(request, &wish);
 }
 
 void call_events_subscribed(struct request *request, struct subscriber *subscriber)
@@ -201,7 +237,7 @@ void call_events_stream(struct request *request)
 {
     struct subscriber_wish wish = {0};
     if (events_take_wish(request, &wish) && subscribing_take_last(request, true, &wish))
-        request_subscribe(request, PROC_EVENTS, &wish);
+        events_subscribe(request, &wish);
 }
 
 void call_events_streamed(struct request *request, struct subscriber *subscriber)

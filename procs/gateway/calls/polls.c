@@ -14,8 +14,9 @@ struct poll { /* in the request's memory, and freed with it */
     struct feed *feed;
     struct feed_poll change;
     uint64_t after, end_ns;
-    bool has_changed; /* since `after`, or that is not known */
-    bool is_over;     /* the client gets what there is */
+    bool has_changed;    /* since `after`, or that is not known */
+    bool is_over;        /* the client gets what there is */
+    const char *cut_off; /* why it is refused; NULL: it is not */
     struct poll_line *line;
     TAILQ_ENTRY(poll) next;
 };
@@ -144,6 +145,8 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
     if (poll->is_over || poll->polls->is_stopping || poll->polls->now_ns() >= poll->end_ns ||
         !poll_found_nothing_new(poll, found))
         return false;
+    if (request_is_of_outcast(request))
+        return true;
     if (poll->polls->count >= POLLS_MAX) {
         request_refuse_later(request, "too many requests wait for changes", 0);
         return true;
@@ -180,6 +183,22 @@ void polls_stop(struct polls *polls)
     polls_end(polls, poll_always_ends);
 }
 
+void polls_cut_off(struct polls *polls, bool with_stale, const char *why)
+{
+    for (struct poll *poll = TAILQ_FIRST(&polls->waiting), *next; poll != NULL; poll = next) {
+        next = TAILQ_NEXT(poll, next);
+        if (poll->request->is_stale && !with_stale)
+            continue;
+        poll->cut_off = why;
+        poll_wake(poll);
+    }
+}
+
+unsigned polls_count(const struct polls *polls)
+{
+    return polls->count;
+}
+
 void polls_tick(struct polls *polls)
 {
     uint64_t now_ns = polls->now_ns(), until_ns = now_ns + POLLS_TURN_NS;
@@ -190,7 +209,10 @@ void polls_tick(struct polls *polls)
     }
     while ((poll = TAILQ_FIRST(&polls->woken)) != NULL && now_ns < until_ns) {
         poll_leave_line(poll);
-        request_resume(poll->request);
+        if (poll->cut_off != NULL)
+            request_cut_off(poll->request, poll->cut_off);
+        else
+            request_resume(poll->request);
         now_ns = polls->now_ns();
     }
 }

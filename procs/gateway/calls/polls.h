@@ -36,6 +36,10 @@ bool poll_waits(struct request *request, const struct poll_finding *found);
 
 void polls_end(struct polls *polls, bool (*ends)(void *request));
 void polls_stop(struct polls *polls); /* all of them, and later ones do not wait */
+/* This node receives no changes. Refuses the polls; those with consistency=stale only if
+ * with_stale. why: a constant text for their clients. */
+void polls_cut_off(struct polls *polls, bool with_stale, const char *why);
+unsigned polls_count(const struct polls *polls);
 void polls_tick(struct polls *polls);
 uint64_t polls_due_ns(const struct polls *polls); /* UINT64_MAX: never */
 

@@ -4,8 +4,11 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/origin.h"
+#include "procs/gateway/requests/params.h"
 #include "procs/gateway/subscribers/event_stream.h"
 #include "procs/gateway/subscribers/websocket.h"
+
+#define SUBSCRIBING_PING_MIN_MS 1000
 
 static bool subscribing_check_origin(struct request *request)
 {
@@ -46,6 +49,17 @@ bool subscribing_parse_after(struct slice text, struct subscriber_wish *wish)
     wish->after = after.index;
     wish->after_extra = after.extra;
     return true;
+}
+
+/* No interval is too long, because clients do not know sessions.pingInterval, which limits it. */
+bool subscribing_take_ping(struct request *request, struct subscriber_wish *wish)
+{
+    const struct params_seconds wanted = {"ping", "", SUBSCRIBING_PING_MIN_MS, UINT64_MAX,
+                                          REPLY_BAD_REQUEST};
+    if (params_query_seconds(request, &wanted, &wish->ping_ms))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'ping' must be a number of seconds, 1 or more");
+    return false;
 }
 
 /* A browser that comes again names the last event that it had, whatever the address says. */

@@ -13,6 +13,9 @@ bool subscribing_check_socket(struct request *request, const char *otherwise);
 /* Lets the subscription begin after the position in the text. False if the text is not one. */
 bool subscribing_parse_after(struct slice text, struct subscriber_wish *wish);
 
+/* Takes the parameter `ping`. False after a refusal. */
+bool subscribing_take_ping(struct request *request, struct subscriber_wish *wish);
+
 /* Takes the header Last-Event-ID, with which a browser resumes a stream. Only subscribers of events
  * can resume in the middle of an index. False after a refusal. */
 bool subscribing_take_last(struct request *request, bool is_of_events,

@@ -64,7 +64,8 @@ void call_watch(struct request *request)
     struct subscriber_wish wish = {.position_end = ",\"changes\":[]}"};
     if ((!request_is_for_stream(request) &&
          !subscribing_check_socket(request, "without 'Upgrade' the answer is a stream")) ||
-        !watch_take_pattern(request, &pattern) || !watch_take_after(request, &wish))
+        !watch_take_pattern(request, &pattern) || !watch_take_after(request, &wish) ||
+        !subscribing_take_ping(request, &wish))
         return;
     wish.topic = slice_of(topic, feed_pattern_encode(topic, &pattern));
     request_subscribe(request, request->worker, &wish);

@@ -35,8 +35,10 @@ const COLUMNS = [
 /** @param {string} frame @returns {Row} */
 function rowOf(frame) {
   if (frame.startsWith('{"gap"')) {
-    const { from, to } = JSON.parse(frame).gap;
-    const data = `The node no longer retains the events of the indexes ${from} to ${to}.`;
+    const { gap: { from, to }, rewound } = JSON.parse(frame);
+    const data = rewound
+      ? `The cluster was set up again. Its events up to index ${to} are not shown.`
+      : `The node no longer retains the events of the indexes ${from} to ${to}.`;
     return { topic: "", data, index: to, time: format.NONE };
   }
   // The data is cut out as text, because JSON.parse would round its numbers.

@@ -13,8 +13,8 @@ import { sleep } from "./view.js";
  * @property {(state: State, problem?: string) => void} onState
  */
 
-// Above twice the default sessions.pingInterval. If that is set higher, a quiet stream resumes.
-const SILENCE_MS = 65000;
+const PING_SECONDS = 5;
+const SILENCE_MS = 12000; // two pings are missing
 
 // In place of 429 and 503 a page gets an empty stream, which does not include the reason.
 const NOT_ACCEPTED = "The node accepts no subscriber now. A limit of subscribers or requests is " +
@@ -103,7 +103,7 @@ export class Stream {
       this.#position = id;
       this.#listener.onState("live");
     };
-    const query = { topic: this.#topic, after: this.#position };
+    const query = { topic: this.#topic, after: this.#position, rewind: "true", ping: PING_SECONDS };
     const options = { query, signal, silenceMs: SILENCE_MS };
     await this.#client.get("/events/stream", (response) => readBlocks(response, onBlock), options);
     if (!isAccepted) throw new Error(NOT_ACCEPTED);

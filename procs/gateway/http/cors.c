@@ -41,7 +41,8 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods)
         cors_add(
             http, "access-control-expose-headers",
             slice_text(
-                "accept-ranges, allow, content-range, etag, idempotency-replayed, retry-after"));
+                "accept-ranges, allow, content-range, etag, idempotency-replayed, ping-interval, "
+                "retry-after"));
         return;
     }
     struct slice headers = http_header(http, "access-control-request-headers");

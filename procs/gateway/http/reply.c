@@ -135,7 +135,7 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     if (reply->closes)
         http->http1_is_persistent = 0;
     const char *type = reply->type != NULL ? reply->type : "application/json";
-    reply_add_header(http, H2O_TOKEN_CONTENT_TYPE, reply->is_stream ? "text/event-stream" : type);
+    reply_add_header(http, H2O_TOKEN_CONTENT_TYPE, reply->is_stream ? REPLY_STREAM_TYPE : type);
     if (reply->is_stream)
         reply_add_header(http, H2O_TOKEN_CACHE_CONTROL, "no-store");
     cors_describe(http, reply->origin, reply->methods);

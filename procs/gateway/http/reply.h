@@ -45,6 +45,8 @@
     X(QUOTA_EXCEEDED, 507)                                                                         \
     X(STORAGE_FULL, 507)
 
+#define REPLY_STREAM_TYPE "text/event-stream; charset=utf-8"
+
 enum reply_error {
 #define X(name, status) REPLY_##name,
     REPLY_ERRORS(X)

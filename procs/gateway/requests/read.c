@@ -176,6 +176,11 @@ void read_wait_end(struct reads *reads, struct read_wait *wait)
     TAILQ_REMOVE(&reads->line, wait, line);
 }
 
+bool read_wait_has_index(const struct read_wait *wait)
+{
+    return wait->is_waiting && wait->state == READ_WAITS_FOR_WORKER;
+}
+
 /* Wakes every wait for which ready returns true. A wake may begin new waits, which go to the end of
  * the list and are not checked now. It must not end other waits. */
 static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct read_wait *),
@@ -195,7 +200,7 @@ static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct
     }
 }
 
-static int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
+int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
 {
     (void)map;
     (void)txn;

@@ -74,6 +74,7 @@ enum read_mode {
 /* Reads the map in a transaction that ends when this function returns. It must copy what it needs.
  * No client may get any of it before read_now has returned 0. Returns 0, E_IO or E_CORRUPT. */
 typedef int read_look_fn(struct map *map, MDB_txn *txn, void *arg);
+read_look_fn reads_look_at_nothing; /* for a read that only has to be possible */
 
 /* Called once, unless read_wait_end comes first. 0: call read_now again, within this call, with
  * this mode and index. E_NO_LEADER: the deadline has passed. */
@@ -119,6 +120,9 @@ int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode 
                     uint64_t index);
 void read_wait_end(struct reads *reads,
                    struct read_wait *wait); /* may be called if it does not wait */
+
+/* Whether raft has answered, and only the worker has yet to catch up. */
+bool read_wait_has_index(const struct read_wait *wait);
 
 /* What a failed wait has waited for last, as a text for people. */
 const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *wait);

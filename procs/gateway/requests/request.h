@@ -152,6 +152,13 @@ void request_again(struct request *request);
  * then has to call request_resume, but not from within begin. Or begin sends the response. */
 void request_pause(struct request *request, void (*begin)(struct request *request));
 void request_resume(struct request *request);
+/* In place of request_resume: answers NO_LEADER, because this node is cut off (audiences.h). */
+void request_cut_off(struct request *request, const char *why);
+
+/* An outcast is a node that was removed or replaced, or belongs to another cluster. Waiting for a
+ * leader or a change is useless there. Returns the cause as a text for people, or NULL. */
+const char *request_why_outcast(const struct request_shared *shared);
+bool request_is_of_outcast(struct request *request); /* true: it has built a refusal */
 
 /* A write to a queue can move items to its `dead` queue, so the token's prefix must cover that one,
  * whoever has set it. False after a refusal. Other calls always pass. */

@@ -91,6 +91,17 @@ void request_refuse_later(struct request *request, const char *message, uint64_t
     request->reply.retry_after_s = wait_ns / NS_PER_S + 1;
 }
 
+/* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
+ * what it accepts, and by a header that sets a browser apart from a program such as insic. */
+static bool request_is_of_page(const h2o_req_t *http)
+{
+    if (http_header(http, "sec-fetch-mode").len > 0)
+        return true;
+    return slice_equal(http_header(http, "accept"), slice_text("text/event-stream")) &&
+           (slice_begins_with(http_header(http, "user-agent"), slice_text("Mozilla/")) ||
+            http_header(http, "origin").len > 0 || http_header(http, "referer").len > 0);
+}
+
 /* An EventSource reconnects only after status 200. So a page that is refused for a while gets a
  * stream that ends at once, and its browser tries again. */
 static void request_let_page_retry(struct request *request)
@@ -98,7 +109,7 @@ static void request_let_page_retry(struct request *request)
     unsigned status = request->reply.status;
     uint64_t wait_ms = request->reply.retry_after_s * 1000;
     if (!request_is_for_stream(request) || (status != 429 && status != 503) ||
-        http_header(request->http, "sec-fetch-mode").len == 0)
+        !request_is_of_page(request->http))
         return;
     wait_ms = wait_ms > ANSWER_RETRY_MS ? wait_ms : ANSWER_RETRY_MS;
     buf_printf(request_answer(request), "retry: %llu\n\n", (unsigned long long)wait_ms);

@@ -58,9 +58,6 @@ void request_hold(struct request *request);
 /* Waits until the map exists, until a linearizable read is possible, or until the worker has
  * reached the read index. Then the steps begin again. */
 void request_wait_to_read(struct request *request);
-/* If this node was removed or belongs to another cluster, waiting for a leader is useless. Then
- * builds a refusal, and returns true. */
-bool request_is_of_outcast(struct request *request);
 void request_refuse_no_leader(struct request *request, const char *why, const char *after);
 
 /* request_steps.c */

@@ -1,9 +1,13 @@
 /* request_subscribe.c - see request.h: a request that becomes a subscriber. */
+#include <stdio.h>
+
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/requests/request_private.h"
 #include "procs/gateway/subscribers/websocket.h"
 #include "shm/metrics.h"
+
+#define REQUEST_SECONDS_BYTES 24
 
 /* A stale request does not wait for a leader. Its subscription may, and gets the same answer. */
 static void request_refuse_late_subscriber(struct request *request)
@@ -45,6 +49,16 @@ static void request_refuse_subscriber(struct request *request, int error)
     }
 }
 
+/* Older releases ignore `ping`. By this header a client knows that it can rely on its interval. */
+static void request_describe_pings(h2o_req_t *http, const struct subscriber *subscriber)
+{
+    char *text = h2o_mem_alloc_pool(&http->pool, REQUEST_SECONDS_BYTES);
+    int len = snprintf(text, REQUEST_SECONDS_BYTES, "%.15g",
+                       (double)subscriber_ping_interval_ms(subscriber) / 1000);
+    h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("ping-interval"), 0, NULL,
+                          text, (size_t)len);
+}
+
 static void request_on_placed(void *arg, int error)
 {
     struct request *request = arg;
@@ -57,6 +71,7 @@ static void request_on_placed(void *arg, int error)
     }
     http_awaited(request->http, true);
     request_count(request, request_is_for_stream(request) ? 200 : 101, 0);
+    request_describe_pings(request->http, subscriber);
     request->route->subscribed(request, subscriber);
 }
 
@@ -70,6 +85,9 @@ void request_subscribe(struct request *request, enum proc worker,
                        const struct subscriber_wish *wish)
 {
     struct subscriber_wish whole = *wish;
+    if (request_is_of_outcast(request))
+        return;
+    whole.is_stale = request->is_stale;
     whole.scope = request->who.scope;
     whole.token_hash = request->who.is_root ? NULL : request->token_hash;
     whole.deadline_ns = request->deadline_ns;

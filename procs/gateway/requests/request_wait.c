@@ -60,25 +60,37 @@ void request_refuse_no_leader(struct request *request, const char *why, const ch
                          after);
 }
 
-bool request_is_of_outcast(struct request *request)
+const char *request_why_outcast(const struct request_shared *shared)
 {
     struct board_lease lease;
-    if (reads_leader_is_known(request_reads(request->shared, PROC_STORAGE)) ||
-        board_read_lease(request->shared->board, &lease) != 0)
-        return false;
+    if (reads_leader_is_known(request_reads(shared, PROC_STORAGE)) ||
+        board_read_lease(shared->board, &lease) != 0)
+        return NULL;
     if (lease.standing == BOARD_STANDING_REMOVED)
-        request_refuse(request, REPLY_NO_LEADER,
-                       "this node was removed from its cluster; an operator has to add it again");
-    else if (lease.standing == BOARD_STANDING_REPLACED)
-        request_refuse(request, REPLY_NO_LEADER,
-                       "this node's cluster was replaced by a new one; stop the node, move its "
-                       "folder away, and start it");
-    else if (lease.standing == BOARD_STANDING_FOREIGN)
-        request_refuse(request, REPLY_NO_LEADER,
-                       "this node's data belongs to a different cluster; see its log");
-    else
-        return false;
-    return true;
+        return "this node was removed from its cluster; an operator has to add it again";
+    if (lease.standing == BOARD_STANDING_REPLACED)
+        return "this node's cluster was replaced by a new one; stop the node, move its folder "
+               "away, and start it";
+    if (lease.standing == BOARD_STANDING_FOREIGN)
+        return "this node's data belongs to a different cluster; see its log";
+    return NULL;
+}
+
+bool request_is_of_outcast(struct request *request)
+{
+    const char *why = request_why_outcast(request->shared);
+    if (why != NULL)
+        request_refuse(request, REPLY_NO_LEADER, why);
+    return why != NULL;
+}
+
+void request_cut_off(struct request *request, const char *why)
+{
+    if (!request_is_of_outcast(request))
+        request_refuse_about(request, REPLY_NO_LEADER,
+                             "this node receives no changes: ", slice_text(why),
+                             "; try another node");
+    request_send(request);
 }
 
 static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t index)

@@ -8,6 +8,7 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/reply.h"
 #include "procs/gateway/http/tcp.h"
 
 #define STREAM_TEXT(number) #number
@@ -148,7 +149,7 @@ static void event_stream_describe(h2o_req_t *http, struct slice origin)
     http->res.reason = "OK";
     http->res.content_length = SIZE_MAX;
     h2o_add_header(&http->pool, headers, H2O_TOKEN_CONTENT_TYPE, NULL,
-                   H2O_STRLIT("text/event-stream"));
+                   H2O_STRLIT(REPLY_STREAM_TYPE));
     h2o_add_header(&http->pool, headers, H2O_TOKEN_CACHE_CONTROL, NULL, H2O_STRLIT("no-store"));
     /* Tells proxies that support it to pass events on at once. */
     h2o_add_header_by_str(&http->pool, headers, H2O_STRLIT("x-accel-buffering"), 0, NULL,

@@ -16,6 +16,7 @@
 #define FRAME_HEAD_BYTES 48  /* room for the part of a stream's frame before the JSON */
 #define FRAME_JSON_BYTES 160 /* of the JSON, without topic and data */
 #define FRAME_MAX_BYTES (2 * (size_t)LIMIT_ENTRY_BYTES) /* escaping can make a topic longer */
+#define FRAME_ESCAPED_GROWTH 3                          /* the two bytes of U+0085 become six */
 
 struct frame {
     uint32_t references;
@@ -63,11 +64,49 @@ static void frame_begin(struct buf *out, const char *id, size_t expected_len)
     out->len += FRAME_HEADER_BYTES;
 }
 
+/* Returns the escape of the line separator at the start of the text, and its length. NULL: none. */
+static const char *frame_find_separator(const uint8_t *text, size_t left, size_t *len)
+{
+    *len = text[0] == 0xc2 ? 2 : 3;
+    if (text[0] == 0xc2 && left >= 2 && text[1] == 0x85)
+        return "\\u0085";
+    if (text[0] != 0xe2 || left < 3 || text[1] != 0x80)
+        return NULL;
+    return text[2] == 0xa8 ? "\\u2028" : text[2] == 0xa9 ? "\\u2029" : NULL;
+}
+
+/* Escapes the line separators of Unicode in the JSON that begins at text_at. JSON has them only in
+ * strings, so its meaning stays the same. */
+static void frame_escape_separators(struct buf *out, size_t text_at)
+{
+    const uint8_t *text = out->data + text_at;
+    size_t copied = 0, len;
+    struct buf escaped;
+    if (!memchr(text, 0xc2, out->len - text_at) && !memchr(text, 0xe2, out->len - text_at))
+        return;
+    buf_init(&escaped, FRAME_ESCAPED_GROWTH * out->len);
+    for (size_t at = text_at; at < out->len; at++) {
+        const char *escape = frame_find_separator(out->data + at, out->len - at, &len);
+        if (escape == NULL)
+            continue;
+        CHECK(buf_append(&escaped, out->data + copied, at - copied) == 0);
+        CHECK(buf_append_text(&escaped, escape) == 0);
+        copied = at + len;
+    }
+    if (copied == 0)
+        return;
+    CHECK(buf_append(&escaped, out->data + copied, out->len - copied) == 0);
+    buf_fini(out);
+    *out = escaped;
+}
+
 /* Takes over the memory of the buffer. head_len is the length of what frame_begin wrote. */
 static struct frame *frame_end(struct buf *out, size_t head_len, enum frame_opcode opcode,
                                uint64_t cost)
 {
     struct frame *frame = mem_alloc(sizeof(*frame));
+    if (opcode == FRAME_TEXT)
+        frame_escape_separators(out, head_len + FRAME_HEADER_BYTES);
     frame->references = 1;
     frame->cost = cost;
     frame->head_len = (uint32_t)head_len;
@@ -101,14 +140,25 @@ struct frame *frame_of_event(const struct msg_event *event)
     return frame_end(&out, head_len, FRAME_TEXT, event_cost(event->topic.len, event->data.len));
 }
 
-struct frame *frame_of_gap(uint64_t from, uint64_t to)
+static struct frame *frame_of_range(uint64_t from, uint64_t to, const char *more)
 {
     char id[POSITION_TEXT_BYTES];
     struct buf out;
     frame_begin(&out, position_format(position_at(to), id), FRAME_JSON_BYTES);
     size_t head_len = out.len - FRAME_HEADER_BYTES;
-    CHECK(buf_printf(&out, "{\"gap\":{\"from\":%" PRIu64 ",\"to\":%" PRIu64 "}}", from, to) == 0);
+    CHECK(buf_printf(&out, "{\"gap\":{\"from\":%" PRIu64 ",\"to\":%" PRIu64 "}%s}", from, to,
+                     more) == 0);
     return frame_end(&out, head_len, FRAME_TEXT, 0);
+}
+
+struct frame *frame_of_gap(uint64_t from, uint64_t to)
+{
+    return frame_of_range(from, to, "");
+}
+
+struct frame *frame_of_rewind(uint64_t index)
+{
+    return frame_of_range(0, index, ",\"rewound\":true");
 }
 
 struct frame *frame_of_json(struct slice json, enum frame_id id, uint64_t index)

@@ -8,6 +8,7 @@
  * and after the header. Servers do not mask their frames, so the bytes are the same for everybody.
  * The data is one line of JSON, so a stream needs one "data:" line. If another event of the same
  * index follows, the position is not the index (base/position.h), so the JSON names it, too.
+ * U+0085, U+2028 and U+2029 are escaped, because the line readers of some libraries split there.
  *
  * Frames are counted by reference and never changed. One loop's thread.
  */
@@ -26,6 +27,8 @@ struct frame;
 /* Each with one reference, the caller's. Slices are copied. */
 struct frame *frame_of_event(const struct msg_event *event);
 struct frame *frame_of_gap(uint64_t from, uint64_t to);
+/* The gap of a subscriber whose position was ahead of the log: all of it, up to this index. */
+struct frame *frame_of_rewind(uint64_t index);
 
 /* A frame for a watcher: one line of JSON. A stream also tells the client from which index it can
  * resume. */

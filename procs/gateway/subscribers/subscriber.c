@@ -19,9 +19,12 @@ static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
 
 static void subscriber_set_state(struct subscriber *subscriber, enum subscriber_state state)
 {
-    struct subscriber_list *old = subscriber_list_of(subscriber);
+    struct subscriber_list *list = subscriber_list_of(subscriber);
+    TAILQ_REMOVE(list, subscriber, all);
+    heap_remove(&subscriber->subscribers->pings, &subscriber->ping_slot);
     subscriber->state = state;
-    subscribers_move(subscriber, old, subscriber_list_of(subscriber));
+    list = subscriber_list_of(subscriber);
+    TAILQ_INSERT_TAIL(list, subscriber, all);
 }
 
 static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
@@ -245,7 +248,8 @@ void subscriber_open(struct subscriber *subscriber)
 {
     if (subscriber->state == SUBSCRIBER_OPENING) {
         subscriber_set_state(subscriber, SUBSCRIBER_OPEN);
-        subscriber->pinged_ns = subscribers_now(subscriber->subscribers);
+        subscriber->pinged_ns = subscriber->checked_ns = subscribers_now(subscriber->subscribers);
+        subscriber_plan_ping(subscriber);
         subscriber->taken = subscriber->transport->taken(subscriber);
         subscriber_look_full(subscriber);
     }
@@ -355,7 +359,7 @@ void subscriber_heard(struct subscriber *subscriber)
     subscriber->awaits_sign = false;
 }
 
-/* Whether the client has shown no sign of life since the last ping. */
+/* Whether the client has shown no sign of life since the last check. */
 static bool subscriber_is_dead(const struct subscriber *subscriber, uint64_t taken)
 {
     bool has_taken = taken != subscriber->taken;
@@ -366,19 +370,37 @@ static bool subscriber_is_dead(const struct subscriber *subscriber, uint64_t tak
     return subscriber->awaits_sign && !has_taken;
 }
 
+uint64_t subscriber_ping_interval_ms(const struct subscriber *subscriber)
+{
+    uint64_t longest_ms = subscriber->subscribers->config->sessions.ping_interval_ms;
+    return subscriber->ping_ms != 0 && subscriber->ping_ms < longest_ms ? subscriber->ping_ms
+                                                                        : longest_ms;
+}
+
+void subscriber_plan_ping(struct subscriber *subscriber)
+{
+    heap_set(&subscriber->subscribers->pings, subscriber, &subscriber->ping_slot,
+             subscriber->pinged_ns + subscriber_ping_interval_ms(subscriber) * NS_PER_MS);
+}
+
 /* If bytes wait for the client, it shows that it lives by taking them. A ping would only wait
  * behind them. */
 void subscriber_ping(struct subscriber *subscriber, uint64_t now_ns)
 {
-    uint64_t taken = subscriber->transport->taken(subscriber);
-    if (subscriber_is_dead(subscriber, taken)) {
-        subscriber_abort(subscriber);
-        return;
+    uint64_t check_ms = subscriber->subscribers->config->sessions.ping_interval_ms;
+    if (now_ns - subscriber->checked_ns >= check_ms * NS_PER_MS) {
+        uint64_t taken = subscriber->transport->taken(subscriber);
+        if (subscriber_is_dead(subscriber, taken)) {
+            subscriber_abort(subscriber);
+            return;
+        }
+        subscriber->taken = taken;
+        subscriber->checked_ns = now_ns;
+        subscriber->was_writing = subscriber->is_writing;
+        subscriber->awaits_sign = !subscriber->is_writing;
     }
-    subscriber->taken = taken;
     subscriber->pinged_ns = now_ns;
-    subscriber->was_writing = subscriber->is_writing;
-    subscriber->awaits_sign = !subscriber->is_writing;
+    subscriber_plan_ping(subscriber);
     subscriber->wants_ping = !subscriber->is_writing;
     subscriber_pump(subscriber);
 }

@@ -86,13 +86,6 @@ struct subscriber *subscribers_find(const struct subscribers *subscribers, uint6
 
 /* ---- coming and going ------------------------------------------------------------------------ */
 
-void subscribers_move(struct subscriber *subscriber, struct subscriber_list *from,
-                      struct subscriber_list *to)
-{
-    TAILQ_REMOVE(from, subscriber, all);
-    TAILQ_INSERT_TAIL(to, subscriber, all);
-}
-
 static struct subscriber *subscriber_new(struct subscribers *subscribers,
                                          const struct subscriber_wish *wish)
 {
@@ -102,6 +95,9 @@ static struct subscriber *subscriber_new(struct subscribers *subscribers,
     subscriber->topic = mem_copy(wish->topic.data, wish->topic.len);
     subscriber->topic_len = (uint32_t)wish->topic.len;
     subscriber->from_now = wish->from_now;
+    subscriber->rewinds = wish->rewinds;
+    subscriber->is_stale = wish->is_stale;
+    subscriber->ping_ms = wish->ping_ms;
     subscriber->position = (struct position){wish->after, wish->after_extra};
     subscriber->position_end = wish->position_end;
     subscriber->window = subscribers->config->sessions.send_buffer_bytes;
@@ -169,6 +165,7 @@ void subscriber_free(struct subscriber *subscriber)
         TAILQ_REMOVE(&subscribers->touched, subscriber, touched);
     if (subscriber->is_full)
         TAILQ_REMOVE(&subscribers->full, subscriber, full);
+    heap_remove(&subscribers->pings, &subscriber->ping_slot);
     outbox_fini(&subscriber->outbox);
     frame_unref(&subscriber->urgent);
     frame_unref(&subscriber->urgent_written);
@@ -202,12 +199,33 @@ static void subscriber_close_for_restart(struct subscriber *subscriber)
     subscriber_close_soon(subscriber, SUBSCRIBER_CODE_RESTART);
 }
 
+static void subscribers_log_closed(const struct subscribers *subscribers, unsigned count,
+                                   const char *reason)
+{
+    if (count > 0)
+        LOG_INFO(subscribers->wire.is_of_watchers ? "watchers_closed" : "subscribers_closed",
+                 LOG_U64("count", count), LOG_STR("reason", reason));
+}
+
+/* Subscribers that are not OPEN yet have a deadline of their own. */
+void subscribers_cut_off(struct subscribers *subscribers, bool with_stale, const char *reason)
+{
+    unsigned count = 0;
+    for (struct subscriber *subscriber = TAILQ_FIRST(&subscribers->open), *next; subscriber != NULL;
+         subscriber = next) {
+        next = TAILQ_NEXT(subscriber, all);
+        if (subscriber->is_stale && !with_stale)
+            continue;
+        subscriber_close_for_restart(subscriber);
+        count++;
+    }
+    subscribers_log_closed(subscribers, count, reason);
+}
+
 void subscribers_stop(struct subscribers *subscribers)
 {
     subscribers->is_stopping = true;
-    if (subscribers->count > 0)
-        LOG_INFO(subscribers->wire.is_of_watchers ? "watchers_closed" : "subscribers_closed",
-                 LOG_U64("count", subscribers->count), LOG_STR("reason", "stop"));
+    subscribers_log_closed(subscribers, subscribers->count, "stop");
     subscribers_each(subscribers, subscriber_close_for_restart);
     subscribers_begin_turn(subscribers);
     subscribers_pump(subscribers);
@@ -245,20 +263,26 @@ static void subscriber_end_late(struct subscriber *subscriber)
         subscriber_abort(subscriber);
 }
 
-static uint64_t subscriber_ping_due(const struct subscriber *subscriber)
+static uint64_t subscribers_ping_due(const struct subscribers *subscribers)
 {
-    return subscriber->pinged_ns +
-           subscriber->subscribers->config->sessions.ping_interval_ms * NS_PER_MS;
+    const struct heap_entry *first = heap_first(&subscribers->pings);
+    if (first == NULL)
+        return SUBSCRIBERS_NEVER;
+    return subscribers->ping_interval_ms == subscribers->config->sessions.ping_interval_ms
+               ? first->key
+               : 0;
 }
 
 static void subscribers_ping(struct subscribers *subscribers, uint64_t now_ns)
 {
     struct subscriber *subscriber;
-    while ((subscriber = TAILQ_FIRST(&subscribers->open)) != NULL &&
-           subscriber_ping_due(subscriber) <= now_ns && subscribers_have_time(subscribers)) {
-        subscribers_move(subscriber, &subscribers->open, &subscribers->open);
-        subscriber_ping(subscriber, now_ns);
+    if (subscribers->ping_interval_ms != subscribers->config->sessions.ping_interval_ms) {
+        subscribers->ping_interval_ms = subscribers->config->sessions.ping_interval_ms;
+        TAILQ_FOREACH (subscriber, &subscribers->open, all)
+            subscriber_plan_ping(subscriber);
     }
+    while (subscribers_ping_due(subscribers) <= now_ns && subscribers_have_time(subscribers))
+        subscriber_ping(heap_first(&subscribers->pings)->item, now_ns);
 }
 
 static void subscribers_look_at_stalls(struct subscribers *subscribers, uint64_t now_ns)
@@ -330,14 +354,13 @@ uint64_t subscribers_due_ns(const struct subscribers *subscribers)
 {
     /* Those in line may all have left. Then the next turn finds out that nobody is behind. */
     bool has_work = subscribers->is_unfinished || !TAILQ_EMPTY(&subscribers->touched);
-    const struct subscriber *first = TAILQ_FIRST(&subscribers->open);
     const uint64_t dues[] = {subscribers->late_ns,
                              subscribers->retry_ns,
                              subscribers->stall_ns,
                              subscribers->keys_ns,
                              LIST_EMPTY(&subscribers->keys.gone) ? SUBSCRIBERS_NEVER : 0,
                              has_work ? 0 : SUBSCRIBERS_NEVER,
-                             first != NULL ? subscriber_ping_due(first) : SUBSCRIBERS_NEVER};
+                             subscribers_ping_due(subscribers)};
     uint64_t due_ns = SUBSCRIBERS_NEVER;
     for (unsigned i = 0; i < sizeof(dues) / sizeof(dues[0]); i++)
         due_ns = dues[i] < due_ns ? dues[i] : due_ns;
@@ -353,6 +376,7 @@ struct subscribers *subscribers_new(const struct config *config, struct seats *s
     subscribers->config = config;
     subscribers->seats = seats;
     subscribers->wire = *wire;
+    subscribers->ping_interval_ms = config->sessions.ping_interval_ms;
     TAILQ_INIT(&subscribers->open);
     TAILQ_INIT(&subscribers->passing);
     TAILQ_INIT(&subscribers->touched);
@@ -375,6 +399,7 @@ void subscribers_free(struct subscribers **subscribers)
         return;
     subscribers_each(*subscribers, subscriber_end);
     subscriber_keys_fini(&(*subscribers)->keys);
+    heap_free(&(*subscribers)->pings);
     free((*subscribers)->places);
     free(*subscribers);
     *subscribers = NULL;

@@ -20,9 +20,10 @@
  * Positions. When nothing waits for a subscriber, its ping also says the index up to which it has
  * been sent everything. So a quiet client never falls behind what is retained.
  *
- * Dead clients. Each subscriber is pinged every sessions.pingInterval. The gateway drops a
- * WebSocket that has sent nothing since the last ping, which it has to answer, and a stream whose
- * machine has acknowledged nothing although bytes wait for it.
+ * Dead clients. Each subscriber is pinged every sessions.pingInterval, or more often if it asks for
+ * that. Once in each sessions.pingInterval, the gateway checks for a sign of life. It drops a
+ * WebSocket that has answered no ping, and a stream whose machine has acknowledged nothing although
+ * bytes wait for it. So a client that asks for more pings has no less time to answer.
  *
  * Restart of the worker. A subscriber notices nothing. When the link is up again, the gateway
  * subscribes each one again, after the last position that it knows of.
@@ -117,6 +118,9 @@ struct subscriber_wish {
     struct slice topic;
     bool from_now;
     uint64_t after, after_extra; /* as in struct position */
+    bool rewinds;     /* with from_now: `after` is not of this log, and a gap has to say so */
+    bool is_stale;    /* consistency=stale */
+    uint64_t ping_ms; /* 0, or more than sessions.pingInterval: that setting counts */
     /* A WebSocket is told its position as {"index":N, and this. NULL: it is not told. */
     const char *position_end;
     uint64_t deadline_ns;
@@ -135,7 +139,7 @@ struct subscriber {
 
     /* of subscribers.c */
     struct subscribers *subscribers;
-    TAILQ_ENTRY(subscriber) all;     /* in order of the last ping */
+    TAILQ_ENTRY(subscriber) all;     /* open, or passing */
     TAILQ_ENTRY(subscriber) touched; /* in this batch */
     TAILQ_ENTRY(subscriber) full;    /* its window is full */
     enum subscriber_state state;
@@ -144,8 +148,8 @@ struct subscriber {
     bool is_known;                /* SUBSCRIBED has arrived once, so it resumes after `position` */
     bool is_live;                 /* as of ipc/events_gateway.h */
     bool is_opened;               /* the transport takes bytes */
-    bool is_writing, was_writing; /* now; at the last ping */
-    bool wants_ping, awaits_sign; /* awaits_sign: since the last ping */
+    bool is_writing, was_writing; /* now; at the last check */
+    bool wants_ping, awaits_sign; /* awaits_sign: since the last check */
     bool has_said_goodbye;
     unsigned code;
     unsigned place;  /* in the table */
@@ -156,7 +160,7 @@ struct subscriber {
     LIST_ENTRY(subscriber) same_key;
     uint8_t *topic;
     uint32_t topic_len;
-    bool from_now;
+    bool from_now, rewinds, is_stale;
     struct position position; /* 0 for a watcher that has no index yet */
     const char *position_end;
     uint64_t window;
@@ -164,8 +168,11 @@ struct subscriber {
     struct frame *urgent;         /* goes first; NULL: none */
     struct frame *urgent_written; /* is with the socket */
     uint64_t deadline_ns;         /* in all states except OPEN */
+    uint64_t ping_ms;             /* as in the wish */
+    unsigned ping_slot;           /* in the heap of pings */
     uint64_t pinged_ns;           /* or opened */
-    uint64_t taken, taken_full;   /* at the last ping; when its window was last seen to move */
+    uint64_t checked_ns;          /* for a sign of life; or opened */
+    uint64_t taken, taken_full;   /* at the last check; when its window was last seen to move */
     uint64_t full_since_ns;
     subscriber_placed_fn *placed;
     void *arg;
@@ -194,6 +201,7 @@ void subscribers_free(struct subscribers **subscribers); /* aborts all, calls no
 int subscriber_begin(struct subscribers *subscribers, const struct subscriber_wish *wish,
                      struct subscriber **out);
 void subscriber_leave(struct subscriber *subscriber); /* PLACING: the client has left */
+uint64_t subscriber_ping_interval_ms(const struct subscriber *subscriber);
 
 /* For transports. */
 /* transport and carrier are set, and bytes may be sent. */
@@ -217,6 +225,9 @@ void subscriber_close(struct subscriber *subscriber, unsigned code); /* may free
 
 /* Closes all with SUBSCRIBER_CODE_RESTART, and accepts no new ones. */
 void subscribers_stop(struct subscribers *subscribers);
+/* This node receives no changes. Closes its subscribers with SUBSCRIBER_CODE_RESTART, so that they
+ * resume at another node; those with consistency=stale only if with_stale. reason: for the log. */
+void subscribers_cut_off(struct subscribers *subscribers, bool with_stale, const char *reason);
 unsigned subscribers_count(const struct subscribers *subscribers);
 bool subscribers_are_behind(const struct subscribers *subscribers);
 void subscribers_tick(struct subscribers *subscribers);

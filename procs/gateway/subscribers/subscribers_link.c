@@ -68,6 +68,19 @@ static void subscribers_on_refused(struct subscriber *subscriber)
         subscriber_close(subscriber, SUBSCRIBER_CODE_RESTART);
 }
 
+/* Follows the answer to the request, which still names the old position. So a client that loses its
+ * connection before the gap comes back with that position, and gets the gap then. */
+static void subscribers_rewind(struct subscribers *subscribers, const struct msg_subscribed *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    struct frame *frame = frame_of_rewind(msg->index);
+    subscriber->position = position_at(msg->index);
+    subscriber_add(subscriber, frame);
+    frame_unref(&frame);
+}
+
 void subscribers_on_subscribed(struct subscribers *subscribers, const struct msg_subscribed *msg)
 {
     struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
@@ -81,8 +94,12 @@ void subscribers_on_subscribed(struct subscribers *subscribers, const struct msg
         subscriber->is_live = true; /* a watcher may be live already */
     subscriber->is_known = true;
     subscriber_raise_position(subscriber, msg->index);
-    if (subscriber->state == SUBSCRIBER_PLACING)
-        subscriber_placed(subscriber, 0);
+    if (subscriber->state != SUBSCRIBER_PLACING)
+        return;
+    bool rewinds = subscriber->rewinds;
+    subscriber_placed(subscriber, 0);
+    if (rewinds)
+        subscribers_rewind(subscribers, msg);
 }
 
 void subscribers_on_gap(struct subscribers *subscribers, const struct msg_event_gap *msg)

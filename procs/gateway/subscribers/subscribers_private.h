@@ -2,6 +2,7 @@
 #ifndef INSI_GATEWAY_SUBSCRIBERS_PRIVATE_H
 #define INSI_GATEWAY_SUBSCRIBERS_PRIVATE_H
 
+#include "base/heap.h"
 #include "base/pace.h"
 #include "procs/gateway/subscribers/subscribers.h"
 
@@ -22,13 +23,15 @@ struct subscribers {
     struct subscriber_place *places;
     unsigned place_room, first_free; /* first_free: place_room if none is free */
     unsigned count;
-    struct subscriber_list open;    /* OPEN, in order of the last ping */
+    struct subscriber_list open;    /* OPEN */
     struct subscriber_list passing; /* all others; they have deadlines */
     struct subscriber_list touched, full;
-    bool is_unfinished; /* the last turn had no time for some touched subscribers */
-    uint64_t until_ns;  /* when this turn's time ends */
-    uint64_t rested_ns; /* since when the loop does other work */
-    unsigned done;      /* subscribers served in this turn */
+    struct heap pings;         /* the OPEN ones, by the time of their next ping */
+    uint64_t ping_interval_ms; /* the setting by which those times were planned */
+    bool is_unfinished;        /* the last turn had no time for some touched subscribers */
+    uint64_t until_ns;         /* when this turn's time ends */
+    uint64_t rested_ns;        /* since when the loop does other work */
+    unsigned done;             /* subscribers served in this turn */
     struct subscriber_keys keys;
     uint64_t late_ns;                     /* no deadline is earlier */
     uint64_t stall_ns, keys_ns, retry_ns; /* when to check next; SUBSCRIBERS_NEVER: no need */
@@ -60,15 +63,14 @@ void subscribers_pump(struct subscribers *subscribers);
 void subscriber_look_full(struct subscriber *subscriber); /* updates whether its window is full */
 /* Answers its request; may free it. */
 void subscriber_placed(struct subscriber *subscriber, int error);
+void subscriber_plan_ping(struct subscriber *subscriber);             /* it is OPEN */
 void subscriber_ping(struct subscriber *subscriber, uint64_t now_ns); /* may free it */
 void subscriber_abort(struct subscriber *subscriber);                 /* ends and frees it */
 
 /* ---- subscribers.c ---- */
 
 struct subscriber *subscribers_find(const struct subscribers *subscribers, uint64_t number);
-void subscribers_number(struct subscriber *subscriber); /* gives it a new number */
-void subscribers_move(struct subscriber *subscriber, struct subscriber_list *from,
-                      struct subscriber_list *to);
+void subscribers_number(struct subscriber *subscriber);    /* gives it a new number */
 void subscribers_look_by(uint64_t *when, uint64_t due_ns); /* or earlier */
 void subscriber_forget_key(struct subscriber *subscriber);
 /* Also removes it from all lists, and frees its place. */

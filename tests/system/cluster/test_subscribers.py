@@ -1,5 +1,6 @@
 """Events on three nodes: published at any, delivered at all, whatever is killed or restarted
-meanwhile. Subscribers notice a pause; only the end of their own gateway ends a connection."""
+meanwhile. Subscribers notice a pause. A connection ends only with its gateway, or when its node is
+cut off (test_cut_off.py)."""
 
 import signal
 import time
@@ -282,12 +283,14 @@ def test_changes_of_the_leader_under_load_are_a_pause(three):
         timing.expect_below(load.slowest, 2)
 
 
-def test_without_a_majority_connections_stay_and_go_on(make_three):
+def test_without_a_majority_stale_connections_stay_and_go_on(make_three):
     three = make_three(limits={"requestTimeout": "2s"})
     token = three.create_key("tenant")
     alone = three.followers(three.wait_leader())[0]
     others = [node for node in three.nodes if node is not alone]
-    with Subscriber(alone, token, "t") as subscriber, Stream(alone, token, "t") as stream:
+    stale = {"topic": "t", "consistency": "stale"}
+    three.wait_equal()  # a stale request knows only the keys that the node has
+    with Subscriber(alone, token, stale) as subscriber, Stream(alone, token, stale) as stream:
         first = publish(alone, token, "first")
         for each in (subscriber, stream):
             each.wait_index(first)

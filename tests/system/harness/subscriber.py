@@ -40,8 +40,10 @@ class _Loop:
 
 
 def subscription(kind, topic, after=None, token=None):
-    """Path and query; token: in the query, as browsers have to."""
-    given = {"topic": topic, "after": after, "token": token}
+    """Path and query. topic: a text, or all parameters besides `after`; token: in the query, as
+    browsers have to."""
+    wish = topic if isinstance(topic, dict) else {"topic": topic}
+    given = wish | {"after": after, "token": token}
     named = {name: value for name, value in given.items() if value is not None}
     return query(f"/events/{kind}", **named)
 

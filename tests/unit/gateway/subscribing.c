@@ -139,6 +139,7 @@ void subscribing_begin(struct client *client, const uint8_t *key, bool from_now,
                                          .topic = slice_text("t"),
                                          .from_now = from_now,
                                          .after = after,
+                                         .ping_ms = subscribing.ping_ms,
                                          .deadline_ns = subscribing.now_ns + 5000 * MS,
                                          .placed = on_placed,
                                          .arg = client};

@@ -17,6 +17,7 @@ extern struct subscribing {
     struct config config;
     struct subscribers *subscribers;
     uint64_t now_ns;
+    uint64_t ping_ms; /* what the next client asks for */
     /* the worker */
     struct msg_subscribe asked; /* the last one */
     unsigned subscribed, unsubscribed;

@@ -63,6 +63,25 @@ static void expect_stream(struct frame *frame, const char *expected)
     frame_unref(&frame);
 }
 
+Test(frames, line_separators_are_escaped_and_their_neighbors_are_not)
+{
+    static const char json[] = "\"\xc2\x85\xe2\x80\xa8\xe2\x80\xa9 \xc2\x84\xe2\x80\xa7\xe2\x81\xa8"
+                               "\xc3\x85\\\\\xc2\x85\"";
+    expect_stream(frame_of_json(slice_text(json), FRAME_ID_NEW, 7),
+                  "id: 7\ndata: \"\\u0085\\u2028\\u2029 \xc2\x84\xe2\x80\xa7\xe2\x81\xa8"
+                  "\xc3\x85\\\\\\u0085\"\n\n");
+}
+
+Test(frames, a_frame_may_consist_of_line_separators)
+{
+    static char json[2000];
+    for (size_t i = 0; i < sizeof(json); i++)
+        json[i] = "\xc2\x85"[i % 2];
+    struct frame *frame = frame_of_json(slice_of(json, sizeof(json)), FRAME_ID_KEPT, 0);
+    cr_assert_eq(frame_of_websocket(frame).len, 4 + 3 * sizeof(json));
+    frame_unref(&frame);
+}
+
 Test(frames, a_stream_has_the_index_as_id_and_the_same_json)
 {
     const struct msg_event event = {.index = UINT64_MAX,

@@ -5,6 +5,7 @@
 
 #define BASE "/db/api/v1"
 #define PAGE "Origin: https://app.example.org\r\n"
+#define ACCEPT "Accept: text/event-stream\r\n"
 #define LISTED "cors: {allowedOrigins: [\"https://app.example.org\"]}\n"
 
 static struct fake fake;
@@ -81,7 +82,13 @@ Test(pages, an_event_source_that_is_refused_for_a_while_comes_again)
     expect(ask(stream, ""), 503, "content-type: application/json", true);
     struct answer answer = ask(stream, page);
     cr_expect_str_eq(answer.body, "retry: 5000\n\n");
-    expect(answer, 200, "content-type: text/event-stream\r\n", true);
+    expect(answer, 200, "content-type: text/event-stream; charset=utf-8\r\n", true);
     expect(ask(stream, page), 200, "access-control-allow-origin: https://app.example.org", true);
     expect(ask("GET " BASE "/get?key=k", page), 503, "text/event-stream", false);
+
+    /* Over plain HTTP, browsers send no Sec-Fetch-Mode. */
+    expect(ask(stream, ACCEPT "User-Agent: Mozilla/5.0\r\n"), 200, "text/event-stream", true);
+    expect(ask(stream, ACCEPT PAGE), 200, "text/event-stream", true);
+    expect(ask(stream, ACCEPT "User-Agent: insic\r\n"), 503, "application/json", true);
+    expect(ask(stream, "User-Agent: Mozilla/5.0\r\n"), 503, "application/json", true);
 }

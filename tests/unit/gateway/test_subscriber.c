@@ -297,6 +297,49 @@ Test(subscriber, bytes_that_wait_are_the_question_and_no_ping_stands_in_line)
     cr_assert(client.is_aborted);
 }
 
+/* Lets the seconds pass, in which the sockets take every write. */
+static void pass_seconds(struct client *clients, unsigned count, unsigned seconds)
+{
+    for (unsigned step = 0; step < 2 * seconds; step++) {
+        subscribing_pass_ms(500);
+        for (unsigned i = 0; i < count; i++) {
+            clients[i].taken++;
+            if (clients[i].is_writing && !clients[i].is_aborted)
+                subscribing_wrote(&clients[i]);
+        }
+    }
+}
+
+Test(subscriber, each_has_its_own_interval_of_pings_up_to_the_setting)
+{
+    static const uint64_t asked_ms[] = {0, 60000, 1500, 1000};
+    static struct client clients[4];
+    subscribing.config.sessions.ping_interval_ms = 6000;
+    for (unsigned i = 0; i < 4; i++) {
+        subscribing.ping_ms = asked_ms[i];
+        subscribing_open_with(&clients[i], &subscribing_silent, NULL);
+    }
+    pass_seconds(clients, 4, 12);
+    cr_assert(clients[0].pings == 2 && clients[1].pings == 2);
+    cr_assert(clients[2].pings == 8 && clients[3].pings == 12);
+
+    subscribing.config.sessions.ping_interval_ms = 500; /* a reload counts at once */
+    pass_seconds(clients, 4, 1);
+    cr_assert(clients[0].pings == 4 && clients[3].pings == 14);
+}
+
+Test(subscriber, more_pings_leave_no_less_time_to_answer)
+{
+    static struct client quiet;
+    subscribing.config.sessions.ping_interval_ms = 10000;
+    subscribing.ping_ms = 1000;
+    subscribing_open_with(&quiet, &subscribing_websocket, NULL);
+    pass_seconds(&quiet, 1, 19);
+    cr_assert(quiet.pings == 19 && !quiet.is_aborted);
+    pass_seconds(&quiet, 1, 1);
+    cr_assert(quiet.is_aborted);
+}
+
 /* ---- the end --------------------------------------------------------------------------------- */
 
 Test(subscriber, the_limit_counts_also_those_that_are_being_placed)

@@ -49,7 +49,7 @@ static int stream(const char *query)
     int fd = stream_with(query, "");
     client_read_until(&fake, fd, "retry: 1000\n\n\r\n", text, sizeof(text));
     cr_assert_not_null(strstr(text, "HTTP/1.1 200 OK"));
-    cr_assert_not_null(strstr(text, "content-type: text/event-stream\r\n"));
+    cr_assert_not_null(strstr(text, "content-type: text/event-stream; charset=utf-8\r\n"));
     return fd;
 }
 
