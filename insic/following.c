@@ -20,10 +20,14 @@
 #define FOLLOWING_PAUSE_MS 100
 #define FOLLOWING_PAUSE_MAX_MS 2000
 
-/* A server sends something every pingInterval. Without a configuration insic does not know it. */
+/* insic asks for a ping this often. Servers before 0.4.0 ignore that, and send one every
+ * sessions.pingInterval. Without a configuration insic does not know that setting. */
+#define FOLLOWING_PING_MS 2000
 #define FOLLOWING_SILENCE_MS 300000
 #define FOLLOWING_LATE_PINGS 2
 #define FOLLOWING_LATE_MS 2000
+
+#define FOLLOWING_QUERY_BYTES_MAX (2u << 20)
 
 void following_reach(struct following *following, struct position position)
 {
@@ -61,11 +65,13 @@ static int following_on_bytes(void *arg, struct slice bytes)
     return print_finish() != 0 || error ? E_IO : 0;
 }
 
-static uint64_t following_silence_ms(const struct client *client)
+/* asked_ms: the interval of pings that the server has agreed to; UINT64_MAX: none. */
+static uint64_t following_silence_ms(const struct client *client, uint64_t asked_ms)
 {
-    if (!client->configured)
-        return FOLLOWING_SILENCE_MS;
-    return FOLLOWING_LATE_PINGS * client->config.sessions.ping_interval_ms + FOLLOWING_LATE_MS;
+    uint64_t ping_ms = client->configured ? client->config.sessions.ping_interval_ms : UINT64_MAX;
+    ping_ms = asked_ms < ping_ms ? asked_ms : ping_ms;
+    return ping_ms == UINT64_MAX ? FOLLOWING_SILENCE_MS
+                                 : FOLLOWING_LATE_PINGS * ping_ms + FOLLOWING_LATE_MS;
 }
 
 static void following_request(struct following *following, struct client_attempt *attempt)
@@ -73,11 +79,15 @@ static void following_request(struct following *following, struct client_attempt
     struct client *client = following->client;
     uint64_t share_ms = client->options->timeout_ms / client->targets.count;
     char position[POSITION_TEXT_BYTES];
+    struct buf query;
+    buf_init(&query, FOLLOWING_QUERY_BYTES_MAX);
+    CHECK(buf_printf(&query, "%s&ping=%d", following->query, FOLLOWING_PING_MS / 1000) == 0);
+    CHECK(buf_append_byte(&query, '\0') == 0);
     position_format(following->position, position);
     share_ms = share_ms > 0 ? share_ms : 1;
     const struct http_request request = {.target = attempt->target,
                                          .path = following->path,
-                                         .query = following->query,
+                                         .query = (const char *)query.data,
                                          .token = client->token,
                                          .last_event_id = following->resumes ? position : NULL,
                                          .timeout_ms = share_ms,
@@ -85,8 +95,11 @@ static void following_request(struct following *following, struct client_attempt
     const struct http_stream stream = {.type = "text/event-stream",
                                        .on_bytes = following_on_bytes,
                                        .arg = following,
-                                       .silence_ms = following_silence_ms(client)};
+                                       .silence_ms = following_silence_ms(client, UINT64_MAX),
+                                       .pinged_silence_ms =
+                                           following_silence_ms(client, FOLLOWING_PING_MS)};
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
+    buf_fini(&query);
 }
 
 /* Whether asking another server is pointless. */

@@ -159,7 +159,8 @@ struct follow { /* an open stream */
     struct http_answer *answer;
     uint64_t deadline_ms; /* the stream must begin, or bring more, until then */
     bool has_begun;
-    int error; /* why insic ended it */
+    bool is_pinged; /* the response has the header Ping-Interval */
+    int error;      /* why insic ended it */
 };
 
 static bool follow_is_stream(struct insic_http *http, const char *wanted)
@@ -180,7 +181,17 @@ static void follow_take(struct follow *follow, struct slice bytes)
     follow->answer->length = length > 0 ? (uint64_t)length : 0;
     if (!follow->error)
         follow->error = stream->on_bytes(stream->arg, bytes);
-    follow->deadline_ms = clock_boot_ms() + stream->silence_ms;
+    follow->deadline_ms =
+        clock_boot_ms() + (follow->is_pinged ? stream->pinged_silence_ms : stream->silence_ms);
+}
+
+static size_t follow_on_header(char *line, size_t size, size_t count, void *arg)
+{
+    static const char name[] = "ping-interval:";
+    struct follow *follow = arg;
+    if (size * count >= strlen(name) && strncasecmp(line, name, strlen(name)) == 0)
+        follow->is_pinged = true;
+    return size * count;
 }
 
 static bool follow_begins(struct follow *follow)
@@ -346,6 +357,10 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     if (follow) {
         HTTP_SET(http, CURLOPT_WRITEFUNCTION, follow_on_body);
         HTTP_SET(http, CURLOPT_WRITEDATA, follow);
+        if (follow->stream->pinged_silence_ms > 0) {
+            HTTP_SET(http, CURLOPT_HEADERFUNCTION, follow_on_header);
+            HTTP_SET(http, CURLOPT_HEADERDATA, follow);
+        }
         HTTP_SET(http, CURLOPT_TCP_KEEPALIVE, 1L);
         HTTP_SET(http, CURLOPT_TCP_KEEPIDLE, HTTP_KEEPALIVE_IDLE_S);
         HTTP_SET(http, CURLOPT_TCP_KEEPINTVL, HTTP_KEEPALIVE_PROBE_S);

@@ -71,7 +71,8 @@ struct http_stream {
      * ends the stream. */
     int (*on_bytes)(void *arg, struct slice bytes);
     void *arg;
-    uint64_t silence_ms; /* give up if nothing arrives for this long */
+    uint64_t silence_ms;        /* give up if nothing arrives for this long */
+    uint64_t pinged_silence_ms; /* the same if the response has the header Ping-Interval */
 };
 
 /* The same for a stream: status 200 and its type. Any other response returns 0, as from

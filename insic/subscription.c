@@ -63,17 +63,25 @@ static int subscription_print_data(struct slice frame, struct slice data)
 static int subscription_take_gap(struct subscription *subscription, struct slice frame,
                                  struct slice gap)
 {
-    struct slice from_text, to_text;
+    struct slice from_text, to_text, mark;
     uint64_t from, to;
     if (!json_text_member(gap, "from", &from_text) || !json_text_u64(from_text, &from) ||
         !json_text_member(gap, "to", &to_text) || !json_text_u64(to_text, &to))
         return client_refuse_answer();
-    if (to <= subscription->printed.index)
+    bool is_rewound = json_text_member(frame, "rewound", &mark);
+    if (to <= subscription->printed.index && !is_rewound)
         return 0;
     if (subscription->following.client->options->json)
         print_json_line(stdout, frame);
-    print_error("Gap", "events with index %" PRIu64 " to %" PRIu64 " are no longer retained", from,
-                to);
+    if (is_rewound)
+        print_error("Gap",
+                    "the log ends at index %" PRIu64
+                    ", before the position of this subscription; the cluster was probably set up "
+                    "again, and new events follow",
+                    to);
+    else
+        print_error("Gap", "events with index %" PRIu64 " to %" PRIu64 " are no longer retained",
+                    from, to);
     subscription_printed(subscription, position_at(to));
     return 0;
 }
@@ -143,6 +151,7 @@ int subscription_follow(struct client *client, const char *topic, const struct p
     struct buf query;
     buf_init(&query, SUBSCRIPTION_QUERY_BYTES_MAX);
     url_add_text(&query, "topic", topic);
+    url_add_text(&query, "rewind", "true");
     if (after) {
         char text[POSITION_TEXT_BYTES];
         url_add_text(&query, "after", position_format(*after, text));

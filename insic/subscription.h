@@ -2,6 +2,7 @@
  *
  * The events come from GET /events/stream (following.h). After a loss, insic resumes after the last
  * event that it printed, or where the server said. So it misses no event, and prints each one once.
+ * If the server's log ends before that position, insic reports a gap and continues with new events.
  */
 #ifndef INSI_INSIC_SUBSCRIPTION_H
 #define INSI_INSIC_SUBSCRIPTION_H

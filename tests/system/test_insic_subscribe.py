@@ -28,6 +28,7 @@ from harness.wait import until
 from insic_tool import INSIC, KEY
 
 FULL = refusal(503, "TOO_MANY_SESSIONS", "no more sessions")
+ALWAYS = {"rewind": "true", "ping": "2"}  # parameters of every request
 
 
 def frame(index, data="null", topic="t"):
@@ -79,7 +80,7 @@ def test_subscribe_asks_for_the_topic(insic):
             run = running.end(signal.SIGTERM)
         assert (run.status, run.error) == (0, connected(server))
         assert (server.last.method, server.last.path) == ("GET", "/db/api/v1/events/stream")
-        assert server.last.query == {"topic": "a b*"} and resumed(server) == [None]
+        assert server.last.query == ALWAYS | {"topic": "a b*"} and resumed(server) == [None]
         assert (server.last.token, server.last.headers["accept"]) == (KEY, "text/event-stream")
 
 
@@ -89,7 +90,7 @@ def test_after_is_passed_on(insic, words):
         with follow(insic, server, *words.split()) as running:
             running.wait_lines(1)
             assert running.end(signal.SIGINT).out.decode() == line(43) + "\n"
-        assert server.last.query == {"topic": "t", "after": "42"}
+        assert server.last.query == ALWAYS | {"topic": "t", "after": "42"}
 
 
 @pytest.mark.parametrize(
@@ -114,7 +115,7 @@ def test_behind_two_dashes_a_topic_may_look_like_a_flag(insic):
     with FakeServer(stream(text(1, topic="--after"), HOLD)) as server:
         with follow(insic, server, "--", "--after") as running:
             assert running.wait_lines(1) == [line(1, "--after")]
-        assert server.last.query == {"topic": "--after"}
+        assert server.last.query == ALWAYS | {"topic": "--after"}
 
 
 @pytest.mark.parametrize(

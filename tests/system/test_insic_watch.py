@@ -39,7 +39,7 @@ def test_changes_are_lines(insic):
             assert running.end(signal.SIGTERM).status == 0
         assert lines == ["set\ta\t1", "set\tb\t2", "set\ta\t3", "deleted\tb", "expired\ta"]
         assert server.last.path == "/db/api/v1/watch"
-        assert server.last.query == {"prefix": "x", "of": "cache"}
+        assert server.last.query == {"prefix": "x", "of": "cache", "ping": "2"}
 
 
 def test_it_resumes_after_the_last_index(insic):
@@ -50,7 +50,7 @@ def test_it_resumes_after_the_last_index(insic):
             running.wait_error("Reconnected")
             assert running.lines == ["set\ta\t1", "set\ta\t2"]
         assert [asked.headers.get("last-event-id") for asked in server.asked][:2] == [None, "9"]
-        assert server.last.query == {"key": "x"}
+        assert server.last.query == {"key": "x", "ping": "2"}
 
 
 def test_after_a_reset_only_differences_are_reported(insic):
