@@ -61,4 +61,5 @@ def test_mirrors_are_right_at_each_index(make_cluster):
                 mirrors.wait_progress()
                 while time.monotonic() < judged:
                     nemesis.step(mirrors)
+                mirrors.cut_off_a_node(cluster, nemesis.chance)
         mirrors.check()

@@ -2,7 +2,9 @@
 Afterwards each frame is compared with what the database was at its index (truth.py)."""
 
 import asyncio
+import contextlib
 import random
+import signal
 import socket
 import threading
 import time
@@ -11,7 +13,8 @@ from websockets.exceptions import ConnectionClosed, WebSocketException
 
 from . import seeds
 from .client import Dropped, expect
-from .subscriber import Refused
+from .subscriber import Refused, Subscriber
+from .subscriber import Stream as EventStream
 from .truth import Entry, Past
 from .wait import until
 from .watcher import WatchSocket, WatchStream
@@ -21,6 +24,8 @@ STAYS = [0.05, 0.3, 1, 3, 10]  # seconds at one node
 EARLY = 0.5  # seconds that an entry may expire too early, because the leader changes
 LATE = 10.0  # seconds after which watchers know of it, whatever stood still
 BREAKS = [0, 0, 0, 0, 0.1, 1, 5]  # before the next one
+RAFT_FAULTS = {"raft frozen": signal.SIGSTOP, "raft dead": signal.SIGKILL}
+NETWORK_FAULTS = ["isolated", "deaf"]
 WISHES = [  # what to watch: of, and the parameter
     ("values", {"prefix": ""}),
     ("values", {"prefix": "equal/"}),
@@ -218,6 +223,53 @@ class Mirror(threading.Thread):
         assert not more, f"{where}: {more} should not exist"
 
 
+@contextlib.contextmanager
+def open_streams(node, token, **more):
+    """Subscribers of the topic "held" and watchers of the key "held", of every kind."""
+    with contextlib.ExitStack() as stack:
+        wanted = [(kind, {"topic": "held"}) for kind in (Subscriber, EventStream)]
+        wanted += [(kind, {"key": "held"}) for kind in (WatchSocket, WatchStream)]
+        wanted += [(WatchSocket, {"key": "held", "of": of}) for of in ("atomics", "cache")]
+        yield [stack.enter_context(kind(node, token, wish | more)) for kind, wish in wanted]
+
+
+def expect_sent_away(streams, timeout=30):
+    """The node ends them in order: WebSockets with 1012, streams by their end."""
+    for stream in streams:
+        assert stream.wait_closed(timeout) == (1012 if isinstance(stream, Subscriber) else 0)
+
+
+@contextlib.contextmanager
+def raft_out(node, number):
+    """Sends the signal to the raft process, and keeps the supervisor from replacing it."""
+    supervisor, raft = node.all_processes()[0], node.worker("raft")
+    supervisor.signal(signal.SIGSTOP)
+    raft.signal(number)
+    try:
+        yield
+    finally:
+        raft.signal(signal.SIGCONT)
+        supervisor.signal(signal.SIGCONT)
+
+
+@contextlib.contextmanager
+def cut_off(cluster, node, fault):
+    """Keeps all changes from a node that still answers its clients."""
+    if fault in RAFT_FAULTS:
+        with raft_out(node, RAFT_FAULTS[fault]):
+            yield
+        return
+    number = cluster.number(node)
+    for other in set(range(len(cluster.nodes))) - {number}:
+        cluster.network.cut(other, number)
+        if fault == "isolated":
+            cluster.network.cut(number, other)
+    try:
+        yield
+    finally:
+        cluster.network.heal()
+
+
 class Mirrors:
     """count mirrors. Use it as a context manager: leaving stops them."""
 
@@ -275,6 +327,17 @@ class Mirrors:
         except AssertionError as error:
             raise AssertionError(f"{error}: {[(one, one.reached(), one.current) for one in late()]}") from None
         self.staying = False
+
+    def cut_off_a_node(self, cluster, chance):
+        """A fault that lasts until the node has ended its streams. Mirrors stay until then."""
+        node = chance.choice(self.nodes)
+        fault = chance.choice([*RAFT_FAULTS, *(NETWORK_FAULTS if cluster.network else [])])
+        print(f"{time.monotonic():.3f} {node.id} is cut off: {fault}")
+        self.staying = True
+        with open_streams(node, self.token) as streams, cut_off(cluster, node, fault):
+            expect_sent_away(streams)
+        node.wait_ready()
+        self.wait_progress()
 
     def check(self):
         """Judges all that they have seen."""
