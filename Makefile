@@ -17,8 +17,10 @@ endif
 say      = $(if $(V),,@printf '  %-7s %s\n' $(1) $(2))
 
 # ---- dependencies: Debian packages ------------------------------------------------------------
-DEPS_BUILD := gcc make pkg-config libc6-dev libh2o-evloop-dev libnng-dev liblmdb-dev \
-	libmsgpack-dev libwslay-dev libyaml-dev libssl-dev libjansson-dev libisal-dev libcurl4-openssl-dev
+# Debian 13 has no h2o. The alternative is what unpacking its source needs.
+DEPS_BUILD := gcc make pkg-config libc6-dev libnng-dev liblmdb-dev libmsgpack-dev libwslay-dev \
+	libyaml-dev libssl-dev libjansson-dev libisal-dev libcurl4-openssl-dev libnghttp2-dev \
+	'libh2o-evloop-dev|patch,xz-utils'
 DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist python3-pytest-timeout \
 	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
 	adduser
@@ -26,20 +28,52 @@ DEPS_DEB   := dpkg-dev
 DEPS_MORE  := chromium prometheus haproxy
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
-DEPS_FUZZ  := clang libclang-rt-14-dev
+DEPS_FUZZ  := clang libclang-rt-dev
 DEPS_BENCH := wrk redis-server nats-server
 
 comma := ,
 
+# ---- libraries --------------------------------------------------------------------------------
+PKG_CONFIG ?= pkg-config
+pkg   = $(shell $(PKG_CONFIG) $(1) 2>/dev/null)
+libs  = $(call pkg,--libs $(1))
+MSGPACK   := $(if $(call pkg,--modversion msgpack),msgpack,msgpack-c)
+LIBRARIES := libssl libcrypto yaml-0.1 libisal lmdb $(MSGPACK) jansson libcurl libnghttp2
+
+# h2o is the system's if that is release 2.2.5, whose library calls itself 0.13.5. Otherwise it is
+# built here and linked statically.
+ifeq ($(H2O_SRC)$(call pkg,--modversion libh2o-evloop),0.13.5)
+LIBRARIES += libh2o-evloop
+else
+H2O       := $(BUILD)/h2o
+H2O_READY := $(H2O)/unpacked
+LIB_H2O   := $(H2O)/libh2o-evloop.a
+endif
+INCLUDES := $(patsubst -I%,-isystem %,$(call pkg,--cflags-only-I $(LIBRARIES)) \
+	$(call pkg,--cflags-only-I criterion) $(if $(H2O),-I$(H2O)/source/include))
+
+# What packaging/deps.sh looks for on any system. NNG and wslay have no files for pkg-config.
+NEEDS_BUILD := $(firstword $(CC)) $(firstword $(PKG_CONFIG)) $(LIBRARIES:%=%.pc) nng/nng.h \
+	wslay/wslay.h $(if $(H2O),patch xz)
+NEEDS_TEST  := criterion.pc pytest.py xdist.py pytest_timeout.py yaml.py websockets.py curl \
+	openssl mdb_stat
+
 # ---- flags ------------------------------------------------------------------------------------
-WARN := -Wall -Wextra -Werror -Wshadow -Wpointer-arith -Wstrict-prototypes -Wmissing-prototypes \
-	-Wold-style-definition -Wwrite-strings -Wundef -Wvla -Wformat=2 -Wimplicit-fallthrough
-HARD := -fstack-protector-strong -fstack-clash-protection -fcf-protection -fPIE \
-	-ftrivial-auto-var-init=zero
+# Another compiler has other warnings, so they are errors only in our checks.
+WERROR ?= $(SAN)
+WARN := -Wall -Wextra $(if $(filter-out 0,$(WERROR)),-Werror) -Wshadow -Wpointer-arith \
+	-Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wundef -Wvla \
+	-Wformat=2 -Wimplicit-fallthrough
+# accepted(flags): those that this compiler has for its processor
+accepted = $(foreach flag,$(1),\
+	$(shell $(CC) -Werror $(flag) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(flag)))
+HARD := $(strip -fstack-protector-strong \
+	$(call accepted,-fstack-clash-protection -fcf-protection -mbranch-protection=standard) -fPIE \
+	$(call accepted,-ftrivial-auto-var-init=zero))
 OPT  := -O2 -g -fno-omit-frame-pointer -fno-strict-aliasing $(if $(SAN),,-D_FORTIFY_SOURCE=2)
 SANF := $(if $(SAN),-fsanitize=address$(comma)undefined -fno-sanitize-recover=undefined)
 # h2o's pkg-config file names no flags; without this its headers ask for libuv.
-CPPFLAGS_ALL := -std=gnu17 -D_GNU_SOURCE -DH2O_USE_LIBUV=0 -I. $(CPPFLAGS)
+CPPFLAGS_ALL := -std=gnu17 -D_GNU_SOURCE -DH2O_USE_LIBUV=0 -I. $(INCLUDES) $(CPPFLAGS)
 CFLAGS_ALL   := $(OPT) $(HARD) $(WARN) $(SANF) $(CFLAGS)
 LDFLAGS_ALL  := -pie -Wl,-z,relro,-z,now -Wl,--as-needed $(SANF) $(LDFLAGS)
 
@@ -82,13 +116,17 @@ OWN_LINK    := $(LIB_IPC) $(LIB_BASE)
 OWN_GATEWAY := $(LIB_PROCESS) $(LIB_SHM) $(OWN_LINK)
 OWN_RAFT    := $(LIB_CORE) $(OWN_GATEWAY)
 OWN_STATE   := $(LIB_WORKER) $(OWN_GATEWAY)
-SYS_BASE    := -lyaml -lcrypto -lisal -lpthread
-SYS_INSID   := -lssl $(SYS_BASE)
-SYS_INSIC   := -lcurl -ljansson $(SYS_BASE)
-SYS_LINK    := -lnng -lmsgpackc $(SYS_BASE)
-SYS_STATE   := -llmdb $(SYS_LINK)
-SYS_RAFT    := -lssl $(SYS_STATE)
-SYS_GATEWAY := -lh2o-evloop -lssl -lwslay $(SYS_STATE)
+SYS_SSL     := $(call libs,libssl)
+SYS_JSON    := $(call libs,jansson)
+SYS_TEST    := $(call libs,criterion)
+SYS_BASE    := $(call libs,yaml-0.1 libcrypto libisal) -lpthread
+SYS_INSID   := $(SYS_SSL) $(SYS_BASE)
+SYS_INSIC   := $(call libs,libcurl) $(SYS_JSON) $(SYS_BASE)
+SYS_LINK    := -lnng $(call libs,$(MSGPACK)) $(SYS_BASE)
+SYS_STATE   := $(call libs,lmdb) $(SYS_LINK)
+SYS_RAFT    := $(SYS_SSL) $(SYS_STATE)
+SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp2) $(SYS_SSL) \
+	-lwslay -lm $(SYS_STATE)
 
 .DEFAULT_GOAL := all
 
@@ -103,39 +141,27 @@ help:
 
 ## make               build/insid, build/insic and the workers in build/libexec
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
-##                    CC=  CPPFLAGS=  CFLAGS=  LDFLAGS=
+##                    CC=  CPPFLAGS=  CFLAGS=  LDFLAGS=  PKG_CONFIG=  WERROR=1 (warnings are errors)
+##                    H2O_SRC=folder (h2o's source, where the system has no h2o and apt no mirror)
 ## make deps          install what is missing with apt-get (as root; else says what is missing)
 ## make deps-build    the same, only for what building needs
 
 # ---- dependencies ------------------------------------------------------------------------------
-# missing(packages): those that dpkg does not list as installed
-missing = for p in $(1); do dpkg-query -W -f='$${Status}' $$p 2>/dev/null | \
-	grep -q 'ok installed' || printf '%s ' $$p; done
-# Nothing of what is installed here is to run as a service of the machine, now or after a boot.
-SERVERS := redis-server nats-server prometheus haproxy
-no_services = policy=/usr/sbin/policy-rc.d; [ -e $$policy ] || { trap "rm -f $$policy" EXIT INT TERM; \
-	printf '\#!/bin/sh\nexit 101\n' >$$policy; chmod 0755 $$policy; };
-# Another installation may run: a new machine's own one, say.
-apt_get := apt-get -o DPkg::Lock::Timeout=300
-install_missing = $(Q)list=$$($(call missing,$(1))); [ -z "$$list" ] && exit 0; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-	    echo "installing: $$list"; $(no_services) \
-	    { $(apt_get) install -y -qq --no-install-recommends $$list >/dev/null 2>&1 || \
-	    { $(apt_get) update -qq && DEBIAN_FRONTEND=noninteractive \
-	      $(apt_get) install -y -qq --no-install-recommends $$list >/dev/null; }; } || exit; \
-	    for p in $$list; do case " $(SERVERS) " in *" $$p "*) \
-	        ! command -v systemctl >/dev/null || systemctl --quiet disable $$p || exit;; esac; done; \
-	else echo "missing Debian packages, install them with:"; \
-	    echo "  sudo apt-get install $$list"; exit 1; fi
+check_needs = $(Q)CC=$(call quoted,$(CC)) CPPFLAGS=$(call quoted,$(INCLUDES) $(CPPFLAGS)) \
+	PKG_CONFIG=$(call quoted,$(PKG_CONFIG)) packaging/deps.sh check $(1)
+# install_missing(packages, what to look for instead where there is no apt)
+install_missing = $(if $(shell command -v apt-get >/dev/null && command -v dpkg-query),\
+	$(Q)packaging/deps.sh install $(1),$(call check_needs,$(NEEDS_BUILD) $(2)))
 
 deps:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST),$(NEEDS_TEST))
 deps-more:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE),\
+	    $(NEEDS_TEST))
 deps-build:
 	$(call install_missing,$(DEPS_BUILD))
 deps-check:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK),$(NEEDS_TEST))
 deps-fuzz:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_FUZZ))
 deps-bench:
@@ -149,7 +175,10 @@ SOURCES  := $(sort $(wildcard $(addsuffix /*.c,base ipc shm procs/* procs/*/* in
 RECIPES  := Makefile tests/tests.mk
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
-$(BUILD)/flags: FORCE
+$(BUILD)/needs.ok: Makefile
+	$(call check_needs,$(NEEDS_BUILD))
+	@mkdir -p $(@D) && touch $@
+$(BUILD)/flags: FORCE | $(BUILD)/needs.ok $(H2O_READY)
 	$(call stamp,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL))
 $(BUILD)/sources: FORCE
 	$(call stamp,$(LDFLAGS_ALL) $(SOURCES))
@@ -163,10 +192,33 @@ $(foreach name,http2 http2_inflow,\
 CONSOLE_FILES := $(wildcard procs/gateway/console/*)
 $(BUILD)/obj/procs/gateway/calls/console.o: $(CONSOLE_FILES)
 
-$(BUILD)/obj/%.o: %.c $(BUILD)/flags
+$(BUILD)/obj/%.o: %.c $(BUILD)/flags $(H2O_READY)
 	@mkdir -p $(@D)
 	$(call say,CC,$<)
 	$(Q)$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) -MMD -MP -c -o $@ $<
+
+# h2o's own files are known only after unpacking, so a second make builds them.
+ifdef H2O
+H2O_FILES := $(wildcard $(addprefix $(H2O)/source/,deps/cloexec/cloexec.c deps/libgkc/gkc.c \
+	deps/picohttpparser/picohttpparser.c lib/http1.c lib/tunnel.c lib/common/*.c lib/core/*.c \
+	lib/http2/*.c lib/handler/chunked.c lib/handler/mimemap.c \
+	$(patsubst %,deps/libyrmcds/%.c,close connect recv send send_text socket strerror text_mode)))
+$(H2O)/given: FORCE
+	$(call stamp,$(H2O_SRC))
+$(H2O_READY): packaging/h2o.sh $(if $(H2O_SRC),$(H2O)/given) | $(BUILD)/needs.ok
+	$(call say,UNPACK,h2o)
+	$(Q)packaging/h2o.sh $(H2O)/source $(call quoted,$(H2O_SRC)) && touch $@
+$(LIB_H2O): $(H2O_READY) $(BUILD)/flags Makefile
+	+$(Q)$(MAKE) --no-print-directory h2o-library
+.PHONY: h2o-library
+h2o-library: $(H2O_FILES:.c=.o)
+	$(call say,AR,$(LIB_H2O))
+	$(Q)rm -f $(LIB_H2O) && $(AR) rcsD $(LIB_H2O) $^
+$(H2O_FILES:.c=.o): %.o: %.c $(BUILD)/flags
+	$(call say,CC,$<)
+	$(Q)$(CC) $(CPPFLAGS_ALL) $(addprefix -I,$(wildcard $(H2O)/source/deps/*)) $(OPT) $(HARD) -w \
+	    $(CFLAGS) -c -o $@ $<
+endif
 
 # library(target, sources)
 define library
@@ -184,7 +236,7 @@ $(eval $(call library,$(LIB_CORE),$(CORE_SRC)))
 
 # program(target, sources, our libraries, the system's)
 define program
-$(1): $$(call obj,$(2)) $(3) $(RECIPES) $(BUILD)/sources
+$(1): $$(call obj,$(2)) $(3) $(filter $(LIB_H2O),$(4)) $(RECIPES) $(BUILD)/sources
 	@mkdir -p $$(@D)
 	$$(call say,LD,$$@)
 	$$(Q)$$(CC) $$(CFLAGS_ALL) $$(LDFLAGS_ALL) -o $$@ $$(filter %.o,$$^) $(3) $(4)

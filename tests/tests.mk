@@ -63,9 +63,9 @@ fakes: $(BUILD)/tests/insid $(FAKES) $(PRELOADS)
 UNITS := $(addprefix $(BUILD)/tests/unit-,\
 	base ipc shm core raft worker storage cacheq events verdicts gateway supervisor insic)
 # unit(name, sources of the tested layer, our libraries, the system's)
-unit = $(call program,$(BUILD)/tests/unit-$(1),$(call unit_src,$(1)) $(2),$(3),-lcriterion $(4))
+unit = $(call program,$(BUILD)/tests/unit-$(1),$(call unit_src,$(1)) $(2),$(3),$(SYS_TEST) $(4))
 unit_src = $(call src,tests/unit/$(1)) $(call src,tests/unit/lib)
-$(eval $(call unit,base,,$(LIB_BASE),-ljansson $(SYS_BASE)))
+$(eval $(call unit,base,,$(LIB_BASE),$(SYS_JSON) $(SYS_BASE)))
 $(eval $(call unit,ipc,,$(OWN_LINK),$(SYS_LINK)))
 $(eval $(call unit,shm,,$(LIB_SHM) $(LIB_BASE),$(SYS_STATE)))
 $(eval $(call unit,core,,$(LIB_CORE) $(LIB_BASE),$(SYS_BASE)))
@@ -77,7 +77,7 @@ $(eval $(call unit,cacheq,$(call without_main,$(CACHEQ_SRC)) $(REWRITING),$(OWN_
 $(eval $(call unit,events,$(call without_main,$(EVENTS_SRC)) $(REWRITING),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call unit,verdicts,$(call without_main,$(STORAGE_SRC) $(CACHEQ_SRC) $(EVENTS_SRC)),\
 	$(OWN_STATE),$(SYS_STATE)))
-$(eval $(call unit,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),-ljansson $(SYS_GATEWAY)))
+$(eval $(call unit,gateway,$(call without_main,$(GATEWAY_SRC)),$(OWN_GATEWAY),$(SYS_JSON) $(SYS_GATEWAY)))
 $(eval $(call unit,supervisor,$(call without_main,$(INSID_ALL)),$(OWN_INSID),$(SYS_INSID)))
 $(eval $(call unit,insic,$(call without_main,$(INSIC_SRC)),$(OWN_INSIC),$(SYS_INSIC)))
 # the programs that they start
@@ -239,7 +239,7 @@ $(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags
 	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $(@:.ok=.d) $<
 	@touch $@
 # cppcheck ignores the system's headers, but has to know the loops of this one.
-QUEUE_H := /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
+QUEUE_H = /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
 cppcheck: $(BUILD)/cppcheck.ok
 $(BUILD)/cppcheck.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES)
 	$(Q)cppcheck --quiet -j $(shell nproc) --std=c11 --enable=warning,performance,portability --inline-suppr \
@@ -284,7 +284,7 @@ san-programs:
 # Leaks, crashes in a teardown and failures that show only once must fail a suite.
 PLANTED     := $(BUILD)/tests/planted
 PLANTED_SRC := tests/fake/planted.c $(call src,tests/unit/lib)
-$(eval $(call program,$(PLANTED),$(PLANTED_SRC),$(LIB_BASE),-lcriterion $(SYS_BASE)))
+$(eval $(call program,$(PLANTED),$(PLANTED_SRC),$(LIB_BASE),$(SYS_TEST) $(SYS_BASE)))
 failures-are-found: $(PLANTED)
 	$(Q)$(SUITE) pytest $@ tests/test_suite.py
 

@@ -1,0 +1,108 @@
+#!/bin/sh
+# Finds or installs what building and testing need.
+#
+#   deps.sh install PACKAGE...   installs the missing Debian packages as root, or else names them
+#   deps.sh check NEED...        names what is missing, on any system. A need is a program, NAME.pc
+#                                (a library of pkg-config), a header, or MODULE.py
+#   deps.sh mirrors              prints the Debian mirrors that this machine is set up with
+set -eu
+
+is_installed() {
+    dpkg-query -W -f='${Status}' "$1" 2>/dev/null | grep -q 'ok installed'
+}
+
+# "a|b,c" stands for a where apt has it, and for b and c elsewhere.
+missing_packages() {
+    for word; do
+        first=${word%|*}
+        if [ "$first" = "$word" ] || is_installed "$first" ||
+            apt-cache show "$first" 2>/dev/null | grep -q '^Filename:'; then
+            packages=$first
+        else
+            packages=$(echo "${word#*|}" | tr , ' ')
+        fi
+        for package in $packages; do
+            is_installed "$package" || printf '%s ' "$package"
+        done
+    done
+}
+
+# Another installation may hold the lock: that of a new machine, for example.
+apt_get() {
+    DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"
+}
+
+# shellcheck disable=SC2086 # $list is a list of words
+install_missing() {
+    list=$(missing_packages "$@")
+    [ -z "$list" ] || apt_get install -y --no-install-recommends $list >/dev/null
+}
+
+install_packages() {
+    list=$(missing_packages "$@")
+    [ -n "$list" ] || return 0
+    if [ "$(id -u)" != 0 ]; then
+        echo "missing Debian packages, install them with:"
+        echo "  sudo apt-get install $list"
+        return 1
+    fi
+    # The servers that tests start must not run as services, now or after a boot.
+    policy=/usr/sbin/policy-rc.d
+    if [ ! -e $policy ]; then
+        trap 'rm -f $policy' EXIT
+        trap 'exit 1' HUP INT TERM
+        printf '#!/bin/sh\nexit 101\n' >$policy
+        chmod 0755 $policy
+    fi
+    echo "installing: $list"
+    install_missing "$@" 2>/dev/null || { apt_get update && install_missing "$@"; } || return
+    for package in $list; do
+        case $package in
+        redis-server | nats-server | prometheus | haproxy)
+            ! command -v systemctl >/dev/null || systemctl --quiet disable "$package"
+            ;;
+        esac
+    done
+}
+
+# shellcheck disable=SC2086 # the variables may hold options
+is_there() {
+    case $1 in
+    *.pc) ${PKG_CONFIG:-pkg-config} --exists "${1%.pc}" ;;
+    *.h) echo "#include <$1>" | ${CC:-cc} ${CPPFLAGS:-} -E - ;;
+    *.py) /usr/bin/python3 -c "import ${1%.py}" ;;
+    *) command -v "$1" ;;
+    esac >/dev/null 2>&1
+}
+
+check_needs() {
+    missing=$(for need; do
+        is_there "$need" && continue
+        case $need in
+        *.pc) echo "  the library ${need%.pc}, with its headers (pkg-config does not find it)" ;;
+        *.h) echo "  the library ${need%/*}, with its headers ($need)" ;;
+        *.py) echo "  the module ${need%.py} of /usr/bin/python3" ;;
+        *) echo "  the program $need" ;;
+        esac
+    done)
+    [ -n "$missing" ] || return 0
+    printf 'missing on this machine:\n%s\n' "$missing"
+    ! command -v apt-get >/dev/null || echo "make deps-build installs the packages, or names them"
+    return 1
+}
+
+# Only apt's lists tell whose a mirror is. A machine that has none yet gets all of its sources.
+# shellcheck disable=SC2016 # apt expands the format
+print_mirrors() {
+    set -- apt-get indextargets --format '$(REPO_URI)' 'Component: main'
+    { "$@" 'Label: Debian' | grep . || "$@" --no-release-info; } | awk '!seen[$0]++'
+}
+
+action=$1
+shift
+case $action in
+install) install_packages "$@" >&2 ;;
+check) check_needs "$@" >&2 ;;
+mirrors) print_mirrors ;;
+*) exit 2 ;;
+esac
