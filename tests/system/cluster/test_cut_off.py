@@ -123,6 +123,20 @@ def test_a_removed_node_ends_and_refuses_even_stale_streams(three):
         Stream(node, token, {"topic": "t", "consistency": "stale"})
 
 
+def test_a_replaced_node_ends_even_stale_streams(three):
+    three.allow("event=cluster_replaced", "event=cluster_differs", "event=rebuild_ordered")
+    token, founder = three.create_key("tenant"), three.wait_leader()
+    old, lost = three.followers(founder)
+    three.wait_equal()
+    with open_streams(old, token, consistency="stale") as stale:
+        with cut_off(three, old, "raft frozen"):  # otherwise two nodes would be a majority
+            for node in (founder, lost):
+                node.kill()
+            founder.start(options=["--found-anew"])
+        expect_sent_away(stale)
+    assert old.log.find("cluster_replaced")
+
+
 # ---- pings
 
 
