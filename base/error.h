@@ -38,7 +38,8 @@
     X(QUOTA_EXCEEDED, 32, "a limit of the scope is reached")                                       \
     X(QUOTA_COUNTING, 33, "the data of an older release is not counted yet")                       \
     X(NOT_INDEXED, 29, "the API keys of an earlier level are not all indexed yet")                 \
-    X(BLOB_CONDITION, 35, "the blob does not meet the condition")                                  \
+    X(PRECONDITION, 35, "If-Match or If-None-Match is not met")                                    \
+    X(KEY_MISSING, 36, "the condition needs a key that does not exist")                            \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

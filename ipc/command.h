@@ -10,6 +10,9 @@
  * QUEUE_POP; the items of QUEUE_TAKE (popped.h). Of CACHE_BUMP: the milliseconds that the entry has
  * left (8 bytes, little-endian), and the new value as text.
  *
+ * A compare-and-swap or a check that needs a key which does not exist results in E_KEY_MISSING.
+ * Below level 3 that is E_CONFLICT, as for another value.
+ *
  * QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take the ids of one lease or several. The detail is the
  * index at which the first of them was done (8 bytes, little-endian; an ack may be a repeated one),
  * and the ids of those that were lost, because somebody else has got the item meanwhile.
@@ -113,16 +116,18 @@
     X(VALUE_APPEND, 17, 1, "kvl", NULL, GROWS)                                                     \
     X(VALUE_GET, 18, 2, "k", NULL, KEEPS)                                                          \
     X(VALUE_CHECK, 19, 2, "kgIo", NULL, KEEPS)                                                     \
-    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS)  /* the scope is the new key's */                  \
-    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)    /* no scope */                                    \
-    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)      /* removes the next part, unless it was done */   \
-    X(APIKEY_ADD, 33, 2, "hncADEj", NULL, GROWS) /* a target replaces the scope */                 \
-    X(APIKEY_ALIAS, 34, 2, "hcj", NULL, GROWS)   /* no scope, as the next five */                  \
-    X(APIKEY_REVOKE, 35, 2, "jo", NULL, KEEPS)   /* expected: empty, or its parent's id */         \
-    X(APIKEY_REMOVE, 36, 2, "jG", NULL, KEEPS)   /* deletes the target's scope */                  \
-    X(APIKEY_USED, 37, 2, "vc", NULL, GROWS)     /* value: the ids of keys */                      \
-    X(APIKEY_INDEX, 38, 2, "h", NULL, GROWS)     /* the next keys after this hash */               \
-    X(APIKEY_EXPIRE, 39, 2, "", NULL, KEEPS)     /* revokes the next keys that are due */          \
+    X(VALUE_MATCH, 20, 3, "kVW", NULL, KEEPS)     /* a check of entity tags: E_PRECONDITION */     \
+    X(VALUE_BUMP_EXACT, 21, 3, "kd", NULL, GROWS) /* as ATOMIC_ADD_EXACT */                        \
+    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS)   /* the scope is the new key's */                 \
+    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)     /* no scope */                                   \
+    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)       /* removes the next part, unless it was done */  \
+    X(APIKEY_ADD, 33, 2, "hncADEj", NULL, GROWS)  /* a target replaces the scope */                \
+    X(APIKEY_ALIAS, 34, 2, "hcj", NULL, GROWS)    /* no scope, as the next five */                 \
+    X(APIKEY_REVOKE, 35, 2, "jo", NULL, KEEPS)    /* expected: empty, or its parent's id */        \
+    X(APIKEY_REMOVE, 36, 2, "jG", NULL, KEEPS)    /* deletes the target's scope */                 \
+    X(APIKEY_USED, 37, 2, "vc", NULL, GROWS)      /* value: the ids of keys */                     \
+    X(APIKEY_INDEX, 38, 2, "h", NULL, GROWS)      /* the next keys after this hash */              \
+    X(APIKEY_EXPIRE, 39, 2, "", NULL, KEEPS)      /* revokes the next keys that are due */         \
     X(CACHE_SET, 40, 0, "kvtl", NULL, GROWS)                                                       \
     X(CACHE_DELETE, 41, 0, "k", NULL, KEEPS)                                                       \
     X(CACHE_SETNX, 42, 0, "kvtl", NULL, GROWS)                                                     \
@@ -131,6 +136,7 @@
     X(CACHE_BUMP, 45, 1, "kdtl", NULL, GROWS)                                                      \
     X(CACHE_GET, 46, 2, "k", NULL, KEEPS)                                                          \
     X(CACHE_CHECK, 47, 2, "kgo", NULL, KEEPS)                                                      \
+    X(CACHE_BUMP_EXACT, 48, 3, "kdtl", NULL, GROWS) /* as ATOMIC_ADD_EXACT */                      \
     X(QUEUE_NEW, 50, 0, "kl", NULL, GROWS)                                                         \
     X(QUEUE_DELETE, 51, 0, "k", NULL, KEEPS)                                                       \
     X(QUEUE_PUSH, 52, 0, "kvl", NULL, GROWS)                                                       \
@@ -146,7 +152,8 @@
     X(ATOMIC_ADD_EXACT, 63, 1, "kd", NULL, GROWS) /* E_CONFLICT instead of a value below 0 */      \
     X(ATOMIC_GET, 64, 2, "k", NULL, KEEPS)                                                         \
     X(ATOMIC_CHECK, 65, 2, "kgIo", NULL, KEEPS)                                                    \
-    X(EVENT_PUBLISH, 70, 0, "kv", NULL, GROWS) /* how the data are shown: ipc/events_gateway.h */  \
+    X(ATOMIC_NEW_AT, 66, 3, "kbd", NULL, GROWS) /* delta: the first value */                       \
+    X(EVENT_PUBLISH, 70, 0, "kv", NULL, GROWS)  /* how the data are shown: ipc/events_gateway.h */ \
     X(EVENT_PUBLISH_AT, 71, 1, "kvc", NULL, GROWS) /* with the date of the node that takes it */   \
     X(QUEUE_SET, 80, 1, "keaxl", NULL, GROWS)  /* creates the queue, or changes its settings */    \
     X(QUEUE_DELAY, 81, 1, "kvyl", NULL, GROWS) /* a push: the item can be popped after delay_ms */ \
@@ -221,8 +228,8 @@ struct command {
     struct slice prefix;   /* of an API key */
     uint64_t withheld;     /* the rights that an API key lacks: enum token_right */
     bool is_forced;        /* a scope is deleted even if it has other API keys */
-    bool overwrite;        /* atomic new: an existing counter is 0 again */
-    bool is_exact;         /* only for the gateway: ATOMIC_ADD becomes ATOMIC_ADD_EXACT */
+    bool overwrite;        /* atomic new: an existing counter begins again */
+    bool is_exact;         /* only for the gateway: a bump or add becomes its ..._EXACT */
     bool uncounted;        /* nack: the attempt does not count, because its client had left */
     uint32_t item_count;   /* batches; the items follow in .items, to be walked with command_item */
     struct unpack items;

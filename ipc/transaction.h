@@ -29,7 +29,11 @@
  *     ATOMIC_GET    index(8) decimal text  QUEUE_PEEK    index(8) bytes
  *     QUEUE_LENGTH  length(8) leased(8) delayed(8)
  *
- * A check has no detail. It is refused with E_CONFLICT, and LOCK_CHECK with E_LOCK_LOST.
+ * A check has no detail. It is refused with E_CONFLICT or E_KEY_MISSING, VALUE_MATCH with
+ * E_PRECONDITION, and LOCK_CHECK with E_LOCK_LOST.
+ *
+ * The conditions of a write are checks before it. A write that a client sends alone with conditions
+ * is a transaction, too.
  */
 #ifndef INSI_IPC_TRANSACTION_H
 #define INSI_IPC_TRANSACTION_H
@@ -37,7 +41,13 @@
 #include "ipc/command.h"
 #include "ipc/entry.h"
 
-#define TRANSACTION_CALLS 1000
+#define TRANSACTION_CALLS 1000 /* of a client */
+/* From this level on, a part has room for the checks of a lock and of a key before each call, and
+ * takes TRANSACTION_ONE_WRITE. Below it, a part has at most TRANSACTION_CALLS commands. */
+#define TRANSACTION_CONDITIONS_LEVEL 3
+#define TRANSACTION_COMMANDS (3 * TRANSACTION_CALLS)
+/* The limit_bytes of a single write with its checks: it may touch as much as it does alone. */
+#define TRANSACTION_ONE_WRITE UINT64_MAX
 /* The stored data that the calls of one part may return, move or rewrite. The call that exceeds it
  * is refused with E_TRANSACTION_TOO_LARGE. */
 #define TRANSACTION_TOUCHED_BYTES (16u << 20)

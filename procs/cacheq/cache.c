@@ -213,8 +213,9 @@ static int cache_if_equal(struct cacheq *cacheq, const struct worker_turn *turn,
                           struct command *command, const struct cache_old *live)
 {
     (void)cacheq;
-    (void)turn;
-    return live != NULL && slice_equal(live->data, command->expected) ? 0 : E_CONFLICT;
+    if (live == NULL)
+        return worker_turn_missing(turn);
+    return slice_equal(live->data, command->expected) ? 0 : E_CONFLICT;
 }
 
 /* Makes the sum the value to write. An entry that exists keeps its deadline. */
@@ -225,7 +226,8 @@ static int cache_if_number(struct cacheq *cacheq, const struct worker_turn *turn
 
     int error = live != NULL ? number_parse(live->data, &number) : 0;
     if (error == 0)
-        error = number_bump(number, command->delta, &number);
+        error = number_bump(number, command->delta, command->operation == COMMAND_CACHE_BUMP_EXACT,
+                            &number);
     if (error != 0)
         return error;
     if (live != NULL)
@@ -284,7 +286,11 @@ static int cache_delete(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 const struct cacheq_command cache_commands[] = {
-    {COMMAND_CACHE_SET, cache_set},     {COMMAND_CACHE_DELETE, cache_delete},
-    {COMMAND_CACHE_SETNX, cache_setnx}, {COMMAND_CACHE_CAS, cache_cas},
-    {COMMAND_CACHE_BUMP, cache_bump},   {0, NULL},
+    {COMMAND_CACHE_SET, cache_set},
+    {COMMAND_CACHE_DELETE, cache_delete},
+    {COMMAND_CACHE_SETNX, cache_setnx},
+    {COMMAND_CACHE_CAS, cache_cas},
+    {COMMAND_CACHE_BUMP, cache_bump},
+    {COMMAND_CACHE_BUMP_EXACT, cache_bump},
+    {0, NULL},
 };

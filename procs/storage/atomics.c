@@ -40,6 +40,10 @@ static int atomics_new(struct storage *storage, const struct worker_turn *turn,
     struct atomic_view old;
     bool is_there;
 
+    if (command->delta < 0) {
+        result->error = E_BAD_COMMAND;
+        return 0;
+    }
     int error = atomics_find(storage, turn, command, &old, &is_there);
     if (error != 0)
         return error;
@@ -47,7 +51,7 @@ static int atomics_new(struct storage *storage, const struct worker_turn *turn,
         result->error = E_CONFLICT;
         return 0;
     }
-    return atomics_put(storage, turn, command, 0, result);
+    return atomics_put(storage, turn, command, command->delta, result);
 }
 
 static int atomics_add(struct storage *storage, const struct worker_turn *turn,
@@ -60,28 +64,12 @@ static int atomics_add(struct storage *storage, const struct worker_turn *turn,
     int error = atomics_find(storage, turn, command, &atomic, &is_there);
     if (error != 0)
         return error;
-    result->error = number_bump(atomic.value, command->delta, &value);
+    result->error = number_bump(atomic.value, command->delta,
+                                command->operation == COMMAND_ATOMIC_ADD_EXACT, &value);
     if (result->error != 0)
         return 0;
     result->detail = number_format(value, storage->detail);
     return atomics_put(storage, turn, command, value, result);
-}
-
-/* Like an add, but a sum below 0 is refused. */
-static int atomics_add_exact(struct storage *storage, const struct worker_turn *turn,
-                             struct command *command, struct worker_result *result)
-{
-    struct atomic_view atomic;
-    bool is_there;
-
-    int error = atomics_find(storage, turn, command, &atomic, &is_there);
-    if (error != 0)
-        return error;
-    if (command->delta < -atomic.value) {
-        result->error = E_CONFLICT;
-        return 0;
-    }
-    return atomics_add(storage, turn, command, result);
 }
 
 static int atomics_delete(struct storage *storage, const struct worker_turn *turn,
@@ -102,9 +90,7 @@ static int atomics_delete(struct storage *storage, const struct worker_turn *tur
 }
 
 const struct storage_command atomics_commands[] = {
-    {COMMAND_ATOMIC_NEW, atomics_new},
-    {COMMAND_ATOMIC_ADD, atomics_add},
-    {COMMAND_ATOMIC_ADD_EXACT, atomics_add_exact},
-    {COMMAND_ATOMIC_DELETE, atomics_delete},
-    {0, NULL},
+    {COMMAND_ATOMIC_NEW, atomics_new},       {COMMAND_ATOMIC_NEW_AT, atomics_new},
+    {COMMAND_ATOMIC_ADD, atomics_add},       {COMMAND_ATOMIC_ADD_EXACT, atomics_add},
+    {COMMAND_ATOMIC_DELETE, atomics_delete}, {0, NULL},
 };

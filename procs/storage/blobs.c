@@ -33,16 +33,21 @@ static uint64_t blobs_cost(struct slice key, const struct blob_view *blob)
     return blob->index == 0 ? 0 : BLOBS_RECORD_BYTES + key.len + blob->type.len + blob->bytes;
 }
 
-/* Finds the blob that the command would replace or delete. E_BLOB_CONDITION. */
+/* Finds the blob that the command would replace or delete. E_PRECONDITION. */
 static int blobs_find_old(const struct storage *storage, MDB_txn *txn,
                           const struct command *command, struct blob_view *old)
 {
     int error = blob_get(storage->map, txn, &command->scope, command->key, old);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    if (command->if_match.len > 0 && !blob_tags_match(command->if_match, old->index))
-        return E_BLOB_CONDITION;
-    return blob_tags_match(command->if_none_match, old->index) ? E_BLOB_CONDITION : 0;
+    return blobs_check_tags(command, old->index);
+}
+
+int blobs_check_tags(const struct command *command, uint64_t index)
+{
+    if (command->if_match.len > 0 && !blob_tags_match(command->if_match, index))
+        return E_PRECONDITION;
+    return blob_tags_match(command->if_none_match, index) ? E_PRECONDITION : 0;
 }
 
 /* E_PIECES_LOST: the upload was dropped, or its time is over. */

@@ -16,6 +16,18 @@ static int storage_reads_value(struct storage *storage, const struct worker_turn
     return 0;
 }
 
+static int storage_reads_tags(struct storage *storage, const struct worker_turn *turn,
+                              struct command *command, struct worker_result *result)
+{
+    struct value_view value = {0};
+
+    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &value);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    result->error = blobs_check_tags(command, value.index);
+    return 0;
+}
+
 static int storage_reads_atomic(struct storage *storage, const struct worker_turn *turn,
                                 struct command *command, struct worker_result *result)
 {
@@ -43,7 +55,11 @@ static int storage_reads_lock(struct storage *storage, const struct worker_turn 
 }
 
 const struct storage_command storage_reads_commands[] = {
-    {COMMAND_VALUE_GET, storage_reads_value},   {COMMAND_VALUE_CHECK, storage_reads_value},
-    {COMMAND_ATOMIC_GET, storage_reads_atomic}, {COMMAND_ATOMIC_CHECK, storage_reads_atomic},
-    {COMMAND_LOCK_CHECK, storage_reads_lock},   {0, NULL},
+    {COMMAND_VALUE_GET, storage_reads_value},
+    {COMMAND_VALUE_CHECK, storage_reads_value},
+    {COMMAND_ATOMIC_GET, storage_reads_atomic},
+    {COMMAND_ATOMIC_CHECK, storage_reads_atomic},
+    {COMMAND_LOCK_CHECK, storage_reads_lock},
+    {COMMAND_VALUE_MATCH, storage_reads_tags},
+    {0, NULL},
 };

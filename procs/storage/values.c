@@ -104,7 +104,7 @@ static int values_cas(struct storage *storage, const struct worker_turn *turn,
     if (error == 0)
         map_ahead_value(old.data.data, old.data.len);
     if (error == E_NOT_FOUND || (error == 0 && !slice_equal(old.data, command->expected))) {
-        result->error = E_CONFLICT;
+        result->error = error == 0 ? E_CONFLICT : worker_turn_missing(turn);
         return 0;
     }
     return error != 0 ? error : values_write(storage, turn, command, command->value, result);
@@ -123,7 +123,8 @@ static int values_bump(struct storage *storage, const struct worker_turn *turn,
     if (error == 0)
         result->error = number_parse(old.data, &number);
     if (result->error == 0)
-        result->error = number_bump(number, command->delta, &number);
+        result->error = number_bump(number, command->delta,
+                                    command->operation == COMMAND_VALUE_BUMP_EXACT, &number);
     if (result->error != 0)
         return 0;
     result->detail = number_format(number, storage->detail);
@@ -169,6 +170,7 @@ const struct storage_command values_commands[] = {
     {COMMAND_VALUE_SETNX, values_setnx},
     {COMMAND_VALUE_CAS, values_cas},
     {COMMAND_VALUE_BUMP, values_bump},
+    {COMMAND_VALUE_BUMP_EXACT, values_bump},
     {COMMAND_VALUE_APPEND, values_append},
     {0, NULL},
 };

@@ -5,6 +5,7 @@
 #include "shm/board.h"
 
 #define APPLIER_FINALS_FIRST 16
+#define APPLIER_MISSING_LEVEL 3 /* from which E_KEY_MISSING exists */
 
 bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence)
 {
@@ -68,6 +69,11 @@ int worker_turn_changed(const struct worker_turn *turn, struct change *change)
     if (change->value.len <= CHANGE_VALUE_BYTES)
         turn->applier->bytes += change->value.len;
     return changes_add(&turn->applier->changes, turn->txn, change);
+}
+
+int worker_turn_missing(const struct worker_turn *turn)
+{
+    return turn->level >= APPLIER_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
 }
 
 void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes)

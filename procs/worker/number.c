@@ -2,7 +2,6 @@
 #include "procs/worker/number.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 #include "base/error.h"
@@ -39,15 +38,17 @@ struct slice number_format(int64_t number, char out[NUMBER_TEXT_BYTES])
     return slice_of(out, (size_t)len);
 }
 
-int number_bump(int64_t current, int64_t delta, int64_t *out)
+int number_bump(int64_t current, int64_t delta, bool is_exact, int64_t *out)
 {
     int64_t sum;
 
     if (__builtin_add_overflow(current, delta, &sum)) {
         if (delta > 0)
             return E_OVERFLOW;
-        sum = 0;
+        sum = -1;
     }
+    if (sum < 0 && is_exact)
+        return E_CONFLICT;
     *out = sum < 0 ? 0 : sum;
     return 0;
 }

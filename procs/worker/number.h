@@ -6,6 +6,7 @@
 #ifndef INSI_PROCS_WORKER_NUMBER_H
 #define INSI_PROCS_WORKER_NUMBER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/slice.h"
@@ -17,7 +18,8 @@ int number_parse(struct slice text, int64_t *out);
 
 struct slice number_format(int64_t number, char out[NUMBER_TEXT_BYTES]);
 
-/* Calculates current + delta, or 0 if that is negative. Returns E_OVERFLOW above 2^63-1. */
-int number_bump(int64_t current, int64_t delta, int64_t *out);
+/* Calculates current + delta. A negative sum becomes 0, or with is_exact E_CONFLICT. Returns
+ * E_OVERFLOW above 2^63-1. */
+int number_bump(int64_t current, int64_t delta, bool is_exact, int64_t *out);
 
 #endif

@@ -80,13 +80,15 @@ static void part_check_room(struct part *part, const struct worker_turn *turn, u
 static int part_run(struct part *part, const struct worker_turn *turn,
                     const struct command *command, size_t *kept_bytes)
 {
+    const bool knows_conditions = turn->level >= TRANSACTION_CONDITIONS_LEVEL;
+    const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
+    const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
     struct slice calls = command->value, call;
     struct pack details;
 
     part->state = PART_ACCEPTED;
     pack_init(&details, &part->detail);
-    for (unsigned place = 0; place < TRANSACTION_CALLS && transaction_next(&calls, &call);
-         place++) {
+    for (unsigned place = 0; place < most_calls && transaction_next(&calls, &call); place++) {
         struct worker_result result = {0};
         int error = part_run_call(turn, &command->scope, call, &result);
         if (error != 0)
@@ -94,7 +96,7 @@ static int part_run(struct part *part, const struct worker_turn *turn,
         *kept_bytes += result.kept_bytes;
         size_t returned_bytes =
             part->detail.len + result.detail.len + turn->applier->final_details.len;
-        if (result.error == 0 &&
+        if (result.error == 0 && is_bounded &&
             (returned_bytes > TRANSACTION_TOUCHED_BYTES ||
              *kept_bytes > TRANSACTION_TOUCHED_BYTES || *kept_bytes > command->limit_bytes))
             result = (struct worker_result){.error = E_TRANSACTION_TOO_LARGE};
@@ -127,15 +129,18 @@ int part_apply(struct part *part, const struct worker_turn *turn, const struct c
 
 /* ---- reads and checks ---- */
 
-static bool part_check_passes(const struct command *check, const struct part_found *found)
+static int part_check(const struct worker_turn *turn, const struct command *check,
+                      const struct part_found *found)
 {
     const uint64_t conditions = check->conditions;
 
     if (found == NULL)
-        return conditions == TRANSACTION_IF_ABSENT;
-    return (conditions & TRANSACTION_IF_ABSENT) == 0 &&
-           ((conditions & TRANSACTION_IF_INDEX) == 0 || found->number == check->index) &&
-           ((conditions & TRANSACTION_IF_VALUE) == 0 || slice_equal(found->value, check->expected));
+        return conditions == TRANSACTION_IF_ABSENT ? 0 : worker_turn_missing(turn);
+    bool passes =
+        (conditions & TRANSACTION_IF_ABSENT) == 0 &&
+        ((conditions & TRANSACTION_IF_INDEX) == 0 || found->number == check->index) &&
+        ((conditions & TRANSACTION_IF_VALUE) == 0 || slice_equal(found->value, check->expected));
+    return passes ? 0 : E_CONFLICT;
 }
 
 void part_answer(const struct worker_turn *turn, const struct command *command,
@@ -145,7 +150,7 @@ void part_answer(const struct worker_turn *turn, const struct command *command,
     uint8_t number[8];
 
     if (command->conditions != 0) {
-        result->error = part_check_passes(command, found) ? 0 : E_CONFLICT;
+        result->error = part_check(turn, command, found);
         return;
     }
     if (found == NULL)

@@ -47,6 +47,9 @@ int worker_turn_changed(const struct worker_turn *turn, struct change *change);
  * not expect from the size of the command (shm/board.h). */
 void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes);
 
+/* The result of a condition that needs a key which does not exist, at the turn's level. */
+int worker_turn_missing(const struct worker_turn *turn);
+
 /* As worker_turn_finish with error 0, but remembers only a brief (struct worker_result). */
 int worker_turn_finish_brief(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
                              struct slice detail, struct slice brief);

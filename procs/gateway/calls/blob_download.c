@@ -232,7 +232,7 @@ int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn)
     else if (error != 0)
         return error;
     else if (wanted.if_match.len > 0 && !blob_tags_match(wanted.if_match, blob.index))
-        request_refuse_outcome(request, E_BLOB_CONDITION);
+        request_refuse_outcome(request, E_PRECONDITION);
     else
         return download_prepare(request, &blob, blob_tags_match(wanted.if_none_match, blob.index),
                                 map, txn);

@@ -210,7 +210,7 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_CONFLICT:
         *message = "the condition is not met";
         return REPLY_CONFLICT;
-    case E_BLOB_CONDITION:
+    case E_PRECONDITION:
         *message = "the blob does not meet If-Match or If-None-Match";
         return REPLY_PRECONDITION_FAILED;
     case E_NOT_A_NUMBER:

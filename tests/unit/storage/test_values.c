@@ -78,7 +78,7 @@ Test(values, setnx_sets_once)
 Test(values, cas_needs_the_old_value_byte_for_byte)
 {
     uint64_t index;
-    cr_assert_eq(cas("key", "", "new"), E_CONFLICT, "absent is not empty");
+    cr_assert_eq(cas("key", "", "new"), E_KEY_MISSING, "absent is not empty");
     set("key", "old");
     cr_assert_eq(cas("key", "Old", "new"), E_CONFLICT);
     cr_assert_eq(cas("key", "ol", "new"), E_CONFLICT);

@@ -65,7 +65,7 @@ Test(number, bumps_stop_at_zero_and_at_the_end)
     };
     for (unsigned i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         int64_t number = 0;
-        cr_assert_eq(number_bump(cases[i].current, cases[i].delta, &number), cases[i].error);
+        cr_assert_eq(number_bump(cases[i].current, cases[i].delta, false, &number), cases[i].error);
         cr_assert_eq(number, cases[i].expected, "case %u", i);
     }
 }
