@@ -411,7 +411,7 @@ def test_every_error_answer_has_the_same_shape(shared, token, api):
         api.batchset([("k", "v")] * 1001),
     ]
     for answer in samples:
-        assert set(answer.json) - {"index"} == {"error_type", "message"}
+        assert set(answer.json) - {"index", "reason"} == {"error_type", "message"}
         assert answer.error_type == answer.error_type.upper()
         assert answer.headers["Content-Type"].startswith("application/json")
         assert "Server" not in answer.headers or "/" not in answer.headers["Server"]

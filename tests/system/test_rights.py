@@ -54,8 +54,10 @@ def fields(path, name):
         return {"key": name, "exists": False}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
-    values = {"value": "1", "old_value": "1", "new_value": "1", "delta": 1, "data": 1}
-    return names | values | {"fence": 1, "id": "1-1-1", "lease": 1}
+    values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 1}
+    if path.endswith("/cas"):
+        values["old_value"] = "1"
+    return names | values | ({"fence": 1} if path.startswith("/lock/") else {})
 
 
 def subscribe(node, client, path, name):

@@ -67,12 +67,17 @@ int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&page, request, error);
 }
 
-void call_atomics_add(struct request *request)
+/* The number 0 keeps the command of level 0, so it works during an upgrade. */
+void call_atomics_new(struct request *request)
 {
     struct command command;
     if (!write_take(request, &command))
         return;
-    if (command.is_exact)
-        command.operation = COMMAND_ATOMIC_ADD_EXACT;
+    if (command.delta < 0) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'value' must be 0 or more");
+        return;
+    }
+    if (command.delta > 0)
+        command.operation = COMMAND_ATOMIC_NEW_AT;
     write_propose(request, &command);
 }

@@ -15,7 +15,7 @@ static bool batch_item(struct request *request, const struct body_value *item,
     *value = slice_of(NULL, 0);
     if (operation == COMMAND_VALUE_BATCH_SET)
         return params_key(request, item, "key", key) &&
-               params_value(request, item, "value", value) && stray_check_body(request, item);
+               params_value(request, item, "value", value) && stray_check_item(request, item);
     if (body_text(item, key))
         return params_check_key(request, "keys", *key);
     request_refuse(request, REPLY_BAD_REQUEST, "'keys' must contain only strings");
@@ -57,7 +57,7 @@ static bool batch_encode(struct request *request, const struct body_value *array
 static void batch_propose(struct request *request, const char *name)
 {
     const struct body_value *body;
-    if (!params_body(request, REPLY_BATCH_TOO_LARGE, &body) || !stray_check_body(request, body))
+    if (!params_body(request, REPLY_BATCH_TOO_LARGE, &body))
         return;
     const struct body_value *array = params_array(request, body, name);
     if (array != NULL && batch_encode(request, array, request->route->command))

@@ -228,7 +228,8 @@ int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     int error = blob_get(map, txn, &wanted.scope, wanted.key, &blob);
     if (error == E_NOT_FOUND)
-        request_refuse_about(request, REPLY_NOT_FOUND, "blob '", wanted.key, "' does not exist");
+        request_refuse_about(request, REPLY_NOT_FOUND_KEY, "blob '", wanted.key,
+                             "' does not exist");
     else if (error != 0)
         return error;
     else if (wanted.if_match.len > 0 && !blob_tags_match(wanted.if_match, blob.index))

@@ -10,6 +10,7 @@
 #include "procs/gateway/http/inflow.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/requests/params.h"
+#include "procs/gateway/requests/stray.h"
 
 #define BLOB_FORM_OTHER_BYTES (64u << 10) /* everything but the content */
 
@@ -36,7 +37,7 @@ static bool blob_form_begin_field(struct request *request, const struct form_ite
     struct blob_form *own = request->own;
     bool is_key = slice_equal(item->name, slice_text("key"));
     if (!is_key && !slice_equal(item->name, slice_text("blob")))
-        return true;
+        return stray_check_field(request, item->name);
     bool *has_field = is_key ? &own->has_key : &own->has_blob;
     if (*has_field)
         return blob_form_refuse(request, "the form has 'key' or 'blob' twice");
@@ -134,9 +135,6 @@ static bool blob_form_check_head(struct request *request, struct form *form)
     if (!form_begin(form, http_header(request->http, "content-type")))
         return blob_form_refuse(request,
                                 "Content-Type must be multipart/form-data with a boundary");
-    if (http_header(request->http, "if-match").len > 0 ||
-        http_header(request->http, "if-none-match").len > 0)
-        return blob_form_refuse(request, "this call takes no conditions; use PUT /blobs/<key>");
     return length == INFLOW_UNKNOWN_LENGTH || length <= BLOB_FORM_OTHER_BYTES ||
            blob_put_fits(request, length - BLOB_FORM_OTHER_BYTES);
 }

@@ -6,7 +6,6 @@
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/page.h"
 #include "procs/gateway/calls/routes.h"
-#include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/requests/params.h"
 #include "shm/blobs.h"
@@ -25,30 +24,10 @@ static bool blobs_take_key(struct request *request, struct slice *key)
     return false;
 }
 
-static bool blobs_take_tags(struct request *request, const h2o_token_t *name, struct slice *out)
-{
-    const h2o_headers_t *headers = &request->http->headers;
-    struct conditions_tags tags = {.len = 0};
-    for (ssize_t at = -1; (at = h2o_find_header(headers, name, at)) != -1;) {
-        const h2o_iovec_t text = headers->entries[at].value;
-        if (conditions_add_tags(&tags, slice_of(text.base, text.len),
-                                name == H2O_TOKEN_IF_NONE_MATCH))
-            continue;
-        request_refuse_about(request, REPLY_BAD_REQUEST, "the header ", slice_text(name->buf.base),
-                             " must be * or up to 32 ETags, each with its quotes");
-        return false;
-    }
-    *out = slice_of(h2o_strdup(&request->http->pool, (const char *)tags.bytes, tags.len).base,
-                    tags.len);
-    return true;
-}
-
 bool blobs_take(struct request *request, struct command *command)
 {
     *command = (struct command){.operation = request->route->command, .scope = request->who.scope};
-    return blobs_take_key(request, &command->key) &&
-           blobs_take_tags(request, H2O_TOKEN_IF_MATCH, &command->if_match) &&
-           blobs_take_tags(request, H2O_TOKEN_IF_NONE_MATCH, &command->if_none_match);
+    return blobs_take_key(request, &command->key) && params_tags(request, command);
 }
 
 bool blobs_take_type(struct request *request, struct slice type, struct command *command)

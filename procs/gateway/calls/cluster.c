@@ -145,13 +145,13 @@ static enum reply_error cluster_error(int error, const char **message)
     switch (error) {
     case E_NOT_FOUND:
         *message = "the cluster has no such member";
-        return REPLY_NOT_FOUND;
+        return REPLY_NOT_FOUND_KEY;
     case E_CONFLICT:
         *message = "the cluster cannot do this now";
-        return REPLY_CONFLICT;
+        return REPLY_CONFLICT_CLUSTER;
     case E_BUSY:
         *message = "another change of the cluster is under way";
-        return REPLY_CONFLICT;
+        return REPLY_CONFLICT_CLUSTER;
     case E_BAD_COMMAND:
         *message = "'raft_address' is not a valid address";
         return REPLY_BAD_REQUEST;

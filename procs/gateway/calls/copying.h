@@ -13,6 +13,8 @@
 /* A transaction's data counts this many times: it is also rehearsed, hashed and sent back. */
 #define COPYING_TRANSACTION_FACTOR 8
 
+#define COPYING_APPENDS "too many appends to large values are in progress; nothing was written"
+
 struct copying; /* a request's share of the limit; in its memory, and ends with it */
 
 /* Returns the size of what the request's command would copy of this key: 0 for most commands. It

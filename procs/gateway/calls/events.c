@@ -11,15 +11,6 @@
 #include "procs/gateway/requests/params.h"
 #include "procs/gateway/subscribers/websocket.h"
 
-enum events_field { EVENTS_TOPIC, EVENTS_DATA, EVENTS_ENCODING, EVENTS_FIELDS };
-
-static const char *const events_names[EVENTS_FIELDS] = {"topic", "data", ENCODING_FIELD};
-
-struct events_body { /* lasts for all steps of the request */
-    struct body_member members[EVENTS_FIELDS];
-    struct body_value values[EVENTS_FIELDS]; /* the members, once the body is parsed */
-};
-
 /* ---- publishing ------------------------------------------------------------------------------ */
 
 static bool events_ends_in_star(struct slice topic)
@@ -36,38 +27,6 @@ static bool events_check_topic(struct request *request, struct slice topic)
     request_refuse(request, REPLY_BAD_REQUEST,
                    "'topic' must not end in '*', which marks a prefix in subscriptions");
     return false;
-}
-
-static struct events_body *events_body_of(struct request *request)
-{
-    if (request->own == NULL) {
-        struct events_body *body = h2o_mem_alloc_pool(&request->http->pool, sizeof(*body));
-        *body = (struct events_body){0};
-        for (unsigned i = 0; i < EVENTS_FIELDS; i++)
-            body->members[i].name = events_names[i];
-        request->own = body;
-    }
-    return request->own;
-}
-
-/* A field that is missing becomes NULL. */
-static bool events_find_fields(struct request *request, const struct body_value **fields)
-{
-    if (request->call != NULL) {
-        for (unsigned i = 0; i < EVENTS_FIELDS; i++)
-            fields[i] = body_find(request->call, events_names[i]);
-        return true;
-    }
-    struct events_body *body = events_body_of(request);
-    if (!params_members(request, body->members, EVENTS_FIELDS))
-        return false;
-    for (unsigned i = 0; i < EVENTS_FIELDS; i++) {
-        struct slice raw = body->members[i].raw;
-        if (body->values[i].kind == BODY_NULL)
-            body->values[i] = (struct body_value){.kind = BODY_RAW, .span = 1, .text = raw};
-        fields[i] = raw.len > 0 ? &body->values[i] : NULL;
-    }
-    return true;
 }
 
 static void events_free_json(void *memory)
@@ -107,13 +66,13 @@ static bool events_take_data(struct request *request, const struct body_value *v
 
 static bool events_take(struct request *request, struct slice *topic, struct slice *data)
 {
-    const struct body_value *fields[EVENTS_FIELDS];
-    if (!events_find_fields(request, fields))
+    const struct body_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
         return false;
-    body_unquote(fields[EVENTS_TOPIC]);
-    if (body_text(fields[EVENTS_TOPIC], topic))
+    if (body_text(body_find(body, "topic"), topic))
         return events_check_topic(request, *topic) &&
-               events_take_data(request, fields[EVENTS_DATA], fields[EVENTS_ENCODING], data);
+               events_take_data(request, body_find(body, "data"), body_find(body, ENCODING_FIELD),
+                                data);
     request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
     return false;
 }

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "procs/gateway/calls/handlers.h"
+#include "procs/gateway/requests/params.h"
 #include "shm/metrics.h"
 
 void call_go_ops(struct request *request)
@@ -27,6 +28,10 @@ void call_go_ops(struct request *request)
 /* Only the events worker knows the subscribers of all gateway processes. */
 void call_go_purge(struct request *request)
 {
+    const struct body_value *body; /* has no fields, so only a strict request needs it parsed */
+    if (request->is_strict && request->http->entity.len > 0 &&
+        !params_body(request, REPLY_BAD_REQUEST, &body))
+        return;
     request->ask.kind = ASK_DISMISS;
     request->ask.owner = event_owner(request->who.is_root ? NULL : request->token_hash);
     request_ask(request);

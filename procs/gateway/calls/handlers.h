@@ -9,6 +9,7 @@
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_got(struct request *request, const struct inflight_outcome *outcome);
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_values_bump(struct request *request);
 void call_values_append(struct request *request);
 
 /* batches.c */
@@ -25,7 +26,7 @@ void call_cache_bumped(struct request *request, const struct inflight_outcome *o
 int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn);
 void call_atomics_got(struct request *request, const struct inflight_outcome *outcome);
 int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn);
-void call_atomics_add(struct request *request);
+void call_atomics_new(struct request *request);
 
 /* blobs.c, blob_download.c, blob_put.c */
 int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn);
@@ -69,6 +70,7 @@ void call_events_streamed(struct request *request, struct subscriber *subscriber
 
 /* transactions.c, transactions_answer.c */
 void call_transaction(struct request *request);
+bool call_transaction_of_one(struct request *request); /* a write with conditions */
 void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome);
 
 /* checks.c */

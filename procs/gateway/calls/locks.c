@@ -90,7 +90,7 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
     if (!request_hand_over_lock(request, outcome->index)) {
-        request_refuse(request, REPLY_CONFLICT, "the client has left");
+        request_refuse(request, REPLY_CONFLICT_HELD, "the client has left");
         return;
     }
     struct buf *out = request_answer(request);
@@ -102,13 +102,17 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     request_reply(request);
 }
 
-/* Without a detail, the wait was cancelled before it began. */
+/* Without a detail, a repeated request took its place, or the wait was cancelled before it began. */
 void call_locks_refused(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint8_t *detail = outcome->detail.data;
     struct buf fields;
+    if (outcome->detail.len == 0 && outcome->error == E_CONFLICT) {
+        request_refuse_outcome(request, E_CONFLICT);
+        return;
+    }
     if (outcome->detail.len == 0) {
-        request_refuse(request, REPLY_CONFLICT, "the wait for the lock has ended");
+        request_refuse(request, REPLY_CONFLICT_HELD, "the wait for the lock has ended");
         return;
     }
     uint64_t ttl_ms = bytes_get_u64(detail);
@@ -117,7 +121,7 @@ void call_locks_refused(struct request *request, const struct inflight_outcome *
     buf_append_text(&fields, ",\"owner\":");
     json_append_string(&fields, slice_of(detail + 8, outcome->detail.len - 8));
     locks_say_seconds(&fields, "ttl", ttl_ms);
-    request_refuse_with(request, REPLY_CONFLICT, "somebody else holds the lock",
+    request_refuse_with(request, REPLY_CONFLICT_HELD, "somebody else holds the lock",
                         buf_slice(&fields));
     buf_fini(&fields);
 }

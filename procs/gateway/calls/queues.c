@@ -201,13 +201,12 @@ void call_queues_pop(struct request *request)
     if (!write_take(request, &command))
         return;
     const struct body_value *body = params_object(request);
-    bool is_new = request->call != NULL || body_find(body, "lease") != NULL ||
-                  body_find(body, "count") != NULL;
+    request->is_list = body_find(body, "count") != NULL;
+    bool is_new = request->call != NULL || request->is_list || body_find(body, "lease") != NULL;
     if (!is_new && board_level(request->shared->board) < command_level(COMMAND_QUEUE_TAKE))
         command.operation = COMMAND_QUEUE_POP;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
-    request->is_list = command.count > 1;
     request->items = (unsigned)command.count;
     request_pop(request, &command);
 }
@@ -226,6 +225,20 @@ static void queues_say_item(const struct request *request, struct buf *out,
                (double)item->lease_ms / QUEUES_MS_PER_S);
 }
 
+static void queues_say_items(const struct request *request, struct buf *out,
+                             const struct inflight_outcome *outcome)
+{
+    struct slice rest = outcome->detail;
+    struct popped item;
+    buf_append_text(out, ",\"items\":[");
+    for (const char *opening = "{"; popped_next(&rest, &item); opening = ",{") {
+        buf_append_text(out, opening);
+        queues_say_item(request, out, &item, outcome->index);
+        buf_append_byte(out, '}');
+    }
+    buf_append_byte(out, ']');
+}
+
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome)
 {
     struct slice rest = outcome->detail;
@@ -238,16 +251,18 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }
+    /* With "count":1 the item is there twice, which may be more than one buffer holds. */
+    if (request->is_list && request->items == 1 && request->call == NULL)
+        request->long_answer = long_answer_new(request->http, &request->shared->steps);
     struct buf *out = request_answer(request);
-    bool is_list = request->is_list;
     buf_append_text(out, "{\"key\":");
     json_append_string(out, request->kept);
-    buf_append_text(out, is_list ? ",\"items\":[" : ",");
-    for (bool is_first = true; popped_next(&rest, &item); is_first = false) {
-        buf_append_text(out, !is_list ? "" : is_first ? "{" : ",{");
+    if (request->items == 1 && popped_next(&rest, &item)) {
+        buf_append_byte(out, ',');
         queues_say_item(request, out, &item, outcome->index);
-        buf_append_text(out, is_list ? "}" : "");
     }
-    buf_append_text(out, is_list ? "]}" : "}");
+    if (request->is_list)
+        queues_say_items(request, out, outcome);
+    buf_append_byte(out, '}');
     request_reply(request);
 }

@@ -24,6 +24,7 @@ const struct route *routes_find_call(struct slice path);
 /* Checks exist only in transactions, so the table does not have their rows. */
 extern const struct route routes_key_checks[]; /* by enum change_of */
 extern const struct route routes_lock_check;
+extern const struct route routes_tags_check; /* If-Match and If-None-Match of a value */
 
 /* The key, still percent-encoded, in the path of a request whose row has_key_in_path. */
 struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http);

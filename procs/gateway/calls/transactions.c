@@ -4,10 +4,12 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "ipc/transaction.h"
+#include "procs/gateway/calls/checks.h"
 #include "procs/gateway/calls/handlers.h"
 #include "procs/gateway/calls/routes.h"
 #include "procs/gateway/requests/encoding.h"
 #include "procs/gateway/requests/params.h"
+#include "procs/gateway/requests/stray.h"
 #include "shm/metrics.h"
 
 #define TRANSACTIONS_ITEMS 5000
@@ -30,12 +32,15 @@ static void transactions_on_gone(void *memory)
         loans_fini(&transaction->lists[i]);
 }
 
-static struct transaction *transactions_new(struct request *request, const struct body_value *calls)
+/* The calls are `count` values of the body, from first to end. */
+static struct transaction *transactions_new(struct request *request, const struct body_value *first,
+                                            const struct body_value *end, size_t count)
 {
-    size_t bytes = sizeof(struct transaction) + body_count(calls) * sizeof(struct transaction_call);
+    size_t bytes =
+        sizeof(struct transaction) + count * (1 + CHECKS_MAX) * sizeof(struct transaction_command);
     struct transaction *transaction =
         h2o_mem_alloc_shared(&request->http->pool, bytes, transactions_on_gone);
-    *transaction = (struct transaction){.next = body_first(calls), .end = body_next(calls)};
+    *transaction = (struct transaction){.next = first, .end = end};
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         loans_init(&transaction->lists[i], LIMIT_COMMAND_BYTES);
     return transaction;
@@ -57,10 +62,13 @@ static struct transaction *transactions_parse(struct request *request)
             request_refuse_for_call(request, request, place);
         return NULL;
     }
-    if (!encoding_check_absent(request, body_root(body), "do"))
+    if (!encoding_check_absent(request, body_root(body), "do") ||
+        !stray_check_body(request, body_root(body)))
         return NULL;
     const struct body_value *calls = params_array(request, body_root(body), "do");
-    return calls != NULL ? transactions_new(request, calls) : NULL;
+    return calls != NULL
+               ? transactions_new(request, body_first(calls), body_next(calls), body_count(calls))
+               : NULL;
 }
 
 /* ---- the calls ------------------------------------------------------------------------------- */
@@ -95,34 +103,73 @@ static const struct route *transactions_find_route(struct request *call)
     return route;
 }
 
+/* Appends a packed command to the list of its worker. */
+static void transactions_append(struct transaction *transaction, struct transaction_command command,
+                                const struct loans *packed)
+{
+    const enum proc worker = command.route->worker;
+    struct pack pack;
+    pack_init_loans(&pack, &transaction->lists[PROC_WORKER_SLOT(worker)]);
+    pack_loans(&pack, packed);
+    CHECK(pack_result(&pack) == 0); /* a list may be twice as large as a body */
+    transaction->lengths[PROC_WORKER_SLOT(worker)]++;
+    transaction->workers |= PROC_WORKER_BIT(worker);
+    command.place = transaction->calls;
+    transaction->commands[transaction->count++] = command;
+}
+
+/* Adds a check for each condition of the call. False: it has a refusal, or needs another step. */
+static bool transactions_add_checks(struct transaction *transaction, struct request *call)
+{
+    struct checks checks;
+    if (!checks_take_all(call, &checks))
+        return false;
+    for (unsigned i = 0; i < checks.count; i++) {
+        const struct command *command = &checks.list[i].command;
+        struct loans packed;
+        struct pack pack;
+        loans_init(&packed, LIMIT_COMMAND_BYTES);
+        pack_init_loans(&pack, &packed);
+        CHECK(command_pack(&pack, command) == 0);
+        request_need_level(call, command_level((int)command->operation));
+        const struct transaction_command check = {.route = checks.list[i].route,
+                                                  .object = call->call,
+                                                  .kept = command->key,
+                                                  .is_condition = true};
+        transactions_append(transaction, check, &packed);
+        loans_fini(&packed);
+    }
+    return true;
+}
+
 /* Adds the call that has just packed its command. False: the call has a refusal. */
 static bool transactions_add(struct transaction *transaction, struct request *call)
 {
     const struct route *route = call->route;
-    struct pack pack;
+    const unsigned slot = PROC_WORKER_SLOT(route->worker);
     transaction->items += call->items;
     if (transaction->items > TRANSACTIONS_ITEMS) {
         request_refuse(call, REPLY_BATCH_TOO_LARGE,
                        "the batches, ids and pops of the transaction have more than 5000 items");
         return false;
     }
-    struct loans *list = &transaction->lists[PROC_WORKER_SLOT(route->worker)];
     /* Only events can outgrow the body: text that arrives in base64 is stored with escapes. */
-    if (loans_len(list) + loans_len(&call->shared->command) >
+    if (loans_len(&transaction->lists[slot]) + loans_len(&call->shared->command) >
         call->shared->process->config.limits.max_body_bytes + TRANSACTIONS_PACKING_BYTES) {
         request_refuse(call, REPLY_PAYLOAD_TOO_LARGE,
                        "the events of the transaction are larger than limits.maxBody as JSON");
         return false;
     }
-    pack_init_loans(&pack, list);
-    pack_loans(&pack, &call->shared->command);
-    CHECK(pack_result(&pack) == 0); /* a command may be twice as large as a body */
-    transaction->workers |= PROC_WORKER_BIT(route->worker);
+    const struct transaction_command command = {.route = route,
+                                                .object = call->call,
+                                                .kept = call->kept,
+                                                .items = call->items,
+                                                .is_list = call->is_list};
+    transactions_append(transaction, command, &call->shared->command);
     transaction->copied_bytes += copying_estimate(call, call->kept);
     transaction->rated[route->rate_class]++;
     transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
-    transaction->calls[transaction->count++] =
-        (struct transaction_call){route, call->call, call->kept, call->is_list};
+    transaction->calls++;
     return true;
 }
 
@@ -133,14 +180,16 @@ static bool transactions_take_calls(struct request *request, struct transaction 
     do {
         struct request call;
         request_init_call(&call, request, request->route, transaction->next);
-        call.route = transactions_find_route(&call);
+        if (!transaction->is_one_write)
+            call.route = transactions_find_route(&call);
         if (call.route == NULL || !request_pack_call(&call) ||
-            !transactions_add(transaction, &call)) {
+            !transactions_add_checks(transaction, &call) || !transactions_add(transaction, &call)) {
             if (call.verdict == REQUEST_UNFINISHED)
                 break;
-            request_refuse_for_call(request, &call, transaction->count);
+            transactions_refuse(request, &call, transaction->calls);
             return false;
         }
+        request_need_level(request, call.level);
         transaction->next = body_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;
@@ -152,7 +201,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
 static bool transactions_pass_limiters(struct request *request,
                                        const struct transaction *transaction)
 {
-    if (!request_pass_scope_limiter(request, transaction->count, 1))
+    if (!request_pass_scope_limiter(request, transaction->calls, 1))
         return false;
     for (unsigned i = 0; i < RATE_CLASS_COUNT; i++) {
         if (transaction->rated[i] > 0 &&
@@ -179,6 +228,9 @@ static bool transactions_may_copy(struct request *request, struct transaction *t
 /* The limit_bytes of a part. On tmpfs they must fit next to a full cache (base/room.h). */
 static uint64_t transactions_limit(const struct request *request, enum proc worker)
 {
+    const struct transaction *transaction = request->own;
+    if (transaction->is_one_write)
+        return TRANSACTION_ONE_WRITE;
     if (worker == PROC_STORAGE)
         return TRANSACTIONS_DISK_BYTES;
     uint64_t bytes = write_cache_limit(request->shared) / TRANSACTIONS_TMPFS_PART;
@@ -204,22 +256,25 @@ static void transactions_propose(struct request *request, struct transaction *tr
 {
     struct upload_command parts[PROC_WORKER_COUNT];
     unsigned count = 0;
+    request_need_level(request, command_level(COMMAND_TRANSACTION));
     if (!transaction->writes)
         request->key = slice_of(NULL, 0);
     /* Another body may concern other workers. One worker must see both to find the key reused. */
     if (request->key.len > 0)
-        transaction->workers |= PROC_WORKER_BIT(PROC_STORAGE);
+        transaction->workers |= PROC_WORKER_BIT(request->route->worker);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         struct loans *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
         if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
             continue;
+        if (transaction->lengths[PROC_WORKER_SLOT(worker)] > TRANSACTION_CALLS)
+            request_need_level(request, TRANSACTION_CONDITIONS_LEVEL);
         transactions_make_part(request, worker, list);
         parts[count++] = (struct upload_command){worker, list};
     }
     request_propose_all(request, parts, count);
-    if (request->verdict == REQUEST_ANSWERED)
+    if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write)
         return;
-    metric_size(&metrics->transaction_calls, transaction->count);
+    metric_size(&metrics->transaction_calls, transaction->calls);
     metric_add(&metrics->transactions_shared_total, count > 1);
 }
 
@@ -235,4 +290,24 @@ void call_transaction(struct request *request)
     } else if (request->verdict == REQUEST_ANSWERED) {
         request_pass_limiter(request, RATE_VALUES, 1); /* bad requests count, as for other calls */
     }
+}
+
+/* The request was counted for the rate limits when it was admitted. */
+bool call_transaction_of_one(struct request *request)
+{
+    struct transaction *transaction = request->own;
+    const struct body_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
+        return true;
+    if (transaction == NULL) {
+        if (!checks_are_named(request))
+            return false;
+        request->own = transaction = transactions_new(request, body, body_next(body), 1);
+        request->ended = call_transaction_ended;
+        transaction->is_one_write = true;
+    }
+    if (transactions_take_calls(request, transaction) &&
+        copying_begin(request, transaction->copied_bytes, COPYING_APPENDS, &transaction->copying))
+        transactions_propose(request, transaction);
+    return true;
 }

@@ -66,6 +66,19 @@ int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&page, request, error);
 }
 
+/* Also for the cache and for counters. */
+void call_values_bump(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    if (command.is_exact)
+        command.operation = command.operation == COMMAND_VALUE_BUMP   ? COMMAND_VALUE_BUMP_EXACT
+                            : command.operation == COMMAND_CACHE_BUMP ? COMMAND_CACHE_BUMP_EXACT
+                                                                      : COMMAND_ATOMIC_ADD_EXACT;
+    write_propose(request, &command);
+}
+
 /* A transaction counts what all its calls copy. */
 void call_values_append(struct request *request)
 {
@@ -74,8 +87,6 @@ void call_values_append(struct request *request)
     if (!write_take(request, &command))
         return;
     if (request->call != NULL ||
-        copying_begin(request, copying_estimate(request, command.key),
-                      "too many appends to large values are in progress; nothing was written",
-                      &copying))
+        copying_begin(request, copying_estimate(request, command.key), COPYING_APPENDS, &copying))
         write_propose(request, &command);
 }

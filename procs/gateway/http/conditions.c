@@ -82,3 +82,39 @@ enum conditions_range conditions_range(struct slice text, uint64_t bytes, uint64
     *end = has_from && has_to && to < bytes ? to + 1 : bytes;
     return CONDITIONS_PART;
 }
+
+static void conditions_skip_blanks(struct slice *text)
+{
+    while (conditions_take(text, " ") || conditions_take(text, "\t"))
+        continue;
+}
+
+/* Skips the rest of an element of a list, and its comma. A quoted string may have commas, too. */
+static void conditions_skip_element(struct slice *text)
+{
+    bool is_quoted = false;
+    while (text->len > 0 && (is_quoted || !conditions_take(text, ","))) {
+        if (conditions_take(text, "\""))
+            is_quoted = !is_quoted;
+        else
+            slice_cut(text, is_quoted && *(const char *)text->data == '\\' ? 2 : 1);
+    }
+}
+
+enum conditions_handling conditions_handling(struct slice text)
+{
+    for (; text.len > 0; conditions_skip_element(&text)) {
+        conditions_skip_blanks(&text);
+        bool is_handling = conditions_take(&text, "handling");
+        conditions_skip_blanks(&text);
+        if (!is_handling || !conditions_take(&text, "="))
+            continue;
+        conditions_skip_blanks(&text);
+        bool is_strict = conditions_take(&text, "strict") || conditions_take(&text, "\"strict\"");
+        conditions_skip_blanks(&text);
+        bool has_ended =
+            text.len == 0 || conditions_take(&text, ",") || conditions_take(&text, ";");
+        return is_strict && has_ended ? CONDITIONS_STRICT : CONDITIONS_LENIENT;
+    }
+    return CONDITIONS_UNNAMED;
+}

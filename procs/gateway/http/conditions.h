@@ -1,5 +1,5 @@
 /* conditions.h - the headers of conditional and partial requests (RFC 9110, sections 13 and 14).
- * Our entity tags are log indexes in quotes. */
+ * Our entity tags are log indexes in quotes. Also the header Prefer (RFC 7240). */
 #ifndef INSI_GATEWAY_CONDITIONS_H
 #define INSI_GATEWAY_CONDITIONS_H
 
@@ -25,5 +25,10 @@ enum conditions_range { CONDITIONS_WHOLE, CONDITIONS_PART, CONDITIONS_UNSATISFIA
  * the whole. Only CONDITIONS_PART sets first and end, which is exclusive. */
 enum conditions_range conditions_range(struct slice text, uint64_t bytes, uint64_t *first,
                                        uint64_t *end);
+
+enum conditions_handling { CONDITIONS_UNNAMED, CONDITIONS_LENIENT, CONDITIONS_STRICT };
+
+/* Finds the preference "handling" in a Prefer header. Only the first one counts. */
+enum conditions_handling conditions_handling(struct slice text);
 
 #endif

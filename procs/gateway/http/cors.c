@@ -38,11 +38,9 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods)
                    origin.data, origin.len);
     h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_VARY, NULL, H2O_STRLIT("origin"));
     if (methods == NULL) {
-        cors_add(
-            http, "access-control-expose-headers",
-            slice_text(
-                "accept-ranges, allow, content-range, etag, idempotency-replayed, ping-interval, "
-                "retry-after"));
+        cors_add(http, "access-control-expose-headers",
+                 slice_text("accept-ranges, allow, content-range, etag, idempotency-replayed, "
+                            "ping-interval, preference-applied, retry-after"));
         return;
     }
     struct slice headers = http_header(http, "access-control-request-headers");

@@ -46,6 +46,13 @@ static inline struct slice http_header(const h2o_req_t *request, const char *nam
                     request->headers.entries[at].value.len);
 }
 
+/* Whether it has the header If-Match or If-None-Match. */
+static inline bool http_has_tags(const h2o_req_t *request)
+{
+    return h2o_find_header(&request->headers, H2O_TOKEN_IF_MATCH, -1) != -1 ||
+           h2o_find_header(&request->headers, H2O_TOKEN_IF_NONE_MATCH, -1) != -1;
+}
+
 /* The pieces of one write, for h2o. out has room for max. */
 static inline void http_pieces(h2o_iovec_t *out, unsigned max, const struct slice *pieces,
                                unsigned count)

@@ -7,12 +7,32 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/json.h"
 
 #define REPLY_COPY_BYTES (16u << 10) /* beyond, the buffer itself becomes the answer */
 #define REPLY_PIECE_BYTES (1u << 20) /* of an answer that is sent at once */
+
+struct reply_cause {
+    enum reply_error type;
+    const char *reason; /* NULL: none */
+};
+
+static struct reply_cause reply_cause_of(enum reply_error error)
+{
+    switch (error) {
+#define X(type, name, reason)                                                                      \
+    case REPLY_##type##_##name:                                                                    \
+        return (struct reply_cause){REPLY_##type, reason};
+        REPLY_REASONS(X)
+#undef X
+    default:
+        CHECK(error < REPLY_ERROR_COUNT);
+        return (struct reply_cause){error, NULL};
+    }
+}
 
 const char *reply_error_name(enum reply_error error)
 {
@@ -21,8 +41,7 @@ const char *reply_error_name(enum reply_error error)
         REPLY_ERRORS(X)
 #undef X
     };
-    CHECK(error < REPLY_ERROR_COUNT);
-    return names[error];
+    return names[reply_cause_of(error).type];
 }
 
 unsigned reply_error_status(enum reply_error error)
@@ -32,11 +51,10 @@ unsigned reply_error_status(enum reply_error error)
         REPLY_ERRORS(X)
 #undef X
     };
-    CHECK(error < REPLY_ERROR_COUNT);
-    return statuses[error];
+    return statuses[reply_cause_of(error).type];
 }
 
-static const char *reply_reason(unsigned status)
+static const char *reply_phrase(unsigned status)
 {
     switch (status) {
     case 200:
@@ -82,10 +100,13 @@ static const char *reply_reason(unsigned status)
 void reply_error_body(struct buf *out, enum reply_error error, const char *before,
                       struct slice about, const char *after)
 {
+    const char *reason = reply_cause_of(error).reason;
     int failed = buf_printf(out, "{\"error_type\":\"%s\",\"message\":\"", reply_error_name(error));
     failed |= json_append_escaped(out, slice_text(before));
     failed |= json_append_escaped(out, about);
     failed |= json_append_escaped(out, slice_text(after));
+    if (reason != NULL)
+        failed |= buf_printf(out, "\",\"reason\":\"%s", reason);
     failed |= buf_append_text(out, "\"}");
     CHECK(failed == 0);
 }
@@ -125,11 +146,25 @@ static void reply_add_number(h2o_req_t *http, const h2o_token_t *name, uint64_t 
     reply_add_header(http, name, text);
 }
 
+bool reply_apply_preference(h2o_req_t *http)
+{
+    const h2o_headers_t *headers = &http->headers;
+    enum conditions_handling handling = CONDITIONS_UNNAMED;
+    for (ssize_t at = -1; handling == CONDITIONS_UNNAMED &&
+                          (at = h2o_find_header_by_str(headers, H2O_STRLIT("prefer"), at)) != -1;)
+        handling = conditions_handling(
+            slice_of(headers->entries[at].value.base, headers->entries[at].value.len));
+    if (handling == CONDITIONS_STRICT)
+        h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("preference-applied"), 0,
+                              NULL, H2O_STRLIT("handling=strict"));
+    return handling == CONDITIONS_STRICT;
+}
+
 void reply_describe(const struct reply *reply, h2o_req_t *http)
 {
     CHECK(reply->status != 0);
     http->res.status = (int)reply->status;
-    http->res.reason = reply_reason(reply->status);
+    http->res.reason = reply_phrase(reply->status);
     http->res.content_length = reply->body.len;
     http->res.headers = (h2o_headers_t){NULL};
     if (reply->closes)
@@ -139,6 +174,7 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     if (reply->is_stream)
         reply_add_header(http, H2O_TOKEN_CACHE_CONTROL, "no-store");
     cors_describe(http, reply->origin, reply->methods);
+    reply_apply_preference(http);
     if (reply->allow != NULL)
         reply_add_header(http, H2O_TOKEN_ALLOW, reply->allow);
     if (reply->upgrade != NULL) {
@@ -206,12 +242,15 @@ enum reply_error reply_of_outcome(int error, const char **message)
     switch (error) {
     case E_NOT_FOUND:
         *message = "the key does not exist";
-        return REPLY_NOT_FOUND;
+        return REPLY_NOT_FOUND_KEY;
     case E_CONFLICT:
         *message = "the condition is not met";
-        return REPLY_CONFLICT;
+        return REPLY_CONFLICT_DIFFERS;
+    case E_KEY_MISSING:
+        *message = "the key does not exist";
+        return REPLY_CONFLICT_MISSING;
     case E_PRECONDITION:
-        *message = "the blob does not meet If-Match or If-None-Match";
+        *message = "the key does not meet If-Match or If-None-Match";
         return REPLY_PRECONDITION_FAILED;
     case E_NOT_A_NUMBER:
         *message = "the stored value is not an integer";

@@ -47,12 +47,29 @@
 
 #define REPLY_STREAM_TYPE "text/event-stream; charset=utf-8"
 
+/* X(error_type, name, reason): these error types have several causes, so an answer names one. */
+#define REPLY_REASONS(X)                                                                           \
+    X(CONFLICT, EXISTS, "exists")                                                                  \
+    X(CONFLICT, MISSING, "missing")                                                                \
+    X(CONFLICT, DIFFERS, "differs")                                                                \
+    X(CONFLICT, BELOW_ZERO, "below_zero")                                                          \
+    X(CONFLICT, HELD, "held")                                                                      \
+    X(CONFLICT, REPLACED, "replaced")                                                              \
+    X(CONFLICT, CLUSTER, "cluster")                                                                \
+    X(NOT_FOUND, KEY, "key")                                                                       \
+    X(NOT_FOUND, PATH, "path")
+
+/* clang-format off */
 enum reply_error {
 #define X(name, status) REPLY_##name,
     REPLY_ERRORS(X)
 #undef X
-        REPLY_ERROR_COUNT
+    REPLY_ERROR_COUNT, /* of the types; those with a reason follow */
+#define X(type, name, reason) REPLY_##type##_##name,
+    REPLY_REASONS(X)
+#undef X
 };
+/* clang-format on */
 
 const char *reply_error_name(enum reply_error error); /* "NOT_FOUND" */
 unsigned reply_error_status(enum reply_error error);
@@ -80,13 +97,17 @@ struct reply {
     const struct reply_header *headers; /* further ones, up to one without a name; or NULL */
 };
 
-/* {"error_type":...,"message":...} appended to out; the message is before, about (may be empty)
- * and after in a row. */
+/* Appends {"error_type":...,"message":...} to out, with "reason" if the error has one. The message
+ * is before, about (may be empty) and after in a row. */
 void reply_error_body(struct buf *out, enum reply_error error, const char *before,
                       struct slice about, const char *after);
 
 /* Copies what was built into the request's memory, or hands the buffer over when it is large. */
 void reply_seal(struct reply *reply, h2o_req_t *http, unsigned status, struct buf *built);
+
+/* Whether the request has the header "Prefer: handling=strict" (RFC 7240). If so, the response gets
+ * Preference-Applied, and keeps it in reply_describe. */
+bool reply_apply_preference(h2o_req_t *http);
 
 /* Status, length and headers onto the response, in place of what it had. */
 void reply_describe(const struct reply *reply, h2o_req_t *http);

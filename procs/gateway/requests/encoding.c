@@ -54,8 +54,10 @@ bool encoding_decode(struct request *request, const struct body_value *encoding,
             return false;
     }
     /* A node that has just started does not know the level yet, so inflight.h decides. */
-    if (board_level(request->shared->board) < ENCODING_LEVEL && !utf8_is_valid(value->text))
-        request->values_level = ENCODING_LEVEL;
+    if (board_level(request->shared->board) < ENCODING_LEVEL && !utf8_is_valid(value->text)) {
+        request->has_bytes = true;
+        request_need_level(request, ENCODING_LEVEL);
+    }
     return true;
 }
 

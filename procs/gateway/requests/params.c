@@ -6,7 +6,9 @@
 
 #include "base/clock.h"
 #include "base/limits.h"
+#include "procs/gateway/http/conditions.h"
 #include "procs/gateway/requests/encoding.h"
+#include "procs/gateway/requests/stray.h"
 
 #define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two looks at the clock */
 #define PARAMS_MS_PER_S 1000.0
@@ -46,14 +48,18 @@ bool params_parse(struct request *request, enum reply_error too_many)
 bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out)
 {
     const h2o_iovec_t *text = &request->http->entity;
-    if (request->call == NULL) {
-        if (request->steps == 0)
+    if (request->call == NULL && !request->has_body) {
+        if (request->steps == 0) {
             body_begin(&request->body, &request->http->pool, text->base, text->len);
+            if (request->route->raw_field != NULL)
+                body_keep_raw(&request->body, request->route->raw_field, 1);
+        }
         if (!params_parse(request, too_many))
             return false;
     }
     *out = params_object(request);
-    return true;
+    request->has_body = request->has_body || stray_check_body(request, *out);
+    return request->has_body;
 }
 
 const struct body_value *params_object(const struct request *request)
@@ -91,15 +97,6 @@ bool params_of(struct request *request, struct slice text, enum change_of *out)
     }
     request_refuse(request, REPLY_BAD_REQUEST, "'of' must be 'values', 'atomics' or 'cache'");
     return false;
-}
-
-bool params_members(struct request *request, struct body_member *members, unsigned count)
-{
-    const h2o_iovec_t *text = &request->http->entity;
-    if (request->steps == 0)
-        body_begin_members(&request->body, &request->http->pool, text->base, text->len, members,
-                           count);
-    return params_parse(request, REPLY_BAD_REQUEST);
 }
 
 bool params_check_form(struct request *request, const char *name, struct slice key)
@@ -343,4 +340,28 @@ bool params_flag(struct request *request, const char *name, bool *out)
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
                          "' must be 'true' or 'false'");
     return false;
+}
+
+static bool params_take_tags(struct request *request, const h2o_token_t *name, struct slice *out)
+{
+    const h2o_headers_t *headers = &request->http->headers;
+    struct conditions_tags tags = {.len = 0};
+    for (ssize_t at = -1; (at = h2o_find_header(headers, name, at)) != -1;) {
+        const h2o_iovec_t text = headers->entries[at].value;
+        if (conditions_add_tags(&tags, slice_of(text.base, text.len),
+                                name == H2O_TOKEN_IF_NONE_MATCH))
+            continue;
+        request_refuse_about(request, REPLY_BAD_REQUEST, "the header ", slice_text(name->buf.base),
+                             " must be * or up to 32 ETags, each with its quotes");
+        return false;
+    }
+    *out = slice_of(h2o_strdup(&request->http->pool, (const char *)tags.bytes, tags.len).base,
+                    tags.len);
+    return true;
+}
+
+bool params_tags(struct request *request, struct command *command)
+{
+    return params_take_tags(request, H2O_TOKEN_IF_MATCH, &command->if_match) &&
+           params_take_tags(request, H2O_TOKEN_IF_NONE_MATCH, &command->if_none_match);
 }

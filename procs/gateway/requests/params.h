@@ -10,8 +10,8 @@
 #include "shm/changes.h"
 
 /* The body as a JSON object. too_many: the answer to a body of more than BODY_VALUES_MAX values.
- * Names that nobody asks for are ignored. A large body takes several steps: this returns false
- * until the last of them, and the handler is called again. */
+ * stray.h decides about fields that the call does not take. A large body takes several steps: this
+ * returns false until the last of them, and the handler is called again. */
 bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out);
 
 /* Continues with request->body, which the handler has begun in its first step. */
@@ -26,10 +26,6 @@ const struct body_value *params_array(struct request *request, const struct body
 
 /* Which data the text of "of" names. */
 bool params_of(struct request *request, struct slice text, enum change_of *out);
-
-/* Like params_body: the members that are asked for as they were written. members lasts as long
- * as the request. */
-bool params_members(struct request *request, struct body_member *members, unsigned count);
 
 /* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
  * is for text that gives access to nothing, such as the place at which a list resumes. */
@@ -91,5 +87,8 @@ bool params_number(struct request *request, const char *name, uint64_t otherwise
 bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out);
 
 bool params_flag(struct request *request, const char *name, bool *out); /* true, false; not there */
+
+/* The headers If-Match and If-None-Match, as if_match and if_none_match in the request's memory. */
+bool params_tags(struct request *request, struct command *command);
 
 #endif

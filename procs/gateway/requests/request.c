@@ -105,7 +105,10 @@ static bool request_is_in_doubt(const struct request *request)
 
 static void request_write(struct request *request)
 {
-    (request->route->write != NULL ? request->route->write : write_call)(request);
+    const struct route *route = request->route;
+    if (request->call == NULL && route->write_if != NULL && route->write_if(request))
+        return;
+    (route->write != NULL ? route->write : write_call)(request);
 }
 
 /* The last step, when the reads have succeeded. */
@@ -178,11 +181,13 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
     request->route = route;
     request->port = port;
     request->began_ns = clock_boot_ns();
+    request->is_strict = reply_apply_preference(http);
     if (!request_check(request, allow)) {
         request_send(request);
         return;
     }
     request_set_deadline(request);
+    request->ended = route->ended;
     request->worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
     if (route->right == ROUTE_MAY_READ || route->right == ROUTE_MAY_SUBSCRIBE)
         request->shared_index = board_read_shared(shared->board, request->worker);
@@ -204,6 +209,7 @@ void request_init_call(struct request *call, const struct request *request,
     call->call = object;
     call->port = request->port;
     call->who = request->who;
+    call->is_strict = request->is_strict;
     call->long_answer = request->long_answer;
     call->age_ms = request->age_ms;
     call->is_counted = true; /* the transaction counts all its calls at once */

@@ -53,6 +53,8 @@ struct request {
     uint64_t shared_index; /* the last transaction that this data must show (read.h) */
     enum request_verdict verdict;
     bool is_stale;   /* consistency=stale */
+    bool is_strict;  /* Prefer: handling=strict */
+    bool has_body;   /* params_body has parsed and checked it */
     bool is_counted; /* for the rate limit */
     bool may_wait;   /* a pop, or a read, that the client lets wait */
 
@@ -75,8 +77,11 @@ struct request {
     struct step step;              /* of steps.h: the handler's next step */
     unsigned steps;                /* steps of the handler whose results are valid */
 
-    size_t decoded_bytes;  /* from base64, in this step (encoding.h) */
-    uint32_t values_level; /* that the cluster needs for the values of this write; 0: any */
+    size_t decoded_bytes; /* from base64, in this step (encoding.h) */
+    bool has_bytes; /* a value is not UTF-8, and the cluster's level may be too low for that */
+    uint32_t level; /* that the cluster needs for this write */
+    /* That of the row, unless its handler replaces it. */
+    void (*ended)(struct request *request, const struct inflight_outcome *outcome);
 
     TAILQ_ENTRY(request) revocation; /* in shared->revocations, ... */
     uint64_t revoked_ns;             /* ... until this time; 0: it is not in that list */
@@ -182,6 +187,9 @@ void request_refuse_later(struct request *request, const char *message, uint64_t
 /* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
  * that send it themselves. */
 void request_count(const struct request *request, unsigned status, uint64_t response_bytes);
+
+/* The write is refused with E_UPGRADE_PENDING while the cluster is below this level. */
+void request_need_level(struct request *request, uint32_t level);
 
 /* Where to pack a command, after the request's idempotency key if it has one. Then call
  * request_propose, which proposes it. Long strings are not copied, so they must stay in the

@@ -70,7 +70,7 @@ void request_refuse_with(struct request *request, enum reply_error error, const 
 void request_refuse_absent(struct request *request, struct slice key, struct slice fields)
 {
     struct buf *out = request_answer(request);
-    reply_error_body(out, REPLY_NOT_FOUND, "key '", key, "' does not exist");
+    reply_error_body(out, REPLY_NOT_FOUND_KEY, "key '", key, "' does not exist");
     request_add_fields(out, fields);
     request_seal(request, reply_error_status(REPLY_NOT_FOUND));
 }

@@ -2,6 +2,7 @@
  * answers preflights. */
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_framing.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/requests/request_private.h"
 #include "procs/gateway/requests/stray.h"
 
@@ -13,16 +14,34 @@ static bool request_headers_fit(const h2o_req_t *http)
     return bytes <= LIMIT_HEADER_BYTES;
 }
 
-/* Parses the query of a read or a subscription. Writes have none. */
-static bool request_take_query(struct request *request)
+/* Returns what is wrong with the query, or NULL. */
+static const char *request_parse_query(struct request *request)
 {
-    const h2o_req_t *http = request->http;
-    struct slice text = slice_of(NULL, 0), consistency;
+    h2o_req_t *http = request->http;
+    struct slice text = slice_of(NULL, 0);
     if (http->input.query_at != SIZE_MAX)
         text = slice_of(http->input.path.base + http->input.query_at + 1,
                         http->input.path.len - http->input.query_at - 1);
-    const char *wrong =
-        query_parse(&request->query, text, h2o_mem_alloc_pool(&request->http->pool, text.len + 1));
+    return query_parse(&request->query, text, h2o_mem_alloc_pool(&http->pool, text.len + 1));
+}
+
+/* Other calls than reads and subscriptions take no query. They only refuse what they must not ignore. */
+static bool request_ignore_query(struct request *request)
+{
+    if (request->http->input.query_at == SIZE_MAX)
+        return true;
+    const char *wrong = request_parse_query(request);
+    if (wrong == NULL)
+        return stray_check_query(request);
+    if (request->is_strict)
+        request_refuse(request, REPLY_BAD_REQUEST, wrong);
+    return !request->is_strict;
+}
+
+static bool request_take_query(struct request *request)
+{
+    struct slice consistency;
+    const char *wrong = request_parse_query(request);
     if (wrong == NULL && query_find(&request->query, "consistency", &consistency)) {
         request->is_stale = slice_equal(consistency, slice_text("stale"));
         if (!request->is_stale && !slice_equal(consistency, slice_text("linearizable")))
@@ -31,6 +50,18 @@ static bool request_take_query(struct request *request)
     if (wrong == NULL)
         return stray_check_query(request);
     request_refuse(request, REPLY_BAD_REQUEST, wrong);
+    return false;
+}
+
+/* A write that ignored these headers would drop a condition. */
+static bool request_check_tags(struct request *request)
+{
+    if (request->route->takes_tags || !request_writes_data(request->route) ||
+        !http_has_tags(request->http))
+        return true;
+    request_refuse(
+        request, REPLY_BAD_REQUEST,
+        "this call takes no If-Match or If-None-Match: only /set, /delete and /blobs/<key> do");
     return false;
 }
 
@@ -57,7 +88,7 @@ bool request_check(struct request *request, const char *allow)
                        "method not allowed; see the Allow header");
         request->reply.allow = allow;
     } else if (request->route == NULL) {
-        request_refuse(request, REPLY_NOT_FOUND, "no such path");
+        request_refuse(request, REPLY_NOT_FOUND_PATH, "no such path");
     } else if (!request_headers_fit(request->http)) {
         request_refuse(request, REPLY_BAD_REQUEST, "request line and headers are too long");
     } else if (request->http->entity.len >
@@ -67,9 +98,12 @@ bool request_check(struct request *request, const char *allow)
         return false; /* it may hold the token */
     } else if (request_needs_token(request) && !request_has_token(request)) {
         request_refuse_token(request);
+    } else if (request->route->kind == ROUTE_READ) {
+        return request_take_query(request);
     } else {
-        return request->route->kind == ROUTE_READ ? request_take_query(request)
-                                                  : request_take_key(request);
+        return request->route->kind == ROUTE_SUBSCRIBE ||
+               (request_ignore_query(request) && request_check_tags(request) &&
+                request_take_key(request));
     }
     return false;
 }

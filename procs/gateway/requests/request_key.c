@@ -20,6 +20,21 @@ static bool request_key_is_valid(struct slice key)
     return key.len >= 1 && key.len <= KEY_BYTES_MAX && slice_is_printable(key);
 }
 
+/* The same body with another condition in a header is another write, too. */
+static uint64_t request_hash_body(const h2o_req_t *http)
+{
+    uint64_t hash = hash_crc64(http->entity.len, http->entity.base, http->entity.len);
+    for (size_t i = 0; i < http->headers.size; i++) {
+        const h2o_header_t *header = &http->headers.entries[i];
+        if (header->name != &H2O_TOKEN_IF_MATCH->buf &&
+            header->name != &H2O_TOKEN_IF_NONE_MATCH->buf)
+            continue;
+        hash = hash_crc64(hash, header->name->base, header->name->len);
+        hash = hash_crc64(hash, header->value.base, header->value.len);
+    }
+    return hash;
+}
+
 bool request_take_key(struct request *request)
 {
     const h2o_headers_t *headers = &request->http->headers;
@@ -41,8 +56,7 @@ bool request_take_key(struct request *request)
         return false;
     }
     /* Now, because parsing the body overwrites it. */
-    request->body_hash = hash_crc64(request->http->entity.len, request->http->entity.base,
-                                    request->http->entity.len);
+    request->body_hash = request_hash_body(request->http);
     return true;
 }
 

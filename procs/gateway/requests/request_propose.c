@@ -8,6 +8,11 @@
 #include "procs/gateway/requests/request_private.h"
 #include "shm/metrics.h"
 
+void request_need_level(struct request *request, uint32_t level)
+{
+    request->level = level > request->level ? level : request->level;
+}
+
 struct pack *request_command(struct request *request)
 {
     struct request_shared *shared = request->shared;
@@ -27,11 +32,13 @@ void request_refuse_outcome(struct request *request, int error)
 {
     const char *message;
     enum reply_error type = reply_of_outcome(error, &message);
-    if (error == E_CONFLICT && request->route->conflict != NULL)
+    if (error == E_CONFLICT && request->route->conflict != NULL) {
         message = request->route->conflict;
+        type = request->route->reason;
+    }
     if (error == E_NOT_FOUND && request->route->not_found != NULL)
         message = request->route->not_found;
-    if (error == E_UPGRADE_PENDING && request->values_level > 0)
+    if (error == E_UPGRADE_PENDING && request->has_bytes)
         message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
     if (type == REPLY_INTERNAL)
         LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
@@ -64,7 +71,8 @@ void request_show_outcome(struct request *request, const struct inflight_outcome
     else if (outcome->error == E_QUOTA_EXCEEDED)
         request_refuse_quota(request, outcome->detail);
     else if (request->route->refused != NULL &&
-             (outcome->error == E_CONFLICT || outcome->error == E_QUEUE_EMPTY))
+             (outcome->error == E_CONFLICT || outcome->error == E_KEY_MISSING ||
+              outcome->error == E_QUEUE_EMPTY))
         request->route->refused(request, outcome);
     else
         request_refuse_outcome(request, outcome->error);
@@ -80,8 +88,8 @@ static void request_on_outcome(void *arg, const struct inflight_outcome *outcome
     request->pop = NULL;
     if (outcome->error == E_QUEUE_EMPTY && request_key_has_ended(request)) {
         request_refuse_token(request);
-    } else if (request->route->ended != NULL) {
-        request->route->ended(request, outcome);
+    } else if (request->ended != NULL) {
+        request->ended(request, outcome);
     } else {
         bool is_replay = request_take_replay(outcome, &first, &request->age_ms);
         request_show_outcome(request, &first);
@@ -120,14 +128,13 @@ static int request_upload(struct request *request, const struct upload_command *
                           unsigned count)
 {
     struct request_shared *shared = request->shared;
-    uint32_t level = command_level((int)request->route->command);
-    const struct upload_wish wish = {
-        .commands = commands,
-        .count = count,
-        .level = level > request->values_level ? level : request->values_level,
-        .patience_ms = shared->process->config.limits.request_timeout_ms,
-        .done = request_on_outcome,
-        .arg = request};
+    const struct upload_wish wish = {.commands = commands,
+                                     .count = count,
+                                     .level = request->level,
+                                     .patience_ms =
+                                         shared->process->config.limits.request_timeout_ms,
+                                     .done = request_on_outcome,
+                                     .arg = request};
     return upload_begin(shared->uploads, &wish, &request->upload);
 }
 
@@ -141,7 +148,7 @@ static int request_add(struct request *request, const struct upload_command *com
     }
     const struct inflight_write write = {.parts = parts,
                                          .part_count = count,
-                                         .level = request->values_level,
+                                         .level = request->level,
                                          .origin = request->http->conn->id,
                                          .deadline_ns = request->deadline_ns,
                                          .done = request_on_outcome,

@@ -5,6 +5,7 @@
 #include <stdbool.h>
 
 #include "ipc/command.h"
+#include "procs/gateway/http/reply.h"
 #include "procs/gateway/requests/asks.h"
 #include "procs/gateway/requests/read.h"
 #include "procs/gateway/requests/write.h"
@@ -36,7 +37,7 @@ enum route_right {
     ROUTE_ROOT_OR_ADMIN /* the root token; on adminBinding none is needed */
 };
 
-#define ROUTE_PARAMETERS_MAX 6 /* with the NULL at the end */
+#define ROUTE_NAMES_MAX 6 /* with the NULL at the end */
 #define ROUTE_UNLIMITED (-1)
 
 struct route {
@@ -64,10 +65,19 @@ struct route {
     enum command_operation command;
     struct write_field fields[WRITE_FIELDS_MAX];
     struct write_answer_field says[WRITE_FIELDS_MAX];
-    bool keeps_for_ever; /* the data never expires, so a time to live in the body is refused */
+    bool keeps_for_ever;   /* the data never expires, so a time to live in the body is refused */
+    const char *raw_field; /* its JSON value stays as the client wrote it; NULL: none */
 
-    /* The optional parameters of a read or a subscription, besides "consistency" (stray.h). */
-    const char *parameters[ROUTE_PARAMETERS_MAX];
+    /* The conditions of a write (calls/checks.h). A row with write_if takes "lock" and "fence". */
+    const struct route *key_check; /* for "exists", "old_value" and "index"; NULL: it takes none */
+    bool takes_tags;               /* If-Match and If-None-Match */
+
+    /* The optional parameters of a read or a subscription whose near misses are always refused,
+     * besides "consistency". The list is closed (stray.h). */
+    const char *parameters[ROUTE_NAMES_MAX];
+    /* All other names that the call takes: in the body of a POST, otherwise in the query. */
+    const char *other_names[ROUTE_NAMES_MAX];
+    bool checks_own_fields; /* the handler refuses each field that it does not know */
 
     /* For files outside of /db/api/v1: returns whether this is the path of one. Else NULL. */
     bool (*has_file)(struct slice path);
@@ -79,9 +89,12 @@ struct route {
     int (*look)(struct request *request, struct map *map, MDB_txn *txn);
     /* Ends with request_propose or request_ask, or builds an answer. NULL: write_call. */
     void (*write)(struct request *request);
+    /* Runs before write(), except for a call of a transaction. False: the request has no
+     * conditions, so write() follows. May be NULL. */
+    bool (*write_if)(struct request *request);
     /* Builds the answer to a write that was applied. NULL: write_answer. */
     void (*applied)(struct request *request, const struct inflight_outcome *outcome);
-    /* Builds the answer to E_CONFLICT and E_QUEUE_EMPTY. NULL: the general one. */
+    /* Builds the answer to E_CONFLICT, E_KEY_MISSING and E_QUEUE_EMPTY. NULL: the general one. */
     void (*refused)(struct request *request, const struct inflight_outcome *outcome);
     /* Builds the answer to any outcome, in place of request_show_outcome. May be NULL. */
     void (*ended)(struct request *request, const struct inflight_outcome *outcome);
@@ -94,6 +107,7 @@ struct route {
     void (*asked)(struct request *request, const struct ask_answer *answer);
     /* Messages for CONFLICT and NOT_FOUND; NULL: the general ones. */
     const char *conflict, *not_found;
+    enum reply_error reason; /* goes with `conflict` */
 };
 
 #endif

@@ -6,9 +6,15 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/check.h"
+#include "base/utf8.h"
 #include "procs/gateway/requests/encoding.h"
 
 #define STRAY_TEXT_BYTES 64
+#define STRAY_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
+#define STRAY_LIST(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define STRAY_FIELD "unknown field '"
+#define STRAY_PARAMETER "unknown parameter '"
 
 static bool stray_is_ttl(struct slice name)
 {
@@ -55,22 +61,103 @@ static bool stray_takes_value(const struct route *route)
     return route->command == COMMAND_VALUE_BATCH_SET;
 }
 
-static bool stray_check_field(struct request *request, struct slice name)
+/* ---- names that a call takes ----------------------------------------------------------------- */
+
+struct stray_names {
+    const char *names[STRAY_NAMES_MAX]; /* ends with NULL */
+    unsigned count;
+};
+
+static void stray_add(struct stray_names *taken, const char *const *names)
+{
+    for (; *names != NULL; names++) {
+        CHECK(taken->count + 1 < STRAY_NAMES_MAX);
+        taken->names[taken->count++] = *names;
+    }
+}
+
+static bool stray_is_among(struct slice name, const char *const *names)
+{
+    while (*names != NULL && !slice_equal(name, slice_text(*names)))
+        names++;
+    return *names != NULL;
+}
+
+static void stray_list_fields(const struct request *request, struct stray_names *taken)
+{
+    const struct route *route = request->route;
+    for (const struct write_field *field = route->fields; field->name != NULL; field++)
+        stray_add(taken, STRAY_LIST(field->name));
+    stray_add(taken, route->other_names);
+    if (request->call != NULL)
+        stray_add(taken, STRAY_LIST("call"));
+    if (stray_takes_value(route) ||
+        (route->key_check != NULL && stray_takes_value(route->key_check)))
+        stray_add(taken, STRAY_LIST(ENCODING_FIELD));
+    if (route->key_check != NULL)
+        stray_add(taken, STRAY_LIST("exists", "old_value", "index"));
+    if (route->write_if != NULL)
+        stray_add(taken, STRAY_LIST("lock", "fence"));
+}
+
+static void stray_list_parameters(const struct route *route, struct stray_names *taken)
+{
+    if (route->kind != ROUTE_READ && route->kind != ROUTE_SUBSCRIBE)
+        return;
+    stray_add(taken, route->parameters);
+    stray_add(taken, route->other_names);
+    stray_add(taken, STRAY_LIST("consistency"));
+    if (route->kind == ROUTE_SUBSCRIBE)
+        stray_add(taken, STRAY_LIST("token"));
+}
+
+/* "index" is not among these, because programs hand the answer of a pop to other calls. */
+static bool stray_is_condition(const struct route *route, struct slice name)
+{
+    return route->kind == ROUTE_WRITE &&
+           (stray_is_among(name, STRAY_LIST("exists", "old_value", "lock")) ||
+            (route->command == COMMAND_TRANSACTION &&
+             stray_is_among(name, STRAY_LIST("if", "check", "compare"))));
+}
+
+/* Passes a name that the call takes, or may ignore. what: the beginning of the refusal. */
+static bool stray_check_name(struct request *request, const char *what, struct slice name,
+                             const char *const *taken)
+{
+    if (stray_is_among(name, taken))
+        return true;
+    if (stray_is_condition(request->route, name)) {
+        request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
+                             "' is not possible here: make it a /check in 'do' of a /transaction");
+        return false;
+    }
+    if (!request->is_strict)
+        return true;
+    for (; *taken != NULL; taken++) {
+        if (stray_is_near(name, *taken))
+            return stray_refuse(request, what, name, *taken);
+    }
+    request_refuse_about(
+        request, REPLY_BAD_REQUEST, what,
+        name.len <= LIMIT_KEY_BYTES && utf8_is_valid(name) ? name : slice_text("..."), "'");
+    return false;
+}
+
+/* ---- fields and parameters ------------------------------------------------------------------- */
+
+/* The closed list of stray.h, for a name that is not a field of the row. */
+static bool stray_check_mistake(struct request *request, struct slice name)
 {
     const struct route *route = request->route;
     bool is_ttl = stray_is_ttl(name);
     for (const struct write_field *field = route->fields; field->name != NULL; field++) {
-        if (slice_equal(name, slice_text(field->name)))
-            return true;
-    }
-    for (const struct write_field *field = route->fields; field->name != NULL; field++) {
-        if (field->is_optional &&
+        if (field->is_optional && !field->is_added &&
             (stray_is_near(name, field->name) || (is_ttl && stray_is_ttl(slice_text(field->name)))))
-            return stray_refuse(request, "unknown field '", name, field->name);
+            return stray_refuse(request, STRAY_FIELD, name, field->name);
     }
     if (stray_is_near(name, ENCODING_FIELD) && !slice_equal(name, slice_text(ENCODING_FIELD)) &&
         stray_takes_value(route))
-        return stray_refuse(request, "unknown field '", name, ENCODING_FIELD);
+        return stray_refuse(request, STRAY_FIELD, name, ENCODING_FIELD);
     if (!is_ttl || !route->keeps_for_ever)
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", name,
@@ -78,17 +165,53 @@ static bool stray_check_field(struct request *request, struct slice name)
     return false;
 }
 
-bool stray_check_body(struct request *request, const struct body_value *object)
+bool stray_check_field(struct request *request, struct slice name)
+{
+    for (const struct write_field *field = request->route->fields; field->name != NULL; field++) {
+        if (slice_equal(name, slice_text(field->name)))
+            return true;
+    }
+    struct stray_names taken = {0};
+    stray_list_fields(request, &taken);
+    return stray_check_mistake(request, name) &&
+           stray_check_name(request, STRAY_FIELD, name, taken.names);
+}
+
+static bool stray_check_item_field(struct request *request, struct slice name)
+{
+    if (!stray_is_among(name, STRAY_LIST("exists", "old_value", "index", "lock", "fence")))
+        return stray_check_mistake(request, name) &&
+               stray_check_name(request, STRAY_FIELD, name,
+                                STRAY_LIST("key", "value", ENCODING_FIELD));
+    request_refuse_about(request, REPLY_BAD_REQUEST,
+                         "an item of a batch cannot have the condition '", name,
+                         "': make it a /set in a /transaction");
+    return false;
+}
+
+static bool stray_check_each(struct request *request, const struct body_value *object,
+                             bool (*check)(struct request *request, struct slice name))
 {
     if (!body_is(object, BODY_OBJECT))
         return true;
     const struct body_value *end = body_next(object);
     for (const struct body_value *name = body_first(object); name < end;
          name = body_next(body_next(name))) {
-        if (!stray_check_field(request, name->text))
+        if (!check(request, name->text))
             return false;
     }
     return true;
+}
+
+bool stray_check_body(struct request *request, const struct body_value *object)
+{
+    return request->route->checks_own_fields ||
+           stray_check_each(request, object, stray_check_field);
+}
+
+bool stray_check_item(struct request *request, const struct body_value *item)
+{
+    return stray_check_each(request, item, stray_check_item_field);
 }
 
 /* The optional parameter of this call that may be meant; NULL: none, or it has the right name. */
@@ -103,11 +226,15 @@ static const char *stray_find_parameter(const struct route *route, struct slice 
 bool stray_check_query(struct request *request)
 {
     const struct query *query = &request->query;
+    struct stray_names taken = {0};
+    stray_list_parameters(request->route, &taken);
     for (unsigned i = 0; i < query->count; i++) {
         struct slice name = query->parameters[i].name;
-        const char *meant = stray_find_parameter(request->route, name);
+        const char *meant = taken.count > 0 ? stray_find_parameter(request->route, name) : NULL;
         if (meant != NULL)
-            return stray_refuse(request, "unknown parameter '", name, meant);
+            return stray_refuse(request, STRAY_PARAMETER, name, meant);
+        if (!stray_check_name(request, STRAY_PARAMETER, name, taken.names))
+            return false;
     }
     return true;
 }
@@ -154,11 +281,11 @@ static bool stray_check_restriction(struct request *request, struct slice name, 
         const char *field = stray_restrictions[i].field;
         if (stray_resembles(name, &stray_restrictions[i]))
             return slice_equal(name, slice_text(field)) ||
-                   stray_refuse(request, "unknown field '", name, field);
+                   stray_refuse(request, STRAY_FIELD, name, field);
     }
     if (!is_strict || slice_equal(name, slice_text("key_name")))
         return true;
-    request_refuse_about(request, REPLY_BAD_REQUEST, "unknown field '", name, "'");
+    request_refuse_about(request, REPLY_BAD_REQUEST, STRAY_FIELD, name, "'");
     return false;
 }
 

@@ -8,18 +8,26 @@
  *   an optional field or parameter of this call in other letter case, or with one letter missing,
  *   added or changed.
  *
- * This list is closed: a field of a later call never joins it.
+ * This list is closed: a field of a later call never joins it, and neither does a field that a call
+ * got after its release.
+ *
+ * A write also refuses the conditions that it cannot hold. A strict request (Prefer:
+ * handling=strict) refuses every name that its row does not have.
  */
 #ifndef INSI_GATEWAY_STRAY_H
 #define INSI_GATEWAY_STRAY_H
 
 #include <stdbool.h>
 
+#include "base/slice.h"
+
 struct body_value;
 struct request;
 
-/* False after a refusal that names the field or parameter. object: the body, or an item of it. */
+/* False after a refusal that names the field or parameter. */
 bool stray_check_body(struct request *request, const struct body_value *object);
+bool stray_check_field(struct request *request, struct slice name); /* one field, as of a form */
+bool stray_check_item(struct request *request, const struct body_value *item); /* of /batchset */
 bool stray_check_query(struct request *request);
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other

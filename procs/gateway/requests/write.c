@@ -9,7 +9,6 @@
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/http/value_json.h"
 #include "procs/gateway/requests/params.h"
-#include "procs/gateway/requests/stray.h"
 
 /* ---- what a request says --------------------------------------------------------------------- */
 
@@ -124,12 +123,9 @@ uint64_t write_cache_limit(const struct request_shared *shared)
     return there_bytes < limit_bytes ? there_bytes : limit_bytes;
 }
 
-bool write_take(struct request *request, struct command *command)
+bool write_take_fields(struct request *request, const struct route *route, struct command *command)
 {
-    const struct route *route = request->route;
-    const struct body_value *body;
-    if (!params_body(request, REPLY_BAD_REQUEST, &body) || !stray_check_body(request, body))
-        return false;
+    const struct body_value *body = params_object(request);
     *command = (struct command){.operation = route->command, .scope = request->who.scope};
     command->limit_bytes = route->worker == PROC_CACHEQ
                                ? write_cache_limit(request->shared)
@@ -138,7 +134,15 @@ bool write_take(struct request *request, struct command *command)
         if (!write_take_field(request, field, body, (char *)command + field->place))
             return false;
     }
-    if (!request_check_dead(request, command->key))
+    return true;
+}
+
+bool write_take(struct request *request, struct command *command)
+{
+    const struct body_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
+        !write_take_fields(request, request->route, command) ||
+        !request_check_dead(request, command->key))
         return false;
     if (request->call == NULL || command->wait_ms == 0)
         return true;
@@ -151,6 +155,7 @@ bool write_take(struct request *request, struct command *command)
 void write_propose(struct request *request, const struct command *command)
 {
     request->kept = command->key;
+    request_need_level(request, command_level((int)command->operation));
     if (command_pack(request_command(request), command) == 0)
         request_propose(request, request->route->worker);
     else

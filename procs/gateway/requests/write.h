@@ -14,6 +14,7 @@ struct command;
 struct inflight_outcome;
 struct request;
 struct request_shared;
+struct route;
 
 /* What the JSON field holds, and the type of its place in struct command. */
 enum write_kind {
@@ -34,6 +35,7 @@ struct write_field {
     bool is_optional; /* may be missing: `otherwise`, or an empty slice */
     int64_t otherwise;
     uint64_t most, least;
+    bool is_added; /* after the call was released, so near misses stay ignored (stray.h) */
 };
 
 enum write_result {
@@ -53,6 +55,9 @@ struct write_answer_field {
 /* Takes the command out of the body, with the token's scope. False: an answer was built, or the
  * handler is called again (params_body). */
 bool write_take(struct request *request, struct command *command);
+
+/* The same for the fields of this row, from a body that was parsed and checked. */
+bool write_take_fields(struct request *request, const struct route *route, struct command *command);
 
 /* Gives it to the log, for the worker of the row; or says that it is too large. */
 void write_propose(struct request *request, const struct command *command);

@@ -88,7 +88,8 @@ Test(calls, what_is_absent_is_404_and_named)
 {
     struct answer got = get(BASE "/get?key=a");
     answer_expect(&got, 404, "NOT_FOUND");
-    cr_assert_not_null(strstr(got.body, "\"message\":\"key 'a' does not exist\",\"index\":"));
+    cr_assert_not_null(
+        strstr(got.body, "\"message\":\"key 'a' does not exist\",\"reason\":\"key\",\"index\":"));
     answer_fini(&got);
 }
 

@@ -47,8 +47,9 @@ Test(reply, every_outcome_of_a_write_has_its_answer)
         int error;
         enum reply_error type;
     } table[] = {
-        {E_NOT_FOUND, REPLY_NOT_FOUND},
-        {E_CONFLICT, REPLY_CONFLICT},
+        {E_NOT_FOUND, REPLY_NOT_FOUND_KEY},
+        {E_CONFLICT, REPLY_CONFLICT_DIFFERS},
+        {E_KEY_MISSING, REPLY_CONFLICT_MISSING},
         {E_NOT_A_NUMBER, REPLY_NOT_A_NUMBER},
         {E_OVERFLOW, REPLY_OVERFLOW},
         {E_QUEUE_NOT_FOUND, REPLY_QUEUE_NOT_FOUND},
