@@ -165,6 +165,7 @@ static void set_large(unsigned key)
 /* Replaces a large value. Then come a change that `client` has, and `count` that it lacks. */
 static void replace_large_and_set(unsigned count)
 {
+    static struct watching live;
     set_large(1);
     feeding_set(1);
     feeding_set(2);
@@ -175,6 +176,8 @@ static void replace_large_and_set(unsigned count)
         feeding.versions += 7 - feeding.versions % 7; /* a small one follows */
         feeding_set(3);
     }
+    watching_begin(&live, &all_a); /* so `client` is behind the live watchers, and has to sweep */
+    watching_settle(&live);
     client.frames = client.changes = client.resets = 0;
 }
 
