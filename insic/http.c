@@ -409,6 +409,8 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     curl_slist_free_all(headers);
     curl_slist_free_all(connect_to);
     buf_fini(&url);
+    if (code == CURLE_SEND_FAIL_REWIND) /* libcurl 8.14 would fail the next request with it, too */
+        http_disconnect(http);
     if (code == CURLE_OK)
         return 0;
     return code == CURLE_OPERATION_TIMEDOUT ? E_TIMEOUT
