@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/auxv.h>
 
 #include "base/buf.h"
 #include "base/file.h"
@@ -14,6 +15,8 @@
 #define MEMORY_NONE UINT64_MAX       /* no limit, or it cannot be read */
 #define MEMORY_UNLIMITED (1ull << 60) /* v1 writes "no limit" as nearly 2^63 */
 #define MEMORY_KIB 1024
+/* A process has up to four maps open, and its program and libraries split the address space. */
+#define MEMORY_MAP_PARTS 8
 
 /* ---- files of the kernel ----------------------------------------------------------------------
  */
@@ -251,4 +254,22 @@ uint64_t memory_of_process(uint64_t pid)
     uint64_t kib = text != NULL ? memory_field(text, "RssAnon") : 0;
     free(text);
     return kib * MEMORY_KIB;
+}
+
+uint64_t memory_map_bytes_below(uint64_t stack_address)
+{
+    uint64_t bytes = LIMIT_MAP_BYTES;
+
+    while (bytes / 2 * MEMORY_MAP_PARTS > stack_address)
+        bytes /= 2;
+    return bytes;
+}
+
+uint64_t memory_map_bytes(void)
+{
+    const char *text = getenv("INSI_TEST_MAP_BYTES");
+    uint64_t bytes = text != NULL ? strtoull(text, NULL, 10) : 0;
+
+    /* The kernel puts these random bytes on the first stack. */
+    return bytes > 0 ? bytes : memory_map_bytes_below(getauxval(AT_RANDOM));
 }

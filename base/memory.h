@@ -46,4 +46,11 @@ unsigned memory_nodes(void);
 /* What a process needs for itself, without the files that it maps; 0: it does not exist. */
 uint64_t memory_of_process(uint64_t pid);
 
+/* The address space that each map reserves, which is also the size of its sparse file:
+ * LIMIT_MAP_BYTES, or less if the kernel's addresses are short. The same in all processes of a
+ * node. INSI_TEST_MAP_BYTES overrides it. */
+uint64_t memory_map_bytes(void);
+/* The same for a process whose stack is at this address, just below the end of its space. */
+uint64_t memory_map_bytes_below(uint64_t stack_address);
+
 #endif

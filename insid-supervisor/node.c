@@ -17,6 +17,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/memory.h"
 #include "base/proc.h"
 #include "insid-supervisor/listen.h"
 #include "shm/board.h"
@@ -289,14 +290,14 @@ static rlim_t node_raise_limit(int resource)
 /* With less than this no worker could open its map, and LMDB's errors do not name the limit. */
 static int node_raise_limits(void)
 {
-    static const struct {
+    const struct {
         int resource;
         rlim_t needed_bytes;
         const char *what, *how;
     } limits[] = {
-        {RLIMIT_AS, (PROC_WORKER_COUNT + 1) * LIMIT_MAP_BYTES, "address space of a process",
+        {RLIMIT_AS, (PROC_WORKER_COUNT + 1) * memory_map_bytes(), "address space of a process",
          "ulimit -v unlimited, or LimitAS=infinity in a systemd unit"},
-        {RLIMIT_FSIZE, LIMIT_MAP_BYTES, "size of a file",
+        {RLIMIT_FSIZE, memory_map_bytes(), "size of a file",
          "ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit"},
     };
     (void)node_raise_limit(RLIMIT_NOFILE);

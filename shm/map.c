@@ -19,13 +19,14 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "base/path.h"
 #include "shm/map_error.h"
 #include "shm/map_private.h"
 #include "shm/map_write.h"
 
 #define MAP_RENEW_TRIES 100
-#define MAP_META_BYTES 8192
+#define MAP_META_PAGES 2
 
 static const char map_meta_format[] = "format";
 static const char map_meta_kind[] = "kind";
@@ -248,7 +249,7 @@ static int map_open_env(struct map *map)
         return E_NOT_FOUND; /* a reader's open would leave a lock file behind */
     int error = mdb_env_create(&map->env);
     if (error == 0)
-        error = mdb_env_set_mapsize(map->env, map_bytes());
+        error = mdb_env_set_mapsize(map->env, memory_map_bytes());
     if (error == 0)
         error = mdb_env_set_maxreaders(map->env, MAP_READERS);
     if (error == 0)
@@ -474,11 +475,13 @@ int map_sync(struct map *map)
 /* Waits for the two meta pages alone, but tells of errors anywhere in the file. */
 int map_check_written(const struct map *map)
 {
+    MDB_stat stat;
     int fd;
 
     CHECK(map->writable && mdb_env_get_fd(map->env, &fd) == 0);
-    int failed =
-        sync_file_range(fd, 0, MAP_META_BYTES, SYNC_FILE_RANGE_WAIT_BEFORE) != 0 ? errno : 0;
+    CHECK(mdb_env_stat(map->env, &stat) == 0);
+    const off_t bytes = (off_t)MAP_META_PAGES * stat.ms_psize;
+    int failed = sync_file_range(fd, 0, bytes, SYNC_FILE_RANGE_WAIT_BEFORE) != 0 ? errno : 0;
     if (failed == 0 || failed == ENOSYS || failed == ESPIPE || failed == EINVAL)
         return 0; /* or this file system cannot tell */
     map_error_log(map->folder, "writeback", failed);

@@ -30,7 +30,6 @@
 #include "shm/keys.h"
 
 #define MAP_READERS 4096
-#define MAP_BYTES LIMIT_MAP_BYTES /* sparse; INSI_TEST_MAP_BYTES lowers it for valgrind */
 
 struct map;
 

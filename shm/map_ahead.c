@@ -3,15 +3,14 @@
 
 #include <stdlib.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "base/check.h"
-#include "shm/map_private.h"
-
-#define MAP_AHEAD_PAGE_BYTES 4096
+#include "base/memory.h"
 
 void map_ahead_init(struct map_ahead *ahead)
 {
-    ahead->pieces = map_bytes() / MAP_AHEAD_BYTES + 1;
+    ahead->pieces = memory_map_bytes() / MAP_AHEAD_BYTES + 1;
     ahead->begun = mem_alloc(ahead->pieces / 8 + 1);
 }
 
@@ -24,11 +23,10 @@ void map_ahead_free(struct map_ahead *ahead)
 /* The kernel reads a limited number of pages for each call. */
 void map_ahead_value(const void *data, size_t bytes)
 {
-    uintptr_t end = (uintptr_t)data + bytes;
-    uintptr_t piece = (uintptr_t)data & ~(uintptr_t)(MAP_AHEAD_PAGE_BYTES - 1);
-
     if (bytes < MAP_AHEAD_SHORT_BYTES)
         return;
+    uintptr_t end = (uintptr_t)data + bytes;
+    uintptr_t piece = (uintptr_t)data & ~((uintptr_t)sysconf(_SC_PAGESIZE) - 1);
     for (; piece < end; piece += MAP_AHEAD_BYTES)
         (void)madvise((void *)piece, end - piece < MAP_AHEAD_BYTES ? end - piece : MAP_AHEAD_BYTES,
                       MADV_WILLNEED);

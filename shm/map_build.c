@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/memory.h"
 #include "shm/map_private.h"
 
 struct map_build {
@@ -31,7 +32,7 @@ static int build_open(struct map_build *build, const char *path)
 
     int error = mdb_env_create(&build->env);
     if (error == 0)
-        error = mdb_env_set_mapsize(build->env, map_bytes());
+        error = mdb_env_set_mapsize(build->env, memory_map_bytes());
     if (error == 0)
         error = mdb_env_set_maxdbs(build->env, MAP_DATABASE_COUNT);
     if (error == 0)

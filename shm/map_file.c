@@ -1,7 +1,6 @@
 /* map_file.c - see map.h: the names and sizes of a map's files, and how they move. */
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -36,16 +35,6 @@ bool map_exists(const char *folder, enum map_kind kind)
 }
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
-
-size_t map_bytes(void)
-{
-    const char *text = getenv("INSI_TEST_MAP_BYTES");
-
-    if (text == NULL)
-        return MAP_BYTES;
-    unsigned long long bytes = strtoull(text, NULL, 10);
-    return bytes > 0 ? (size_t)bytes : MAP_BYTES;
-}
 
 bool map_has_room(const struct map *map, uint64_t reserve_bytes)
 {

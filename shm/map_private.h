@@ -31,7 +31,6 @@ struct map {
     char folder[PATH_BYTES];
 };
 
-size_t map_bytes(void); /* MAP_BYTES, but for tests */
 const char *map_database_name(unsigned database);
 /* Whether the database is a part of the state in maps of this kind. */
 bool map_is_state(enum map_kind kind, unsigned database);

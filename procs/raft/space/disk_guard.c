@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/memory.h"
 #include "base/path.h"
 
 static int disk_guard_look(const char *folder, struct disk_space *out)
@@ -12,7 +13,10 @@ static int disk_guard_look(const char *folder, struct disk_space *out)
 
 void disk_guard_init(struct disk_guard *guard, const char *folder)
 {
-    *guard = (struct disk_guard){.folder = folder, .look = disk_guard_look};
+    const uint64_t map_bytes = memory_map_bytes();
+    *guard = (struct disk_guard){.folder = folder,
+                                 .look = disk_guard_look,
+                                 .data_max_bytes = map_bytes - map_bytes / GUARD_MAP_PART};
 }
 
 static uint64_t disk_guard_floor(const struct disk_space *space)
@@ -56,8 +60,9 @@ static enum disk_state disk_guard_judge(const struct disk_guard *guard,
     if (disk_guard_without(space->free_bytes, needs->aside_bytes) <
         disk_guard_way_back(GUARD_LAST_BYTES, guard->state == DISK_FULL))
         return DISK_FULL;
-    return disk_guard_is_low(guard, space, needs) || needs->lacks_snapshot ? DISK_NEARLY_FULL
-                                                                           : DISK_HAS_ROOM;
+    if (needs->lacks_snapshot || guard->data_bytes > guard->data_max_bytes)
+        return DISK_NEARLY_FULL;
+    return disk_guard_is_low(guard, space, needs) ? DISK_NEARLY_FULL : DISK_HAS_ROOM;
 }
 
 static void disk_guard_log(const struct disk_guard *guard, enum disk_state state,
@@ -70,6 +75,8 @@ static void disk_guard_log(const struct disk_guard *guard, enum disk_state state
         reason = "the disk is full";
     else if (needs->lacks_snapshot)
         reason = "the disk has no room for a snapshot";
+    else if (guard->data_bytes > guard->data_max_bytes)
+        reason = "the data nearly fills the largest map that this machine can address";
     if (state == DISK_HAS_ROOM)
         LOG_INFO("writes_taken_again", folder, bytes);
     else if (state < guard->state)

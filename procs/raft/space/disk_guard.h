@@ -21,6 +21,8 @@
 /* The second floor has room for the log's next two segments. The maps have the ballast
  * (base/ballast.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
+/* This part of a map stays free, for deletes, for changes and for writes that are under way. */
+#define GUARD_MAP_PART 8
 
 enum disk_state { DISK_HAS_ROOM, DISK_NEARLY_FULL, DISK_FULL };
 
@@ -40,6 +42,8 @@ struct disk_guard {
     int (*look)(const char *folder, struct disk_space *out); /* E_IO: the state stays as it is */
     struct disk_needs (*needs)(void *arg);                   /* may be NULL */
     void *arg;
+    uint64_t data_bytes;     /* in the map of storage; the caller keeps it up to date */
+    uint64_t data_max_bytes; /* more counts as a nearly full disk, because a map cannot grow */
     enum disk_state state;
     uint64_t free_bytes; /* at the last look, less aside_bytes */
     bool looked;         /* the last disk_guard_state looked at the disk */

@@ -101,6 +101,7 @@ static bool disk_room_lacks_cache(const struct disk_room *room)
 
 static uint32_t disk_room_own(struct disk_room *room, size_t bytes)
 {
+    room->guard.data_bytes = board_read_data(room->options.board, PROC_STORAGE);
     enum disk_state state = disk_guard_state(&room->guard, loop_now_ns(room->options.loop), bytes);
     if (!wal_has_reserve(room->options.wal)) {
         if (state != DISK_FULL && room->guard.looked)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "base/file.h"
@@ -237,4 +238,19 @@ Test(memory, of_a_process_without_mapped_files)
     cr_assert(before > 0 && after >= before + bytes && after < before + 2 * bytes);
     free(used);
     cr_assert_eq(memory_of_process(UINT64_MAX), 0);
+}
+
+Test(memory, maps_fit_the_address_space)
+{
+    static const struct {
+        unsigned address_bits, map_bits;
+    } kernels[] = {{36, 33}, {39, 36}, {42, 39}, {47, 40}, {48, 40}, {52, 40}};
+    for (size_t i = 0; i < sizeof(kernels) / sizeof(kernels[0]); i++) {
+        uint64_t end = 1ull << kernels[i].address_bits, wanted = 1ull << kernels[i].map_bits;
+        cr_assert_eq(memory_map_bytes_below(end - 1), wanted);
+        cr_assert_eq(memory_map_bytes_below(end - end / 4), wanted, "a stack at a random place");
+    }
+    for (unsigned i = 0; i < 5; i++)
+        cr_assert_neq(mmap(NULL, memory_map_bytes(), PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0),
+                      MAP_FAILED);
 }

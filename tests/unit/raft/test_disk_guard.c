@@ -1,5 +1,6 @@
 /* Writes are refused before the disk is full, and taken again when there is space. */
 #include <criterion/criterion.h>
+#include <stdlib.h>
 
 #include "base/clock.h"
 #include "base/error.h"
@@ -100,6 +101,18 @@ Test(disk_guard, the_room_of_the_next_snapshot_is_not_for_others)
     cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
     needs.lacks_snapshot = true;
     cr_assert_eq(guard_find(500 * MIB), DISK_NEARLY_FULL);
+}
+
+Test(disk_guard, data_must_fit_into_the_map_although_the_disk_has_room)
+{
+    setenv("INSI_TEST_MAP_BYTES", "838860800", 1);
+    guard_setup();
+    guard.data_bytes = 700 * MIB;
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
+    guard.data_bytes++;
+    cr_assert_eq(guard_find(500 * MIB), DISK_NEARLY_FULL);
+    guard.data_bytes = 600 * MIB;
+    cr_assert_eq(guard_find(500 * MIB), DISK_HAS_ROOM);
 }
 
 Test(disk_guard, looks_seldom)

@@ -304,7 +304,7 @@ Test(map, a_map_of_another_lmdb_is_of_another_version)
     struct map *map = open_writer(MAP_VALUES);
     map_close(&map);
     for (off_t page = 0; page < 2; page++) /* behind the page's head and the magic number */
-        write_at("values.mdb", page * 4096 + 20, &version, sizeof(version));
+        write_at("values.mdb", page * sysconf(_SC_PAGESIZE) + 20, &version, sizeof(version));
     cr_assert_eq(map_open_writer(&map, folder, MAP_VALUES), E_VERSION);
 }
 
