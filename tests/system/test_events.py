@@ -7,8 +7,8 @@ import subprocess
 import urllib.parse
 
 import pytest
-import websockets
 from websockets.exceptions import ConnectionClosed, InvalidStatusCode
+from websockets.legacy.client import connect
 
 from harness.client import BASE, expect
 from harness.wait import until
@@ -41,7 +41,7 @@ def address(node, call, scheme, **query):
 def subscribe(node, token, headers=None, **query):
     """To be awaited, or entered with `async with`."""
     url = address(node, "subscribe", "ws", token=token, **query)
-    return websockets.connect(url, extra_headers=headers or {}, max_size=1 << 24)
+    return connect(url, extra_headers=headers or {}, max_size=1 << 24)
 
 
 async def take(websocket, count):

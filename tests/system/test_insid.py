@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import ssl
 import subprocess
 
@@ -120,6 +121,10 @@ def test_the_recipe_for_a_private_ca_works_when_pasted(make_cluster, tmp_path):
     assert (run.returncode, run.stderr) == (0, "")
     cluster.start()
     cluster.wait_voters()
+    context = ssl.create_default_context(cafile=tmp_path / "ca.crt")
+    context.verify_flags |= ssl.VERIFY_X509_STRICT  # the default since Python 3.13
+    with socket.create_connection(("127.0.0.1", cluster.nodes[0].http_port), 10) as plain:
+        context.wrap_socket(plain, server_hostname="localhost").close()
 
 
 def shown_certificates(cluster, node):

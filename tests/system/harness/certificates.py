@@ -6,6 +6,7 @@ import subprocess
 from .manual import blocks
 
 NAMES = ["DNS:localhost", "IP:127.0.0.1"]
+CA_USAGE = "keyUsage=critical,keyCertSign,cRLSign"  # Python 3.13 refuses a CA without it
 
 
 class Authority:
@@ -15,7 +16,7 @@ class Authority:
         self.folder = folder
         os.makedirs(folder, exist_ok=True)
         signed = ["-x509", "-days", str(days), "-subj", f"/CN={name}", "-out", "ca.crt"]
-        self._openssl(*self._new("ca"), *signed)
+        self._openssl(*self._new("ca"), *signed, "-addext", CA_USAGE)
 
     def _openssl(self, *arguments):
         subprocess.run(["openssl", *arguments], cwd=self.folder, check=True, capture_output=True)
@@ -45,7 +46,7 @@ class Authority:
 
     def sign_authority(self, name):
         """An intermediate CA, as issuer of sign(). Returns the path of its certificate."""
-        self._issue(name, ["basicConstraints=critical,CA:TRUE"], 2, "ca")
+        self._issue(name, ["basicConstraints=critical,CA:TRUE", CA_USAGE], 2, "ca")
         return self.path(f"{name}.crt")
 
     def _issue(self, name, extensions, days, issuer):

@@ -9,7 +9,8 @@ import subprocess
 import threading
 import time
 
-import websockets
+import websockets.exceptions
+from websockets.legacy.client import connect  # the same in Debian 12 and 13
 
 from .client import BASE, query
 from .wait import Timeout
@@ -141,7 +142,7 @@ class Frames:
 
 class Subscriber(Frames):
     """A WebSocket. By default it answers pings, reads without pause, and offers compression as
-    browsers do. options: of websockets.connect()."""
+    browsers do. options: of connect()."""
 
     def __init__(self, node, token, topic, after=None, headers=None, in_query=False, **options):
         super().__init__(f"subscriber of {topic} at {node.id}")
@@ -163,7 +164,7 @@ class Subscriber(Frames):
 
     async def _open(self):
         try:
-            self.socket = await websockets.connect(
+            self.socket = await connect(
                 self.url, extra_headers=self.headers, **self.options
             )
         except websockets.exceptions.InvalidStatusCode as error:
