@@ -219,6 +219,25 @@ Test(disk, a_prepared_segment_that_fills_the_disk_is_replaced)
     cr_assert_eq(log_segment_count(&folder, NULL), 2);
 }
 
+/* A volume that promises more than its pool has: only the writeback of the zeros fails. */
+Test(disk, a_segment_whose_zeros_the_device_refused_is_not_prepared)
+{
+    char command[768], inner[96];
+    const atomic_bool is_awaited = false;
+    if (mount("none", folder.path, "tmpfs", 0, "size=8m") != 0)
+        cr_skip_test("needs tmpfs");
+    snprintf(inner, sizeof(inner), "%s/volume", folder.path);
+    snprintf(command, sizeof(command),
+             "cd %s && mkdir volume && truncate -s 64M image && "
+             "mkfs.ext4 -q -b 4096 -O ^has_journal image && fallocate -l 6M image && "
+             "mount -o loop image volume",
+             folder.path);
+    if (system(command) != 0) // NOLINT(cert-env33-c): a test, with names of its own making
+        cr_skip_test("needs loop devices and mkfs.ext4");
+    cr_assert_neq(wal_prepare_segment(inner, 16u << 20, 0, &is_awaited), 0);
+    cr_assert_not(wal_prepared_is_unused(inner, 16u << 20));
+}
+
 static void disk_remount(const char *size)
 {
     cr_assert_eq(mount("none", folder.path, "tmpfs", MS_REMOUNT, size), 0);
