@@ -26,7 +26,7 @@
 struct clock_report {
     uint64_t id; /* raft id of the node */
     enum clock_source source;
-    uint64_t trip_ns;  /* of the request and its answer; half of it is the error */
+    uint64_t trip_ns;  /* of the request and its answer; the offset may be that far behind */
     int64_t offset_ns; /* cluster time - boot time here */
 };
 

@@ -24,6 +24,13 @@ bool clock_sample_make(struct clock_sample *sample, uint64_t asked_ns, uint64_t 
     return true;
 }
 
+int64_t clock_sample_first_ns(const struct clock_sample *sample)
+{
+    uint64_t slow_ns =
+        sample->trip_ns > CLOCK_SYNC_FAST_NS ? sample->trip_ns - CLOCK_SYNC_FAST_NS : 0;
+    return sample->offset_ns - (int64_t)(slow_ns / 2);
+}
+
 static const struct clock_sample *clock_sync_best(const struct clock_sync *sync, uint64_t now_ns)
 {
     const struct clock_sample *best = NULL;
@@ -77,7 +84,8 @@ int64_t clock_sync_offset_ms(const struct clock_sync *sync, uint64_t now_ns, boo
     const int64_t ms = (int64_t)NS_PER_MS;
     const struct clock_sample *best = clock_sync_best(sync, now_ns);
     CHECK(best);
-    int64_t offset_ms = best->offset_ns / ms - (best->offset_ns % ms < 0);
+    int64_t offset_ns = is_shown ? best->offset_ns : clock_sample_first_ns(best);
+    int64_t offset_ms = offset_ns / ms - (offset_ns % ms < 0);
     int64_t doubt_ms = (int64_t)(best->trip_ns / 2) / ms;
     if (is_shown)
         offset_ms = clock_sync_nearest(shown_ms, offset_ms - doubt_ms, offset_ms + doubt_ms);

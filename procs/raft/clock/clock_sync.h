@@ -13,6 +13,9 @@
  *      better.
  *   4. A node that shows no time yet asks again until an answer was fast enough. If none is fast,
  *      it takes the best of CLOCK_SYNC_TRIES answers, or the best one within CLOCK_SYNC_WAIT_NS.
+ *   5. The whole delay of a slow answer may have been the request's, for example a lost packet.
+ *      Deadlines must not come early, so a first time adds at most half of CLOCK_SYNC_FAST_NS for
+ *      the way back. It may be late by the round trip, until a faster answer proves that.
  *
  * Pure: times are passed in.
  */
@@ -47,6 +50,8 @@ void clock_sync_forget(struct clock_sync *sync);
 /* An answer arrived at now_ns to the request of asked_ns. False: it is impossible. */
 bool clock_sample_make(struct clock_sample *sample, uint64_t asked_ns, uint64_t now_ns,
                        uint64_t cluster_ns);
+/* Rule 5: the offset for a node that shows no time yet. */
+int64_t clock_sample_first_ns(const struct clock_sample *sample);
 void clock_sync_note(struct clock_sync *sync, const struct clock_sample *sample);
 
 /* Rule 4: whether the answers are good enough to show a time for the first time. */

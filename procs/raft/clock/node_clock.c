@@ -88,7 +88,7 @@ bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer
         return false;
     if (!clock->is_known) {
         const struct clock_report report = {answer->id, answer->source, sample.trip_ns,
-                                            sample.offset_ns};
+                                            clock_sample_first_ns(&sample)};
         clock_poll_note(&clock->poll, &report);
     }
     if (!clock->leads && answer->source == CLOCK_FOLLOWED && (is_leaders || will_do))

@@ -9,7 +9,7 @@
  *   3. A new leader that got no such answer decides by clock_poll.h.
  *   4. Cluster time stays known once it is. A follower that begins to lead continues with it, but
  *      after the last stamp in the log (cluster_clock.h).
- *   5. A follower's time may be behind by half of a round trip. It is never behind a stamp in the
+ *   5. A follower's time may be behind by up to a round trip. It is never behind a stamp in the
  *      log, so that a new entry does not seem to live longer than its client wanted.
  *
  * Pure: times are passed in. cluster_time.h connects it to the node.

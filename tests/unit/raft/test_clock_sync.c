@@ -21,9 +21,24 @@ static uint64_t ask(uint64_t asked_ns, uint64_t out_ns, uint64_t back_ns, int64_
     return asked_ns + out_ns + back_ns;
 }
 
-Test(clock_sync, half_of_the_round_trip_is_added)
+Test(clock_sync, a_first_time_is_never_ahead_because_a_request_was_slow)
 {
-    uint64_t now_ns = ask(10 * S, 20 * MS, 20 * MS, (int64_t)(1000 * S));
+    for (uint64_t out_ms = 0; out_ms <= 800; out_ms += 100) {
+        for (uint64_t back_ms = 0; back_ms <= 800; back_ms += 100) {
+            clock_sync_forget(&sync_);
+            uint64_t now_ns = ask(10 * S, out_ms * MS, back_ms * MS, (int64_t)(1000 * S));
+            int64_t shown_ms = clock_sync_offset_ms(&sync_, now_ns, false, 0);
+            cr_assert_leq(shown_ms, 1000005);
+            cr_assert_geq(shown_ms, 1000000 - (int64_t)back_ms);
+            now_ns = ask(12 * S, 0, 0, (int64_t)(1000 * S));
+            cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, shown_ms), 1000000);
+        }
+    }
+}
+
+Test(clock_sync, half_of_a_fast_round_trip_is_added)
+{
+    uint64_t now_ns = ask(10 * S, 4 * MS, 4 * MS, (int64_t)(1000 * S));
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000000);
     now_ns = ask(11 * S, 0, 0, -(int64_t)(5 * S));
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), -5000);
@@ -42,7 +57,7 @@ Test(clock_sync, an_answer_of_long_ago_counts_no_more)
     uint64_t now_ns = ask(39 * S, 100 * MS, 100 * MS, (int64_t)(1000 * S + 100 * MS));
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000000);
     now_ns = ask(41 * S, 100 * MS, 100 * MS, (int64_t)(1000 * S + 100 * MS));
-    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000100);
+    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000100 - 95);
 }
 
 /* This machine's clock stood still for 7 s, then the leader's for 9 s. */
@@ -52,7 +67,7 @@ Test(clock_sync, an_answer_that_proves_a_pause_makes_earlier_ones_void)
     uint64_t now_ns = ask(11 * S, 100 * MS, 100 * MS, (int64_t)(1007 * S));
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 1000000), 1006900);
     now_ns = ask(12 * S, 100 * MS, 100 * MS, (int64_t)(998 * S));
-    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 998000);
+    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 998000 - 95);
 }
 
 Test(clock_sync, another_leader_is_another_clock)
@@ -60,7 +75,7 @@ Test(clock_sync, another_leader_is_another_clock)
     ask(10 * S, MS, MS, (int64_t)(1000 * S));
     clock_sync_forget(&sync_);
     uint64_t now_ns = ask(11 * S, 40 * MS, 40 * MS, (int64_t)(1003 * S));
-    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1003000);
+    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1003000 - 35);
 }
 
 Test(clock_sync, it_is_shown_forward_at_once_and_back_in_steps)
@@ -77,7 +92,7 @@ Test(clock_sync, a_slow_answer_moves_what_is_shown_only_as_far_as_it_proves_it_w
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 1000000), 1000000);
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 990000), 1000000);
     cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, true, 1004000), 1004000 - CLOCK_SYNC_BACK_MS);
-    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1001500);
+    cr_assert_eq(clock_sync_offset_ms(&sync_, now_ns, false, 0), 1000005);
 }
 
 Test(clock_sync, what_cannot_be_is_no_answer)
