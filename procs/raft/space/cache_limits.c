@@ -51,10 +51,12 @@ static struct peer_limit cache_limits_least(const struct peer_limits *limits)
     return least;
 }
 
+/* Until a member has reported, the board keeps what an earlier raft process knew. */
 static void cache_limits_show(struct cache_limits *limits)
 {
     cache_limits_forget(limits);
-    board_write_cluster_limit(limits->board, cache_limits_least(&limits->known).bytes);
+    if (limits->has_heard || limits->group->members.count == 1)
+        board_write_cluster_limit(limits->board, cache_limits_least(&limits->known).bytes);
 }
 
 static bool cache_limits_is_notable(uint64_t bytes, uint64_t before_bytes)
@@ -115,6 +117,7 @@ void cache_limits_on_message(struct cache_limits *limits, const struct peer *fro
     uint64_t id = peer_info(from)->id;
     if (peer_limits_decode(&told, body) != 0)
         return;
+    limits->has_heard = true;
     for (uint32_t i = 0; i < told.count; i++) {
         const struct peer_limit *limit = &told.list[i];
         bool is_better = limit->id == id || id == limits->group->leader ||

@@ -2,11 +2,11 @@
  *
  * Every node holds all of the cache and the queues, so the smallest limit of all members counts.
  * Each node's cacheq computes its own limit and writes it to the board. Followers send the leader
- * what they know of all members, and the leader sends them what it knows: once a second, and at
- * once when the smallest limit has shrunk notably, because a small tmpfs fills fast. So every
- * leader knows the limit of members that are down: they will have to hold the same data when they
- * return. A node believes a member about itself. About others, a follower believes the leader, and
- * the leader believes a follower only if it knows nothing itself.
+ * what they know of all members, and the leader sends them what it knows: once a second, when a
+ * peer connects, and at once when the smallest limit has shrunk notably, because a small tmpfs
+ * fills fast. So every leader knows the limit of members that are down: they will have to hold the
+ * same data when they return. A node believes a member about itself. About others, a follower
+ * believes the leader, and the leader believes a follower only if it knows nothing itself.
  *
  * The limit travels in each command of this node's gateways (ipc/command.h), which read it from the
  * board. Nodes of level 0 report no limit, so their tmpfs does not count.
@@ -25,6 +25,7 @@ struct cache_limits {
     const struct group *group;
     struct board *board;
     struct peer_limits known; /* of other members */
+    bool has_heard;           /* from a member, since this process started */
     uint64_t sent_bytes;      /* the smallest limit when it was last sent */
     uint64_t max_bytes;       /* cache.maxBytes: a smaller limit of a member is logged ... */
     uint64_t logged_bytes;    /* ... and logged again if it shrinks notably further */
