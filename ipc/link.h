@@ -27,7 +27,7 @@
 #include "ipc/msg.h"
 #include "ipc/pack.h"
 
-#define LINK_PROTOCOL_VERSION 13
+#define LINK_PROTOCOL_VERSION 14
 #define LINK_QUEUE_BYTES (128u << 20)
 
 struct link;

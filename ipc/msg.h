@@ -39,6 +39,7 @@
     X(SESSION, 32, 1, GATEWAY, WORKER)                                                             \
     X(WAIT_APPLIED, 33, 1, GATEWAY, WORKER)                                                        \
     X(APPLIED_AT, 34, 1, WORKER, GATEWAY)                                                          \
+    X(MAP_DAMAGED, 36, 1, GATEWAY, WORKER)                                                         \
     X(VERDICTS, 35, 6, WORKER, WORKER)                                                             \
     X(SNAPSHOT_MAKE, 40, 3, RAFT, WORKER)                                                          \
     X(SNAPSHOT_MADE, 41, 5, WORKER, RAFT)                                                          \

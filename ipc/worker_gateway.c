@@ -39,3 +39,9 @@ static void msg_applied_at_fields(const struct fields *fields, struct msg_applie
     field_u64(fields, &msg->index);
 }
 LINK_MESSAGE(applied_at, MSG_APPLIED_AT)
+
+static void msg_map_damaged_fields(const struct fields *fields, struct msg_map_damaged *msg)
+{
+    field_u64(fields, &msg->generation);
+}
+LINK_MESSAGE(map_damaged, MSG_MAP_DAMAGED)

@@ -19,6 +19,9 @@
  * index has reached an index. The worker answers with APPLIED_AT and its applied index: at once if
  * that is enough, otherwise after each commit until it is. A later WAIT_APPLIED can only raise the
  * index. The worker forgets it when the connection ends.
+ *
+ * Damage. With MAP_DAMAGED, the gateway reports that it found the map corrupt. Unless the worker
+ * has another map by now, it removes the map and ends. Its successor rebuilds the map.
  */
 #ifndef INSI_IPC_WORKER_GATEWAY_H
 #define INSI_IPC_WORKER_GATEWAY_H
@@ -59,5 +62,11 @@ struct msg_applied_at {
 };
 int msg_applied_at_send(struct link *link, const struct msg_applied_at *msg);
 int msg_applied_at_decode(struct msg_applied_at *msg, struct unpack *body);
+
+struct msg_map_damaged {
+    uint64_t generation; /* of the map, on the board */
+};
+int msg_map_damaged_send(struct link *link, const struct msg_map_damaged *msg);
+int msg_map_damaged_decode(struct msg_map_damaged *msg, struct unpack *body);
 
 #endif

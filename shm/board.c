@@ -15,6 +15,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "shm/page.h"
 #include "shm/sequence.h"
 
@@ -32,6 +33,9 @@ struct board_slot {
     board_word data_bytes;
     board_word copying_index, copying_bytes;
     _Alignas(BOARD_LINE_BYTES) board_word shared_index[PROC_WORKER_COUNT]; /* by sibling */
+    board_word is_rebuilt; /* the map was begun from nothing since the node started */
+    board_word lost_index; /* shown_index when that happened last */
+    board_word map_token;
 };
 
 struct board_passed { /* raft writes it */
@@ -51,6 +55,7 @@ struct board_page {
     _Atomic int64_t date_shift_ms;
     board_word has_date;
     board_word level;
+    board_word caught_up_index; /* 0: not known yet */
     struct board_slot workers[PROC_WORKER_COUNT];
     struct board_passed passed[PROC_WORKER_COUNT];
     /* cacheq and raft: limits of the cache; 0: not set yet */
@@ -221,10 +226,23 @@ void board_write_log_start(struct board *board, uint64_t index)
         board_put(&board->page->log_start, index);
 }
 
-void board_write_level(struct board *board, uint32_t level)
+void board_raise_level(struct board *board, uint32_t level)
 {
     CHECK(board->writable);
-    atomic_store_explicit(&board->page->level, level, memory_order_release);
+    if (board_get(&board->page->level) < level)
+        atomic_store_explicit(&board->page->level, level, memory_order_release);
+}
+
+void board_write_caught_up(struct board *board, uint64_t index)
+{
+    CHECK(board->writable);
+    atomic_store_explicit(&board->page->caught_up_index, index, memory_order_release);
+}
+
+void board_forget_log(struct board *board)
+{
+    board_write_caught_up(board, 0);
+    atomic_store_explicit(&board->page->level, 0, memory_order_release);
 }
 
 void board_write_broken(struct board *board, uint32_t workers)
@@ -268,6 +286,27 @@ void board_raise_applied(struct board *board, enum proc worker, uint64_t index)
 {
     if (board_get(&board_slot(board, worker)->applied_index) < index)
         board_write_applied(board, worker, index);
+}
+
+void board_lose_map(struct board *board, enum proc worker)
+{
+    struct board_slot *slot = board_slot(board, worker);
+
+    CHECK(board->writable);
+    board_put(&slot->lost_index, board_get(&slot->shown_index));
+    atomic_store_explicit(&slot->is_rebuilt, 1, memory_order_release);
+    board_write_applied(board, worker, 0);
+}
+
+void board_write_map_token(struct board *board, enum proc worker, uint64_t token)
+{
+    CHECK(board->writable);
+    board_put(&board_slot(board, worker)->map_token, token);
+}
+
+uint64_t board_read_map_token(const struct board *board, enum proc worker)
+{
+    return board_get(&board_slot(board, worker)->map_token);
 }
 
 void board_raise_generation(struct board *board, enum proc worker)
@@ -383,6 +422,23 @@ uint64_t board_read_shown(const struct board *board, enum proc worker)
     return atomic_load_explicit(&board_slot(board, worker)->shown_index, memory_order_acquire);
 }
 
+uint64_t board_caught_up(const struct board *board)
+{
+    uint64_t index = atomic_load_explicit(&board->page->caught_up_index, memory_order_acquire);
+
+    return index != 0 ? index : BOARD_INDEX_UNKNOWN;
+}
+
+uint64_t board_read_floor(const struct board *board, enum proc worker)
+{
+    const struct board_slot *slot = board_slot(board, worker);
+
+    if (atomic_load_explicit(&slot->is_rebuilt, memory_order_acquire) == 0)
+        return 0;
+    uint64_t lost_index = board_get(&slot->lost_index), caught_up_index = board_caught_up(board);
+    return lost_index > caught_up_index ? lost_index : caught_up_index;
+}
+
 uint64_t board_read_shared(const struct board *board, enum proc worker)
 {
     uint64_t highest = 0;
@@ -408,6 +464,12 @@ uint64_t board_read_generation(const struct board *board, enum proc worker)
 uint32_t board_level(const struct board *board)
 {
     return (uint32_t)atomic_load_explicit(&board->page->level, memory_order_acquire);
+}
+
+/* A cluster cannot be above the level of one of its nodes. */
+bool board_knows_level(const struct board *board)
+{
+    return board_caught_up(board) != BOARD_INDEX_UNKNOWN || board_level(board) >= INSI_LEVEL;
 }
 
 int64_t board_clock_offset_ms(const struct board *board)

@@ -6,6 +6,10 @@
  * slot. A sequence lock of C11 atomics guards fields that belong together. If its writer has
  * stopped during a write, a reader gives up after a few tries (E_BUSY) and asks raft instead.
  *
+ * Unknown values. Every start of insid makes a new board, on which nothing is known yet. Each
+ * function that reads a field says what it returns until then. A caller must not take that for an
+ * answer: it waits, or refuses with 503. The exceptions say what protects them instead.
+ *
  * Applied index. A worker only learns of entries that concern it, and of others now and then. So
  * raft writes a range (from, to] for each worker: the log has no entry for the worker in it. If the
  * worker has applied everything up to `from`, its map is as good as at `to`. board_read_applied
@@ -24,7 +28,8 @@
 #include "base/limits.h"
 #include "base/proc.h"
 
-#define BOARD_VERSION 6
+#define BOARD_VERSION 7
+#define BOARD_INDEX_UNKNOWN UINT64_MAX /* no map reaches it */
 #define BOARD_LEASE_FOREVER UINT64_MAX /* a group with one voter: no other node can ever lead */
 
 enum board_role {
@@ -106,7 +111,12 @@ void board_drop_lease(struct board *board);
 void board_write_clock_offset(struct board *board,
                               int64_t offset_ms);                   /* cluster time - boot time */
 void board_write_date_shift(struct board *board, int64_t shift_ms); /* date - cluster time */
-void board_write_level(struct board *board, uint32_t level);
+void board_raise_level(struct board *board, uint32_t level); /* a lower one changes nothing */
+/* The commit index at which this node first had all that a leader had committed. The level at that
+ * index must be on the board. */
+void board_write_caught_up(struct board *board, uint64_t index);
+/* The node has no log, so the level and that index are unknown again. */
+void board_forget_log(struct board *board);
 /* The wall time since which the standing is MINORITY. */
 void board_write_minority_since(struct board *board, uint64_t wall_ms);
 /* The committed log has no entry for this worker after `from` and up to `to`. */
@@ -122,6 +132,11 @@ void board_write_cluster_limit(struct board *board, uint64_t limit_bytes);
 void board_write_applied(struct board *board, enum proc worker, uint64_t index);
 /* The same, unless a higher index is there. */
 void board_raise_applied(struct board *board, enum proc worker, uint64_t index);
+/* The worker is about to remove its map, or to begin an empty one. Resets the applied index. */
+void board_lose_map(struct board *board, enum proc worker);
+/* A number that the worker also writes into its map's mark (procs/worker/store.h). 0: none. */
+void board_write_map_token(struct board *board, enum proc worker, uint64_t token);
+uint64_t board_read_map_token(const struct board *board, enum proc worker);
 void board_raise_generation(struct board *board, enum proc worker);
 /* The size of the pages that hold the worker's data, updated now and then while it writes. */
 void board_write_data(struct board *board, enum proc worker, uint64_t bytes);
@@ -145,6 +160,12 @@ int board_read_lease(const struct board *board, struct board_lease *out);
 /* Returns the index up to which the worker's map has all of its entries; 0: there is no map. */
 uint64_t board_read_applied(const struct board *board, enum proc worker);
 uint64_t board_read_shown(const struct board *board, enum proc worker);
+/* Returns the index that the worker must have applied before even a stale read may use its map. It
+ * is 0 for a map that the node has kept from its last run. A map that is being rebuilt must reach
+ * all that its predecessor has shown, and board_caught_up. */
+uint64_t board_read_floor(const struct board *board, enum proc worker);
+/* Returns the index of board_write_caught_up, or BOARD_INDEX_UNKNOWN. */
+uint64_t board_caught_up(const struct board *board);
 /* Returns the last transaction with a part for this worker that another worker may have shown.
  * A read of this worker's data waits for it, or a client could see half of the transaction. */
 uint64_t board_read_shared(const struct board *board, enum proc worker);
@@ -155,16 +176,20 @@ uint64_t board_read_generation(const struct board *board, enum proc worker);
 uint64_t board_cluster_time_ms(const struct board *board);
 /* Returns the cluster's level (docs/internals/architecture.md): the entry that raises the cluster
  * to this level is committed. So any entry that is proposed after reading the level follows that
- * entry in the log, whoever leads by then. */
+ * entry in the log, whoever leads by then. Unless board_knows_level was true before, the cluster
+ * may long have been at a higher level. */
 uint32_t board_level(const struct board *board);
+bool board_knows_level(const struct board *board);
 bool board_has_cluster_time(const struct board *board);
 int64_t board_clock_offset_ms(const struct board *board);
 uint64_t board_read_data(const struct board *board, enum proc worker); /* 0: unknown yet */
+/* These two only make a request fail sooner. Until they are set, it waits for the worker. */
 uint32_t board_broken(const struct board *board);
 enum board_lack board_read_lack(const struct board *board, enum proc worker);
 /* What the worker copies for entries after applied_index. */
 uint64_t board_read_copying(const struct board *board, enum proc worker, uint64_t applied_index);
-/* Returns UINT64_MAX if the limit is not set yet. */
+/* Return UINT64_MAX until the first commit of cacheq, and until a member has connected. Meanwhile
+ * only board_write_lack protects a small tmpfs: the leader refuses growth if a member is short. */
 uint64_t board_node_limit(const struct board *board);
 uint64_t board_cluster_limit(const struct board *board);
 /* Returns the current time for people: cluster time, corrected by the members' wall clocks. Until

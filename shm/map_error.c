@@ -21,6 +21,7 @@ int map_error_of(int lmdb_error)
         return E_VERSION;
     case MDB_CORRUPTED:
     case MDB_PAGE_NOTFOUND:
+    case MDB_CURSOR_FULL: /* the pages form a loop */
     case MDB_INVALID:
     case MDB_INCOMPATIBLE:
         return E_CORRUPT;

@@ -15,6 +15,7 @@
 #include "procs/gateway/calls/polls.h"
 #include "procs/gateway/calls/routes.h"
 #include "procs/gateway/requests/request.h"
+#include "shm/map_crashes.h"
 
 /* The size of most answers. JSON may write each byte of a value as six, and a value that grew by
  * /append may have more such bytes than any body could bring. A page of several values ends after
@@ -34,7 +35,8 @@ static uint64_t gateway_now(void *arg)
 static uint32_t gateway_level(void *arg)
 {
     const struct gateway *gateway = arg;
-    return board_level(gateway->shared.board);
+    const struct board *board = gateway->shared.board;
+    return board_knows_level(board) ? board_level(board) : INFLIGHT_LEVEL_UNKNOWN;
 }
 
 static int gateway_send_proposal(void *arg, struct slice entry)
@@ -83,6 +85,13 @@ static int gateway_send_await(void *arg, uint64_t index)
     const struct gateway_view *view = arg;
     const struct msg_wait_applied msg = {index};
     return msg_wait_applied_send(links_find(view->gateway, view->worker), &msg);
+}
+
+static int gateway_send_damage(void *arg, uint64_t generation)
+{
+    const struct gateway_view *view = arg;
+    const struct msg_map_damaged msg = {generation};
+    return msg_map_damaged_send(links_find(view->gateway, view->worker), &msg);
 }
 
 static void gateway_begin_session(void *arg, uint64_t session)
@@ -299,6 +308,7 @@ static void gateway_open_view(struct gateway *gateway, enum proc worker, enum ma
     struct gateway_view *view = &gateway->views[PROC_WORKER_SLOT(worker)];
     const struct read_wire wire = {.ask = gateway_send_question,
                                    .await = gateway_send_await,
+                                   .report_damage = gateway_send_damage,
                                    .now_ns = gateway_now,
                                    .arg = view};
     *view = (struct gateway_view){gateway, worker};
@@ -309,6 +319,7 @@ static void gateway_open_view(struct gateway *gateway, enum proc worker, enum ma
 static void gateway_open_views(struct gateway *gateway)
 {
     const struct node_paths *paths = &gateway->process.paths;
+    map_crashes_watch_reads();
     gateway_open_view(gateway, PROC_STORAGE, MAP_VALUES, paths->values);
     gateway_open_view(gateway, PROC_CACHEQ, MAP_VOLATILE, paths->volatile_map);
     gateway_open_view(gateway, PROC_EVENTS, MAP_EVENTS, paths->events_map);

@@ -59,6 +59,10 @@ static void replica_on_raft_message(struct replica *replica, struct peer *from,
     message->to = replica->group.raft_id;
     if (number == PEER_VOTE)
         survivors_on_vote(&replica->survivors, message);
+    if (number == PEER_APPEND && message->term > replica->greeting.term) {
+        replica->greeting.term = message->term;
+        replica->greeting.commit_index = message->append.commit;
+    }
     if (!replica_receive(replica, message))
         peers_note_refused(replica->peers, from);
 }
@@ -156,6 +160,7 @@ static void replica_on_peer_up(void *arg, struct peer *peer)
     joining_on_up(&replica->joining, peer);
     level_look_again(&replica->level);
     cluster_time_on_peer(&replica->time, peer);
+    cache_limits_say(&replica->limits, replica->peers);
     if (peer_info(peer)->level >= 1)
         (void)peer_say_release(peer, slice_text(INSI_VERSION));
 }

@@ -119,6 +119,11 @@ struct replica {
     uint64_t led_term; /* the last term that had a leader; 0: none yet */
     struct loop_timer metrics_timer;
 
+    /* replica_peers.c: the first APPEND of the newest term */
+    struct {
+        uint64_t term, commit_index;
+    } greeting;
+
     /* replica_snapshots.c */
     uint64_t installing; /* index of the snapshot that the log is being reset to; 0: none */
     struct loop_timer load_timer;

@@ -277,11 +277,27 @@ static void replica_tell_room(struct replica *replica)
         disk_room_say(&replica->room, leader);
 }
 
+/* A new leader's commit index proves nothing until it includes an entry of the leader's term. */
+static void replica_show_caught_up(struct replica *replica)
+{
+    const uint64_t index = replica->streams.commit_index;
+    if (board_caught_up(replica->board) != BOARD_INDEX_UNKNOWN ||
+        replica->group.leader == RAFT_NONE || index == 0 ||
+        raft_term_at(replica->raft, index) != replica->group.term)
+        return;
+    if (!group_leads(&replica->group) &&
+        (replica->greeting.term != replica->group.term || index < replica->greeting.commit_index))
+        return;
+    board_write_caught_up(replica->board, index);
+    worker_streams_want(&replica->streams, index); /* stale reads may wait for it */
+}
+
 /* Wakes the log's thread first, so that it works in parallel with the rest. */
 void replica_on_turn_end(void *arg)
 {
     struct replica *replica = arg;
     level_turn(&replica->level, replica->streams.commit_index);
+    replica_show_caught_up(replica);
     replica_propose(replica);
     wal_flush(replica->wal);
     replica_ask(replica);

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "ipc/worker_gateway.h"
 #include "procs/worker/worker_private.h"
+#include "shm/map_crashes.h"
 
 #define REPLIES_FIRST 64
 #define DETAILS_KEEP_BYTES (64u << 10)
@@ -202,6 +203,8 @@ static void results_on_down(void *arg)
     if (worker->kind->gateway_down != NULL)
         worker->kind->gateway_down(worker->kind->arg, worker, gateway_index(gateway));
     worker_sweep(worker); /* it may have died during a read */
+    if (map_crashes_readers(worker->folder))
+        worker_begin_anew(worker, "gateways crashed repeatedly while they read this map");
 }
 
 static void results_on_other(struct worker_gateway *gateway, enum msg type, struct unpack *body)
@@ -267,6 +270,16 @@ static void results_on_wait_applied(struct worker_gateway *gateway, struct unpac
         gateway->awaited_index = msg.index;
 }
 
+static void results_on_map_damaged(struct worker_gateway *gateway, struct unpack *body)
+{
+    struct worker *worker = gateway->worker;
+    struct msg_map_damaged msg;
+
+    if (msg_map_damaged_decode(&msg, body) == 0 &&
+        msg.generation == board_read_generation(worker->board, worker->kind->proc))
+        worker_begin_anew(worker, "a gateway found the map corrupt");
+}
+
 static void results_on_message(void *arg, enum msg type, struct unpack *body)
 {
     switch (type) {
@@ -278,6 +291,9 @@ static void results_on_message(void *arg, enum msg type, struct unpack *body)
         break;
     case MSG_WAIT_APPLIED:
         results_on_wait_applied(arg, body);
+        break;
+    case MSG_MAP_DAMAGED:
+        results_on_map_damaged(arg, body);
         break;
     default:
         results_on_other(arg, type, body);

@@ -1,12 +1,15 @@
 /* store.c - see store.h, whose rules are cited by number.
  *
  * The mark is a small text file, which is replaced as a whole. It has three lines: "insi-map 1",
- * "boot <id>" and "clean <0|1>".
+ * "boot <id>" and "clean <0|1>". The id names the run. Releases up to 0.3.0 wrote the kernel's boot
+ * id there, which has the same length. So each release can read and overwrite the other's marks,
+ * and trusts them only if they are clean.
  */
 #include "procs/worker/store.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,20 +17,21 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/path.h"
 #include "procs/worker/map_room.h"
+#include "shm/map_crashes.h"
 
 #define STORE_MARK_FORMAT 1
 #define STORE_FILE_BYTES STORE_PATH_BYTES
 #define STORE_TEXT_BYTES 128
+#define STORE_RUN_BYTES 37
 
 struct store_mark {
-    char boot_id[CLOCK_BOOT_ID_BYTES];
+    char run[STORE_RUN_BYTES];
     bool is_clean;
 };
 
@@ -60,8 +64,8 @@ static int store_read_mark(const char *folder, struct store_mark *mark)
     else if (error != 0 || buf_append_byte(&text, '\0') != 0)
         error = E_CORRUPT;
     else /* NOLINTNEXTLINE(cert-err34-c): the text must come out as it was written */
-        fields = sscanf((char *)text.data, "insi-map %d boot %36s clean %d %n", &format,
-                        mark->boot_id, &is_clean, &end);
+        fields = sscanf((char *)text.data, "insi-map %d boot %36s clean %d %n", &format, mark->run,
+                        &is_clean, &end);
     if (error == 0 && (fields != 3 || format != STORE_MARK_FORMAT || text.data[end] != '\0' ||
                        (is_clean & ~1) != 0))
         error = E_CORRUPT;
@@ -92,7 +96,7 @@ static int store_write_mark(const char *folder, const struct store_mark *mark)
 
     store_mark_file(path, folder);
     int len = snprintf(text, sizeof(text), "insi-map %d\nboot %s\nclean %d\n", STORE_MARK_FORMAT,
-                       mark->boot_id, mark->is_clean ? 1 : 0);
+                       mark->run, mark->is_clean ? 1 : 0);
     CHECK(len > 0 && len < (int)sizeof(text));
     int error = file_replace_surely(path, slice_of(text, (size_t)len));
     int saved = errno;
@@ -110,20 +114,23 @@ static int store_remove_mark(const char *folder)
     return unlink(path) == 0 || errno == ENOENT ? 0 : store_failed("map_mark_failed", path);
 }
 
-/* A boot without a known id is different from any other. */
-static void store_this_boot(char out[CLOCK_BOOT_ID_BYTES])
+/* insid keeps the file system mounted. But after `umount -l`, the same data can appear at the same
+ * path on another device, without the old page cache. */
+static int store_name_run(char out[STORE_RUN_BYTES], const char *folder, uint64_t token)
 {
-    if (clock_boot_id(out) == 0)
-        return;
-    LOG_WARN("boot_id_unreadable", LOG_ERRNO(errno));
-    snprintf(out, CLOCK_BOOT_ID_BYTES, "unknown");
+    struct stat status;
+
+    if (stat(folder, &status) != 0)
+        return store_failed("map_folder_failed", folder);
+    snprintf(out, STORE_RUN_BYTES, "%016" PRIx64 "-%019" PRIx64, token, (uint64_t)status.st_dev);
+    return 0;
 }
 
 int store_mark_clean(const char *folder)
 {
-    struct store_mark mark = {.is_clean = true};
+    const struct store_mark mark = {.run = "00000000-0000-0000-0000-000000000000",
+                                    .is_clean = true};
 
-    store_this_boot(mark.boot_id);
     return store_write_mark(folder, &mark);
 }
 
@@ -147,14 +154,9 @@ int store_discard(const char *folder, const char *reason)
  *
  * A signal handler can use only these variables. */
 
-static const int store_faults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
-#define STORE_FAULTS (sizeof(store_faults) / sizeof(store_faults[0]))
-
 static struct {
     int fd; /* of the file "crashes"; -1: faults are not counted */
     uint8_t count;
-    bool is_watching;
-    struct sigaction before[STORE_FAULTS];
 } store_crash = {.fd = -1};
 
 static void store_crash_file(char out[STORE_FILE_BYTES], const char *folder)
@@ -162,7 +164,7 @@ static void store_crash_file(char out[STORE_FILE_BYTES], const char *folder)
     snprintf(out, STORE_FILE_BYTES, "%s/crashes", folder);
 }
 
-/* The file is never synced: after a crash of the system the boot rule decides. Returns 0 if it
+/* The file is never synced: after a crash of the system rule 1 decides. Returns 0 if it
  * cannot be read. */
 static uint8_t store_read_crashes(const char *folder)
 {
@@ -192,17 +194,12 @@ static void store_on_fault(int signal_number)
     bool counts = signal_number != SIGBUS || !map_room_is_gone();
     if (counts && store_crash.fd >= 0 && pwrite(store_crash.fd, &store_crash.count, 1, 0) != 1)
         store_crash.fd = -1; /* it cannot be counted */
-    for (size_t i = 0; i < STORE_FAULTS; i++) {
-        if (store_faults[i] == signal_number)
-            sigaction(signal_number, &store_crash.before[i], NULL);
-    }
     errno = saved;
-    raise(signal_number);
+    map_crashes_pass_on(signal_number);
 }
 
 static void store_count_crashes(const char *folder)
 {
-    const struct sigaction action = {.sa_handler = store_on_fault};
     char path[STORE_FILE_BYTES];
 
     if (store_crash.fd >= 0)
@@ -210,9 +207,7 @@ static void store_count_crashes(const char *folder)
     store_crash.count = (uint8_t)(store_read_crashes(folder) + 1);
     store_crash_file(path, folder);
     store_crash.fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    for (size_t i = 0; i < STORE_FAULTS && !store_crash.is_watching; i++)
-        sigaction(store_faults[i], &action, &store_crash.before[i]);
-    store_crash.is_watching = true;
+    map_crashes_catch(store_on_fault);
 }
 
 void store_forget_crashes(const char *folder)
@@ -227,18 +222,15 @@ void store_forget_crashes(const char *folder)
 }
 
 /* Rule 1: the reason why the map may not be used, or NULL. */
-static const char *store_objection(const struct store_mark *mark, int mark_error,
-                                   const char *boot_id)
+static const char *store_objection(const struct store_mark *mark, int mark_error, const char *run)
 {
     if (mark_error == E_NOT_FOUND)
         return "the map has no boot mark";
     if (mark_error != 0)
         return "the map's boot mark is damaged";
-    if (mark->is_clean)
+    if (mark->is_clean || strcmp(mark->run, run) == 0)
         return NULL;
-    if (strcmp(boot_id, "unknown") == 0)
-        return "not closed cleanly, and the kernel's boot id is unknown";
-    return strcmp(mark->boot_id, boot_id) == 0 ? NULL : "not closed cleanly before another boot";
+    return "not closed cleanly, so pages of it may be lost";
 }
 
 static int store_check_room(const char *folder, uint64_t room_bytes)
@@ -335,7 +327,7 @@ static int store_give_up(const struct store_options *options, const char *reason
 }
 
 /* Decides whether the existing map may be used. If not, it is removed. */
-static int store_judge(const struct store_options *options, const char *boot_id)
+static int store_judge(const struct store_options *options, const char *run)
 {
     struct store_mark mark = {0};
 
@@ -344,7 +336,7 @@ static int store_judge(const struct store_options *options, const char *boot_id)
     int mark_error = store_read_mark(options->folder, &mark);
     if (mark_error == E_IO)
         return E_IO;
-    const char *objection = store_objection(&mark, mark_error, boot_id);
+    const char *objection = store_objection(&mark, mark_error, run);
     if (objection == NULL && store_read_crashes(options->folder) >= STORE_CRASHES)
         objection = "the worker crashed repeatedly with this map";
     return objection != NULL ? store_give_up(options, objection) : 0;
@@ -358,10 +350,11 @@ static int store_prepare(const struct store_options *options)
 
     if (path_make_folder(options->folder) != 0)
         return store_failed("map_folder_failed", options->folder);
-    store_this_boot(fresh.boot_id);
-    int error = store_finish_compact(options, &is_replaced);
+    int error = store_name_run(fresh.run, options->folder, options->token);
     if (error == 0)
-        error = store_judge(options, fresh.boot_id);
+        error = store_finish_compact(options, &is_replaced);
+    if (error == 0)
+        error = store_judge(options, fresh.run);
     if (error == 0 && is_replaced && options->replaced != NULL)
         options->replaced(options->arg);
     if (error == 0)
@@ -430,11 +423,12 @@ int store_place(struct map *staged, const char *folder)
     return map_move(staged, folder);
 }
 
-int store_accept(const char *folder)
+int store_accept(const char *folder, uint64_t token)
 {
     struct store_mark fresh = {.is_clean = false};
 
-    store_this_boot(fresh.boot_id);
-    int error = store_write_mark(folder, &fresh);
+    int error = store_name_run(fresh.run, folder, token);
+    if (error == 0)
+        error = store_write_mark(folder, &fresh);
     return error != 0 ? error : store_clear_staging(folder);
 }

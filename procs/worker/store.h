@@ -1,14 +1,16 @@
-/* store.h - a map's folder: decides whether the existing map may be used, and removes it if not
- * (boot rule).
+/* store.h - a map's folder: decides whether the existing map may be used, and removes it if not.
  *
- * A map is a cache of the log and is written without syncing. So a crash of the operating system
- * can leave it in any state. A killed process cannot, because the page cache outlives it. Therefore
- * the folder has a mark. It names the boot during which the map was opened, and says whether the
- * map has been synced and closed since. These are the rules:
+ * A map is a cache of the log and is written without syncing. So it can be in any state once the
+ * page cache has lost pages of it: after a crash of the operating system, after a write error, or
+ * when its file system was shut down and mounted again. A killed worker loses no pages, and the
+ * insid that restarts it has kept the file system mounted. Therefore the folder has a mark. It
+ * names the run during which the map was opened, and says whether the map has been synced and
+ * closed since. A run is named by a random token, which the worker keeps on the board. It ends with
+ * the board, that is with insid, or when the worker gives the map up. These are the rules:
  *
- *   1. If the mark names this boot, the map is used. If it names another boot, the map is used only
- *      if it was closed cleanly. Without a readable mark or a boot id, it is not used.
- *   2. Before anything is written to a map that is used, the device has a mark that names this boot
+ *   1. If the mark names this run, the map is used. Otherwise it is used only if it was closed
+ *      cleanly. Without a readable mark, it is not used.
+ *   2. Before anything is written to a map that is used, the device has a mark that names this run
  *      and is not clean. A new map has no mark until readers have been told that it is another one.
  *   3. A map is removed with a warning and made again if it is not used, or if it cannot be used
  *      because it is corrupt, or of another format or kind. Raft then sends everything again. If a
@@ -44,6 +46,7 @@
 struct store_options {
     const char *folder;
     enum map_kind kind;
+    uint64_t token;      /* of this run */
     uint64_t room_bytes; /* needed to make a map (a full disk would cause a SIGBUS later) */
     /* Called before an existing map is replaced by an empty one, and before the first one is made.
      * May be NULL. */
@@ -56,7 +59,7 @@ struct store_options {
 /* E_IO. E_STORAGE_FULL, not logged: there is no room to make a map. A new map (map_is_fresh) is
  * used after a restart only if store_accept was called. Readers must be told before that. */
 int store_open(struct map **out, const struct store_options *options);
-int store_accept(const char *folder);
+int store_accept(const char *folder, uint64_t token);
 
 /* Removes the map and its mark durably, whether the map is open or not. E_IO. */
 int store_discard(const char *folder, const char *reason);

@@ -13,6 +13,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "base/room.h"
+#include "base/token.h"
 #include "procs/worker/map_room.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker_private.h"
@@ -29,22 +30,28 @@
 /* ---- how a worker ends ------------------------------------------------------------------------
  */
 
+/* A failing disk may keep the map and its mark, and reports a write error only once. Without the
+ * token, the next process distrusts the map all the same. */
+static void worker_give_up_map(struct worker *worker, const char *reason)
+{
+    board_write_map_token(worker->board, worker->kind->proc, 0);
+    board_lose_map(worker->board, worker->kind->proc);
+    (void)store_discard(worker->folder, reason);
+}
+
 void worker_fail(struct worker *worker, const char *what, int error)
 {
     LOG_ERROR("worker_failed", LOG_STR("call", what), LOG_STR("error", error_text(error)),
               LOG_U64("applied_index", worker->applier.last_index));
-    if (error == E_CORRUPT) {
-        board_write_applied(worker->board, worker->kind->proc, 0);
-        (void)store_discard(worker->folder, "corrupt");
-    }
+    if (error == E_CORRUPT)
+        worker_give_up_map(worker, "corrupt");
     process_exit(&worker->process, 1);
 }
 
 static void worker_discard_map(struct worker *worker, const char *reason)
 {
-    board_write_applied(worker->board, worker->kind->proc, 0);
     applier_close(&worker->applier);
-    (void)store_discard(worker->folder, reason);
+    worker_give_up_map(worker, reason);
 }
 
 void worker_begin_anew(struct worker *worker, const char *reason)
@@ -111,8 +118,14 @@ static void worker_settle(struct worker *worker)
         worker_fail(worker, "settle", error);
 }
 
+/* The next run of the node serves stale reads from a clean map at once. So a map that is still
+ * being rebuilt is not marked clean: only this run continues with it. */
 static void worker_finish(struct worker *worker)
 {
+    const enum proc proc = worker->kind->proc;
+    bool is_whole =
+        board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
+
     worker_settle(worker);
     if (map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
@@ -120,7 +133,7 @@ static void worker_finish(struct worker *worker)
     if (!worker->making.is_running)
         map_close(&worker->map);
     store_forget_crashes(worker->folder);
-    if (store_mark_clean(worker->folder) != 0)
+    if (is_whole && store_mark_clean(worker->folder) != 0)
         process_exit(&worker->process, 1);
     LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
     process_exit(&worker->process, 0);
@@ -431,7 +444,7 @@ void worker_replace_map(struct worker *worker, struct map *staged)
     FAILPOINT("map_placed");
     worker_open_applier(worker);
     board_raise_generation(worker->board, proc);
-    if (store_accept(worker->folder) != 0)
+    if (store_accept(worker->folder, board_read_map_token(worker->board, proc)) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("map_accepted");
     results_push(worker); /* the stream did not bring these results */
@@ -461,7 +474,7 @@ static void worker_on_losing(void *arg)
 {
     struct worker *worker = arg;
 
-    board_write_applied(worker->board, worker->kind->proc, 0);
+    board_lose_map(worker->board, worker->kind->proc);
 }
 
 /* Until the board shows a generation, nobody has a map open. */
@@ -473,11 +486,23 @@ static void worker_on_replaced(void *arg)
         board_raise_generation(worker->board, worker->kind->proc);
 }
 
+/* Continues the run of the worker's earlier processes, or begins a new one (store.h). */
+static uint64_t worker_take_token(struct worker *worker)
+{
+    uint64_t token = board_read_map_token(worker->board, worker->kind->proc);
+
+    while (token == 0)
+        token_random(&token, sizeof(token));
+    board_write_map_token(worker->board, worker->kind->proc, token);
+    return token;
+}
+
 /* To make a map, the worker waits for room. In the meantime it answers only the supervisor. */
 static void worker_open_map(struct worker *worker)
 {
     struct store_options options = {.folder = worker->folder,
                                     .kind = worker->kind->map_kind,
+                                    .token = worker_take_token(worker),
                                     .losing = worker_on_losing,
                                     .replaced = worker_on_replaced,
                                     .arg = worker};
@@ -519,7 +544,8 @@ static void worker_open_state(struct worker *worker)
     worker_open_applier(worker);
     if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0)
         board_raise_generation(worker->board, kind->proc);
-    if (map_is_fresh(worker->map) && store_accept(worker->folder) != 0)
+    if (map_is_fresh(worker->map) &&
+        store_accept(worker->folder, board_read_map_token(worker->board, kind->proc)) != 0)
         process_exit(&worker->process, 1);
 }
 

@@ -230,17 +230,17 @@ def test_after_a_machine_restart_the_map_is_rebuilt_from_the_log(make_cluster):
     client.close()
 
 
-def test_within_one_boot_the_map_is_kept(make_cluster):
-    cluster = make_cluster()
-    same = {"INSI_TEST_BOOT_ID": "11111111-1111-1111-1111-111111111111"}
-    node = cluster.nodes[0].start(environment=same)
+def test_the_map_outlives_its_worker_and_a_clean_stop_but_not_a_killed_insid(cluster, node):
     client = cluster.tenant("tenant")
     fill(client, 0, 100)
-    path = os.path.join(node.data, "values", "values.mdb")
-    before = os.stat(path).st_ino
+    node.restart_worker("storage", signal.SIGKILL)
+    node.wait_ready()
+    assert node.stop() == 0
+    node.start()
+    assert not node.log.find("map_discarded")
     node.kill()
-    node.start(environment=same)
-    assert os.stat(path).st_ino == before
+    node.start()
+    assert node.log.find("map_discarded", process="storage")
     client.close()
     check_filled(client, 100)
     client.close()

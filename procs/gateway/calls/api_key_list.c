@@ -154,11 +154,12 @@ static void admin_append_row(struct buf *out, const struct apikey_view *key)
 }
 
 /* Nodes below level 2 take no id here, and need none, because each scope has one key. */
-static void admin_append_next(struct buf *out, const struct apikey_place *last, uint32_t level)
+static void admin_append_next(struct buf *out, const struct apikey_place *last,
+                              const struct board *board)
 {
     char scope[2 * SCOPE_BYTES + 1], id[2 * TOKEN_ID_BYTES + 1] = "";
     hash_hex(&last->scope, SCOPE_BYTES, scope);
-    if (level >= command_level(COMMAND_APIKEY_ADD))
+    if (!board_knows_level(board) || board_level(board) >= command_level(COMMAND_APIKEY_ADD))
         hash_hex(&last->id, TOKEN_ID_BYTES, id);
     buf_printf(out, ",\"next\":\"%llu-%s%s\"", (unsigned long long)last->created_ms, scope, id);
 }
@@ -261,7 +262,7 @@ int call_admin_list(struct request *request, struct map *map, MDB_txn *txn)
     }
     buf_append_byte(&list->out, ']');
     if (list->has_more)
-        admin_append_next(&list->out, &list->place, board_level(request->shared->board));
+        admin_append_next(&list->out, &list->place, request->shared->board);
     buf_append_byte(&list->out, '}');
     request_reply_with(request, &list->out);
     return 0;

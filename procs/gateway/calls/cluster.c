@@ -85,7 +85,7 @@ static void cluster_append_worker(struct buf *out, const struct request_shared *
     struct cluster_worker worker = {0};
     uint64_t shown = board_read_applied(shared->board, proc);
     bool is_there =
-        read_now(request_reads(shared, proc), READ_STALE, 0, cluster_look, &worker) == 0;
+        read_now(request_reads(shared, proc), READ_AT_INDEX, 0, cluster_look, &worker) == 0;
     uint64_t applied = worker.applied_index > shown ? worker.applied_index : shown;
     buf_printf(out, "\"%s\":{\"applied_index\":%" PRIu64 ",\"state_hash\":\"", proc_name(proc),
                applied);
@@ -129,7 +129,10 @@ void call_cluster_shown(struct request *request, const struct ask_answer *answer
     }
     buf_append_text(out, "],\"node\":");
     cluster_append_node(out, request->shared, cluster->commit_index);
-    buf_printf(out, ",\"level\":%" PRIu32 "}", board_level(request->shared->board));
+    if (board_knows_level(request->shared->board))
+        buf_printf(out, ",\"level\":%" PRIu32 "}", board_level(request->shared->board));
+    else
+        buf_append_text(out, ",\"level\":null}");
     request_reply(request);
 }
 

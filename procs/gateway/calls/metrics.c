@@ -18,8 +18,9 @@ static void metrics_print_info(struct buf *out, const struct request_shared *sha
              INSI_VERSION);
     metrics_text_family(out, "node_info", "gauge", "Always 1. The labels describe the node.");
     metrics_text_line(out, "node_info", labels, 1);
-    metrics_text_gauge(out, "cluster_level", "Level of the cluster's log.",
-                       board_level(shared->board));
+    if (board_knows_level(shared->board))
+        metrics_text_gauge(out, "cluster_level", "Level of the cluster's log.",
+                           board_level(shared->board));
 }
 
 static void metrics_print_raft(struct buf *out, const struct board_lease *lease)

@@ -43,8 +43,12 @@ void call_system_ping(struct request *request)
 /* insic asks for the level before it writes. The answer needs neither a token nor a map. */
 void call_system_healthz(struct request *request)
 {
-    buf_printf(request_answer(request), "{\"status\":\"ok\",\"level\":%" PRIu32 "}",
-               board_level(request->shared->board));
+    const struct board *board = request->shared->board;
+    struct buf *out = request_answer(request);
+    if (board_knows_level(board))
+        buf_printf(out, "{\"status\":\"ok\",\"level\":%" PRIu32 "}", board_level(board));
+    else
+        buf_append_text(out, "{\"status\":\"ok\",\"level_known\":false}");
     request_reply(request);
 }
 

@@ -12,7 +12,7 @@ import { live } from "./view.js";
  *   "read_p99_us" | "write_p99_us"} Measure
  * @typedef {{id: string, http_address: string, role: string, state: string, version: string | null}
  *   & Record<Measure, number | null>} Member
- * @typedef {{leader: string, term: number, level: number, members: Member[],
+ * @typedef {{leader: string, term: number, level: number | null, members: Member[],
  *   node: {id: string, commit_index: number}}} Cluster
  */
 
@@ -29,7 +29,7 @@ function summary({ leader, term, level, members, node }, reading) {
     "Leader": leader || "none",
     "Term": format.count(term),
     "Commit index": format.count(node.commit_index),
-    "Level": format.count(level),
+    "Level": level === null ? "unknown" : format.count(level),
     [`Free disk, ${node.id}`]: format.bytes(reading.value("disk_free_bytes")),
   });
 }

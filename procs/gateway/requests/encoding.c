@@ -53,7 +53,6 @@ bool encoding_decode(struct request *request, const struct body_value *encoding,
         if (!encoding_decode_piece(request, value, name))
             return false;
     }
-    /* A node that has just started does not know the level yet, so inflight.h decides. */
     if (board_level(request->shared->board) < ENCODING_LEVEL && !utf8_is_valid(value->text)) {
         request->has_bytes = true;
         request_need_level(request, ENCODING_LEVEL);

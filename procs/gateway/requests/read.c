@@ -10,6 +10,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
+#include "shm/map_crashes.h"
 
 #define READ_NEVER UINT64_MAX
 #define READ_OPEN_TRIES 4 /* if the worker replaces the map meanwhile */
@@ -31,7 +32,9 @@ struct reads {
 
     struct map *map; /* NULL: not open */
     uint64_t generation;
-    int open_error; /* of the last attempt, so that it is logged once */
+    int open_error;                      /* of the last attempt, so that it is logged once */
+    bool is_damaged, is_damage_reported; /* of this generation */
+    uint64_t patient_until_ns;           /* until then, damage leads to no rebuild */
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];
@@ -53,21 +56,36 @@ struct reads {
 /* ---- the map ---------------------------------------------------------------------------------
  */
 
+/* Returns the error for the caller: E_BUSY if the map is going to be rebuilt. */
+static int reads_judge(struct reads *reads, int error)
+{
+    if (error != E_CORRUPT || reads->wire.now_ns(reads->wire.arg) < reads->patient_until_ns)
+        return error;
+    LOG_ERROR("map_damaged", LOG_STR("folder", reads->folder));
+    reads->is_damaged = true;
+    reads->is_damage_reported = false;
+    reads->patient_until_ns = READ_NEVER; /* until the new map can be read */
+    return E_BUSY;
+}
+
 static bool reads_open_map(struct reads *reads)
 {
     uint64_t generation = board_read_generation(reads->board, reads->worker);
-    if (reads->map != NULL && reads->generation == generation)
-        return true;
+    if (reads->generation == generation && (reads->map != NULL || reads->is_damaged))
+        return !reads->is_damaged;
+    reads->is_damaged = false;
     map_close(&reads->map);
     reads->generation = generation;
     if (generation == 0)
         return false;
+    map_crashes_set_reading(reads->folder);
     int error = map_open_reader(&reads->map, reads->folder, reads->kind);
+    map_crashes_set_reading(NULL);
     if (error != 0 && error != E_NOT_FOUND && error != reads->open_error)
         LOG_ERROR("map_open_failed", LOG_STR("folder", reads->folder),
                   LOG_STR("error", error_name(error)));
     reads->open_error = error;
-    return error == 0;
+    return reads_judge(reads, error) == 0;
 }
 
 /* Opens the map and reads its worker's applied index. The index is valid for this map, because a
@@ -84,18 +102,37 @@ static bool reads_open_at(struct reads *reads, uint64_t *applied_index)
     return false;
 }
 
-static int reads_look(struct reads *reads, uint64_t index, read_look_fn *look, void *arg)
+static uint64_t reads_floor(const struct reads *reads)
+{
+    return reads->worker == PROC_EVENTS ? 0 : board_read_floor(reads->board, reads->worker);
+}
+
+bool reads_are_rebuilding(const struct reads *reads)
+{
+    return reads->is_damaged ||
+           board_read_applied(reads->board, reads->worker) < reads_floor(reads);
+}
+
+/* The floor is loaded last, because a worker raises it before it begins a new map. */
+static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
+                      void *arg)
 {
     MDB_txn *txn = NULL;
     uint64_t applied_index;
     if (!reads_open_at(reads, &applied_index) || applied_index < index)
         return E_BUSY;
+    if (mode == READ_STALE && applied_index < reads_floor(reads))
+        return E_BUSY;
+    if (reads->patient_until_ns == READ_NEVER && !reads_are_rebuilding(reads))
+        reads->patient_until_ns = reads->wire.now_ns(reads->wire.arg) + READ_REBUILT_S * NS_PER_S;
+    map_crashes_set_reading(reads->folder);
     int error = map_read_begin(reads->map, &txn);
-    if (error != 0)
-        return error;
-    error = look(reads->map, txn, arg);
-    map_read_end(reads->map);
-    return error;
+    if (error == 0) {
+        error = look(reads->map, txn, arg);
+        map_read_end(reads->map);
+    }
+    map_crashes_set_reading(NULL);
+    return reads_judge(reads, error);
 }
 
 /* ---- the rule --------------------------------------------------------------------------------
@@ -114,7 +151,8 @@ static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_f
         return E_BUSY;
     uint64_t shown_index = board_read_shown(reads->board, reads->worker);
     uint64_t index = before.commit_index > shown_index ? before.commit_index : shown_index;
-    int error = reads_look(reads, index > least_index ? index : least_index, look, arg);
+    int error =
+        reads_look(reads, READ_LINEARIZABLE, index > least_index ? index : least_index, look, arg);
     if (error != 0)
         return error;
     if (board_read_lease(reads->board, &after) != 0 || after.epoch != before.epoch ||
@@ -128,7 +166,7 @@ int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look
 {
     if (mode == READ_LINEARIZABLE)
         return reads_by_lease(reads, index, look, arg);
-    return reads_look(reads, index, look, arg);
+    return reads_look(reads, mode, index, look, arg);
 }
 
 /* ---- waiting ---------------------------------------------------------------------------------
@@ -154,6 +192,9 @@ int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode 
     CHECK(!wait->is_waiting);
     if (reads_waiting(reads) >= READ_WAITS_MAX)
         return E_BUSY;
+    uint64_t floor = mode == READ_STALE ? reads_floor(reads) : 0;
+    if (floor > index && floor != BOARD_INDEX_UNKNOWN)
+        index = floor;
     wait->is_waiting = true;
     wait->mode = mode;
     wait->state = (uint8_t)read_first_state(mode);
@@ -208,21 +249,22 @@ int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-static bool read_has_time(const struct reads *reads, const struct read_wait *wait)
+static bool read_has_needs(const struct reads *reads, const struct read_wait *wait)
 {
-    return !wait->needs_time || board_has_cluster_time(reads->board);
+    return (!wait->needs_time || board_has_cluster_time(reads->board)) &&
+           (!wait->needs_level || board_knows_level(reads->board));
 }
 
 static bool read_has_index(struct reads *reads, struct read_wait *wait)
 {
     return (wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
-           read_has_time(reads, wait) &&
+           read_has_needs(reads, wait) &&
            wait->index <= board_read_applied(reads->board, reads->worker);
 }
 
 static bool read_may_try(struct reads *reads, struct read_wait *wait)
 {
-    return wait->state == READ_WAITS_TO_ASK && read_has_time(reads, wait);
+    return wait->state == READ_WAITS_TO_ASK && read_has_needs(reads, wait);
 }
 
 static bool read_is_late(struct reads *reads, struct read_wait *wait)
@@ -344,6 +386,7 @@ void reads_on_worker_up(struct reads *reads)
 {
     reads->worker_is_up = true;
     reads->is_awaiting = false; /* it has forgotten earlier WAIT_APPLIEDs */
+    reads->is_damage_reported = false;
     reads->await_retry_ns = 0;
     reads_check_map(reads);
 }
@@ -386,14 +429,18 @@ static void reads_await(struct reads *reads)
  * be far away. */
 static void reads_close_replaced(struct reads *reads)
 {
-    if (reads->map != NULL &&
-        board_read_generation(reads->board, reads->worker) != reads->generation)
-        map_close(&reads->map);
+    if (board_read_generation(reads->board, reads->worker) == reads->generation)
+        return;
+    map_close(&reads->map);
+    reads->is_damaged = false;
 }
 
 void reads_flush(struct reads *reads)
 {
     reads_close_replaced(reads);
+    if (reads->is_damaged && !reads->is_damage_reported && reads->worker_is_up)
+        reads->is_damage_reported =
+            reads->wire.report_damage(reads->wire.arg, reads->generation) == 0;
     reads_ask(reads);
     reads_await(reads);
 }
@@ -493,8 +540,12 @@ const char *read_wait_obstacle(const struct reads *reads, const struct read_wait
     if (cause)
         return cause;
     if ((wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
-        !read_has_time(reads, wait))
-        return "this node does not know the cluster's time yet";
+        !read_has_needs(reads, wait))
+        return board_has_cluster_time(reads->board)
+                   ? "this node does not know the cluster's level yet"
+                   : "this node does not know the cluster's time yet";
+    if (wait->state == READ_WAITS_FOR_MAP && reads_are_rebuilding(reads))
+        return "this node is rebuilding its data";
     switch ((enum read_state)wait->state) {
     case READ_WAITS_FOR_MAP:
         return wait->index > 0 ? "a state worker of this node is behind the others"

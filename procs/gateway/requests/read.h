@@ -34,7 +34,13 @@
  *   worker's applied index has reached the answer, and continue with step 2. All reads of a turn
  *   share one question. An answer serves every read that was waiting when its question was sent.
  *
- * A stale read (?consistency=stale) consists of steps 2 and 4.
+ * A stale read (?consistency=stale) consists of steps 2 and 4. A must have reached
+ * board_read_floor: a map that is being rebuilt lacks keys that exist, and has revoked API keys.
+ * The map of events is exempt, because a subscriber needs no past events.
+ *
+ * Damage. If a read finds the map corrupt, the worker is told to rebuild it, and all reads wait for
+ * the next generation. A rebuild may bring the same damage back. So for READ_REBUILT_S after it,
+ * reads end with E_CORRUPT instead.
  *
  * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
  * may miss another. So a request for a client's data loads board_read_shared when it arrives, and
@@ -63,6 +69,7 @@
 #include "shm/map.h"
 
 #define READ_WAITS_MAX 16384
+#define READ_REBUILT_S 60
 #define READ_RETRY_MS 25 /* after a refused question, or if the map could not be opened */
 
 enum read_mode {
@@ -84,7 +91,8 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
     read_wake_fn *wake;
     void *arg;
     uint64_t deadline_ns;
-    bool needs_time; /* cluster time must be known */
+    bool needs_time;  /* cluster time must be known */
+    bool needs_level; /* the cluster's level must be known */
     /* of read.c */
     TAILQ_ENTRY(read_wait) line;
     bool is_waiting;
@@ -97,6 +105,7 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
 struct read_wire {
     int (*ask)(void *arg, uint64_t question); /* READ_INDEX to raft; 0, E_PEER_DOWN, E_BUSY */
     int (*await)(void *arg, uint64_t index);  /* WAIT_APPLIED to the worker; the same errors */
+    int (*report_damage)(void *arg, uint64_t generation); /* MAP_DAMAGED; the same errors */
     uint64_t (*now_ns)(void *arg);
     void *arg;
 };
@@ -113,7 +122,7 @@ void reads_free(struct reads **reads); /* does not call wake */
 int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
              void *arg);
 
-/* The caller sets wake, arg, deadline_ns and needs_time. mode: READ_STALE waits for the map to
+/* The caller sets wake, arg, deadline_ns and the needs. mode: READ_STALE waits for the map to
  * exist and to reach index. READ_AT_INDEX is for a read that already has its index from the reads
  * of another worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
 int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode mode,
@@ -131,6 +140,7 @@ const char *reads_obstacle(const struct reads *reads);
 /* NULL, unless this worker or raft cannot start on this node (`insid ctl status` says why). */
 const char *read_broken(const struct board *board, enum proc worker);
 bool reads_leader_is_known(const struct reads *reads);
+bool reads_are_rebuilding(const struct reads *reads); /* the map is of no use to stale reads yet */
 
 void reads_on_leader(struct reads *reads, bool is_known);
 void reads_on_raft_down(struct reads *reads);

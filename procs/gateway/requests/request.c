@@ -25,6 +25,11 @@ static bool request_reads_cacheq(const struct request *request)
             (request->route->worker == PROC_CACHEQ || request->route->of_both));
 }
 
+static bool request_lacks_time(const struct request *request)
+{
+    return request->route->needs_time && !board_has_cluster_time(request->shared->board);
+}
+
 /* Runs in a read transaction of storage's map: looks up the token, then reads the data if it is in
  * this map. */
 static int request_look(struct map *map, MDB_txn *txn, void *arg)
@@ -41,16 +46,14 @@ static int request_look(struct map *map, MDB_txn *txn, void *arg)
     request_admit(request);
     if (request->verdict != REQUEST_ADMITTED || !request_reads_storage(request))
         return 0;
-    return request->route->look(request, map, txn);
+    return request_lacks_time(request) ? E_BUSY : request->route->look(request, map, txn);
 }
 
 /* Runs in a read transaction of another worker's map. */
 static int request_look_there(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
-    if (request->route->needs_time && !board_has_cluster_time(request->shared->board))
-        return E_BUSY;
-    return request->route->look(request, map, txn);
+    return request_lacks_time(request) ? E_BUSY : request->route->look(request, map, txn);
 }
 
 /* If this is called, the worker has applied everything that anybody knew of. */
@@ -62,13 +65,34 @@ static int request_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
+/* A stale read waits for a map that is being rebuilt. If only a leader knows how far the map must
+ * get, or if there is one to ask, the request becomes linearizable. */
 static int request_read(struct request *request, enum proc worker, read_look_fn *look)
 {
+    struct reads *reads = request_reads(request->shared, worker);
     uint64_t index = request->index;
+    if (request->mode == READ_STALE && reads_are_rebuilding(reads) &&
+        (reads_leader_is_known(reads) ||
+         board_caught_up(request->shared->board) == BOARD_INDEX_UNKNOWN))
+        request->mode = READ_LINEARIZABLE;
     if (worker == request->worker && request->shared_index > index)
         index = request->shared_index;
-    request->obstacle = request_reads(request->shared, worker);
-    return read_now(request->obstacle, request->mode, index, look, request);
+    request->obstacle = reads;
+    return read_now(reads, request->mode, index, look, request);
+}
+
+/* Level, cluster time and date decide which command a write becomes. A node that has just started
+ * learns them from the leader, so the write waits for one as a linearizable read does. */
+static int request_check_informed(struct request *request)
+{
+    const struct board *board = request->shared->board;
+    if (!request_proposes(request->route) ||
+        (board_knows_level(board) && board_has_cluster_time(board)))
+        return 0;
+    request->obstacle = request_reads(request->shared, PROC_STORAGE);
+    if (request->mode == READ_STALE)
+        request->mode = READ_LINEARIZABLE;
+    return E_BUSY;
 }
 
 /* Sets the verdict. E_BUSY: that is not possible now, and the request has to wait at
@@ -91,15 +115,26 @@ static int request_decide(struct request *request)
         error = request_read(request, request->worker, request_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED && request_checks_dead(request))
         error = request_read(request, PROC_CACHEQ, request_look_at_nothing);
+    if (error == 0 && request->verdict == REQUEST_ADMITTED)
+        error = request_check_informed(request);
     return error;
+}
+
+/* A client gives up after a 401. So even a stale read gets one unconfirmed only from a node that
+ * has caught up since its start, and has no leader to ask. */
+static bool request_may_miss_key(const struct request *request)
+{
+    const struct request_shared *shared = request->shared;
+    return !request->is_stale || reads_leader_is_known(request_reads(shared, PROC_STORAGE)) ||
+           board_read_applied(shared->board, PROC_STORAGE) < board_caught_up(shared->board);
 }
 
 /* Whether a verdict that comes from a stale read needs a linearizable one. */
 static bool request_is_in_doubt(const struct request *request)
 {
-    if (request->mode != READ_STALE || request->is_stale)
+    if (request->mode != READ_STALE)
         return false;
-    return request->verdict == REQUEST_UNKNOWN_TOKEN ||
+    return (request->verdict == REQUEST_UNKNOWN_TOKEN && request_may_miss_key(request)) ||
            (request->verdict == REQUEST_ADMITTED && request_needs_fresh_maps(request));
 }
 

@@ -16,15 +16,15 @@ static bool request_has_apikey(const struct request *request)
 
 /* No worker refuses the writes of a revoked key, because its scope lives on. So a node that has
  * fallen behind must not trust its map for long. A linearizable read proves that it has not, and
- * the writes that follow soon after it save that round trip. */
+ * the writes that follow soon after it save that round trip. This holds at every level: such a
+ * node may also have missed the raise that brought revocations. */
 bool request_needs_fresh_maps(const struct request *request)
 {
     const struct request_shared *shared = request->shared;
     if (request->route->kind != ROUTE_WRITE || !request_has_apikey(request))
         return false;
     return request_checks_dead(request) ||
-           (request->began_ns > shared->keys_fresh_ns + REQUEST_KEYS_TRUST_NS &&
-            board_level(shared->board) >= command_level(COMMAND_APIKEY_REVOKE));
+           request->began_ns > shared->keys_fresh_ns + REQUEST_KEYS_TRUST_NS;
 }
 
 void request_await_revocation(struct request *request)
@@ -78,6 +78,7 @@ static void request_note_hour(struct request *request)
     const uint64_t used_ms = request->who.used_ms;
     const uint64_t hour_ms = board_date_ms(shared->board) / KEY_USES_HOUR_MS * KEY_USES_HOUR_MS;
     if (used_ms != hour_ms && used_ms != hour_ms + KEY_USES_HOUR_MS &&
+        board_has_date(shared->board) &&
         board_level(shared->board) >= command_level(COMMAND_APIKEY_USED) &&
         reads_leader_is_known(request_reads(shared, PROC_STORAGE)))
         key_uses_note(&shared->key_uses, token_id_of(request->token_hash), hour_ms);

@@ -23,6 +23,12 @@ static inline bool request_writes_data(const struct route *route)
             route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
 }
 
+/* Changes of the cluster are questions to raft instead. */
+static inline bool request_proposes(const struct route *route)
+{
+    return route->kind == ROUTE_WRITE && route->asked == NULL;
+}
+
 /* request.c */
 void request_set_deadline(struct request *request);
 void request_run(struct request *request); /* the steps, also again after a wait */

@@ -132,7 +132,10 @@ void request_wait_to_read(struct request *request)
     request->wait.wake = request_on_wake;
     request->wait.arg = request;
     request->wait.deadline_ns = request->deadline_ns;
-    request->wait.needs_time = request->route->needs_time || request->who.expires;
+    request->wait.needs_level =
+        request->verdict == REQUEST_ADMITTED && request_proposes(request->route);
+    request->wait.needs_time =
+        request->route->needs_time || request->who.expires || request->wait.needs_level;
     request->waits_at = request->obstacle;
     if (request_begin_wait(request) == 0)
         return;

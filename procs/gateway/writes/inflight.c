@@ -100,16 +100,23 @@ static bool inflight_may_send(const struct inflight *inflight, const struct slot
     return (slot->workers & ~inflight->confirmed) == 0;
 }
 
-static bool slot_is_too_new(const struct inflight *inflight, const struct slot *slot)
-{
-    return slot->level > 0 && slot_is_clean(slot) &&
-           slot->level > inflight->wire.level(inflight->wire.arg);
-}
-
 static void inflight_retry_later(struct inflight *inflight)
 {
     if (inflight->retry_ns == 0)
         inflight->retry_ns = inflight_now(inflight) + INFLIGHT_RETRY_MS * NS_PER_MS;
+}
+
+/* E_UPGRADE_PENDING: the command is too new. E_BUSY: the level is not known yet; the timer will try
+ * again. */
+static int slot_check_level(struct inflight *inflight, const struct slot *slot)
+{
+    if (slot->level == 0 || !slot_is_clean(slot))
+        return 0;
+    uint32_t level = inflight->wire.level(inflight->wire.arg);
+    if (level != INFLIGHT_LEVEL_UNKNOWN)
+        return slot->level > level ? E_UPGRADE_PENDING : 0;
+    inflight_retry_later(inflight);
+    return E_BUSY;
 }
 
 static int slot_send(struct inflight *inflight, struct slot *slot)
@@ -145,10 +152,11 @@ void inflight_send_parked(struct inflight *inflight, size_t budget)
             inflight_retry_later(inflight);
             return;
         }
-        if (slot_is_too_new(inflight, slot)) {
-            slot_finish(inflight, slot, E_UPGRADE_PENDING, slice_of(NULL, 0));
+        int error = slot_check_level(inflight, slot);
+        if (error == E_UPGRADE_PENDING)
+            slot_finish(inflight, slot, error, slice_of(NULL, 0));
+        if (error != 0)
             continue;
-        }
         sent += slot->len;
         if (slot_send(inflight, slot) != 0)
             return;
@@ -258,11 +266,12 @@ int inflight_add(struct inflight *inflight, const struct inflight_write *write, 
     if (error != 0)
         return error;
     uint64_t sequence = inflight->next - 1;
-    if (!inflight_may_send(inflight, slot)) {
+    error = inflight_may_send(inflight, slot) ? slot_check_level(inflight, slot) : E_BUSY;
+    if (error == E_BUSY) {
         slot_park(inflight, slot, true);
-    } else if (slot_is_too_new(inflight, slot)) {
+    } else if (error != 0) {
         inflight_drop(inflight, sequence);
-        return E_UPGRADE_PENDING;
+        return error;
     } else {
         slot_send(inflight, slot);
     }

@@ -22,8 +22,8 @@
  * done.
  *
  * Commands that are too new. If a command does not exist at the cluster's level yet, its proposal
- * ends with E_UPGRADE_PENDING when it would first be sent. It does not end earlier, because a node
- * that has just started learns the level from the workers that confirm its session. A gateway that
+ * ends with E_UPGRADE_PENDING when it would first be sent. While the node does not know the level,
+ * the proposal waits, as it does for a leader. A gateway that
  * has seen a level may send its commands: the raise is committed, so every later leader has it, and
  * appends this entry after it.
  *
@@ -65,6 +65,7 @@
 #define INFLIGHT_BYTES (64u << 20)
 #define INFLIGHT_PER_ORIGIN 256
 #define INFLIGHT_NO_ORIGIN UINT64_MAX
+#define INFLIGHT_LEVEL_UNKNOWN UINT32_MAX
 #define INFLIGHT_RETRY_MS 25
 #define INFLIGHT_LAST_MS 100
 #define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
@@ -93,7 +94,7 @@ struct inflight_wire {
     /* to a worker; the same errors */
     int (*recall)(void *arg, enum proc worker, uint64_t session, uint64_t sequence);
     uint64_t (*now_ns)(void *arg);
-    uint32_t (*level)(void *arg); /* of the cluster, as this node knows it */
+    uint32_t (*level)(void *arg); /* of the cluster, or INFLIGHT_LEVEL_UNKNOWN */
     void *arg;
 };
 

@@ -115,7 +115,7 @@ void level_turn(struct level *level, uint64_t commit_index)
         LOG_INFO("cluster_level", LOG_U64("level", known),
                  LOG_U64("since_index", level->raised_at[known]));
         level->known = known;
-        board_write_level(level->options.board, known);
+        board_raise_level(level->options.board, known);
     }
     uint32_t needed = level->known;
     if (group_leads(group) && !group->is_stopping)
@@ -128,5 +128,5 @@ void level_start(struct level *level, const struct level_options *options, bool 
     level->options = *options;
     level->timer = (struct loop_timer){.fire = level_on_timer, .arg = level};
     if (!has_log)
-        board_write_level(options->board, 0);
+        board_forget_log(options->board);
 }

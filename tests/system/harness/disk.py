@@ -84,6 +84,7 @@ class Disk:
 
     def mount(self, image):
         self.run("mount", "-o", "loop", image, self.folder)
+        self.image = image
         return self
 
     def unmount(self):
@@ -99,6 +100,10 @@ class Disk:
                 return False
 
         until(is_unmounted, f"nobody uses {self.folder}")
+
+    def remount(self):
+        self.unmount()
+        self.mount(self.image)
 
     def path(self, name=""):
         """A file of the disk, as it is reached from outside the namespace."""
@@ -138,10 +143,11 @@ class Disk:
 
 
 def small_disks(tmpfs, nodes, mib):
-    """Gives each node a disk of so many MiB for its data, beside its tmpfs, before it is started."""
+    """Gives each node an ext4 of so many MiB for its data, beside its tmpfs, before it starts."""
     disks = []
     for one, node in zip(tmpfs, nodes):
-        disks.append(one.beside(node.data).tmpfs(mib))
+        image = os.path.join(node.folder, f"{node.id}.disk")
+        disks.append(one.beside(node.data).ext4(image, mib))
         node.data = disks[-1].path()
     return disks
 

@@ -1,5 +1,6 @@
 """A node's LMDB maps: looking into them with Debian's mdb_stat, and losing them, while it runs."""
 
+import ctypes
 import glob
 import os
 import re
@@ -7,6 +8,9 @@ import signal
 import subprocess
 
 from .wait import until
+
+META_BYTES = 2 * os.sysconf("SC_PAGESIZE")
+WRITE_AND_WAIT = 7  # the flags of sync_file_range
 
 
 def entries(node, database, file="values/values.mdb"):
@@ -34,6 +38,19 @@ def lose(node, *workers):
             os.unlink(path)
     for process in stopped:
         process.signal(signal.SIGKILL)
+
+
+def tear(node, disk):
+    """Shuts down the ext4 that holds the node's folder, and kills the node. The kernel has written
+    the map's meta pages by then, but not the pages that they point to."""
+    for process in node.all_processes():
+        process.signal(signal.SIGSTOP)
+    for path in glob.glob(disk.path("values/values.mdb")):
+        with open(path, "rb") as file:
+            span = ctypes.c_int64(0), ctypes.c_int64(META_BYTES)
+            assert ctypes.CDLL(None).sync_file_range(file.fileno(), *span, WRITE_AND_WAIT) == 0
+    disk.cut_power()
+    node.kill()
 
 
 def wait_for_pops(cluster, count):

@@ -172,6 +172,7 @@ void fake_prepare(struct fake *fake, const struct fake_options *options)
     cr_assert_eq(board_open(&fake->board, paths.board, true), 0);
     fake->epoch = board_raise_epoch(fake->board);
     fake_set_time(fake, true);
+    board_write_caught_up(fake->board, 1);
     fake->term = 1;
     fake->mode = FAKE_APPLY;
     fake->answers_reads = true;

@@ -28,6 +28,14 @@ static int wire_await(void *arg, uint64_t index)
     return reading.await_error;
 }
 
+static int wire_report_damage(void *arg, uint64_t generation)
+{
+    (void)arg;
+    reading.damaged_generation = generation;
+    reading.damage_count++;
+    return 0;
+}
+
 static uint64_t wire_now(void *arg)
 {
     (void)arg;
@@ -48,7 +56,10 @@ void reading_write_lease(uint64_t term, uint64_t end_ns, uint64_t commit)
 
 void reading_start(void)
 {
-    const struct read_wire wire = {.ask = wire_ask, .await = wire_await, .now_ns = wire_now};
+    const struct read_wire wire = {.ask = wire_ask,
+                                   .await = wire_await,
+                                   .report_damage = wire_report_damage,
+                                   .now_ns = wire_now};
     strcpy(reading.dir, "/tmp/insi-read-XXXXXX");
     cr_assert_not_null(mkdtemp(reading.dir));
     snprintf(reading.board_path, sizeof(reading.board_path), "%s/board", reading.dir);
@@ -92,12 +103,12 @@ static int on_look(struct map *map, MDB_txn *txn, void *arg)
     look->count++;
     if (look->meanwhile != NULL)
         look->meanwhile();
-    return map_read_applied(map, txn, &look->index);
+    return look->finds_damage ? E_CORRUPT : map_read_applied(map, txn, &look->index);
 }
 
 int reading_try_read(enum read_mode mode, uint64_t index, struct look *look)
 {
-    *look = (struct look){.meanwhile = look->meanwhile};
+    *look = (struct look){.meanwhile = look->meanwhile, .finds_damage = look->finds_damage};
     return read_now(reading.reads, mode, index, on_look, look);
 }
 

@@ -17,6 +17,8 @@ extern struct reading {
     uint64_t awaited[64];
     unsigned awaited_count;
     int await_error;
+    uint64_t damaged_generation; /* of the last report */
+    unsigned damage_count;
 } reading;
 
 void reading_start(void);
@@ -34,6 +36,7 @@ struct look {
     unsigned count;
     uint64_t index; /* of the state that was seen */
     void (*meanwhile)(void);
+    bool finds_damage;
 };
 int reading_try_read(enum read_mode mode, uint64_t index, struct look *look);
 

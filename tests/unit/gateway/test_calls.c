@@ -491,7 +491,7 @@ Test(calls, health_and_readiness_are_open)
                                            {"/readyz", ready},
                                            {BASE "/healthz", healthy},
                                            {BASE "/readyz", ready}};
-    board_write_level(fake.board, 7);
+    board_raise_level(fake.board, 7);
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct answer answer = client_call(&fake, "GET", cases[i][0], NULL, NULL);
         answer_expect(&answer, 200, NULL);

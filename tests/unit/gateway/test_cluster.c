@@ -96,7 +96,7 @@ Test(cluster, it_is_shown_as_raft_knows_it_and_this_nodes_workers_as_they_are)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", "{\"key\":\"k\",\"value\":\"v\"}", 200, NULL);
-    board_write_level(fake.board, 3);
+    board_raise_level(fake.board, 3);
     int fd = begin("GET", CLUSTER, NULL);
     FAKE_WAIT(&fake, fake.cluster_ask_count == 1);
     answer_cluster(fake.cluster_asks[0] + 1); /* not this one */

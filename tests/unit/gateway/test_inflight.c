@@ -333,6 +333,25 @@ Test(inflight, a_command_above_the_clusters_level_is_refused_and_not_sent)
     cr_assert_eq(writes.sent_count, sent + 1);
 }
 
+/* A node that joins again keeps its gateways and their sessions. */
+Test(inflight, a_command_waits_while_the_level_is_unknown)
+{
+    struct told told;
+    uint64_t ticket;
+    writes_serve();
+    unsigned sent = writes.sent_count;
+    writes.level = INFLIGHT_LEVEL_UNKNOWN;
+    cr_assert_eq(writes_add_new(&told, &ticket), 0);
+    inflight_on_leader(writes.inflight, true);
+    cr_assert_eq(told.count, 0);
+    cr_assert_eq(writes.sent_count, sent);
+    writes.level = 1;
+    writes.now_ns += INFLIGHT_RETRY_MS * NS_PER_MS;
+    cr_assert_leq(inflight_due_ns(writes.inflight), writes.now_ns);
+    inflight_tick(writes.inflight);
+    cr_assert_eq(writes_last()->sequence, ticket);
+}
+
 /* A node that has just started does not know the level before its session is open. */
 Test(inflight, the_level_is_looked_at_when_a_command_would_be_sent)
 {

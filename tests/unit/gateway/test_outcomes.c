@@ -301,6 +301,7 @@ Test(outcomes, a_stale_read_never_waits_for_a_leader)
     fake_prepare(&fake, &(struct fake_options){0});
     fake_launch(&fake);
     expect_call("GET", BASE "/get?key=k&consistency=stale", NULL, 404, "NOT_FOUND");
+    board_write_applied(fake.board, PROC_STORAGE, board_caught_up(fake.board));
     finish(begin("GET", BASE "/get?key=k&consistency=stale", "insi_unknown", NULL), 401,
            "AUTHENTICATION_FAILED");
 }

@@ -285,3 +285,80 @@ Test(read, a_map_that_was_replaced_is_closed_without_another_read)
     cr_assert_eq(count_mappings(), 1);
     cr_assert_eq(reading_try_read(READ_STALE, 0, &look), 0);
 }
+
+/* ---- maps that are rebuilt ---- */
+
+static void lose_map(void)
+{
+    board_lose_map(reading.board, PROC_STORAGE);
+    map_close(&reading.writer);
+    cr_assert_eq(path_remove_tree(reading.folder), 0);
+    reading_make_map();
+}
+
+Test(read, a_stale_read_waits_until_a_new_map_has_caught_up)
+{
+    struct look look = {0};
+    board_lose_map(reading.board, PROC_STORAGE);
+    reading_make_map();
+    reading_apply(5);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &look), E_BUSY, "nobody knows what it lacks");
+    board_write_caught_up(reading.board, 8);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &look), E_BUSY);
+    reading_apply(8);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &look), 0);
+}
+
+Test(read, a_stale_read_waits_until_a_lost_map_is_where_it_was)
+{
+    struct look look = {0};
+    struct waiter waiter;
+    board_write_caught_up(reading.board, 3);
+    reading_make_map();
+    reading_apply(20);
+    lose_map();
+    reading_apply(10);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &look), E_BUSY);
+    reading_begin(&waiter, READ_STALE);
+    reading_apply_and_tell(19);
+    cr_assert_eq(waiter.woken, 0);
+    cr_assert_str_eq(read_wait_obstacle(reading.reads, &waiter.wait),
+                     "this node is rebuilding its data");
+    reading_apply_and_tell(20);
+    cr_assert_eq(waiter.woken, 1);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &look), 0);
+}
+
+Test(read, a_corrupt_map_is_reported_once_and_not_read_again)
+{
+    struct look good = {0}, bad = {.finds_damage = true};
+    reading_make_map();
+    reading_apply(5);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &good), E_BUSY);
+    cr_assert_eq(good.count, 0);
+    reads_on_worker_up(reading.reads);
+    reads_flush(reading.reads);
+    reads_flush(reading.reads);
+    cr_assert_eq(reading.damage_count, 1);
+    cr_assert_eq(reading.damaged_generation, 1);
+    reads_on_worker_up(reading.reads); /* the worker may have died before it read the report */
+    reads_flush(reading.reads);
+    cr_assert_eq(reading.damage_count, 2);
+}
+
+Test(read, damage_that_a_rebuild_brings_back_is_an_error_for_a_while)
+{
+    struct look good = {0}, bad = {.finds_damage = true};
+    board_write_caught_up(reading.board, 1);
+    reading_make_map();
+    reading_apply(5);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
+    lose_map();
+    reading.now_ns += 10 * NS_PER_S * READ_REBUILT_S; /* however long the rebuild takes */
+    reading_apply(5);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_CORRUPT);
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &good), 0);
+    reading.now_ns += READ_REBUILT_S * NS_PER_S;
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
+}

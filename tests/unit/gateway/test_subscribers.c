@@ -110,7 +110,7 @@ Test(subscribers, an_event_gets_its_date_as_soon_as_the_cluster_knows_dated_ones
     open_log_session();
     board_write_date_shift(fake.board, behind_ms);
     expect_published("{\"topic\":\"t\",\"data\":1}", "t", "1"); /* level 0 */
-    board_write_level(fake.board, 1);
+    board_raise_level(fake.board, 1);
     int fd = client_connect(&fake);
     client_send(fd, bytes,
                 client_format(bytes, sizeof(bytes), "POST", BASE "/events", fake_root(),

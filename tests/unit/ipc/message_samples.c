@@ -52,6 +52,7 @@ CONVERSATION(result)
 CONVERSATION(recall)
 CONVERSATION(session)
 CONVERSATION(wait_applied)
+CONVERSATION(map_damaged)
 CONVERSATION(applied_at)
 CONVERSATION(verdicts)
 CONVERSATION(snapshot_make)
@@ -158,6 +159,7 @@ const struct sample samples[] = {
     {MSG_RECALL, send_recall, decode_recall, {.recall = {BIG, BIG + 1}}},
     {MSG_SESSION, send_session, decode_session, {.session = {BIG}}},
     {MSG_WAIT_APPLIED, send_wait_applied, decode_wait_applied, {.wait_applied = {BIG}}},
+    {MSG_MAP_DAMAGED, send_map_damaged, decode_map_damaged, {.map_damaged = {BIG}}},
     {MSG_APPLIED_AT, send_applied_at, decode_applied_at, {.applied_at = {BIG}}},
     {MSG_VERDICTS, send_verdicts, decode_verdicts, {.verdicts = {9, 1, 2, 9, BIG, 2, {3, 7}}}},
     {MSG_SNAPSHOT_MAKE,

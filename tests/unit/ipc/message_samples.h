@@ -44,6 +44,7 @@ union message {
     struct msg_snapshot_load snapshot_load;
     struct msg_snapshot_loaded snapshot_loaded;
     struct msg_wait_applied wait_applied;
+    struct msg_map_damaged map_damaged;
     struct msg_applied_at applied_at;
     struct msg_verdicts verdicts;
     struct msg_subscribe subscribe;

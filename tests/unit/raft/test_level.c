@@ -213,11 +213,21 @@ Test(level, the_cluster_is_at_it_when_the_raise_is_committed)
 Test(level, a_new_node_forgets_what_the_board_says_of_another_cluster)
 {
     struct level_options options = level.options;
-    board_write_level(board, INSI_LEVEL);
+    board_raise_level(board, INSI_LEVEL);
     level_start(&level, &options, true);
     cr_assert_eq(board_level(board), INSI_LEVEL);
+    board_write_caught_up(board, 9);
     level_start(&level, &options, false);
     cr_assert_eq(board_level(board), 0);
+    cr_assert_not(board_knows_level(board));
+}
+
+Test(level, a_restarted_process_does_not_lower_the_level_on_the_board)
+{
+    board_raise_level(board, INSI_LEVEL);
+    level_note(&level, 10, 1); /* of its snapshot */
+    level_turn(&level, 10);
+    cr_assert_eq(board_level(board), INSI_LEVEL);
 }
 
 /* ---- an old member that comes back ---- */

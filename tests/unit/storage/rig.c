@@ -488,7 +488,8 @@ void rig_init_on(enum proc proc, const char *shm_dir)
     cr_assert_eq(path_make_folder(rig.paths.run), 0);
     cr_assert_eq(path_make_folder(rig.paths.shm), 0);
     cr_assert_eq(board_create(rig.paths.board), 0);
-    cr_assert_eq(board_open(&rig.board, rig.paths.board, false), 0);
+    cr_assert_eq(board_open(&rig.board, rig.paths.board, true), 0);
+    board_write_caught_up(rig.board, 1);
     rig.loop = loop_new();
     rig_open_raft();
     rig_open_gateway();

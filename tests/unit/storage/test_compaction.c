@@ -12,7 +12,6 @@
 
 static void open_rig(void)
 {
-    unsetenv("INSI_TEST_BOOT_ID");
     unsetenv("INSI_TEST_FAIL");
     rig_init(PROC_STORAGE);
 }

@@ -12,7 +12,6 @@
 
 static void open_rig(void)
 {
-    unsetenv("INSI_TEST_BOOT_ID");
     rig_init(PROC_STORAGE);
 }
 
@@ -383,10 +382,15 @@ static void apply_some(unsigned count)
     wait_until_all_is_applied();
 }
 
-Test(process, it_stops_when_asked_and_its_map_outlives_the_boot)
+/* The board of a new insid has no token. */
+static void end_the_run(void)
+{
+    board_write_map_token(rig.board, PROC_STORAGE, 0);
+}
+
+Test(process, it_stops_when_asked_and_its_map_outlives_the_run)
 {
     static const int ways[] = {SIGTERM, 0};
-    setenv("INSI_TEST_BOOT_ID", "first", 1);
     apply_some(100);
     for (unsigned i = 0; i < 2; i++) {
         rig_bump("key");
@@ -396,7 +400,7 @@ Test(process, it_stops_when_asked_and_its_map_outlives_the_boot)
         else
             rig_say(PROC_CONTROL_STOP);
         stop_and_expect_status(0);
-        setenv("INSI_TEST_BOOT_ID", i == 0 ? "second" : "third", 1);
+        end_the_run();
         rig_start();
         RIG_WAIT_FOR(rig.resumes == i + 2);
         cr_assert_geq(rig.resume.applied_index, 101);
@@ -406,12 +410,44 @@ Test(process, it_stops_when_asked_and_its_map_outlives_the_boot)
     cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 1);
 }
 
+Test(process, a_map_that_is_still_being_rebuilt_does_not_outlive_the_run)
+{
+    board_write_caught_up(rig.board, 1000);
+    apply_some(100);
+    kill(rig.pid, SIGTERM);
+    stop_and_expect_status(0);
+    rig_start();
+    RIG_WAIT_FOR(rig.resumes == 2);
+    cr_assert_geq(rig.resume.applied_index, 100, "the same run continues with it");
+    kill(rig.pid, SIGTERM);
+    stop_and_expect_status(0);
+    end_the_run();
+    rig_start();
+    RIG_WAIT_FOR(rig.resumes == 3);
+    cr_assert_eq(rig.resume.applied_index, 0);
+}
+
+Test(process, a_map_that_a_gateway_found_corrupt_is_rebuilt)
+{
+    apply_some(100);
+    cr_assert_eq(msg_map_damaged_send(rig.gateway, &(struct msg_map_damaged){7}), 0);
+    rig_bump("key");
+    wait_until_all_is_applied(); /* that report was about another map */
+    cr_assert_eq(msg_map_damaged_send(rig.gateway, &(struct msg_map_damaged){1}), 0);
+    stop_and_expect_status(1);
+    cr_assert_geq(board_read_floor(rig.board, PROC_STORAGE), 101);
+    rig_start();
+    RIG_WAIT_FOR(rig.resumes == 2);
+    cr_assert_eq(rig.resume.applied_index, 0);
+    wait_until_all_is_applied();
+    expect_value("key", 101);
+}
+
 Test(process, after_a_crash_of_the_system_its_map_is_made_anew_from_the_log)
 {
-    setenv("INSI_TEST_BOOT_ID", "first", 1);
     apply_some(500);
     rig_kill(SIGKILL);
-    setenv("INSI_TEST_BOOT_ID", "second", 1);
+    end_the_run();
     rig_start();
     RIG_WAIT_FOR(rig.resumes == 2);
     cr_assert_eq(rig.resume.applied_index, 0);

@@ -36,7 +36,7 @@ static void room_open(void)
     map_room_open(ballast);
     cr_assert_eq(store_open(&map, &options), 0);
     if (map_is_fresh(map))
-        cr_assert_eq(store_accept(folder), 0);
+        cr_assert_eq(store_accept(folder, options.token), 0);
 }
 
 static void room_write(const char *name, size_t bytes)

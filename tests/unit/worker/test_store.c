@@ -1,4 +1,4 @@
-/* The boot rule: which maps are used, which are thrown away, and which are left alone. */
+/* Which maps are used, which are thrown away, and which are left alone. */
 #include <criterion/criterion.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -16,9 +16,9 @@
 
 #define ROOM (1u << 20)
 #define BOOT_A "aaaaaaaa-0000-4000-8000-000000000000"
-#define BOOT_B "bbbbbbbb-0000-4000-8000-000000000000"
 
 static char parent[64], folder[80];
+static uint64_t token;    /* of the run */
 static char warned[4096]; /* what was logged as a warning or worse */
 
 static void keep_warnings(enum log_level level, const char *line, void *arg)
@@ -33,7 +33,7 @@ static void make_folder(void)
     strcpy(parent, "/tmp/insi-store-XXXXXX");
     cr_assert_not_null(mkdtemp(parent));
     snprintf(folder, sizeof(folder), "%s/values", parent);
-    setenv("INSI_TEST_BOOT_ID", BOOT_A, 1);
+    token = 1;
     log_set_hook(keep_warnings, NULL);
 }
 
@@ -54,11 +54,14 @@ static void on_losing(void *arg)
 
 static int open_store(struct map **out, const char *where, enum map_kind kind, uint64_t room_bytes)
 {
-    const struct store_options options = {
-        .folder = where, .kind = kind, .room_bytes = room_bytes, .losing = on_losing};
+    const struct store_options options = {.folder = where,
+                                          .token = token,
+                                          .kind = kind,
+                                          .room_bytes = room_bytes,
+                                          .losing = on_losing};
     int error = store_open(out, &options);
     if (error == 0 && map_is_fresh(*out))
-        cr_assert_eq(store_accept(where), 0);
+        cr_assert_eq(store_accept(where, token), 0);
     return error;
 }
 
@@ -124,27 +127,27 @@ Test(store, a_new_map_is_made_without_a_warning)
     cr_assert_eq(status.st_mode & 0777, 0700);
 }
 
-Test(store, a_killed_process_s_map_is_used_within_the_same_boot)
+Test(store, a_killed_process_s_map_is_used_within_the_same_run)
 {
     open_and_write(5);
     cr_assert_eq(open_and_look(), 5);
     cr_assert_str_eq(warned, "");
 }
 
-Test(store, a_map_that_was_open_when_the_system_went_down_is_thrown_away)
+Test(store, a_map_that_an_earlier_run_left_open_is_thrown_away)
 {
     open_and_write(5);
-    setenv("INSI_TEST_BOOT_ID", BOOT_B, 1);
+    token = 2;
     cr_assert_eq(open_and_look(), 0);
     cr_assert_not_null(strstr(warned, "event=map_discarded"));
     open_and_write(6);
-    cr_assert_eq(open_and_look(), 6, "the new one is of this boot");
+    cr_assert_eq(open_and_look(), 6, "the new one is of this run");
 }
 
-Test(store, a_map_that_was_closed_cleanly_is_used_after_any_boot)
+Test(store, a_map_that_was_closed_cleanly_is_used_in_any_run)
 {
     stop_cleanly(5);
-    setenv("INSI_TEST_BOOT_ID", BOOT_B, 1);
+    token = 2;
     cr_assert_eq(open_and_look(), 5);
     cr_assert_str_eq(warned, "");
 }
@@ -152,18 +155,18 @@ Test(store, a_map_that_was_closed_cleanly_is_used_after_any_boot)
 Test(store, a_clean_stop_is_forgotten_by_the_next_opening)
 {
     stop_cleanly(5);
-    setenv("INSI_TEST_BOOT_ID", BOOT_B, 1);
+    token = 2;
     open_and_write(6);
-    setenv("INSI_TEST_BOOT_ID", BOOT_A, 1);
+    token = 1;
     cr_assert_eq(open_and_look(), 0);
 }
 
-Test(store, the_mark_is_of_this_boot_before_anything_is_written)
+Test(store, the_mark_is_of_this_run_before_anything_is_written)
 {
     stop_cleanly(5);
-    setenv("INSI_TEST_BOOT_ID", BOOT_B, 1);
+    token = 2;
     cr_assert_eq(open_and_look(), 5); /* nothing was written, and yet it could have been */
-    setenv("INSI_TEST_BOOT_ID", BOOT_A, 1);
+    token = 1;
     cr_assert_eq(open_and_look(), 0);
 }
 
@@ -192,18 +195,27 @@ Test(store, a_damaged_mark_vouches_for_nothing)
         cr_assert_eq(open_and_look(), 0, "mark %u", i);
         cr_assert_not_null(strstr(warned, "damaged"));
     }
-    open_and_write(5);
-    write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 0\n"); /* as it is written */
-    cr_assert_eq(open_and_look(), 5);
 }
 
-Test(store, an_unknown_boot_is_not_the_same_as_itself)
+Test(store, a_map_of_an_earlier_release_is_used_only_if_it_was_closed_cleanly)
 {
-    setenv("INSI_TEST_BOOT_ID", "unknown", 1);
+    setenv("INSI_TEST_BOOT_ID", BOOT_A, 1);
     open_and_write(5);
-    cr_assert_eq(open_and_look(), 0);
-    stop_cleanly(6);
-    cr_assert_eq(open_and_look(), 6);
+    write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 1\n");
+    cr_assert_eq(open_and_look(), 5);
+    write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 0\n");
+    cr_assert_eq(open_and_look(), 0, "the same boot proves nothing");
+}
+
+/* On a full disk, a mark can only be overwritten by one of the same size. */
+Test(store, a_mark_is_as_long_as_those_of_earlier_releases)
+{
+    char path[128];
+    struct stat status;
+    open_and_write(5);
+    snprintf(path, sizeof(path), "%s/mark", folder);
+    cr_assert_eq(stat(path, &status), 0);
+    cr_assert_eq((size_t)status.st_size, strlen("insi-map 1\nboot " BOOT_A "\nclean 0\n"));
 }
 
 /* ---- maps that cannot be opened ---- */
@@ -247,7 +259,7 @@ Test(store, a_map_that_cannot_be_reached_is_left_alone)
     struct map *map;
     snprintf(path, sizeof(path), "%s/values.mdb/data", folder);
     cr_assert_eq(path_make_folder(path), 0); /* a folder in its place: open says EISDIR */
-    write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 0\n");
+    write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 1\n");
     cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), E_IO);
     cr_assert_null(map);
     cr_assert_not_null(strstr(warned, "event=map_open_failed"));
@@ -320,8 +332,11 @@ Test(store, readers_lose_what_they_know_before_a_map_is_lost_and_only_then)
 /* Whoever made it may have died before it told the readers. */
 Test(store, a_map_that_was_made_counts_only_once_readers_were_told)
 {
-    const struct store_options options = {
-        .folder = folder, .kind = MAP_VALUES, .room_bytes = ROOM, .losing = on_losing};
+    const struct store_options options = {.folder = folder,
+                                          .token = token,
+                                          .kind = MAP_VALUES,
+                                          .room_bytes = ROOM,
+                                          .losing = on_losing};
     struct map *map;
     for (unsigned i = 0; i < 3; i++) {
         cr_assert_eq(store_open(&map, &options), 0);
@@ -349,7 +364,7 @@ static void place_in_a_process(const char *failpoint)
         bool is_done = store_stage(folder, MAP_VALUES, path) == 0 &&
                        store_open_staged(&staged, folder, MAP_VALUES) == 0 &&
                        map_write_begin(staged, &txn) == 0 && map_write_commit(staged, 9) == 0 &&
-                       store_place(staged, folder) == 0 && store_accept(folder) == 0;
+                       store_place(staged, folder) == 0 && store_accept(folder, token) == 0;
         _exit(is_done ? 0 : 1);
     }
     cr_assert_eq(waitpid(pid, &status, 0), pid);
