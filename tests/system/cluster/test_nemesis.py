@@ -15,6 +15,7 @@ from harness.cache_load import CacheLoad
 from harness.client import expect
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
+from harness.revocations import Revocations
 from harness.wait import until
 from harness.workload import Workload
 
@@ -56,11 +57,12 @@ def wait_for_room(client):
 
 def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
-    with Workload(cluster) as work, Bank(cluster) as bank:
+    with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
         with CacheLoad(cluster.nodes, token, 3) as cache:
             while time.monotonic() < end:
-                nemesis.step(work, bank, cache)
+                nemesis.step(work, bank, cache, keys)
     wait_for_room(cluster.nodes[0].client(token))
+    keys.check()
     bank.check()
     work.check()
     root = cluster.nodes[0].root()
@@ -78,7 +80,10 @@ def test_whatever_happens_nothing_is_lost_and_all_go_on(make_cluster, place, req
         pytest.skip(f"needs a network of its own (root): {reason}")
     cluster.allow(*ALLOWED)
     tmpfs = small_tmpfs(cluster, random.Random(seed), request)
-    disks = disk.small_disks(tmpfs, cluster.nodes, DISK_MIB)
+    try:
+        disks = disk.small_disks(tmpfs, cluster.nodes, DISK_MIB)
+    except disk.Unavailable as reason:
+        pytest.skip(f"needs loop devices: {reason}")
     nemesis = Nemesis(cluster, seed, tmpfs, disks)
     cluster.start()
     cluster.wait_leader()

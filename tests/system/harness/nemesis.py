@@ -80,7 +80,7 @@ class Nemesis:
         if self.tmpfs:
             found += [self.filled_tmpfs, self.lost_maps]
         if self.disks:
-            found.append(self.filled_disk)
+            found += [self.filled_disk, self.remounted_disk]
         if self.clocks:
             found += [self.set_clock, self.rebooted_machine]
         if self.cluster.proxies:
@@ -192,6 +192,16 @@ class Nemesis:
     def filled_disk(self):
         """Little enough to refuse writes that grow the data, or all writes."""
         return self._fill(self.disks, self.chance.choice([0, 8, 56]))
+
+    def remounted_disk(self):
+        """The file system shuts down and is mounted again. The machine stays up."""
+        node = self.node()
+        if not node:
+            return None
+        disk = self.disks[self.cluster.number(node)]
+        maps.tear(node, disk)
+        disk.remount()
+        return lambda: node.start(wait=False)
 
     # ---- clocks
 

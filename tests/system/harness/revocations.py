@@ -1,0 +1,116 @@
+"""API keys that are revoked while a cluster is in trouble, and clients that keep trying them."""
+
+import collections
+import threading
+
+from .client import Dropped, expect
+from .wait import until
+
+STOCK = 20  # keys that wait for their revocation, so that nodes that go down know them
+PAUSE = 0.01  # between two tries: a node that has just started gets one at once
+
+
+class Revocations:
+    """Use it as a context manager. Each node has a client that writes with the key that was revoked
+    last, and one that reads with a key that stays valid."""
+
+    def __init__(self, cluster):
+        self.nodes = cluster.nodes
+        self.root = cluster.settings.root_token()
+        client = self.nodes[0].root()
+        made = expect(client.create_key("valid"), 200).json
+        self.valid, self.scope = made["key"], made["id"]
+        self.stock = collections.deque(
+            expect(self._create(client), 200).json["key"] for _ in range(STOCK)
+        )
+        client.close()
+        for node in self.nodes:
+            client = node.client(self.valid)
+            expect(client.set("valid", "1"), 200)
+            client.close()
+        self.level = self._ask(self.nodes[0], None, self._health).json["level"]
+        self.revoked, self.refusals, self.failures = [], collections.Counter(), []
+        self.ends = threading.Event()
+        jobs = [(self._revoke, self.nodes)]
+        jobs += [(job, [node]) for job in (self._write, self._read) for node in self.nodes]
+        self.threads = [threading.Thread(target=self._run, args=job, daemon=True) for job in jobs]
+
+    def _create(self, client):
+        return client.create_key("doomed", scope=self.scope)
+
+    @staticmethod
+    def _health(client):
+        return client.call("GET", "/healthz")
+
+    @staticmethod
+    def _ask(node, token, call):
+        client = node.client(token, timeout=2)
+        try:
+            return call(client)
+        finally:
+            client.close()
+
+    def _run(self, job, nodes):
+        while not self.ends.wait(PAUSE):
+            for node in nodes:
+                try:
+                    job(node)
+                except Dropped:
+                    pass
+                except Exception as error:  # the test's own thread reports it
+                    self.failures.append(f"{node.id}: {error!r}")
+                    return
+
+    def _revoke(self, node):
+        if len(self.stock) <= STOCK:
+            answer = self._ask(node, self.root, self._create)
+            if answer.status != 200:
+                return
+            self.stock.append(answer.json["key"])
+        answer = self._ask(node, self.root, lambda client: client.revoke_key(self.stock[0]))
+        if answer.status in (200, 404):  # 404: an earlier try has done it
+            self.revoked.append(self.stock.popleft())
+
+    def _write(self, node):
+        if not self.revoked:
+            return
+        answer = self._ask(node, self.revoked[-1], lambda one: one.set(f"revoked/{node.id}", "1"))
+        assert answer.error_type in ("AUTHENTICATION_FAILED", "NO_LEADER"), (
+            f"a revoked key got {answer}"
+        )
+        self.refusals[node.id] += answer.status == 401
+
+    def _read(self, node):
+        level = self._ask(node, None, self._health).json.get("level", self.level)
+        assert level >= self.level, f"/healthz shows level {level}"
+        answer = self._ask(node, self.valid, lambda one: one.get("valid", consistency="stale"))
+        assert answer.error_type in (None, "NO_LEADER"), f"a valid key got {answer}"
+
+    def __enter__(self):
+        for thread in self.threads:
+            thread.start()
+        return self
+
+    def __exit__(self, *_):
+        self.ends.set()
+        for thread in self.threads:
+            thread.join(30)
+            assert not thread.is_alive(), "a client hangs"
+
+    def wait_progress(self, timeout=30):
+        """Until another key is revoked, and every node has refused one again."""
+        revoked, refusals = len(self.revoked), self.refusals.copy()
+
+        def goes_on():
+            assert not self.failures, self.failures
+            return len(self.revoked) > revoked and len(self.refusals - refusals) == len(self.nodes)
+
+        until(goes_on, "keys are revoked and refused", timeout, 0.05)
+
+    def check(self):
+        """Also finds writes whose clients got no answer."""
+        assert not self.failures, self.failures
+        client = self.nodes[0].client(self.valid)
+        assert client.iterate_all("revoked/") == [], "revoked keys have written"
+        client.close()
+        print(f"{len(self.revoked)} keys revoked, {self.refusals.total()} writes refused")
