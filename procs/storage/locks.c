@@ -20,6 +20,7 @@
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
 #define LOCKS_WISH_BYTES 12             /* without once and owner */
+#define LOCKS_OWN_TTL_LEVEL 3           /* from which a renewal always answers with its own ttl */
 #define LOCKS_ONCE_KEY_BYTES (8 + KEYED_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_ONCE_BYTES))
@@ -321,8 +322,11 @@ static int locks_renew(struct storage *storage, const struct worker_turn *turn,
     }
     bytes_put_u64(storage->record.data + at + sizeof(holder.fence),
                   turn->stamp_ms + command->ttl_ms);
+    /* Serving a waiter overwrites the detail. Earlier levels leave it so, and it is in the hash. */
     result->detail = locks_detail(storage, command->ttl_ms, slice_of(NULL, 0));
     error = locks_serve(storage, turn, &lock);
+    if (turn->level >= LOCKS_OWN_TTL_LEVEL)
+        result->detail = locks_detail(storage, command->ttl_ms, slice_of(NULL, 0));
     return error != 0 ? error : locks_save(storage, turn, &lock);
 }
 

@@ -37,7 +37,8 @@ bool locks_has_room(const struct storage *storage, uint64_t limit);
 /* Finds a holder by its fence, and the place of its record in storage->record. */
 bool locks_find_holder(const struct storage *storage, uint64_t fence, size_t *at,
                        struct lock_holder *out);
-/* The detail of a result: milliseconds (8 bytes), and an owner. */
+/* The detail of a result: milliseconds (8 bytes), and an owner. The next one overwrites it, so a
+ * command makes its own after it has served the waiters. */
 struct slice locks_detail(struct storage *storage, uint64_t ms, struct slice owner);
 /* The same for the holder whose time ends first. Empty: nobody holds the lock. */
 struct slice locks_describe(struct storage *storage, const struct worker_turn *turn);

@@ -274,6 +274,30 @@ Test(locks, an_entry_gives_a_fence_to_one_holder)
     cr_assert_gt(storage.lock_wake_ms, now_ms + 900);
 }
 
+/* Renews for 5 s in the entry that gives a free place to a waiter. Returns the ttl of the result. */
+static uint64_t renew_beside_a_waiter(void)
+{
+    uint64_t fence = acquire("s", 60000, 2, "");
+    cr_assert_neq(acquire("s", 100, 2, ""), 0);
+    uint64_t waiter = wait_for(SESSION, "s", 2, 60000);
+    now_ms += 100;
+    cr_assert_eq(renew("s", fence, 5000), 0);
+    cr_assert_eq(last_detail_len, 8);
+    cr_assert_eq(told(SESSION, waiter), (int64_t)last_index);
+    return bytes_get_u64(last_detail);
+}
+
+Test(locks, a_renewal_answers_with_its_own_ttl)
+{
+    cr_assert_eq(renew_beside_a_waiter(), 5000);
+}
+
+Test(locks, below_level_3_a_renewal_has_the_result_of_older_nodes)
+{
+    applier.level = 2;
+    cr_assert_eq(renew_beside_a_waiter(), 1000);
+}
+
 Test(locks, waiters_of_a_dead_gateway_get_nothing)
 {
     uint64_t fence = acquire("s", 60000, 2, "");
