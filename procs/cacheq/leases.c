@@ -11,6 +11,7 @@
 #include "shm/map_write.h"
 
 #define LEASES_KEEP_BYTES (64u << 10) /* result memory that is kept for reuse */
+#define LEASES_LATE_NACK_LEVEL 3 /* from which a nack delays an item that is no longer leased */
 
 /* ---- handing out ---- */
 
@@ -168,37 +169,58 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
     return error != 0 ? error : acked_add(cacheq, turn, queue, lease);
 }
 
-/* An item that came back already, or is delayed by an earlier nack, stays as it is. So does one
- * that a gateway returns because its client has left, if that client has asked again. */
+/* Takes an item that has come back from this lease out of its queue, to hold it again. */
+static int leases_take_returned(struct cacheq *cacheq, const struct worker_turn *turn,
+                                struct queue_view *queue, const struct lease_id *lease,
+                                struct held_item *held)
+{
+    *held = (struct held_item){0};
+    buf_clear(&cacheq->item);
+    return items_take(cacheq, turn, queue, lease, &cacheq->item, &held->item);
+}
+
+/* The attempt of an item that is in no database has failed. */
+static int leases_fail(struct cacheq *cacheq, const struct worker_turn *turn,
+                       const struct command *command, struct queue_view *queue,
+                       struct held_item *held)
+{
+    if (command->delay_ms == 0 || queues_gives_up(queue, &held->item))
+        return queues_take_back(cacheq, turn, &command->scope, queue, &held->item);
+    held->is_delayed = true;
+    held->is_once = false;
+    held->until_ms = turn->stamp_ms + command->delay_ms;
+    return held_put(cacheq, turn, queue, held);
+}
+
+/* An item that came back already, or is delayed by an earlier nack, only takes a new delay. One
+ * that a gateway returns because its client has left stays, if that client has asked again. */
 static int lease_nack(struct cacheq *cacheq, const struct worker_turn *turn,
                       const struct command *command, struct queue_view *queue,
                       const struct lease_id *lease, uint64_t *index)
 {
+    const bool delays_anyway = command->delay_ms > 0 && turn->level >= LEASES_LATE_NACK_LEVEL;
     struct held_item held;
-    struct queue_item item;
     bool is_repeated = false;
 
     (void)index;
     int error = leases_find_held(cacheq, turn, queue, lease, &held);
-    if (error == E_NOT_FOUND)
-        return items_take(cacheq, turn, queue, lease, NULL, &item);
+    if (error == E_NOT_FOUND && !delays_anyway)
+        return items_take(cacheq, turn, queue, lease, NULL, &held.item);
+    if (error == E_NOT_FOUND) {
+        error = leases_take_returned(cacheq, turn, queue, lease, &held);
+        return error != 0 ? error : leases_fail(cacheq, turn, command, queue, &held);
+    }
     if (error == 0 && command->uncounted)
         error = repeats_find(cacheq, turn->txn, queue->id, &held, &is_repeated);
-    if (error != 0 || held.is_delayed || is_repeated)
+    if (error != 0 || (held.is_delayed && !delays_anyway) || is_repeated)
         return error;
     error = held_take(cacheq, turn, queue, &held);
     if (error != 0)
         return error;
-    if (command->uncounted) {
-        held.item.attempts -= held.item.attempts > 0; /* 0: it was returned, and then extended */
-        return queues_offer(cacheq, turn, queue, &held.item);
-    }
-    if (command->delay_ms == 0 || queues_gives_up(queue, &held.item))
-        return queues_take_back(cacheq, turn, &command->scope, queue, &held.item);
-    held.is_delayed = true;
-    held.is_once = false;
-    held.until_ms = turn->stamp_ms + command->delay_ms;
-    return held_put(cacheq, turn, queue, &held);
+    if (!command->uncounted)
+        return leases_fail(cacheq, turn, command, queue, &held);
+    held.item.attempts -= held.item.attempts > 0; /* 0: it was returned, and then extended */
+    return queues_offer(cacheq, turn, queue, &held.item);
 }
 
 /* A lease that has ended begins again, if nobody else has got the item. */
@@ -217,9 +239,8 @@ static int lease_extend(struct cacheq *cacheq, const struct worker_turn *turn,
         return held_extend(cacheq, turn, queue, &held, until_ms);
     if (error != E_NOT_FOUND)
         return error;
-    held = (struct held_item){.until_ms = until_ms};
-    buf_clear(&cacheq->item);
-    error = items_take(cacheq, turn, queue, lease, &cacheq->item, &held.item);
+    error = leases_take_returned(cacheq, turn, queue, lease, &held);
+    held.until_ms = until_ms;
     return error != 0 ? error : held_put(cacheq, turn, queue, &held);
 }
 

@@ -83,6 +83,33 @@ def test_nack_and_extend(jobs):
     expect(jobs.pop("q"), 404, "QUEUE_EMPTY")
 
 
+@pytest.mark.parametrize("is_call", [False, True])
+def test_a_nack_after_the_end_of_the_lease_delays_the_item(jobs, is_call):
+    push_all(jobs, "a")
+    body = {"key": "q", "id": expect(jobs.pop("q", lease=0.01), 200).json["id"], "delay": 3600}
+    until(lambda: lengths(jobs) == (1, 0, 0), "the lease ends")
+    call = {"do": [{"call": "/queue/nack"} | body]}
+    expect(jobs.post("/transaction", call) if is_call else jobs.post("/queue/nack", body), 200)
+    assert lengths(jobs) == (0, 0, 1)
+    expect(jobs.pop("q"), 404, "QUEUE_EMPTY")
+
+
+def test_a_pop_that_names_a_count_has_items(jobs):
+    values = ["a", "b", "\0" * 150_000, "d", "e"]
+    push_all(jobs, values)
+    assert "items" not in expect(jobs.pop("q"), 200).json
+    call = {"call": "/queue/pop", "key": "q", "count": 1, "lease": 30}
+    answers = [
+        jobs.pop("q", count=1).json,
+        jobs.pop("q", count=1, lease=30).json,
+        jobs.post("/transaction", {"do": [call]}).json["results"][0],
+    ]
+    for answer, value in zip(answers, values[1:]):
+        [item] = answer.pop("items")
+        assert answer == {"key": "q"} | item and item["value"] == value
+    assert list(jobs.pop("q", count=2).json) == ["key", "items"]
+
+
 def test_many_at_once(jobs):
     push_all(jobs, "abcde")
     answer = expect(jobs.pop("q", lease=30, count=3), 200).json

@@ -372,3 +372,40 @@ Test(leases, a_pop_of_many_ends_after_four_mebibytes)
     now_ms += LEASE_MS;
     cr_assert_eq(wake(), 1, "so does a step of the wakes");
 }
+
+/* Returns the lease of the one item, which has come back from it. */
+static struct lease_id let_a_lease_end(uint64_t level)
+{
+    cr_assert_eq(apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = level}), 0);
+    push_all("a");
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/1");
+    now_ms += LEASE_MS;
+    cr_assert_eq(wake(), 1);
+    return leases[0];
+}
+
+Test(leases, the_delay_of_the_last_nack_counts_until_the_item_is_handed_out_again)
+{
+    const struct lease_id a = let_a_lease_end(3);
+    cr_assert_eq(nack("q", a, 0), 0);
+    cr_assert_str_eq(lengths("q"), "1 0 0");
+    cr_assert_eq(nack("q", a, 500), 0);
+    cr_assert_eq(nack("q", a, 2000), 0);
+    cr_assert_eq(nack("q", a, 0), 0);
+    cr_assert_str_eq(lengths("q"), "0 0 1");
+    now_ms += 1999;
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "");
+    now_ms++;
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/2");
+    cr_assert_eq(nack("q", a, 500), E_NOT_FOUND);
+}
+
+Test(leases, below_level_3_a_late_nack_delays_nothing)
+{
+    cr_assert_eq(nack("q", let_a_lease_end(2), 500), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/2");
+    cr_assert_eq(nack("q", leases[0], 500), 0);
+    cr_assert_eq(nack("q", leases[0], 2000), 0);
+    now_ms += 500;
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/3");
+}
