@@ -184,6 +184,33 @@ def test_dead_letters_cannot_leave_the_prefix(tenant):
     assert tenant.owner.queue_length("secret").json["length"] == 0
 
 
+def test_dead_letters_cannot_fill_a_queue_that_the_key_may_not_write(tenant):
+    client = tenant.key(prefix="in/")
+    expect(client.queue_new("in/early", dead="in/middle"), 200)
+    expect(client.queue_new("in/middle", dead="in/b"), 200)
+    expect(tenant.owner.queue_new("in/b", dead="secret"), 200)
+    new = {"call": "/queue/new", "key": "in/a", "max_attempts": 1, "dead": "in/b"}
+    for answer in (
+        client.queue_new("in/a", max_attempts=1, dead="in/b"),
+        client.queue_new("in/a", max_attempts=1, dead="in/early"),
+        client.post("/transaction", {"do": [new]}),
+        client.push("in/early", "x"),
+        client.push("in/early", "x", lock="in/l", fence=1),
+    ):
+        assert b"'dead'" in expect(answer, 403).body and b"secret" not in answer.body
+    expect(tenant.owner.queue_length("in/a"), 404)
+    expect(tenant.owner.queue_new("in/b", dead="in/middle"), 200)  # a ring within the prefix
+    expect(client.push("in/early", "x"), 200)
+
+
+def test_a_chain_of_dead_queues_has_a_bound(tenant):
+    client = tenant.key(prefix="in/")
+    calls = [{"call": "/queue/new", "key": f"in/{n}", "dead": f"in/{n + 1}"} for n in range(256)]
+    expect(tenant.owner.post("/transaction", {"do": calls}), 200)
+    expect(client.push("in/1", "x"), 200)
+    assert b"too long" in expect(client.push("in/0", "x"), 403).body
+
+
 def test_the_id_of_a_lease_reaches_no_other_queue(tenant):
     for name in ("in/q", "out"):
         tenant.owner.queue_new(name, lease=60)

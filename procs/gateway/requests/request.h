@@ -165,8 +165,9 @@ void request_cut_off(struct request *request, const char *why);
 const char *request_why_outcast(const struct request_shared *shared);
 bool request_is_of_outcast(struct request *request); /* true: it has built a refusal */
 
-/* A write to a queue can move items to its `dead` queue, so the token's prefix must cover that one,
- * whoever has set it. False after a refusal. Other calls always pass. */
+/* A write to a queue can move items to its `dead` queue, and from there to the next one. So the
+ * token's prefix must cover them all, whoever has set them. False after a refusal. Other calls and
+ * an empty key always pass. */
 bool request_check_dead(struct request *request, struct slice key);
 
 /* An empty buffer to build an answer in, one at a time. Then call request_reply. */

@@ -4,6 +4,7 @@
 #include "procs/gateway/requests/request_private.h"
 #include "shm/volatile.h"
 
+#define REQUEST_CHAIN_QUEUES 256 /* that a request looks at; enough for any ring of 128 */
 #define REQUEST_KEYS_TRUST_NS (250 * NS_PER_MS)
 #define REQUEST_KEYS_DRIFT_NS (REQUEST_KEYS_TRUST_NS / 10) /* between the clocks of two nodes */
 
@@ -103,35 +104,52 @@ bool request_checks_dead(const struct request *request)
             (route->rate_class == RATE_QUEUES && route->kind == ROUTE_WRITE));
 }
 
-struct request_queue {
-    const struct scope *scope;
-    struct slice key;
-    struct queue_view view;
+struct request_chain { /* of queues, each of which is the `dead` of the one before */
+    const struct identity *who;
+    struct slice first;
+    const char *fault; /* follows the name of the first one in a refusal; NULL: none */
 };
 
-static int request_look_at_queue(struct map *map, MDB_txn *txn, void *arg)
+/* A chain may end in a ring. Brent's method finds that: it compares each queue with one that it has
+ * marked, and moves the mark after 1, 2, 4, ... queues. */
+static int request_look_at_chain(struct map *map, MDB_txn *txn, void *arg)
 {
-    struct request_queue *queue = arg;
-    int error =
-        queue_get(txn, map_database(map, MAP_QUEUES), queue->scope, queue->key, &queue->view);
-    return error == E_QUEUE_NOT_FOUND ? 0 : error;
+    struct request_chain *chain = arg;
+    const MDB_dbi queues = map_database(map, MAP_QUEUES);
+    struct slice name = chain->first;
+    struct queue_view queue, before;
+    uint64_t marked_id = 0;
+    chain->fault = NULL;
+    for (unsigned length = 1; length <= REQUEST_CHAIN_QUEUES; length++) {
+        int error = queue_get(txn, queues, &chain->who->scope, name, &queue);
+        if (error != 0 || queue.dead_len == 0 || queue.id == marked_id)
+            return error == E_QUEUE_NOT_FOUND ? 0 : error;
+        if ((length & (length - 1)) == 0)
+            marked_id = queue.id;
+        before = queue;
+        name = slice_of(before.dead, before.dead_len);
+        if (!slice_begins_with(name, auth_prefix(chain->who))) {
+            chain->fault = "' lead outside the prefix of this API key";
+            return 0;
+        }
+    }
+    chain->fault = "' form a chain that is too long for an API key with a prefix";
+    return 0;
 }
 
 /* request_decide has just made sure that the map is up to date. */
 bool request_check_dead(struct request *request, struct slice key)
 {
-    if (!request_checks_dead(request))
+    if (key.len == 0 || !request_checks_dead(request))
         return true;
-    struct request_queue queue = {.scope = &request->who.scope, .key = key};
+    struct request_chain chain = {.who = &request->who, .first = key};
     int error = read_now(request_reads(request->shared, PROC_CACHEQ), READ_STALE, 0,
-                         request_look_at_queue, &queue);
-    const struct slice dead = slice_of(queue.view.dead, queue.view.dead_len);
+                         request_look_at_chain, &chain);
     if (error != 0)
         request_refuse(request, REPLY_NO_LEADER,
                        "this node cannot read its queues now; nothing was written");
-    else if (dead.len > 0 && !slice_begins_with(dead, auth_prefix(&request->who)))
-        request_refuse_about(request, REPLY_FORBIDDEN, "the 'dead' queue of '", key,
-                             "' is outside the prefix of this API key");
+    else if (chain.fault != NULL)
+        request_refuse_about(request, REPLY_FORBIDDEN, "the 'dead' queues of '", key, chain.fault);
     else
         return true;
     return false;

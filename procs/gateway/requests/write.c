@@ -142,7 +142,7 @@ bool write_take(struct request *request, struct command *command)
     const struct body_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !write_take_fields(request, request->route, command) ||
-        !request_check_dead(request, command->key))
+        !request_check_dead(request, command->key) || !request_check_dead(request, command->dead))
         return false;
     if (request->call == NULL || command->wait_ms == 0)
         return true;
