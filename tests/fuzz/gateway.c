@@ -124,24 +124,18 @@ static void give_bodies(void (*add)(struct slice seed))
 
 static bool take_members(struct buf *out, struct slice text)
 {
-    static const char *const names[] = {"topic", "data"};
-    struct body_member members[] = {{.name = names[0]}, {.name = names[1]}};
     struct body body;
     h2o_mem_pool_t pool;
     char *copy = mem_copy(text.data, text.len);
     h2o_mem_init_pool(&pool);
-    body_begin_members(&body, &pool, copy, text.len, members, COUNT(members));
+    body_begin(&body, &pool, copy, text.len);
+    body_keep_raw(&body, "data", 1);
     bool is_good = parse(&body, 1 + text.len % 20) == BODY_OK;
-    const char *mark = "{";
-    for (size_t i = 0; i < COUNT(members) && is_good; i++) {
-        if (members[i].raw.len == 0)
-            continue;
-        CHECK(buf_printf(out, "%s\"%s\":", mark, names[i]) == 0);
-        CHECK(buf_append(out, members[i].raw.data, members[i].raw.len) == 0);
-        mark = ",";
-    }
-    if (is_good)
-        CHECK(buf_append_text(out, *mark == '{' ? "{}" : "}") == 0);
+    const struct body_value *data = is_good ? body_find(body_root(&body), "data") : NULL;
+    CHECK(buf_append_text(out, data != NULL ? "{\"data\":" : "{") == 0);
+    if (data != NULL)
+        CHECK(data->kind == BODY_RAW && buf_append(out, data->text.data, data->text.len) == 0);
+    CHECK(buf_append_byte(out, '}') == 0);
     h2o_mem_clear_pool(&pool);
     free(copy);
     return is_good;

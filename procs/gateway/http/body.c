@@ -39,7 +39,7 @@ static bool body_is_utf16(const char *text, size_t len)
     return false;
 }
 
-static void body_start(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
+void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
 {
     memset(body, 0, offsetof(struct body, first));
     body->pool = pool;
@@ -55,29 +55,13 @@ static void body_start(struct body *body, h2o_mem_pool_t *pool, char *text, size
     body->most_marks = BODY_VALUES_MAX;
 }
 
-void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
-{
-    body_start(body, pool, text, len);
-}
-
-void body_begin_members(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len,
-                        struct body_member *members, unsigned count)
-{
-    body_start(body, pool, text, len);
-    body->members = members;
-    body->member_count = count;
-    body->raw_depth = 1;
-    for (unsigned i = 0; i < count; i++)
-        members[i].raw = slice_of(NULL, 0);
-}
-
 void body_keep_raw(struct body *body, const char *name, unsigned depth)
 {
     body->kept_name = name;
     body->kept_depth = depth;
 }
 
-/* ---- values and members ---------------------------------------------------------------------- */
+/* ---- values ---------------------------------------------------------------------------------- */
 
 /* Whether what is read now stays as it was written: a value at raw_depth, and all that is in it. */
 static bool body_is_raw(const struct body *body)
@@ -104,10 +88,7 @@ static void body_begin_value(struct body *body)
     if (body->depth != body->raw_depth)
         return;
     body->to = body->at;
-    if (body->members == NULL)
-        body_add(body, BODY_RAW)->text.data = body->to;
-    else if (body->member != NULL)
-        body->member->raw.data = body->to;
+    body_add(body, BODY_RAW)->text.data = body->to;
 }
 
 /* The text of the last value ends here. */
@@ -120,26 +101,9 @@ static void body_end_text(struct body *body)
 static bool body_end_value(struct body *body)
 {
     body->expected = body->depth > 0 ? EXPECT_COMMA_OR_END : EXPECT_NOTHING;
-    if (body->depth == 1 && body->member != NULL) {
-        body->member->raw.len = (size_t)(body->to - (const char *)body->member->raw.data);
-        body->member = NULL;
-    } else if (body->raw_depth != 0 && body->depth == body->kept_depth && body->members == NULL) {
+    if (body->raw_depth != 0 && body->depth == body->kept_depth) {
         body_end_text(body);
         body->raw_depth = 0;
-    }
-    return true;
-}
-
-/* The name that was read last is that of a member of the outermost object. */
-static bool body_take_member(struct body *body)
-{
-    struct slice name = body->values[--body->count].text;
-    for (unsigned i = 0; i < body->member_count; i++) {
-        if (!slice_equal(name, slice_text(body->members[i].name)))
-            continue;
-        if (body->members[i].raw.len > 0)
-            return body_fail(body, "duplicate name");
-        body->member = &body->members[i];
     }
     return true;
 }
@@ -224,12 +188,11 @@ static bool body_go_on_in_string(struct body *body, const char *limit)
     if (!body->is_name)
         return body_end_value(body);
     body->expected = EXPECT_COLON;
-    bool is_member = body->members != NULL && body->depth == 1;
     body->is_name = false;
     if (body->depth == body->kept_depth &&
         slice_equal(body->values[body->count - 1].text, slice_text(body->kept_name)))
         body->raw_depth = body->depth;
-    return !is_member || body_take_member(body);
+    return true;
 }
 
 static const char *body_skip_digits(const char *at, const char *end)

@@ -1,14 +1,11 @@
 /* body.h - the body of a request: one JSON object, parsed where it lies, in pieces.
  *
  * Strictly RFC 8259: one object and nothing after it, valid UTF-8, no lone surrogate, at most
- * LIMIT_JSON_DEPTH deep. A byte order mark before it is skipped. There are two ways to read it:
+ * LIMIT_JSON_DEPTH deep. A byte order mark before it is skipped.
  *
- *   As values (body_begin). Numbers are converted and strings unescaped within the text, so a value
- *   costs a struct and no copy. A name that comes twice in an object, a NUL in a name, a number
- *   beyond 64 bits and more than BODY_VALUES_MAX values are refused.
- *   As members (body_begin_members), for data that travels through unchanged: the values of the
- *   members asked for stay as they were written, without the blanks between their parts. There may
- *   be any number of values in them, and numbers of any size. A member asked for may come once.
+ * Numbers are converted and strings unescaped within the text, so a value costs a struct and no
+ * copy. A name that comes twice in an object, a NUL in a name, a number beyond 64 bits and more than
+ * BODY_VALUES_MAX values are refused, except in data that travels through (body_keep_raw).
  *
  * The text is overwritten meanwhile, and must last as long as what was taken from it. Memory comes
  * from the request's pool and goes with it: nothing has to be freed.
@@ -60,11 +57,6 @@ struct body_value {
     };
 };
 
-struct body_member {
-    const char *name; /* asked for */
-    struct slice raw; /* its value's text; empty: the object has no such member */
-};
-
 struct body {
     h2o_mem_pool_t *pool;
     char *start, *at, *end;
@@ -81,20 +73,17 @@ struct body {
     unsigned raw_depth;              /* values at this depth stay as written now; 0: none */
     unsigned kept_depth;             /* of body_keep_raw; 0: none */
     const char *kept_name;
-    unsigned place; /* of the item that is being read, within the second bracket */
-    struct body_member *members, *member; /* asked for; NULL: as values. Being read; NULL: none */
-    unsigned member_count;
+    unsigned place;            /* of the item that is being read, within the second bracket */
     struct body_value *values; /* in the order of the text: names stand before what they name */
     uint32_t count, room;
     struct body_value first[BODY_VALUES_FIRST];
 };
 
 void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len);
-void body_begin_members(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len,
-                        struct body_member *members, unsigned count);
 
-/* After body_begin: members with this name, within `depth` brackets, stay as they were written, as
- * with body_begin_members. Each is one value of the kind BODY_RAW. */
+/* After body_begin: members with this name, within `depth` brackets, stay as they were written,
+ * without the blanks between their parts. Each is one value of the kind BODY_RAW. It may have any
+ * number of values, and numbers of any size. */
 void body_keep_raw(struct body *body, const char *name, unsigned depth);
 
 /* Parses some `bytes` more of the text. */
@@ -103,7 +92,7 @@ enum body_verdict body_parse(struct body *body, size_t bytes);
 /* What is wrong with a body that was refused, without repeating what the client sent. */
 void body_reason(const struct body *body, char out[BODY_REASON_BYTES]);
 
-/* Whether a body that was read as values is wrong within the array `name` of the outermost object.
+/* Whether a body is wrong within the array `name` of the outermost object.
  * Then *place is that of the item, from 0. */
 bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place);
 

@@ -102,7 +102,7 @@ static bool body_read_unicode(struct body *body, bool is_raw)
         body_move(body, (size_t)(after - body->at));
         return true;
     }
-    if (point == 0 && body->is_name && body->members == NULL)
+    if (point == 0 && body->is_name)
         return body_fail(body, "NUL in a name");
     body->to += body_put_utf8(body->to, point);
     body->at += after - body->at;

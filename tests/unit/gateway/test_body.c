@@ -13,7 +13,6 @@
 static struct body body;
 static h2o_mem_pool_t pool;
 static char *memory;
-static struct body_member members[2];
 
 static void start(void)
 {
@@ -55,6 +54,21 @@ static enum body_verdict parse_in(struct slice text, size_t piece)
 {
     body_begin(&body, &pool, copy(text), text.len);
     return parse_on(piece);
+}
+
+/* Parses a body whose "data" stays as it was written. */
+static bool take(const char *text, size_t piece)
+{
+    struct slice whole = slice_text(text);
+    body_begin(&body, &pool, copy(whole), whole.len);
+    body_keep_raw(&body, "data", 1);
+    return parse_on(piece) == BODY_OK;
+}
+
+static struct slice raw(void)
+{
+    const struct body_value *data = body_find(body_root(&body), "data");
+    return body_is(data, BODY_RAW) ? data->text : slice_text("");
 }
 
 static enum body_verdict parse(struct slice text)
@@ -119,11 +133,8 @@ Test(body, what_is_not_one_object_is_malformed)
 Test(body, a_byte_order_mark_is_skipped)
 {
     cr_expect_eq(parse(TEXT("\xef\xbb\xbf{\"a\":1}\r\n")), BODY_OK);
-    members[0] = (struct body_member){.name = "a"};
-    char *text = copy(TEXT("\xef\xbb\xbf{ \"a\": [ 1 ] }"));
-    body_begin_members(&body, &pool, text, sizeof("\xef\xbb\xbf{ \"a\": [ 1 ] }") - 1, members, 1);
-    cr_assert_eq(parse_on(ALL), BODY_OK);
-    cr_expect(slice_equal(members[0].raw, slice_text("[1]")));
+    cr_assert(take("\xef\xbb\xbf{ \"data\": [ 1 ] }", ALL));
+    cr_expect(slice_equal(raw(), slice_text("[1]")));
 }
 
 Test(body, utf_16_is_named)
@@ -287,11 +298,9 @@ static void expect_text(const char *json, struct slice expected)
         cr_assert(body_text(body_find(body_root(&body), "a"), &found));
         cr_assert(slice_equal(found, expected), "%s", json);
     }
-    members[0].name = "a";
-    struct slice whole = slice_text(text);
-    body_begin_members(&body, &pool, copy(whole), whole.len, members, 1);
-    cr_assert_eq(parse_on(ALL), BODY_OK);
-    cr_assert(body_raw_text(members[0].raw, &found));
+    snprintf(text, sizeof(text), "{\"other\":\"\\n\",\"data\":%s}", json);
+    cr_assert(take(text, ALL));
+    cr_assert(body_raw_text(raw(), &found));
     cr_assert(slice_equal(found, expected), "%s", json);
 }
 
@@ -344,21 +353,12 @@ Test(body, one_name_of_many_that_comes_twice_is_found)
 
 /* ---- members as they were written ---- */
 
-static bool take(const char *text, size_t piece)
-{
-    struct slice whole = slice_text(text);
-    members[0].name = "topic";
-    members[1].name = "data";
-    body_begin_members(&body, &pool, copy(whole), whole.len, members, 2);
-    return parse_on(piece) == BODY_OK;
-}
-
 static void expect_data(const char *text, const char *compact)
 {
     for (size_t piece = 1; piece <= strlen(text); piece++) {
         cr_assert(take(text, piece), "%s", text);
-        cr_assert(slice_equal(members[1].raw, slice_text(compact)), "%s: %.*s", text,
-                  (int)members[1].raw.len, (const char *)members[1].raw.data);
+        cr_assert(slice_equal(raw(), slice_text(compact)), "%s: %.*s", text, (int)raw().len,
+                  (const char *)raw().data);
     }
 }
 
@@ -461,13 +461,12 @@ Test(body, members_have_the_same_limit_of_depth)
 Test(body, members_may_hold_any_number_of_values_and_names_twice)
 {
     size_t len = (size_t)4 * BODY_VALUES_MAX;
-    char *text = malloc(len + 64),
-         *at = stpcpy(text, "{\"x\":0,\"x\":1,\"data\":[{\"a\":1,\"a\":2}");
+    char *text = malloc(len + 64), *at = stpcpy(text, "{\"x\":0,\"data\":[{\"a\":1,\"a\":2}");
     while ((size_t)(at - text) < len)
         at = stpcpy(at, ",1");
     stpcpy(at, "]}");
     cr_assert(take(text, ALL));
-    cr_assert_eq(members[1].raw.len, strlen(text) - strlen("{\"x\":0,\"x\":1,\"data\":}"));
+    cr_assert_eq(raw().len, strlen(text) - strlen("{\"x\":0,\"data\":}"));
     free(text);
 }
 
