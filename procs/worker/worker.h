@@ -1,6 +1,6 @@
 /* worker.h - runs a state worker. Storage, cacheq and events only add a few hooks (worker_kind.h).
  *
- * The library opens the map by the boot rule (store.h), follows raft's worker stream, keeps
+ * The library opens the map by the rules of store.h, follows raft's worker stream, keeps
  * sessions (sessions.h), applies entries in transactions (applier.h), publishes the applied index
  * on the board, sends results to the gateways of this node, and stops cleanly. Each kind of worker
  * adds how it applies commands to its own databases.

@@ -46,6 +46,7 @@ def test_a_map_is_not_trusted_after_a_remount_without_a_reboot(make_cluster, req
     disk.remount()
     node.start()
     assert stored(client) == wanted
+    assert "not closed cleanly" in node.log.find("map_discarded", process="storage")[0].text
     client.close()
 
 
