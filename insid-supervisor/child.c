@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/packet.h"
 #include "insid-supervisor/spawn.h"
 
 #define CHILD_WORDS_MAX 64 /* per turn, so that one worker cannot block the others */
@@ -111,23 +112,11 @@ static bool child_decode(char byte, enum child_event *out)
 int child_tell(struct child *child, enum proc_control what, int fd)
 {
     char byte = (char)what;
-    struct iovec bytes = {&byte, 1};
-    struct msghdr message = {.msg_iov = &bytes, .msg_iovlen = 1};
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))] = {0};
     if (child->control_fd < 0) {
         errno = ENOTCONN;
         return E_IO;
     }
-    if (fd >= 0) {
-        message.msg_control = space;
-        message.msg_controllen = sizeof(space);
-        struct cmsghdr *part = CMSG_FIRSTHDR(&message);
-        part->cmsg_level = SOL_SOCKET;
-        part->cmsg_type = SCM_RIGHTS;
-        part->cmsg_len = CMSG_LEN(sizeof(int));
-        memcpy(CMSG_DATA(part), &fd, sizeof(fd));
-    }
-    return sendmsg(child->control_fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT) == 1 ? 0 : E_IO;
+    return packet_send(child->control_fd, slice_of(&byte, 1), fd);
 }
 
 bool child_hear(struct child *child, enum child_event *out)

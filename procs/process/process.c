@@ -28,6 +28,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/packet.h"
 #include "base/token.h"
 #include "shm/metrics.h"
 
@@ -311,29 +312,16 @@ static void process_reload(struct process *process, int fd)
     LOG_INFO("config_reloaded");
 }
 
-static int process_take_descriptor(struct msghdr *message)
-{
-    int fd = -1;
-    for (struct cmsghdr *part = CMSG_FIRSTHDR(message); part; part = CMSG_NXTHDR(message, part))
-        if (part->cmsg_level == SOL_SOCKET && part->cmsg_type == SCM_RIGHTS && fd < 0)
-            memcpy(&fd, CMSG_DATA(part), sizeof(fd));
-    return fd;
-}
-
 /* One packet. False when there is none. */
 static bool process_receive(struct process *process)
 {
     char byte = 0;
-    struct iovec bytes = {&byte, 1};
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof(int))];
-    struct msghdr message = {
-        .msg_iov = &bytes, .msg_iovlen = 1, .msg_control = space, .msg_controllen = sizeof(space)};
-    ssize_t got = recvmsg(process->control_fd, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    int fd;
+    ssize_t got = packet_receive(process->control_fd, &byte, 1, &fd);
     if (got < 0 && (errno == EAGAIN || errno == EINTR))
         return errno == EINTR;
     if (got <= 0)
         _exit(1); /* the supervisor is gone */
-    int fd = process_take_descriptor(&message);
     switch (byte) {
     case PROC_CONTROL_HEARTBEAT:
         process_send(process, PROC_CONTROL_HEARTBEAT);
