@@ -221,7 +221,7 @@ int node_lock(struct node *node, const struct config *config, const char *id)
     return error;
 }
 
-/* Removes sockets and pipes of killed workers. The locks guarantee that nobody uses them. */
+/* Removes the sockets of killed workers. The locks guarantee that nobody uses them. */
 static void node_remove_sockets(const struct node *node)
 {
     DIR *folder = opendir(node->paths.run);
@@ -229,7 +229,7 @@ static void node_remove_sockets(const struct node *node)
         return;
     for (struct dirent *entry; (entry = readdir(folder));) {
         const char *ending = strrchr(entry->d_name, '.');
-        if (ending && (strcmp(ending, ".sock") == 0 || strcmp(ending, ".pipe") == 0))
+        if (ending && (strcmp(ending, ".sock") == 0 || strcmp(ending, ".bell") == 0))
             unlinkat(dirfd(folder), entry->d_name, 0);
     }
     closedir(folder);

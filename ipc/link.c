@@ -1,5 +1,5 @@
-/* link.c - see link.h; docs/internals/ipc.md describes the bytes. Below it: link_meet.c (listening,
- * dialling and hello, by NNG), link_pipes.c (the way of the batches), and link_send.c (batches).
+/* link.c - see link.h; docs/internals/ipc.md describes the bytes. Below it: link_stream.c (the NNG
+ * connection), link_bell.c (its doorbell), and link_send.c (batches).
  */
 #include "ipc/link_private.h"
 
@@ -16,7 +16,6 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "base/token.h"
 #include "ipc/hello.h"
 
 #define LINK_DIAL_MIN_MS 10 /* between two attempts: an eighth of the time apart, within bounds */
@@ -24,23 +23,22 @@
 #define LINK_LISTEN_MIN_MS 250 /* likewise, between two looks at the socket file */
 #define LINK_LISTEN_MAX_MS 2000
 #define LINK_HELLO_MS 5000          /* a dialer that says nothing keeps others waiting */
-#define LINK_REFUSED_MS 1000        /* from refusing a peer to closing the connection */
+#define LINK_REFUSED_MS 1000        /* from refusing a peer to the next connection */
 #define LINK_READ_BYTES (64u << 10) /* read at a time, unless a batch is larger */
 
 /* ---- what is watched ---- */
 
-static int link_watch(const struct link *link, int fd, uint32_t events)
+static int link_watch(const struct link *link, int fd)
 {
-    struct epoll_event event = {.events = events, .data.fd = fd};
+    struct epoll_event event = {.events = EPOLLIN, .data.fd = fd};
     return epoll_ctl(link->watch_fd, EPOLL_CTL_ADD, fd, &event) == 0 ? 0 : E_IO;
 }
 
-void link_watch_room(struct link *link, bool wants_room)
+/* Closing a descriptor does not end its watch while another process has a copy. */
+static void link_unwatch(const struct link *link, int fd)
 {
-    int fd = link->pipes.out_fd;
-    struct epoll_event event = {.events = wants_room ? EPOLLOUT : 0, .data.fd = fd};
-    CHECK(epoll_ctl(link->watch_fd, EPOLL_CTL_MOD, fd, &event) == 0);
-    link->wants_room = wants_room;
+    if (fd >= 0)
+        (void)epoll_ctl(link->watch_fd, EPOLL_CTL_DEL, fd, NULL); /* it may not be watched yet */
 }
 
 /* ms from now, instead of before; 0: never. */
@@ -66,8 +64,8 @@ static bool link_take_count(int fd)
 /* Sets the time of the next attempt. */
 static void link_wait(struct link *link)
 {
-    uint64_t min_ms = link->meet.listens ? LINK_LISTEN_MIN_MS : LINK_DIAL_MIN_MS;
-    uint64_t max_ms = link->meet.listens ? LINK_LISTEN_MAX_MS : LINK_DIAL_MAX_MS;
+    uint64_t min_ms = link->stream.listens ? LINK_LISTEN_MIN_MS : LINK_DIAL_MIN_MS;
+    uint64_t max_ms = link->stream.listens ? LINK_LISTEN_MAX_MS : LINK_DIAL_MAX_MS;
     uint64_t wait_ms = (clock_boot_ms() - link->apart_since_ms) / 8;
     wait_ms = wait_ms < min_ms ? min_ms : wait_ms;
     link_set_timer(link, wait_ms < max_ms ? wait_ms : max_ms);
@@ -76,16 +74,24 @@ static void link_wait(struct link *link)
 static void link_seek(struct link *link)
 {
     link_wait(link);
-    link_meet_ask(&link->meet);
+    link_stream_ask(&link->stream);
 }
 
-/* The conversation ends; the connection may live on. */
+static void link_disconnect(struct link *link)
+{
+    link->is_up = false;
+    link_stream_end(&link->stream); /* first: NNG may still use the buffers */
+    link_unwatch(link, link->bell.in_fd);
+    link_unwatch(link, link->bell.wire_fd);
+    link_bell_close(&link->bell);
+    link_forget_unsent(link);
+    link->announced_bytes = 0;
+}
+
 static void link_go_down(struct link *link)
 {
     bool was_up = link->is_up;
-    link->is_up = false;
-    link_pipes_close(&link->pipes);
-    link_forget_unsent(link);
+    link_disconnect(link);
     if (!was_up)
         return;
     link->apart_since_ms = clock_boot_ms();
@@ -95,28 +101,30 @@ static void link_go_down(struct link *link)
 
 static void link_lose(struct link *link)
 {
-    link_meet_end(&link->meet);
     link_go_down(link);
     link_wait(link); /* a listener that always hangs up is not dialled all the time */
-    if (link->meet.listens)
-        link_meet_ask(&link->meet);
+    if (link->stream.listens)
+        link_stream_ask(&link->stream);
+}
+
+static void link_fail(struct link *link)
+{
+    LOG_ERROR("link_failed", LOG_STR("url", link->url), LOG_ERRNO(errno));
+    link_lose(link);
 }
 
 static void link_on_timer(struct link *link)
 {
-    if (!link_meet_is_open(&link->meet))
+    if (!link_stream_is_open(&link->stream))
         link_seek(link);
     else if (!link->is_up)
         link_lose(link);
 }
 
-/* Nothing more is said or heard on this connection; it is closed after a second, which the peer of
- * a refused hello needs to read ours, and which keeps a peer that is broken for good from taking
- * our time. */
+/* The pause keeps a peer that is broken for good from taking our time. */
 static void link_shun(struct link *link)
 {
     link_go_down(link);
-    link->is_refused = true;
     link_set_timer(link, LINK_REFUSED_MS);
 }
 
@@ -132,9 +140,9 @@ static void link_malformed(struct link *link, uint64_t type, const char *why)
 
 /* ---- hello ---- */
 
-/* A hello is a number, a zero and the message (hello.h). The number is that of the pipes, which the
- * listener draws and the dialer repeats. Earlier releases had two numbers there, too, so they can
- * read the version in the message. */
+/* A hello is its length, a number, a zero and the message (hello.h). The number is that of the
+ * bell, which the listener draws and the dialer repeats. Earlier releases had two numbers there,
+ * too, so they can read the version in the message. */
 static void link_say_hello(struct link *link, uint64_t number)
 {
     const struct hello hello = {.version = LINK_PROTOCOL_VERSION,
@@ -144,44 +152,37 @@ static void link_say_hello(struct link *link, uint64_t number)
                                 .start_id = link->options.start_id};
     struct buf message, bytes;
     struct pack pack;
+    size_t sent;
     buf_init(&message, LINK_HELLO_BYTES);
-    buf_init(&bytes, LINK_HELLO_BYTES);
     pack_init(&pack, &message);
     hello_pack(&pack, &hello);
     CHECK(pack_result(&pack) == 0);
+    buf_init(&bytes, LINK_HELLO_BYTES);
+    CHECK(buf_reserve(&bytes, LINK_BATCH_HEAD_BYTES) != NULL);
+    bytes.len = LINK_BATCH_HEAD_BYTES;
     pack_init(&pack, &bytes);
     pack_u64_fixed(&pack, number);
     pack_u64_fixed(&pack, 0);
     pack_bytes(&pack, buf_slice(&message));
     CHECK(pack_result(&pack) == 0);
-    link_meet_say(&link->meet, buf_slice(&bytes));
     buf_fini(&message);
+    bytes_put_big_u32(bytes.data, (uint32_t)(bytes.len - LINK_BATCH_HEAD_BYTES));
+    /* It fits the empty socket of a new connection. If the peer has gone, receiving reports it. */
+    int error = link_stream_send(&link->stream, buf_slice(&bytes), &sent);
+    CHECK(error != 0 || sent == bytes.len);
     buf_fini(&bytes);
 }
 
-static bool link_open_pipes(struct link *link, uint64_t number)
+static void link_on_connected(struct link *link)
 {
-    if (link_pipes_open(&link->pipes, number) == 0)
-        return true;
-    if (link->meet.listens || errno != ENOENT) /* else the listener has given up the connection */
-        LOG_ERROR("link_failed", LOG_STR("url", link->url), LOG_ERRNO(errno));
-    link_lose(link);
-    return false;
-}
-
-static void link_on_met(struct link *link)
-{
-    uint64_t number = 0;
-    link->is_refused = false;
-    if (!link->meet.listens) {
-        link_set_timer(link, 0);
+    buf_clear(&link->received);
+    link_set_timer(link, link->stream.listens ? LINK_HELLO_MS : 0);
+    if (!link->stream.listens)
         return; /* the listener begins */
-    }
-    link_set_timer(link, LINK_HELLO_MS);
-    while (number == 0)
-        token_random(&number, sizeof(number));
-    if (link_open_pipes(link, number))
-        link_say_hello(link, number);
+    if (link_bell_listen(&link->bell) == 0)
+        link_say_hello(link, link->bell.number);
+    else
+        link_fail(link);
 }
 
 static void link_refuse(struct link *link, const struct hello *hello, const char *what, int error)
@@ -197,15 +198,17 @@ static void link_refuse(struct link *link, const struct hello *hello, const char
     LOG_ERROR("link_refused", LOG_STR("url", link->url), LOG_STR("reason", error_name(error)),
               LOG_STR("field", what), LOG_U64("own_version", LINK_PROTOCOL_VERSION),
               LOG_U64("peer_version", hello->version), LOG_U64("peer_process", hello->proc),
-              LOG_U64("peer_index", hello->index), LOG_STR("peer_node", node));
+              LOG_U64("peer_index", hello->index), LOG_STR("peer_node", node),
+              LOG_STR("advice",
+                      error == E_VERSION
+                          ? "the processes of this node are of two releases; restart the whole node"
+                          : "give each node a runDir of its own"));
 }
 
 static void link_go_up(struct link *link, uint64_t start_id)
 {
-    if (link_watch(link, link->pipes.in_fd, EPOLLIN) != 0 ||
-        link_watch(link, link->pipes.out_fd, 0) != 0) {
-        LOG_ERROR("link_failed", LOG_STR("url", link->url), LOG_ERRNO(errno));
-        link_lose(link);
+    if (link_watch(link, link->bell.in_fd) != 0 || link_watch(link, link->bell.wire_fd) != 0) {
+        link_fail(link);
         return;
     }
     link->is_up = true;
@@ -215,6 +218,30 @@ static void link_go_up(struct link *link, uint64_t start_id)
     const struct link_peer peer = {link->options.peer, link->options.peer_index, start_id};
     if (link->options.handlers.on_up != NULL)
         link->options.handlers.on_up(link->options.arg, &peer);
+}
+
+static void link_finish_as_listener(struct link *link, uint64_t number, uint64_t start_id)
+{
+    if (number != link->bell.number)
+        link_malformed(link, MSG_HELLO, "number");
+    else if (link_bell_accept(&link->bell) == 0)
+        link_go_up(link, start_id);
+    else if (errno == EAGAIN)
+        link_malformed(link, MSG_HELLO, "no bell");
+    else
+        link_fail(link);
+}
+
+static void link_finish_as_dialer(struct link *link, uint64_t number, uint64_t start_id)
+{
+    if (link_bell_connect(&link->bell, number) == 0) {
+        link_say_hello(link, number);
+        link_go_up(link, start_id);
+    } else if (errno == ENOENT) {
+        link_lose(link); /* the listener has given up the connection */
+    } else {
+        link_fail(link);
+    }
 }
 
 static void link_on_hello(struct link *link, struct slice bytes)
@@ -234,17 +261,47 @@ static void link_on_hello(struct link *link, struct slice bytes)
         link_malformed(link, MSG_HELLO, "hello");
         return;
     }
-    if (!link->meet.listens)
-        link_say_hello(link, number);
     int error = hello_decode(&hello, message);
     if (error == 0 || error == E_VERSION)
         error = hello_compare(&hello, &expected, &what);
-    if (error != 0)
+    if (error != 0) {
+        if (!link->stream.listens)
+            link_say_hello(link, number); /* so that the listener can log it too */
         link_refuse(link, &hello, what, error);
-    else if (link->meet.listens && number != link->pipes.number)
-        link_malformed(link, MSG_HELLO, "number");
-    else if (link->meet.listens || link_open_pipes(link, number))
-        link_go_up(link, hello.start_id);
+    } else if (link->stream.listens) {
+        link_finish_as_listener(link, number, hello.start_id);
+    } else {
+        link_finish_as_dialer(link, number, hello.start_id);
+    }
+}
+
+/* Takes no byte beyond the hello: batches may follow, and the bell counts those. */
+static void link_receive_hello(struct link *link)
+{
+    struct buf *received = &link->received;
+    size_t got;
+    do {
+        size_t wanted = LINK_BATCH_HEAD_BYTES;
+        if (received->len >= LINK_BATCH_HEAD_BYTES) {
+            size_t len = bytes_get_big_u32(received->data);
+            if (len == 0 || len > LINK_HELLO_BYTES - LINK_BATCH_HEAD_BYTES) {
+                link_malformed(link, MSG_HELLO, "length");
+                return;
+            }
+            wanted += len;
+            if (received->len == wanted) {
+                link_on_hello(link, slice_of(received->data + LINK_BATCH_HEAD_BYTES, len));
+                return;
+            }
+        }
+        size_t missing = wanted - received->len;
+        if (link_stream_receive(&link->stream, buf_reserve(received, missing), missing, &got) !=
+            0) {
+            link_lose(link);
+            return;
+        }
+        received->len += got;
+    } while (got > 0);
 }
 
 /* ---- receiving ---- */
@@ -309,47 +366,48 @@ static void link_on_received(struct link *link)
     buf_shrink(received, LINK_KEEP_BYTES);
 }
 
-/* Handles what the pipe holds; it never holds more than the kernel's bound. False: nothing. */
+/* Handles the bytes that were announced: no more than the socket holds. Returns whether there
+ * were any. */
 static bool link_receive(struct link *link)
 {
     struct buf *received = &link->received;
-    if (!link->is_up)
-        return false;
-    if (received->cap - received->len < LINK_READ_BYTES / 2)
-        CHECK(buf_reserve(received, LINK_READ_BYTES) != NULL);
-    ssize_t got =
-        read(link->pipes.in_fd, received->data + received->len, received->cap - received->len);
-    if (got <= 0) {
-        CHECK(got < 0 && errno == EAGAIN);
-        return false;
+    bool has_received = false;
+    link->announced_bytes += link_bell_take(&link->bell);
+    while (link->announced_bytes > 0) {
+        if (received->cap - received->len < LINK_READ_BYTES / 2)
+            CHECK(buf_reserve(received, LINK_READ_BYTES) != NULL);
+        size_t room = received->cap - received->len, got;
+        size_t len = link->announced_bytes < room ? (size_t)link->announced_bytes : room;
+        if (link_stream_receive(&link->stream, received->data + received->len, len, &got) != 0) {
+            link_lose(link);
+            break;
+        }
+        if (got == 0)
+            break;
+        has_received = true;
+        link->announced_bytes -= got;
+        received->len += got;
+        link_on_received(link);
     }
-    received->len += (size_t)got;
-    link_on_received(link);
-    return true;
-}
-
-/* The peer may have ended with batches still in the pipe. */
-static void link_on_end(struct link *link)
-{
-    while (link_receive(link))
-        ;
-    link_lose(link);
+    return has_received;
 }
 
 /* Batches come first. While there are any, whatever else happened keeps the descriptor readable. */
 void link_drain(struct link *link)
 {
-    struct slice hello;
-    if (link_receive(link))
+    if (link->is_up && link_receive(link))
         return;
     link_take_count(link->wake_fd);
-    if (link_meet_take(&link->meet))
-        link_on_met(link);
-    enum link_heard heard = link_meet_hear(&link->meet, &hello);
-    if (heard == LINK_HEARD_HELLO && !link->is_refused)
-        link_on_hello(link, hello);
-    else if (heard == LINK_HEARD_END)
-        link_on_end(link);
+    if (link_stream_take(&link->stream))
+        link_on_connected(link);
+    if (link->is_up) {
+        bool has_ended = link_bell_has_ended(&link->bell);
+        link_receive(link); /* the peer's last batches, or a receive that was pending */
+        if (has_ended && link->is_up)
+            link_lose(link);
+    } else if (link_stream_is_open(&link->stream)) {
+        link_receive_hello(link);
+    }
     if (link->is_timed && link_take_count(link->timer_fd))
         link_on_timer(link);
 }
@@ -362,13 +420,11 @@ static int link_start(struct link *link, bool listens)
     link->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     link->timer_fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC | TFD_NONBLOCK);
     if (link->watch_fd < 0 || link->wake_fd < 0 || link->timer_fd < 0 ||
-        link_watch(link, link->wake_fd, EPOLLIN) != 0 ||
-        link_watch(link, link->timer_fd, EPOLLIN) != 0) {
+        link_watch(link, link->wake_fd) != 0 || link_watch(link, link->timer_fd) != 0) {
         LOG_ERROR("link_failed", LOG_STR("url", link->url), LOG_ERRNO(errno));
         return E_IO;
     }
-    link_pipes_init(&link->pipes, link->url, listens);
-    int error = link_meet_init(&link->meet, link->url, listens, link->wake_fd);
+    int error = link_stream_init(&link->stream, link->url, listens, link->wake_fd);
     if (error == 0) {
         link->apart_since_ms = clock_boot_ms();
         link_seek(link);
@@ -396,8 +452,12 @@ int link_open(struct link **out, const struct link_options *options)
     int error = proc_link_url(link->url, options->run_dir, listens ? options->self : options->peer,
                               listens ? options->peer : options->self,
                               listens ? options->peer_index : options->self_index);
-    if (error == 0)
-        error = link_start(link, listens);
+    if (error != 0) {
+        free(link);
+        return error;
+    }
+    link_bell_init(&link->bell, link->url);
+    error = link_start(link, listens);
     if (error != 0)
         link_close(&link);
     *out = link;
@@ -430,9 +490,8 @@ void link_close(struct link **link_pointer)
         loop_remove_fd(link->loop, link->watch_fd);
         loop_remove_runner(link->loop, link_on_turn_end, link);
     }
-    link_meet_fini(&link->meet);
-    link_pipes_close(&link->pipes);
-    link_forget_unsent(link);
+    link_disconnect(link);
+    link_stream_fini(&link->stream);
     link_close_fd(link->timer_fd);
     link_close_fd(link->wake_fd);
     link_close_fd(link->watch_fd);

@@ -1,16 +1,17 @@
 /* link.h - one link: the connection between two processes of a node.
  *
  * A link carries messages of ipc/msg.h in batches: everything queued in one turn of the loop leaves
- * as one batch at the end of the turn (link_flush), never on a timer. Batches travel through a pipe
- * for each direction, so a hop wakes the receiver's loop and no other thread.
+ * as one batch at the end of the turn (link_flush), never on a timer. Batches travel on an NNG
+ * stream over ipc://. A doorbell announces them, so a hop wakes the receiver's loop and no other
+ * thread.
  *
- * The two processes meet over NNG, which also reports when the peer ends. A link reconnects by
- * itself (within 10 ms of the peer's being there, and an eighth of the time that it was away, at
- * most 250 ms); both sides then say hello again (protocol version, process, index, node, start id),
- * and only after a good hello is the link up. If a hello does not fit, both sides log it once, and
- * the connection is closed. What was in flight when a peer dies is lost, always a tail, never
- * something in the middle: users ask again in on_up. For the same reason a message that does not
- * decode ends the connection (a new one is tried after a second).
+ * A link notices at once when its peer ends, and reconnects by itself (within 10 ms of the peer's
+ * being there, and an eighth of the time that it was away, at most 250 ms); both sides then say
+ * hello again (protocol version, process, index, node, start id), and only after a good hello is
+ * the link up. If a hello does not fit, both sides log it once, and the connection is closed. What
+ * was in flight when a peer dies is lost, always a tail, never something in the middle: users ask
+ * again in on_up. For the same reason a message that does not decode ends the connection (a new one
+ * is tried after a second).
  *
  * Every callback below runs in the owner's loop, from link_drain. A link has one peer: an extra
  * dialer waits until that one is gone. Bounds: LINK_QUEUE_BYTES not yet sent, then link_begin

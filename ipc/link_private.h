@@ -6,10 +6,11 @@
 #include "base/buf.h"
 #include "base/limits.h"
 #include "ipc/link.h"
-#include "ipc/link_meet.h"
-#include "ipc/link_pipes.h"
+#include "ipc/link_bell.h"
+#include "ipc/link_stream.h"
 
 #define LINK_READY_BATCHES 48
+#define LINK_HELLO_BYTES 512        /* with its head, which is that of a batch */
 #define LINK_BATCH_HEAD_BYTES 4     /* the length of what follows, the highest byte first */
 #define LINK_KEEP_BYTES (64u << 10) /* of a buffer, while it is empty */
 
@@ -21,19 +22,19 @@ struct link {
 
     /* The host watches one descriptor, which stands for all that may have something to do. */
     int watch_fd; /* an epoll instance */
-    int wake_fd;  /* an eventfd: link_meet.h has something new */
+    int wake_fd;  /* an eventfd: link_stream.h has something new */
     int timer_fd; /* to the next look for a peer, or to the end of one that is not up */
     bool is_timed;
 
     /* the connection */
-    struct link_meet meet;
-    struct link_pipes pipes;
-    bool is_refused; /* it is to be closed: what it brings is not heard */
+    struct link_stream stream;
+    struct link_bell bell;
     bool is_up;
     uint64_t apart_since_ms;   /* when it was last up, or the link was opened */
     uint64_t refused_start_id; /* of the last refusal that was logged */
     const char *refused_what;
-    struct buf received; /* nothing, or the beginning of a batch */
+    struct buf received;      /* nothing, or the beginning of a hello or batch */
+    uint64_t announced_bytes; /* by the bell, and not yet received */
 
     /* sending */
     struct buf batch; /* being filled */
@@ -44,13 +45,9 @@ struct link {
     unsigned ready_count;
     size_t ready_bytes;   /* of them, not yet written */
     size_t first_written; /* bytes of the first one */
-    bool wants_room;      /* the pipe was full */
 };
 
-/* Throws away what was queued for a peer that is gone. */
+/* Throws away what was queued for a peer that is gone. The stream must have ended. */
 void link_forget_unsent(struct link *link);
-
-/* Has watch_fd report when the outgoing pipe has room, or no longer. */
-void link_watch_room(struct link *link, bool wants_room);
 
 #endif

@@ -1,12 +1,10 @@
 /* link_send.c - the sending half of a link: a turn's messages become one batch.
  *
- * The pipe takes what it has room for; all other bytes wait here, where they are counted and can be
+ * The socket takes what it has room for; all other bytes wait here, where they are counted and can be
  * thrown away when the peer goes. Meanwhile the open batch goes on growing, so a slow receiver
  * makes batches larger, not more. There is no timer.
  */
-#include <errno.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -50,17 +48,20 @@ static bool link_send_ready(struct link *link)
 {
     while (link->ready_count > 0) {
         const struct buf *first = &link->ready[0];
-        ssize_t put = write(link->pipes.out_fd, first->data + link->first_written,
-                            first->len - link->first_written);
-        if (put < 0) {
-            CHECK(errno == EAGAIN);
+        const struct slice rest =
+            slice_of(first->data + link->first_written, first->len - link->first_written);
+        size_t sent;
+        if (link_stream_send(&link->stream, rest, &sent) != 0) {
+            link_bell_hang_up(&link->bell); /* only link_drain may call on_down */
             return false;
         }
-        link->first_written += (size_t)put;
-        link->ready_bytes -= (size_t)put;
-        if (link->first_written < first->len)
+        if (sent == 0)
             return false;
-        link_drop_first(link);
+        link_bell_ring(&link->bell, sent);
+        link->first_written += sent;
+        link->ready_bytes -= sent;
+        if (link->first_written == first->len)
+            link_drop_first(link);
     }
     return true;
 }
@@ -70,7 +71,6 @@ void link_forget_unsent(struct link *link)
     while (link->ready_count > 0)
         link_drop_first(link);
     link->ready_bytes = 0;
-    link->wants_room = false;
     buf_clear(&link->batch);
     buf_shrink(&link->batch, LINK_KEEP_BYTES);
 }
@@ -78,13 +78,10 @@ void link_forget_unsent(struct link *link)
 void link_flush(struct link *link)
 {
     CHECK(!link->in_message);
-    bool has_room = link_send_ready(link);
-    if (has_room && link->batch.len > 0) { /* else it goes on growing */
+    if (link_send_ready(link) && link->batch.len > 0) { /* else it goes on growing */
         link_close_batch(link);
-        has_room = link_send_ready(link);
+        link_send_ready(link);
     }
-    if (link->wants_room == has_room)
-        link_watch_room(link, !has_room);
 }
 
 static void link_begin_frame(struct link *link)

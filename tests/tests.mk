@@ -37,7 +37,7 @@ wait-ahead:
 ##                    sanitizers, long simulation and fuzzing, and a soak (about two hours)
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
-	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' soak)
+	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak)
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -93,6 +93,12 @@ unit: $(UNITS)
 	$(Q)status=0; for program in $(UNITS); do \
 	    $(SUITE) criterion $$(basename $$program)$(if $(SAN),-san) $$program -j $$((4 * $$(nproc))) || \
 	    status=1; done; exit $$status
+
+## make link-kills    10,000 kills of a link's peer under traffic in both directions (KILLS=)
+.PHONY: link-kills
+KILLS ?= 10000
+link-kills: $(BUILD)/tests/unit-ipc
+	$(Q)INSI_TEST_KILLS=$(KILLS) $(SUITE) criterion $@ $< -j 2 --filter 'link_kills/*'
 
 # ---- decoders against damaged input: one program per layer, with the samples of its unit tests --
 # With FUZZ=1, by clang, they are run by libFuzzer.

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -201,7 +202,14 @@ struct raw_hello raw_good_hello(void)
 
 bool end_is_connected(const struct end *end)
 {
-    return link_meet_is_open(&end->link->meet);
+    return link_stream_is_open(&end->link->stream);
+}
+
+void end_skip_pause(const struct end *end)
+{
+    const struct itimerspec now = {.it_value.tv_nsec = 1};
+    cr_assert(!end_is_connected(end));
+    cr_assert_eq(timerfd_settime(end->link->timer_fd, 0, &now, NULL), 0);
 }
 
 struct sockaddr_un raw_address(void)
@@ -230,17 +238,23 @@ static uint64_t raw_hear(const struct raw *raw)
     return number;
 }
 
-void raw_connect(struct raw *raw)
+void raw_dial(struct raw *raw)
 {
     const struct sockaddr_un address = raw_address();
-    cr_assert_eq(proc_link_url(raw->url, ends_dir, PROC_RAFT, PROC_GATEWAY, 0), 0);
+    char url[PROC_LINK_BYTES];
+    cr_assert_eq(proc_link_url(url, ends_dir, PROC_RAFT, PROC_GATEWAY, 0), 0);
     raw->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     cr_assert_geq(raw->fd, 0);
     raw->is_open = true;
     cr_assert_eq(connect(raw->fd, (const struct sockaddr *)&address, sizeof(address)), 0);
     WAIT_FOR((raw->number = raw_hear(raw)) != 0);
-    link_pipes_init(&raw->pipes, raw->url, false);
-    cr_assert_eq(link_pipes_open(&raw->pipes, raw->number), 0);
+    link_bell_init(&raw->bell, url);
+}
+
+void raw_connect(struct raw *raw)
+{
+    raw_dial(raw);
+    cr_assert_eq(link_bell_connect(&raw->bell, raw->number), 0);
 }
 
 void raw_close(struct raw *raw)
@@ -248,7 +262,7 @@ void raw_close(struct raw *raw)
     if (!raw->is_open)
         return;
     close(raw->fd);
-    link_pipes_close(&raw->pipes);
+    link_bell_close(&raw->bell);
     raw->is_open = false;
 }
 
@@ -303,7 +317,8 @@ void raw_meet(struct raw *raw, struct end *end)
 
 void raw_send_bytes(struct raw *raw, struct slice bytes)
 {
-    cr_assert_eq(write(raw->pipes.out_fd, bytes.data, bytes.len), (ssize_t)bytes.len);
+    cr_assert_eq(send(raw->fd, bytes.data, bytes.len, MSG_NOSIGNAL), (ssize_t)bytes.len);
+    link_bell_ring(&raw->bell, bytes.len);
 }
 
 void raw_send(struct raw *raw, struct slice batch)

@@ -12,7 +12,7 @@
 #include "base/log.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/link.h"
-#include "ipc/link_pipes.h"
+#include "ipc/link_bell.h"
 
 #define NODE "node0"
 
@@ -61,9 +61,8 @@ unsigned ends_logged(const char *text);
 struct raw {
     int fd;
     bool is_open;
-    char url[PROC_LINK_BYTES];
-    struct link_pipes pipes;
-    uint64_t number; /* of the pipes, from the end's hello */
+    struct link_bell bell;
+    uint64_t number; /* of the bell, from the end's hello */
 };
 
 struct raw_hello { /* what raw_good_hello fills in right */
@@ -74,16 +73,18 @@ struct raw_hello { /* what raw_good_hello fills in right */
 struct raw_hello raw_good_hello(void);
 
 bool end_is_connected(const struct end *end);
+void end_skip_pause(const struct end *end); /* the second after it has refused a peer */
 
 struct sockaddr_un raw_address(void);
-void raw_connect(struct raw *raw); /* dials, waits for the end's hello, and opens the pipes */
+void raw_dial(struct raw *raw);    /* and waits for the end's hello */
+void raw_connect(struct raw *raw); /* dials, and connects the bell */
 void raw_close(struct raw *raw);
 void raw_say(struct raw *raw, struct slice hello); /* on the connection, behind its length */
 void raw_say_hello(struct raw *raw, const struct raw_hello *hello);
 /* connect and a good hello, up to the end's being up */
 void raw_meet(struct raw *raw, struct end *end);
 
-/* Into the pipe: bytes as they are; a batch behind its length; READ_INDEX; one or two frames. */
+/* Sent and announced: bytes as they are; a batch behind its length; READ_INDEX; one or two frames. */
 void raw_send_bytes(struct raw *raw, struct slice bytes);
 void raw_send(struct raw *raw, struct slice batch);
 void raw_send_number(struct raw *raw, uint64_t number);

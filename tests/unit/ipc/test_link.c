@@ -27,7 +27,7 @@ TestSuite(link, .init = ends_init, .fini = ends_fini, .timeout = 60);
 static bool both_are_up(void)
 {
     return link_is_up(raft.link) && link_is_up(gateway.link) &&
-           raft.link->pipes.number == gateway.link->pipes.number;
+           raft.link->bell.number == gateway.link->bell.number;
 }
 
 static void open_both(void)
@@ -40,7 +40,7 @@ static void open_both(void)
 /* As a failure within the kernel would. */
 static void break_connection(const struct end *end)
 {
-    nng_stream_close(end->link->meet.stream);
+    link_bell_hang_up(&end->link->bell);
 }
 
 Test(link, two_ends_come_up_and_know_each_other)
@@ -222,6 +222,40 @@ Test(link, a_peer_that_does_not_read_fills_its_bounds_and_then_sending_is_refuse
     WAIT_FOR(link_is_idle(gateway.link));
 }
 
+Test(link, nngs_threads_move_no_bytes_while_the_socket_has_room)
+{
+    open_both();
+    raft.echoes = 100;
+    for (uint64_t i = 1; i <= 100; i++) {
+        cr_assert_eq(end_send(&gateway, i), 0);
+        link_flush(gateway.link);
+        link_drain(raft.link);
+        link_flush(raft.link);
+        link_drain(gateway.link);
+        cr_assert_eq(gateway.count, i);
+    }
+    cr_assert(!raft.link->stream.in.pending.is_under_way);
+    cr_assert(!gateway.link->stream.in.pending.is_under_way);
+}
+
+Test(link, what_was_sent_before_an_end_arrives_even_if_the_answers_were_not_read)
+{
+    open_both();
+    cr_assert_eq(end_send(&raft, 1), 0);
+    link_flush(raft.link);
+    for (uint64_t i = 1; i <= 20; i++) {
+        cr_assert_eq(end_send(&gateway, i), 0);
+        link_flush(gateway.link);
+    }
+    cr_assert(link_is_idle(gateway.link));
+    end_close(&gateway);
+    cr_assert_eq(end_send(&raft, 2), 0);
+    link_flush(raft.link); /* fails */
+    cr_assert_eq(raft.downs, 0, "handlers run only in link_drain");
+    WAIT_FOR(raft.downs == 1);
+    cr_assert_eq(raft.count, 20);
+}
+
 Test(link, the_largest_entry_passes_and_its_memory_is_given_back)
 {
     open_both();
@@ -325,15 +359,16 @@ Test(link, a_folder_that_is_not_there_and_a_path_too_long_are_errors)
 
 Test(link, another_node_is_refused_and_logged_once_on_both_sides)
 {
+    uint64_t start_ms = clock_boot_ms();
     end_open_as(&raft, PROC_RAFT, "node0", 100);
     end_open_as(&gateway, PROC_GATEWAY, "node1", 200);
     WAIT_FOR(ends_logged("link_refused") == 2);
     cr_assert_eq(ends_logged("field=node"), 2);
     cr_assert_eq(ends_logged("peer_node=node1"), 1);
     cr_assert_eq(ends_logged("peer_node=node0"), 1);
-    cr_assert(end_is_connected(&raft));
+    WAIT_FOR(end_is_connected(&raft));
+    cr_assert_geq(clock_boot_ms() - start_ms, 900, "both pause before they try again");
     WAIT_FOR(!end_is_connected(&raft));
-    WAIT_FOR(end_is_connected(&raft) && raft.link->is_refused && gateway.link->is_refused);
     cr_assert_eq(ends_logged("link_refused"), 2, "the same stranger again is no news");
     cr_assert_eq(raft.ups + gateway.ups, 0);
     end_close(&gateway);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/path.h"
+#include "base/rng.h"
 #include "ipc/link_private.h"
 #include "link_ends.h"
 #include "tests/unit/lib/timing.h"
@@ -40,10 +41,10 @@ static void find_program(char program[PATH_BYTES], const char *name)
 
 /* tests/fake/link_streamer.c, started by exec: NNG does not survive a fork, and Criterion itself
  * uses it. Streams numbers from 1 once it is told to go, until it is killed. */
-static pid_t start_streamer(uint64_t start_id, char *window, int *go_fd)
+static pid_t start_streamer(enum proc proc, uint64_t start_id, int *go_fd)
 {
     char program[PATH_BYTES], id[24], node[] = NODE;
-    char *arguments[] = {program, ends_dir, node, id, window, NULL};
+    char *arguments[] = {program, ends_dir, node, id, (char *)proc_name(proc), NULL};
     int fds[2];
     pid_t pid;
     posix_spawn_file_actions_t actions;
@@ -61,11 +62,10 @@ static pid_t start_streamer(uint64_t start_id, char *window, int *go_fd)
 
 Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_starts_afresh)
 {
-    char window[] = "0";
     int go[3];
     pid_t pids[3];
     for (unsigned i = 0; i < 3; i++)
-        pids[i] = start_streamer(500 + i, window, &go[i]);
+        pids[i] = start_streamer(PROC_GATEWAY, 500 + i, &go[i]);
     end_open(&raft, PROC_RAFT, 100);
     for (unsigned i = 0; i < 3; i++) {
         cr_assert_eq(write(go[i], "x", 1), 1);
@@ -84,29 +84,80 @@ Test(link_peers, a_peer_killed_in_mid_stream_is_down_at_once_and_its_successor_s
     }
 }
 
-/* Where NNG's sockets got stuck, once in 30 to 1000 times: see docs/internals/ipc.md. */
-Test(link_peers, a_peer_killed_under_traffic_both_ways_is_noticed_every_time)
+/* ---- kills under traffic: where NNG's sockets got stuck, once in 30 to 1000 times ---- */
+
+#define KILLS 200       /* `make test-long` sets INSI_TEST_KILLS */
+#define KILL_LIMIT_S 60 /* for each one, in place of a limit for the test */
+#define FLOOD_BYTES 100000
+
+TestSuite(link_kills, .init = ends_init, .fini = ends_fini);
+
+/* Queues more than the peer has taken so far. Returns whether the socket is full. */
+static bool flood(struct end *end)
 {
-    char window[] = "5000";
-    uint64_t slowest_ms = 0;
-    end_open(&raft, PROC_RAFT, 100);
-    for (unsigned i = 1; i <= 100; i++) {
-        int go;
-        pid_t pid = start_streamer(i, window, &go);
-        raft.echoes = UINT32_MAX;
-        cr_assert_eq(write(go, "x", 1), 1);
-        WAIT_FOR(raft.ups > raft.downs && raft.peer.start_id == i && raft.count > 1000 + 100 * i);
-        unsigned downs = raft.downs;
-        kill(pid, SIGKILL);
-        uint64_t start_ms = clock_boot_ms();
-        cr_assert_eq(waitpid(pid, NULL, 0), pid);
-        WAIT_FOR(raft.downs > downs);
-        if (clock_boot_ms() - start_ms > slowest_ms)
-            slowest_ms = clock_boot_ms() - start_ms;
-        cr_assert(!raft.has_gap);
-        close(go);
+    for (unsigned i = 0; i < 2000 && link_queued_bytes(end->link) < FLOOD_BYTES; i++)
+        end_send(end, i); /* the link may be down */
+    return end->link->stream.out.pending.is_under_way;
+}
+
+static bool flood_until_heard(struct end *end, uint64_t start_id, uint64_t count)
+{
+    flood(end);
+    return link_is_up(end->link) && end->peer.start_id == start_id && end->count > count;
+}
+
+/* Most peers die in full flow; some while they connect, and some after a stop has filled their
+ * socket. Returns the milliseconds until the survivor has noticed. */
+static uint64_t kill_one(struct end *survivor, uint64_t start_id, struct rng *rng)
+{
+    int go, status;
+    uint64_t moment = rng_below(rng, 8), count = rng_below(rng, 30000);
+    pid_t pid = start_streamer(survivor == &raft ? PROC_GATEWAY : PROC_RAFT, start_id, &go);
+    cr_assert_eq(write(go, "x", 1), 1);
+    if (moment == 0)
+        WAIT_FOR(end_is_connected(survivor));
+    else
+        WAIT_FOR(flood_until_heard(survivor, start_id, count));
+    if (moment == 1) {
+        kill(pid, SIGSTOP);
+        WAIT_FOR(flood(survivor));
     }
+    kill(pid, SIGKILL);
+    uint64_t killed_ms = clock_boot_ms();
+    WAIT_FOR((flood(survivor), !end_is_connected(survivor)));
+    uint64_t took_ms = clock_boot_ms() - killed_ms;
+    cr_assert_eq(waitpid(pid, &status, 0), pid);
+    cr_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL, "the peer ended by itself");
+    cr_assert(!survivor->has_gap);
+    close(go);
+    return took_ms;
+}
+
+static void kill_peers_of(struct end *survivor, enum proc self)
+{
+    const char *text = getenv("INSI_TEST_KILLS");
+    uint64_t kills = text != NULL ? strtoull(text, NULL, 10) : KILLS, slowest_ms = 0;
+    struct rng rng;
+    rng_init(&rng, self);
+    end_open(survivor, self, UINT64_MAX);
+    for (uint64_t i = 1; i <= kills / 2; i++) {
+        alarm(KILL_LIMIT_S);
+        uint64_t took_ms = kill_one(survivor, i, &rng);
+        slowest_ms = took_ms > slowest_ms ? took_ms : slowest_ms;
+    }
+    cr_assert_gt(survivor->ups, kills / 4);
+    cr_assert_eq(ends_logged("event=link_") + ends_logged("event=message_"), 0);
     timing_expect_below(slowest_ms, 2000);
+}
+
+Test(link_kills, a_listener_outlives_all_its_dialers)
+{
+    kill_peers_of(&raft, PROC_RAFT);
+}
+
+Test(link_kills, a_dialer_outlives_all_its_listeners)
+{
+    kill_peers_of(&gateway, PROC_GATEWAY);
 }
 
 /* ---- peers that hang up at once, or say nothing ---- */
@@ -164,15 +215,15 @@ Test(link_peers, a_socket_file_that_vanished_is_made_again)
     WAIT_FOR(both_are_up());
 }
 
-/* No descriptor is free for them. */
-Test(link_peers, pipes_that_cannot_be_made_are_logged_and_tried_again)
+/* No descriptor is free for it. */
+Test(link_peers, a_bell_that_cannot_be_made_is_logged_and_tried_again)
 {
     const struct sockaddr_un address = raw_address();
     struct rlimit limit;
     end_open(&raft, PROC_RAFT, 100);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     cr_assert_eq(connect(fd, (const struct sockaddr *)&address, sizeof(address)), 0);
-    while (!atomic_load(&raft.link->meet.meeting.is_done))
+    while (!atomic_load(&raft.link->stream.connecting.is_done))
         sched_yield();
     int next = dup(fd);
     cr_assert_eq(getrlimit(RLIMIT_NOFILE, &limit), 0);

@@ -49,7 +49,7 @@ static void on_command(struct side *side, struct slice command)
     const uint8_t *bytes = command.data;
     cr_assert_geq(command.len, HEAD_BYTES);
     memcpy(head, bytes, HEAD_BYTES);
-    cr_assert_eq(head[0], side->link->pipes.number, "seed %lu: another conversation", seed);
+    cr_assert_eq(head[0], side->link->bell.number, "seed %lu: another conversation", seed);
     cr_assert_eq(head[1], ++side->received, "seed %lu: %lu is missing", seed, side->received);
     cr_assert_eq(memcmp(bytes + HEAD_BYTES, pattern_of(head[1]), command.len - HEAD_BYTES), 0,
                  "seed %lu: bytes of %lu", seed, head[1]);
@@ -86,7 +86,7 @@ static size_t random_size(void)
 static void side_send(struct side *side)
 {
     static uint8_t bytes[HEAD_BYTES + SIZE_MAX_BYTES];
-    const uint64_t head[2] = {side->link->pipes.number, side->sent + 1};
+    const uint64_t head[2] = {side->link->bell.number, side->sent + 1};
     struct slice command = slice_of(bytes, random_size());
     if (!link_is_up(side->link) || link_queued_bytes(side->link) > QUEUE_BYTES)
         return;
@@ -115,7 +115,7 @@ static void side_step(struct side *side)
         link_close(&side->link);
         side_open(side);
     } else if (what < 8 && link_is_up(side->link)) {
-        nng_stream_close(side->link->meet.stream);
+        link_bell_hang_up(&side->link->bell);
     } else if (what < 400) {
         for (uint64_t left = rng_below(&rng, 20); left > 0; left--)
             side_send(side);
@@ -127,7 +127,7 @@ static void side_step(struct side *side)
 static bool all_has_arrived(void)
 {
     return link_is_up(sides[0].link) && link_is_up(sides[1].link) &&
-           sides[0].link->pipes.number == sides[1].link->pipes.number &&
+           sides[0].link->bell.number == sides[1].link->bell.number &&
            sides[0].received == sides[1].sent && sides[1].received == sides[0].sent &&
            sides[0].sent > 0 && sides[1].sent > 0;
 }

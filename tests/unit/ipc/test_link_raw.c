@@ -1,5 +1,6 @@
 /* A link whose peer says what no sound peer would: stale batches, wrong hellos, broken bytes. */
 #include <dirent.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,66 +50,87 @@ Test(link_raw, what_an_earlier_connection_left_behind_is_never_read)
     raw_send_number(&raw, 10);
     WAIT_FOR(raft.count == 1);
     raw_send_bytes(&raw, slice_of("\0\0\0\x20 the beginning of a batch", 20));
-    old = raw; /* its pipes stay open */
-    shutdown(old.fd, SHUT_RDWR);
+    old = raw; /* its eventfds stay open */
+    link_bell_hang_up(&old.bell);
     WAIT_FOR(raft.downs == 1);
     raw_meet(&raw, &raft);
     cr_assert_neq(raw.number, old.number);
-    raw_send_number(&old, 11);
+    link_bell_ring(&old.bell, 100);
     raw_send_number(&raw, 12);
-    raw_send_number(&old, 13);
     WAIT_FOR(raft.count == 1);
     cr_assert_eq(raft.first, 12);
     cr_assert_eq(raft.ups, 2);
+    struct pollfd ready = {.fd = link_fd(raft.link), .events = POLLIN};
+    WAIT_FOR(poll(&ready, 1, 0) == 0); /* the old bell is no longer watched */
     raw_close(&old);
 }
 
-Test(link_raw, batches_count_only_after_the_hello)
+/* After the end has thrown the raw peer out. */
+static void leave(void)
+{
+    raw_close(&raw);
+    end_skip_pause(&raft);
+}
+
+Test(link_raw, a_batch_may_follow_the_hello_at_once)
 {
     struct raw_hello hello = raw_good_hello();
     raw_connect(&raw);
-    raw_send_number(&raw, 1); /* the pipe is another way than the hello's: it may be faster */
-    for (int i = 0; i < 10; i++)
-        ends_turn(1);
-    cr_assert_eq(raft.count, 0);
     raw_say_hello(&raw, &hello);
+    raw_send_number(&raw, 1);
     WAIT_FOR(raft.ups == 1 && raft.count == 1);
 }
 
-Test(link_raw, pipes_are_for_their_owner_only_and_their_names_do_not_last)
+Test(link_raw, bytes_that_are_announced_before_they_arrive_block_nobody)
+{
+    static const uint8_t batch[] = {0, 0, 0, 5, 0xc4, 3, 0x92, MSG_READ_INDEX, 7};
+    raw_meet(&raw, &raft);
+    link_bell_ring(&raw.bell, sizeof(batch) + 1);
+    WAIT_FOR(raft.link->stream.in.pending.is_under_way);
+    cr_assert_eq(send(raw.fd, batch, sizeof(batch), MSG_NOSIGNAL), (ssize_t)sizeof(batch));
+    WAIT_FOR(raft.count == 1 && raft.last == 7);
+    link_bell_hang_up(&raw.bell); /* with one byte still to come */
+    WAIT_FOR(raft.downs == 1);
+}
+
+Test(link_raw, the_bell_is_for_its_owner_only_and_its_file_does_not_last)
 {
     struct stat status;
+    raw_connect(&raw);
+    cr_assert_eq(stat(raw.bell.address.sun_path, &status), 0);
+    cr_assert_eq(status.st_mode & 0777, 0600);
+    raw_close(&raw); /* without a hello */
+    WAIT_FOR(count_files(".bell") == 0);
     raw_meet(&raw, &raft);
-    cr_assert_eq(fstat(raw.pipes.in_fd, &status), 0);
-    cr_assert(S_ISFIFO(status.st_mode));
-    cr_assert_eq(status.st_mode & 0777, 0600);
-    cr_assert_eq(fstat(raw.pipes.out_fd, &status), 0);
-    cr_assert_eq(status.st_mode & 0777, 0600);
-    cr_assert_eq(count_files(".pipe"), 0);
-    raw_close(&raw);
-    WAIT_FOR(raft.downs == 1);
-    /* A dialer that does not come as far as the pipes. */
-    const struct sockaddr_un address = raw_address();
-    int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    cr_assert_eq(connect(fd, (const struct sockaddr *)&address, sizeof(address)), 0);
-    WAIT_FOR(count_files(".pipe") == 2);
-    close(fd);
-    WAIT_FOR(count_files(".pipe") == 0);
+    cr_assert_eq(count_files(".bell"), 0);
 }
 
-Test(link_raw, after_the_hello_nothing_may_be_said_on_the_connection)
+Test(link_raw, the_bell_of_an_earlier_connection_is_passed_over)
 {
     struct raw_hello hello = raw_good_hello();
-    raw_meet(&raw, &raft);
-    raw_send_number(&raw, 1);
+    raw_dial(&raw);
+    struct link_bell late = raw.bell;
+    cr_assert_eq(link_bell_connect(&late, ~raw.number), 0);
+    cr_assert_eq(link_bell_connect(&raw.bell, raw.number), 0);
     raw_say_hello(&raw, &hello);
-    WAIT_FOR(raft.downs == 1);
-    cr_assert_eq(raft.count, 1, "what is in the pipe is heard");
-    raw_close(&raw);
+    raw_send_number(&raw, 1);
+    WAIT_FOR(raft.count == 1);
+    cr_assert(link_bell_has_ended(&late));
+    link_bell_close(&late);
+}
+
+Test(link_raw, a_hello_without_a_bell_is_refused)
+{
+    struct raw_hello hello = raw_good_hello();
+    raw_dial(&raw);
+    raw_say_hello(&raw, &hello);
+    WAIT_FOR(ends_logged("no bell") == 1);
+    cr_assert_eq(raft.ups, 0);
+    leave();
     raw_meet(&raw, &raft);
 }
 
-Test(link_raw, a_hello_may_arrive_in_pieces_and_must_name_the_pipes)
+Test(link_raw, a_hello_may_arrive_in_pieces_and_must_name_the_bell)
 {
     struct raw_hello hello = raw_good_hello();
     raw_connect(&raw);
@@ -116,8 +138,7 @@ Test(link_raw, a_hello_may_arrive_in_pieces_and_must_name_the_pipes)
     raw_say_hello(&raw, &hello);
     WAIT_FOR(ends_logged("message_malformed") == 1);
     cr_assert_eq(raft.ups, 0);
-    raw_close(&raw);
-    WAIT_FOR(!end_is_connected(&raft));
+    leave();
 
     int pair[2];
     uint8_t bytes[LINK_HELLO_BYTES];
@@ -150,8 +171,7 @@ static void expect_refusal(const struct raw_hello *hello, const char *field)
     cr_assert_geq(ends_logged(field), 1);
     cr_assert(!link_is_up(raft.link));
     cr_assert_eq(end_send(&raft, 1), E_PEER_DOWN);
-    raw_close(&raw);
-    WAIT_FOR(!end_is_connected(&raft));
+    leave();
     cr_assert_eq(raft.ups, 0);
 }
 
@@ -163,6 +183,7 @@ Test(link_raw, a_hello_that_does_not_fit_is_refused_and_named)
     expect_refusal(&hello, "field=version");
     snprintf(version, sizeof(version), "peer_version=%d", LINK_PROTOCOL_VERSION + 1);
     cr_assert_eq(ends_logged(version), 1);
+    cr_assert_eq(ends_logged("restart the whole node"), 1);
     hello = raw_good_hello();
     hello.proc = PROC_STORAGE;
     expect_refusal(&hello, "field=process");
@@ -177,15 +198,16 @@ Test(link_raw, a_hello_that_does_not_fit_is_refused_and_named)
     raw_meet(&raw, &raft); /* and a good one still gets in */
 }
 
-Test(link_raw, a_refused_connection_is_closed_after_a_while)
+Test(link_raw, after_a_refusal_the_next_dialer_waits_for_a_second)
 {
     struct raw_hello hello = raw_good_hello();
     hello.node = "elsewhere";
     raw_connect(&raw);
     raw_say_hello(&raw, &hello);
     uint64_t start_ms = clock_boot_ms();
-    WAIT_FOR(raft.link->is_refused);
     WAIT_FOR(!end_is_connected(&raft));
+    raw_close(&raw);
+    raw_meet(&raw, &raft);
     cr_assert_geq(clock_boot_ms() - start_ms, 900);
 }
 
@@ -211,8 +233,7 @@ Test(link_raw, a_message_that_does_not_decode_ends_the_connection_and_nothing_be
         WAIT_FOR(raft.downs == i + 1);
         cr_assert_eq(ends_logged("message_malformed"), i + 1, "case %u", i);
         cr_assert_eq(end_send(&raft, 1), E_PEER_DOWN);
-        raw_close(&raw);
-        WAIT_FOR(!end_is_connected(&raft));
+        leave();
         cr_assert_eq(raft.count, 1, "case %u", i);
         cr_assert_eq(raft.last, 7);
     }
@@ -221,13 +242,15 @@ Test(link_raw, a_message_that_does_not_decode_ends_the_connection_and_nothing_be
     WAIT_FOR(raft.count == 1);
 }
 
-Test(link_raw, a_peer_that_talks_nonsense_is_thrown_out_after_a_second)
+Test(link_raw, a_peer_that_talks_nonsense_is_thrown_out_for_a_second)
 {
     raw_meet(&raw, &raft);
     uint64_t start_ms = clock_boot_ms();
     for (unsigned i = 0; i < 100; i++)
         raw_send_frame(&raw, slice_text("\x01"));
-    WAIT_FOR(!end_is_connected(&raft));
+    WAIT_FOR(link_bell_has_ended(&raw.bell));
+    raw_close(&raw);
+    raw_meet(&raw, &raft);
     cr_assert_geq(clock_boot_ms() - start_ms, 900);
     cr_assert_eq(ends_logged("message_malformed"), 1, "a flood is one line");
 }
@@ -246,8 +269,7 @@ Test(link_raw, a_hello_that_is_broken_is_no_hello)
         raw_say(&raw, slice_of(bad[i], lens[i]));
         lines++;
         WAIT_FOR(ends_logged("message_malformed") == lines);
-        raw_close(&raw);
-        WAIT_FOR(!end_is_connected(&raft));
+        leave();
     }
     cr_assert_eq(raft.ups, 0);
     raw_meet(&raw, &raft);
@@ -260,7 +282,7 @@ Test(link_raw, a_batch_that_cannot_be_read_ends_the_connection)
     raw_send_number(&raw, 4);
     WAIT_FOR(raft.downs == 1);
     cr_assert_eq(raft.count, 0);
-    raw_close(&raw);
+    leave();
     raw_meet(&raw, &raft);
     raw_send_number(&raw, 5);
     WAIT_FOR(raft.count == 1);
@@ -278,13 +300,12 @@ Test(link_raw, a_length_that_cannot_be_ends_the_connection_and_nothing_else)
         raw_send_bytes(&raw, slice_of(head, sizeof(head)));
         WAIT_FOR(raft.downs == i + 1);
         cr_assert_eq(raft.count, 1, "what came before it is heard");
-        raw_close(&raw);
-        WAIT_FOR(!end_is_connected(&raft));
-        /* The same on the connection, where no hello is that long. */
+        leave();
+        /* No hello is that long either. */
         raw_connect(&raw);
         cr_assert_eq(send(raw.fd, head, sizeof(head), MSG_NOSIGNAL), (ssize_t)sizeof(head));
         WAIT_FOR(!end_is_connected(&raft));
-        raw_close(&raw);
+        leave();
     }
     raw_meet(&raw, &raft);
 }
@@ -337,9 +358,8 @@ Test(link_raw, cut_and_changed_batches_never_do_harm)
             good.data[(size_t)rand() % len] ^= (uint8_t)(1 + rand() % 255);
         raw_send(&raw, slice_of(good.data, len));
         ends_turn(2);
-        if (!link_is_up(raft.link) || !end_is_connected(&raft)) {
-            raw_close(&raw);
-            WAIT_FOR(!end_is_connected(&raft));
+        if (!link_is_up(raft.link)) {
+            leave();
             raw_meet(&raw, &raft);
         }
     }

@@ -161,9 +161,9 @@ Test(node, everything_it_makes_is_private_and_what_it_must_not_leave_goes)
     config_fini(&config);
 }
 
-Test(node, sockets_and_pipes_of_killed_workers_go_at_the_next_start)
+Test(node, sockets_of_killed_workers_go_at_the_next_start)
 {
-    static const char *names[] = {"raft-storage0.sock", "raft-storage0.0123456789abcdef.in.pipe"};
+    static const char *names[] = {"raft-storage0.sock", "raft-storage0.bell"};
     struct config config;
     struct node node;
     char run[128], paths[2][192];
