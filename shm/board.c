@@ -22,6 +22,7 @@
 #define BOARD_MAGIC 0x44524f4249534e49ull /* "INSIBORD" as bytes */
 #define BOARD_LINE_BYTES 64
 #define BOARD_LEADER_WORDS (LIMIT_NODE_ID_BYTES / 8)
+#define BOARD_ABSENT_WORDS (MISSING_LIST_BYTES / 8)
 
 typedef _Atomic uint64_t board_word;
 
@@ -64,9 +65,13 @@ struct board_page {
     board_word broken;            /* supervisor */
     board_word minority_since_ms; /* raft */
     board_word log_start;         /* raft */
+    /* raft: the voters that are absent */
+    _Alignas(BOARD_LINE_BYTES) board_word absent_sequence;
+    board_word absent[BOARD_ABSENT_WORDS];
 };
 
 _Static_assert(LIMIT_NODE_ID_BYTES % 8 == 0, "the leader's name is kept in words");
+_Static_assert(MISSING_LIST_BYTES % 8 == 0, "so is the list of absent voters");
 _Static_assert(sizeof(struct board_page) <= 4096, "the board is one page");
 _Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
 
@@ -217,6 +222,35 @@ void board_write_minority_since(struct board *board, uint64_t wall_ms)
 uint64_t board_minority_since_ms(const struct board *board)
 {
     return atomic_load_explicit(&board->page->minority_since_ms, memory_order_relaxed);
+}
+
+void board_write_absent(struct board *board, const char list[MISSING_LIST_BYTES])
+{
+    uint64_t words[BOARD_ABSENT_WORDS] = {0};
+
+    CHECK(board->writable);
+    memcpy(words, list, strnlen(list, MISSING_LIST_BYTES - 1));
+    uint64_t sequence = sequence_lock(&board->page->absent_sequence);
+    for (unsigned i = 0; i < BOARD_ABSENT_WORDS; i++)
+        board_put(&board->page->absent[i], words[i]);
+    sequence_unlock(&board->page->absent_sequence, sequence);
+}
+
+bool board_read_absent(const struct board *board, char out[MISSING_LIST_BYTES])
+{
+    uint64_t words[BOARD_ABSENT_WORDS];
+
+    for (unsigned tries = 0; tries < SEQUENCE_TRIES; tries++) {
+        uint64_t before = sequence_look(&board->page->absent_sequence);
+        for (unsigned i = 0; i < BOARD_ABSENT_WORDS; i++)
+            words[i] = board_get(&board->page->absent[i]);
+        if (!sequence_holds(&board->page->absent_sequence, before))
+            continue;
+        memcpy(out, words, sizeof(words));
+        out[MISSING_LIST_BYTES - 1] = '\0';
+        return out[0] != '\0';
+    }
+    return false;
 }
 
 void board_write_log_start(struct board *board, uint64_t index)

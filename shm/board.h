@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "base/limits.h"
+#include "base/missing.h"
 #include "base/proc.h"
 
 #define BOARD_VERSION 7
@@ -57,8 +58,7 @@ struct board_lease { /* raft writes it as one record */
     uint32_t role;         /* enum board_role */
     uint32_t standing;     /* enum board_standing: why this node has no leader */
     /* While WAITING: the nodes of the file that must answer before a new cluster can be founded;
-     * 0: none, or the cluster exists. While MINORITY: the members that do not answer
-     * (base/missing.h). */
+     * 0: none, or the cluster exists (base/missing.h). */
     uint64_t missing;
     char leader[LIMIT_NODE_ID_BYTES]; /* "" if unknown */
 };
@@ -121,6 +121,8 @@ void board_forget_log(struct board *board);
 void board_write_minority_since(struct board *board, uint64_t wall_ms);
 /* The committed log has no entry for this worker after `from` and up to `to`. */
 void board_write_passed(struct board *board, enum proc worker, uint64_t from, uint64_t to);
+/* The voters that this node cannot reach, from missing_list. */
+void board_write_absent(struct board *board, const char list[MISSING_LIST_BYTES]);
 /* This node's log has no entry before this index, so no worker will apply one again. */
 void board_write_log_start(struct board *board, uint64_t index);
 
@@ -197,6 +199,8 @@ uint64_t board_cluster_limit(const struct board *board);
 uint64_t board_date_ms(const struct board *board);
 bool board_has_date(const struct board *board);
 uint64_t board_minority_since_ms(const struct board *board);
+/* False: no voter is known to be absent. */
+bool board_read_absent(const struct board *board, char out[MISSING_LIST_BYTES]);
 int64_t board_date_shift_ms(const struct board *board);
 
 #endif

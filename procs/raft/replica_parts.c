@@ -26,6 +26,7 @@ static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
 static void replica_stand(void *arg, enum board_standing standing, uint64_t missing)
 {
     struct replica *replica = arg;
+    replica_publish_absent(replica);
     if (replica->lease.standing == standing && replica->lease.missing == missing)
         return;
     if (standing == BOARD_STANDING_MINORITY && replica->lease.standing != standing)

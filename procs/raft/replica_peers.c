@@ -151,11 +151,19 @@ static void replica_tell_core(struct replica *replica, const struct peer *peer, 
     loop_run_again(replica->loop);
 }
 
+void replica_publish_absent(struct replica *replica)
+{
+    char list[MISSING_LIST_BYTES];
+    (void)absent_list_voters(list, &replica->group, replica->peers);
+    board_write_absent(replica->board, list);
+}
+
 static void replica_on_peer_up(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
     handover_note_life(&replica->handover, peer);
     replica_tell_core(replica, peer, true);
+    replica_publish_absent(replica);
     forwarding_tell(&replica->forwarding);
     joining_on_up(&replica->joining, peer);
     level_look_again(&replica->level);
@@ -169,6 +177,7 @@ static void replica_on_peer_down(void *arg, struct peer *peer)
 {
     struct replica *replica = arg;
     replica_tell_core(replica, peer, false);
+    replica_publish_absent(replica);
     forwarding_tell(&replica->forwarding);
     admin_changes_lose_peer(&replica->changes, peer);
     snapshot_recipients_on_peer_gone(&replica->recipients, peer_info(peer)->id);
@@ -203,6 +212,7 @@ void replica_on_tick_timer(void *arg)
     if (group_leads(&replica->group))
         admission_renew_addresses(&replica->admission);
     absent_look(&replica->absent, &replica->group, clock_boot_ns());
+    replica_publish_absent(replica);
     if (replica->group.leader != RAFT_NONE && replica->group.members.count > 1)
         loop_timer_set(replica->loop, &replica->tick_timer,
                        loop_now_ns(replica->loop) + REPLICA_TICK_NS);

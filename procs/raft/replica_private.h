@@ -169,7 +169,9 @@ void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, 
 
 int replica_open_peers(struct replica *replica); /* E_INVALID, logged */
 void replica_send(struct replica *replica, const struct raft_message *message);
-void replica_update_peers(struct replica *replica); /* which nodes to connect to */
+void replica_update_peers(struct replica *replica);
+void replica_publish_absent(struct replica *replica);
+/* the voters, on the board */         /* which nodes to connect to */
 void replica_on_tick_timer(void *arg); /* once a second, while the group has other members */
 
 /* ---- replica_parts.c --------------------------------------------------------------------------

@@ -1,5 +1,7 @@
 /* system.c - how the node is. */
 
+#include <string.h>
+
 #include "base/amount.h"
 #include "base/clock.h"
 #include "procs/gateway/calls/handlers.h"
@@ -40,6 +42,23 @@ void call_system_ping(struct request *request)
     request_reply(request);
 }
 
+/* Names this node and the voters that it cannot reach, for `insic ready`. These are headers, because
+ * health checks may compare the whole body. */
+static void system_reply_with_names(struct request *request)
+{
+    struct {
+        struct reply_header list[3];
+        char absent[MISSING_LIST_BYTES];
+    } *headers = h2o_mem_alloc_pool(&request->http->pool, sizeof(*headers));
+    memset(headers->list, 0, sizeof(headers->list));
+    headers->list[0] = (struct reply_header){"insi-node", request->shared->process->node};
+    if (board_read_absent(request->shared->board, headers->absent) &&
+        slice_is_printable(slice_text(headers->absent)))
+        headers->list[1] = (struct reply_header){"insi-absent", headers->absent};
+    request_reply(request);
+    request->reply.headers = headers->list;
+}
+
 /* insic asks for the level before it writes. The answer needs neither a token nor a map. */
 void call_system_healthz(struct request *request)
 {
@@ -49,7 +68,7 @@ void call_system_healthz(struct request *request)
         buf_printf(out, "{\"status\":\"ok\",\"level\":%" PRIu32 "}", board_level(board));
     else
         buf_append_text(out, "{\"status\":\"ok\",\"level_known\":false}");
-    request_reply(request);
+    system_reply_with_names(request);
 }
 
 /* A linearizable read calls this, so the node is ready, unless a worker cannot start or waits for
@@ -71,6 +90,6 @@ int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     }
     buf_append_text(request_answer(request), "{\"status\":\"ok\"}");
-    request_reply(request);
+    system_reply_with_names(request);
     return 0;
 }

@@ -1,7 +1,11 @@
 /* absent.c - see absent.h. */
 #include "procs/raft/members/absent.h"
 
+#include <stdlib.h>
+#include <string.h>
+
 #include "base/log.h"
+#include "procs/raft/peers/peers.h"
 
 static struct absent_member absent_find(const struct absent *absent, uint64_t id, uint64_t now_ns)
 {
@@ -37,4 +41,30 @@ void absent_look(struct absent *absent, const struct group *group, uint64_t now_
             now.list[now.count++] = one;
     }
     *absent = now;
+}
+
+static int absent_compare(const void *left, const void *right)
+{
+    return strcmp(*(const char *const *)left, *(const char *const *)right);
+}
+
+/* A connection to a frozen node stays up. Only the leader notices that nothing comes back. */
+bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
+                        struct peers *peers)
+{
+    const char *names[RAFT_MEMBERS_MAX];
+    unsigned voters = 0, count = 0;
+    for (uint32_t i = 0; i < group->members.count; i++) {
+        const struct member *member = &group->members.list[i];
+        const struct peer *peer = peers_by_id(peers, member->id);
+        voters += member->voter;
+        if (!member->voter || member->id == group->raft_id)
+            continue;
+        if (!peer || !peer_info(peer)->is_up ||
+            (group_leads(group) && !group_is_active(group, member->id)))
+            names[count++] = member->name;
+    }
+    qsort(names, count, sizeof(names[0]), absent_compare);
+    missing_list(out, names, count);
+    return count == 0 || 2 * (voters - count) > voters;
 }

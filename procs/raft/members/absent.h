@@ -1,12 +1,13 @@
-/* absent.h - lets the leader log which members do not answer.
+/* absent.h - finds the members that do not answer, and lets the leader log them.
  *
- * Without this, only the log of the lost node itself would show that it is gone. A restart takes
+ * Without that log, only the log of the lost node itself would show that it is gone. A restart takes
  * less than ABSENT_NS, so the leader does not log planned ones.
  */
 #ifndef INSI_RAFT_ABSENT_H
 #define INSI_RAFT_ABSENT_H
 
 #include "base/clock.h"
+#include "base/missing.h"
 #include "procs/raft/members/group.h"
 
 #define ABSENT_NS (10 * NS_PER_S)
@@ -21,5 +22,10 @@ struct absent {
 
 /* Call this once a second. now_ns: boot time. */
 void absent_look(struct absent *absent, const struct group *group, uint64_t now_ns);
+
+/* Lists the voters that this node cannot reach, by name. Returns whether the others are a majority.
+ */
+bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
+                        struct peers *peers);
 
 #endif

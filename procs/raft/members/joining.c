@@ -9,6 +9,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/missing.h"
+#include "procs/raft/members/absent.h"
 #include "procs/raft/members/anew_id.h"
 
 #define JOINING_ASK_NEW_NS (NS_PER_S / 4)
@@ -35,39 +36,12 @@ static uint64_t joining_missing(const struct joining *joining)
     return founding_missing(&joining->founding, loop_now_ns(joining->options.loop));
 }
 
-static uint64_t joining_bit(const struct config *config, const char *name)
-{
-    const struct config_node *node = config_find_node(config, name);
-    return node ? 1ull << (node - config->nodes) : 0;
-}
-
-/* The voters that are not connected, if the others are no majority; otherwise none. A member that
- * the file does not name has no bit, but counts. */
-static uint64_t joining_lost_majority(const struct joining *joining)
-{
-    const struct joining_options *options = &joining->options;
-    const struct members *members = &options->group->members;
-    unsigned voters = 0, lost = 0;
-    uint64_t missing = 0;
-    for (uint32_t i = 0; i < members->count; i++) {
-        const struct member *member = &members->list[i];
-        const struct peer *peer = peers_by_id(options->peers, member->id);
-        bool is_here = member->id == options->group->raft_id || (peer && peer_info(peer)->is_up);
-        voters += member->voter;
-        if (!member->voter || is_here)
-            continue;
-        lost++;
-        missing |= joining_bit(options->config, member->name);
-    }
-    return 2 * (voters - lost) <= voters ? missing : 0;
-}
-
-/* missing: 0 if there is a majority. */
-static void joining_log_minority(struct joining *joining, uint64_t missing)
+/* absent: NULL if there is a majority. */
+static void joining_log_minority(struct joining *joining, const char *absent)
 {
     char text[MISSING_TEXT_BYTES];
     uint64_t now_ns = loop_now_ns(joining->options.loop);
-    if (missing == 0) {
+    if (!absent) {
         joining->minority = (struct joining_minority){0};
         return;
     }
@@ -78,14 +52,14 @@ static void joining_log_minority(struct joining *joining, uint64_t missing)
     if (now_ns - joining->minority.since_ns < JOINING_WAIT_NS ||
         !pace_allows(&joining->minority.pace, now_ns, JOINING_TELL_NS))
         return;
-    missing_describe_members(text, joining->options.config, joining->options.node, missing,
-                             joining->minority.since_ms);
+    missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms);
     LOG_WARN("majority_lost", LOG_STR("reason", text));
 }
 
 static void joining_stand(struct joining *joining)
 {
     enum board_standing standing = BOARD_STANDING_MEMBER;
+    char absent[MISSING_LIST_BYTES];
     uint64_t missing = 0;
     if (joining->is_replaced)
         standing = BOARD_STANDING_REPLACED;
@@ -99,12 +73,12 @@ static void joining_stand(struct joining *joining)
         standing = BOARD_STANDING_FOREIGN;
     else if (!group_is_member(joining->options.group))
         standing = BOARD_STANDING_WAITING;
-    else if ((missing = joining_lost_majority(joining)) != 0)
+    else if (!absent_list_voters(absent, joining->options.group, joining->options.peers))
         standing = BOARD_STANDING_MINORITY;
     if (standing == BOARD_STANDING_WAITING)
         missing = joining_missing(joining);
     joining->options.hooks.stand(joining->options.hooks.arg, standing, missing);
-    joining_log_minority(joining, standing == BOARD_STANDING_MINORITY ? missing : 0);
+    joining_log_minority(joining, standing == BOARD_STANDING_MINORITY ? absent : NULL);
 }
 
 static void joining_log_verdict(const struct joining *joining, const struct peer *from,
