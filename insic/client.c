@@ -7,10 +7,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/error.h"
-#include "base/hash.h"
-#include "base/token.h"
+#include "insic/failover.h"
 #include "insic/input.h"
 #include "insic/json_text.h"
 #include "insic/print.h"
@@ -19,11 +17,7 @@
 
 #define CLIENT_BODY_BYTES_MAX (512u << 20)
 #define CLIENT_QUERY_BYTES_MAX (1u << 20)
-#define CLIENT_KEY_BYTES 16       /* random */
-#define CLIENT_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
-#define CLIENT_BYTES_LEVEL 2      /* from which on it knows values that are not text */
-#define CLIENT_SHORT_BYTES 65536u /* of a body, which takes no time to send */
-#define CLIENT_PAUSE_MS 100       /* before a write is repeated */
+#define CLIENT_CHECK_PARTS 5 /* of --timeout; one is for checking which node responds */
 #define CLIENT_PLACE_BYTES 128
 #define CLIENT_PLACE_PATH_BYTES 64 /* a longer text is not a path */
 
@@ -67,6 +61,24 @@ static int client_open_http(struct client *client)
     return 0;
 }
 
+/* With a guessed address, --target must not reach another node. If no node responds, the command
+ * reports that itself. */
+static int client_check_target(struct client *client)
+{
+    const struct target *target = &client->targets.list[0];
+    struct http_answer answer;
+    if (!client->options->target || !target->is_guessed)
+        return 0;
+    (void)http_probe(client->http, target, CLIENT_API "/healthz",
+                     client->options->timeout_ms / CLIENT_CHECK_PARTS + 1, &answer);
+    http_answer_fini(&answer);
+    if (!target_is_another(target, answer.node))
+        return 0;
+    print_error("Error", "%s responds at %s instead of %s; set nodes.%s.httpAddress", answer.node,
+                target->url, target->id, target->id);
+    return E_PEER_DOWN;
+}
+
 int client_open(struct client *client, const struct options *options, bool needs_token)
 {
     *client = (struct client){.options = options};
@@ -75,7 +87,8 @@ int client_open(struct client *client, const struct options *options, bool needs
     error = error ? error : targets_choose(&client->targets, options, config);
     if (!error && needs_token)
         error = target_token(client->token, options, config, getenv("INSI_API_KEY"));
-    return error ? error : client_open_http(client);
+    error = error ? error : client_open_http(client);
+    return error || !needs_token ? error : client_check_target(client);
 }
 
 void client_close(struct client *client)
@@ -97,31 +110,10 @@ void client_prefer(struct client *client, const char *id)
 
 /* ---- answers ---- */
 
-/* The response as JSON; NULL if it is not JSON. Values may contain NUL bytes. */
-static json_t *client_parse(const struct http_answer *answer)
-{
-    if (answer->body.len == 0)
-        return NULL;
-    return json_loadb((const char *)answer->body.data, answer->body.len, JSON_ALLOW_NUL, NULL);
-}
-
 static const char *client_text_of(const json_t *answer, const char *member)
 {
     const char *text = json_string_value(json_object_get(answer, member));
     return text ? text : "";
-}
-
-static bool client_is_error(const struct http_answer *answer, const char *type)
-{
-    json_t *json = client_parse(answer);
-    bool found = strcmp(client_text_of(json, "error_type"), type) == 0;
-    json_decref(json);
-    return found;
-}
-
-static bool client_is_no_leader(const struct http_answer *answer)
-{
-    return answer->status == 503 && client_is_error(answer, "NO_LEADER");
 }
 
 static int client_code_of(const struct http_answer *answer, const char *type)
@@ -212,7 +204,7 @@ static int client_take_answer(struct client *client, const struct call *call,
     bool good = answer->status >= 200 && answer->status < 300;
     bool is_text = good && call->is_text;
     json_t *json = is_text ? json_stringn((const char *)answer->body.data, answer->body.len)
-                           : client_parse(answer);
+                           : http_answer_json(answer);
     int error = 0;
     if (!(is_text ? json_is_string(json) : json_is_object(json)) ||
         (!good && !client_text_of(json, "error_type")[0])) {
@@ -246,10 +238,10 @@ int client_refuse_answer(void)
     return E_IO;
 }
 
-/* ---- one call, several servers ---- */
+/* ---- no answer ---- */
 
 /* Prints one line for one server, or a list. */
-int client_report_unreachable(const struct client_attempt *attempts, unsigned count)
+static int client_report_silence(const struct client_attempt *attempts, unsigned count)
 {
     if (count == 1) {
         print_error("Error", "%s did not respond: %s", attempts[0].target->name,
@@ -260,6 +252,17 @@ int client_report_unreachable(const struct client_attempt *attempts, unsigned co
     for (unsigned i = 0; i < count; i++)
         print_note("  %s: %s", attempts[i].target->name, attempts[i].answer.problem);
     return attempts[count - 1].error;
+}
+
+int client_report_unreachable(struct client *client, const struct client_attempt *attempts,
+                              unsigned count)
+{
+    struct client_attempt reason;
+    if (!failover_find_reason(client, attempts, count, &reason))
+        return client_report_silence(attempts, count);
+    int error = client_report_answer(client, &reason, "/readyz");
+    http_answer_fini(&reason.answer);
+    return error;
 }
 
 static int client_report_unknown(const struct client_attempt *attempt)
@@ -277,183 +280,7 @@ static int client_report_unread(const struct http_upload *upload)
     return print_file_error("read", upload->name);
 }
 
-/* Asks for the cluster's level with this request. The path needs no leader. */
-static int client_learn_level(struct client *client, const struct http_request *write,
-                              struct http_answer *answer)
-{
-    struct http_request request = *write;
-    request.path = CLIENT_API "/healthz";
-    request.body = NULL;
-    request.key = NULL;
-    request.timeout_ms = write->connect_ms;
-    int error = http_send(client->http, &request, answer);
-    answer->sent = false; /* nothing of the write */
-    if (error)
-        return error;
-    json_t *json = client_parse(answer);
-    json_int_t level = json_integer_value(json_object_get(json, "level"));
-    client->has_keys = level >= CLIENT_KEYS_LEVEL;
-    client->has_bytes = level >= CLIENT_BYTES_LEVEL;
-    client->knows_level = true;
-    json_decref(json);
-    http_answer_fini(answer);
-    return 0;
-}
-
-/* An upload takes as long as it needs. A server stores nothing of one that breaks off. */
-static void client_try_upload(struct client *client, struct http_request *request,
-                              struct client_attempt *attempt)
-{
-    request->timeout_ms = 0;
-    request->stall_ms = client->options->timeout_ms;
-    request->connect_ms = request->stall_ms / client->targets.count + 1;
-    attempt->error = http_send(client->http, request, &attempt->answer);
-    attempt->answer.sent = attempt->answer.sent && request->upload->has_ended;
-    print_progress_end();
-}
-
-static bool client_can_send_again(const struct http_upload *upload)
-{
-    return !upload ||
-           (!upload->error && (upload->length >= 0 || (size_t)upload->taken <= upload->ahead.len));
-}
-
-/* Each server gets an equal share of the remaining time. A write that cannot be repeated, or is
- * large, gets all of it. */
-static void client_try(struct client *client, const struct call *call, const struct buf *body,
-                       const char *key, uint64_t deadline_ms, struct client_attempt *attempt,
-                       unsigned left)
-{
-    uint64_t now_ms = clock_boot_ms();
-    uint64_t rest_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 1;
-    uint64_t share_ms = rest_ms / left > 0 ? rest_ms / left : 1;
-    char path[CLIENT_PATH_BYTES];
-    CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API, call->path) < sizeof(path));
-    struct http_request request = {.target = attempt->target,
-                                   .path = path,
-                                   .query = call->query ? call->query : "",
-                                   .token = call->token ? call->token : client->token,
-                                   .body = body,
-                                   .upload = call->upload,
-                                   .timeout_ms = rest_ms,
-                                   .connect_ms = share_ms};
-    if (call->upload) {
-        client_try_upload(client, &request, attempt);
-        return;
-    }
-    /* An older server would ignore "encoding", and store the base64 as text. */
-    bool needs_bytes = call->body && !client->has_bytes && value_is_encoded_in(buf_slice(body));
-    if (needs_bytes || (key && !client->knows_level)) {
-        attempt->error = client_learn_level(client, &request, &attempt->answer);
-        if (!attempt->error && needs_bytes && !client->has_bytes)
-            attempt->error = E_UPGRADE_PENDING;
-        if (attempt->error)
-            return;
-    }
-    request.key = client->has_keys ? key : NULL;
-    if (request.key && left > 1 && body->len <= CLIENT_SHORT_BYTES)
-        request.timeout_ms = share_ms;
-    request.stall_ms = !body && left > 1 ? share_ms : 0;
-    attempt->error = http_send(client->http, &request, &attempt->answer);
-}
-
-struct client_round { /* of attempts, at most one at each server */
-    struct client_attempt attempts[LIMIT_NODES];
-    unsigned made;
-    /* The attempt that decides the outcome: the last one with a response, or a write that may have
-     * arrived. NULL: no server could be reached. */
-    const struct client_attempt *counts;
-};
-
-/* Asks the servers in turn. */
-static void client_try_all(struct client *client, const struct call *call, const struct buf *body,
-                           const char *key, uint64_t deadline_ms, struct client_round *round)
-{
-    unsigned count = client->targets.count, first = client->first;
-    round->made = 0;
-    round->counts = NULL;
-    while (round->made < count && client_can_send_again(call->upload)) {
-        unsigned index = (first + round->made) % count;
-        struct client_attempt *attempt = &round->attempts[round->made];
-        attempt->target = &client->targets.list[index];
-        client_try(client, call, body, key, deadline_ms, attempt, count - round->made);
-        round->made++;
-        if (!attempt->error)
-            round->counts = attempt;
-        if (!attempt->error && !client_is_no_leader(&attempt->answer)) {
-            client->first = index;
-            break;
-        }
-        if (attempt->error && client_is_write(call) && attempt->answer.sent) {
-            round->counts = attempt;
-            client->first = (index + 1) % count;
-            break;
-        }
-    }
-}
-
-static void client_end_round(struct client_round *round)
-{
-    for (unsigned i = 0; i < round->made; i++)
-        http_answer_fini(&round->attempts[i].answer);
-}
-
-/* ---- writes of unknown outcome ---- */
-
-/* Uploads, calls below /admin and /alias, pops that may delete their item, and acquisitions that
- * wait take no key. */
-static bool client_takes_key(const struct call *call)
-{
-    if (call->is_leased)
-        return true;
-    return client_is_write(call) && !call->upload && call->hold_ms == 0 &&
-           strncmp(call->path, "/admin/", 7) != 0 && strncmp(call->path, "/alias/", 7) != 0 &&
-           strcmp(call->path, "/queue/pop") != 0;
-}
-
-static void client_make_key(char out[2 * CLIENT_KEY_BYTES + 1])
-{
-    uint8_t bytes[CLIENT_KEY_BYTES];
-    token_random(bytes, sizeof(bytes));
-    hash_hex(bytes, sizeof(bytes), out);
-}
-
-/* A proxy that lost the response answers with 502 or 504. */
-static bool client_is_unknown(const struct client_attempt *attempt)
-{
-    if (!attempt || attempt->error)
-        return attempt != NULL;
-    const struct http_answer *answer = &attempt->answer;
-    return answer->status == 502 || answer->status == 504 ||
-           (answer->status == 503 && client_is_error(answer, "OUTCOME_UNKNOWN"));
-}
-
-/* Whether the response to a repeated write shows what has become of the first one. Other refusals
- * come from servers that did not look. */
-static bool client_is_decided(const struct client_attempt *attempt)
-{
-    return attempt && !attempt->error && attempt->answer.status < 500 &&
-           attempt->answer.status != 401 && attempt->answer.status != 429;
-}
-
-/* Repeats a write until its outcome is known. *round is then the one that shows it. */
-static void client_repeat(struct client *client, const struct call *call, const struct buf *body,
-                          const char *key, uint64_t deadline_ms, struct client_round **round,
-                          struct client_round *spare)
-{
-    while (clock_boot_ms() + CLIENT_PAUSE_MS < deadline_ms) {
-        usleep(CLIENT_PAUSE_MS * 1000);
-        client_try_all(client, call, body, key, deadline_ms, spare);
-        if (client_is_decided(spare->counts)) {
-            client_end_round(*round);
-            *round = spare;
-            return;
-        }
-        client_end_round(spare);
-    }
-}
-
-static int client_report_unsent(const struct client_round *round)
+static int client_report_unsent(struct client *client, const struct failover_round *round)
 {
     for (unsigned i = 0; i < round->made; i++) {
         if (round->attempts[i].error != E_UPGRADE_PENDING)
@@ -462,8 +289,10 @@ static int client_report_unsent(const struct client_round *round)
                              "nodes are upgraded (UPGRADE_PENDING)");
         return E_IO;
     }
-    return client_report_unreachable(round->attempts, round->made);
+    return client_report_unreachable(client, round->attempts, round->made);
 }
+
+/* ---- calls ---- */
 
 static void client_encode(struct buf *out, json_t *body)
 {
@@ -476,13 +305,19 @@ static void client_encode(struct buf *out, json_t *body)
 }
 
 /* The same as the reports, without reporting. */
-static int client_take_quietly(const struct call *call, const struct client_round *round,
-                               json_t **out)
+static int client_take_quietly(struct client *client, const struct call *call,
+                               const struct failover_round *round, json_t **out)
 {
     const struct client_attempt *counts = round->counts;
+    struct client_attempt reason;
+    if (!counts && !call->is_urgent &&
+        failover_find_reason(client, round->attempts, round->made, &reason)) {
+        *call->refusal = http_answer_json(&reason.answer);
+        http_answer_fini(&reason.answer);
+    }
     if (!counts || counts->error)
         return counts ? E_OUTCOME_UNKNOWN : round->attempts[round->made - 1].error;
-    json_t *json = client_parse(&counts->answer);
+    json_t *json = http_answer_json(&counts->answer);
     bool good = counts->answer.status == 200 && json_is_object(json);
     *(good ? out : call->refusal) = json;
     return good ? 0 : client_code_of(&counts->answer, client_text_of(json, "error_type"));
@@ -491,33 +326,24 @@ static int client_take_quietly(const struct call *call, const struct client_roun
 int client_call(struct client *client, const struct call *call, json_t **out)
 {
     struct buf own;
-    struct client_round rounds[2], *round = &rounds[0];
-    uint64_t timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
-    uint64_t deadline_ms = clock_boot_ms() + timeout_ms + call->hold_ms;
-    char random[2 * CLIENT_KEY_BYTES + 1];
-    const char *key = client_takes_key(call) ? random : NULL;
+    struct failover_round round;
     int error;
-    client_make_key(random);
     buf_init(&own, CLIENT_BODY_BYTES_MAX);
     if (call->body)
         client_encode(&own, call->body);
-    const struct buf *body = call->body ? &own : call->text;
-    client_try_all(client, call, body, key, deadline_ms, round);
-    CHECK(round->made > 0);
-    if (key && client->has_keys && client_is_unknown(round->counts))
-        client_repeat(client, call, body, key, deadline_ms, &round, &rounds[1]);
-    const struct client_attempt *counts = round->counts;
+    failover_send(client, call, call->body ? &own : call->text, &round);
+    const struct client_attempt *counts = round.counts;
     if (call->refusal)
-        error = client_take_quietly(call, round, out);
+        error = client_take_quietly(client, call, &round, out);
     else if (call->upload && call->upload->error)
         error = client_report_unread(call->upload);
     else if (!counts)
-        error = client_report_unsent(round);
+        error = client_report_unsent(client, &round);
     else if (counts->error)
         error = client_report_unknown(counts);
     else
         error = client_take_answer(client, call, counts->target, &counts->answer, out);
-    client_end_round(round);
+    failover_round_fini(&round);
     buf_fini(&own);
     return error;
 }

@@ -1,14 +1,4 @@
-/* client.h - calls of the API: choice of the server, responses as JSON, errors as text.
- *
- * A call tries one server after the other. It goes to the next one if a server cannot be reached or
- * responds with 503 NO_LEADER, and repeats a read also if no response comes. --timeout applies to
- * one call, over all servers that it tries.
- *
- * A write that may have happened is repeated only with an idempotency key, until its outcome is
- * known. Servers of releases that don't know such keys would apply it again. So before its first
- * write, insic asks for the cluster's level, which never goes down, and uses keys only if all
- * servers know them. Otherwise it reports that the outcome is unknown.
- */
+/* client.h - calls of the API: responses as JSON, errors as text. failover.h chooses the server. */
 #ifndef INSI_INSIC_CLIENT_H
 #define INSI_INSIC_CLIENT_H
 
@@ -22,6 +12,12 @@
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
 #define CLIENT_PATH_BYTES 128
 
+struct client_level { /* of the cluster, as one server has reported it */
+    bool is_known;
+    bool is_checked_there; /* it is not known, but the server refuses what the level forbids */
+    json_int_t number;
+};
+
 struct client {
     const struct options *options;
     struct config config; /* all zero if there is none */
@@ -30,13 +26,12 @@ struct client {
     unsigned first; /* the server to ask first: it responded last */
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
-    bool knows_level;
-    bool has_keys;  /* the cluster knows idempotency keys */
-    bool has_bytes; /* it knows values that are not text */
+    struct client_level levels[LIMIT_NODES]; /* by target */
+    bool has_keys;                           /* the cluster knows idempotency keys */
 };
 
-/* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID
- * or E_IO after reporting the error. Call client_close in every case. */
+/* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID,
+ * E_IO or E_PEER_DOWN after reporting the error. Call client_close in every case. */
 int client_open(struct client *client, const struct options *options, bool needs_token);
 void client_close(struct client *client);
 
@@ -55,10 +50,14 @@ struct call {
     uint64_t timeout_ms;        /* instead of --timeout; 0: --timeout */
     json_t **refusal;           /* takes a refusal, and errors are not reported; NULL: they are */
     uint64_t hold_ms; /* time for which the server may hold the request, beyond --timeout */
-    bool is_leased;   /* a pop with a lease, which takes an idempotency key */
-    bool raw;         /* print the member without a newline */
-    bool is_text;     /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet;  /* do not print the response with -o json, unless it is a refusal */
+    /* Time for which the request keeps its place in a line, if that is more than hold_ms. insic
+     * then gives up, and the outcome is unknown. */
+    uint64_t line_ms;
+    bool is_urgent;  /* the caller soon tries again, so the call waits for nothing but responses */
+    bool is_leased;  /* a pop with a lease, which takes an idempotency key */
+    bool raw;        /* print the member without a newline */
+    bool is_text;    /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet; /* do not print the response with -o json, unless it is a refusal */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:
@@ -84,8 +83,9 @@ struct client_attempt {
     int error;
 };
 
-/* Reports that no server responded. Returns the last error. */
-int client_report_unreachable(const struct client_attempt *attempts, unsigned count);
+/* Reports that no server responded, or the reason if a node knows it. Returns an error. */
+int client_report_unreachable(struct client *client, const struct client_attempt *attempts,
+                              unsigned count);
 
 /* Reports a refusal. Returns an error like client_call. The path is for messages: "/get". */
 int client_report_answer(struct client *client, const struct client_attempt *attempt,

@@ -216,7 +216,9 @@ const struct insic_command command_table[] = {
      "show which nodes are ready\n"
      "A node is ready if it can serve requests. Otherwise insic prints the reason. The exit "
      "status\n"
-     "is 0 if all nodes are ready. --wait: wait up to this long until they are.",
+     "is 0 if all nodes are ready, and no voter that the configuration lacks is down. --wait: "
+     "wait\n"
+     "up to this long until that is so.",
      .run = command_ready},
     {"api add", "<name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]", ADMIN,
      "create an API key\n"

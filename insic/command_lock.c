@@ -45,7 +45,8 @@ struct lock {
     uint64_t ttl_ms, fence;
     _Atomic uint64_t end_ms; /* boot time until which nobody else can hold the lock */
     _Atomic bool is_lost;
-    sem_t over; /* the command has ended */
+    bool was_cut; /* insic ended the command, and reports that instead of a failed release */
+    sem_t over;   /* the command has ended */
 };
 
 /* ---- the lock -------------------------------------------------------------------------------- */
@@ -74,32 +75,74 @@ static void lock_report(const struct lock *lock, int error, const json_t *refusa
         print_error("Error", "no node responded, so the lock was not acquired");
 }
 
-/* Nothing that is sent here does harm if it is repeated. */
-static int lock_send(struct lock *lock, const char *path, uint64_t timeout_ms)
+/* Nothing that is sent here does harm if it is repeated. call: without body and refusal. */
+static int lock_send(struct lock *lock, struct call call, json_t **refusal)
 {
-    json_t *answer = NULL, *refusal = NULL;
-    json_t *body = json_pack("{s:s, s:I}", "key", lock->key, "fence", (json_int_t)lock->fence);
-    if (strcmp(path, "/lock/renew") == 0)
-        json_object_set_new(body, "ttl", lock_seconds(lock->ttl_ms));
-    int error = client_call(
-        lock->client,
-        &(struct call){.path = path, .body = body, .timeout_ms = timeout_ms, .refusal = &refusal},
-        &answer);
+    json_t *answer = NULL, *unwanted = NULL;
+    call.body = json_pack("{s:s, s:I}", "key", lock->key, "fence", (json_int_t)lock->fence);
+    call.refusal = refusal ? refusal : &unwanted;
+    if (strcmp(call.path, "/lock/renew") == 0)
+        json_object_set_new(call.body, "ttl", lock_seconds(lock->ttl_ms));
+    int error = client_call(lock->client, &call, &answer);
     json_decref(answer);
-    json_decref(refusal);
+    json_decref(unwanted);
     return error;
 }
 
 /* Returns E_CONFLICT if the lock is lost. If no node responds, the command can end meanwhile, so
  * this takes no longer than any other call. */
-static int lock_renew(struct lock *lock)
+static int lock_renew(struct lock *lock, bool is_urgent)
 {
     uint64_t sent_ms = clock_boot_ms(), most_ms = lock->client->options->timeout_ms;
     uint64_t timeout_ms = LOCK_RENEWS_AFTER(lock->ttl_ms);
-    int error = lock_send(lock, "/lock/renew", timeout_ms < most_ms ? timeout_ms : most_ms);
+    const struct call call = {.path = "/lock/renew",
+                              .timeout_ms = timeout_ms < most_ms ? timeout_ms : most_ms,
+                              .is_urgent = is_urgent};
+    int error = lock_send(lock, call, NULL);
     if (!error)
         atomic_store(&lock->end_ms, sent_ms + lock->ttl_ms);
     return error;
+}
+
+/* Only a response says that a lock is held by somebody else, or that asking again is useless. */
+static bool lock_may_ask_again(int error, const json_t *refusal)
+{
+    const char *type = json_string_value(json_object_get(refusal, "error_type"));
+    return error == E_CONFLICT || !type || strcmp(type, "NO_LEADER") == 0 ||
+           strcmp(type, "OUTCOME_UNKNOWN") == 0 || strcmp(type, "RATE_LIMITED") == 0;
+}
+
+static void lock_report_unreleased(const struct lock *lock, const json_t *refusal)
+{
+    const char *message = json_string_value(json_object_get(refusal, "message"));
+    print_error(
+        "Warning",
+        "cannot release lock '%s': %s; it may stay for up to %.0f s, or until 'insic unlock "
+        "%s %" PRIu64 "'",
+        lock->key, message ? message : "no node responded", (double)lock->ttl_ms / LOCK_MS_PER_S,
+        lock->key, lock->fence);
+}
+
+/* Tries for --timeout, or until the lock ends by itself, and reports a lock that stays. Returns
+ * whether it was lost before. After a request of unknown outcome, LOCK_LOST means released. */
+static bool lock_release(struct lock *lock)
+{
+    uint64_t now_ms = clock_boot_ms(), until_ms = now_ms + lock->client->options->timeout_ms;
+    for (bool may_be_released = false;; usleep(LOCK_PAUSE_MS * 1000)) {
+        json_t *refusal = NULL;
+        const struct call call = {.path = "/lock/release", .timeout_ms = until_ms - now_ms};
+        int error = lock_send(lock, call, &refusal);
+        now_ms = clock_boot_ms() + LOCK_PAUSE_MS;
+        bool stays = error && error != E_CONFLICT;
+        bool is_over = now_ms >= until_ms || now_ms >= atomic_load(&lock->end_ms) ||
+                       !lock_may_ask_again(error, refusal);
+        if (stays && is_over && !lock->was_cut)
+            lock_report_unreleased(lock, refusal);
+        json_decref(refusal);
+        if (!stays || is_over)
+            return error == E_CONFLICT && !may_be_released;
+        may_be_released |= error == E_OUTCOME_UNKNOWN;
+    }
 }
 
 /* GET /lock/get. With refusal NULL, errors are reported. */
@@ -129,19 +172,24 @@ static void lock_release_lost(struct lock *lock)
         if (!owner || strcmp(owner, lock->owner) != 0)
             continue;
         lock->fence = (uint64_t)json_integer_value(json_object_get(holder, "fence"));
-        (void)lock_send(lock, "/lock/release", 0);
+        (void)lock_release(lock);
     }
     json_decref(answer);
     json_decref(refusal);
 }
 
+/* A server holds one request for a minute at most. A longer wait needs several. */
 static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
 {
     json_t *answer = NULL;
+    uint64_t hold_ms = wait_ms < LOCK_WAIT_MAX_MS ? wait_ms : LOCK_WAIT_MAX_MS;
     json_t *body = json_pack("{s:s, s:s, s:o, s:o}", "key", lock->key, "owner", lock->owner, "ttl",
-                             lock_seconds(lock->ttl_ms), "wait", lock_seconds(wait_ms));
-    const struct call call = {
-        .path = "/lock/acquire", .body = body, .hold_ms = wait_ms, .refusal = refusal};
+                             lock_seconds(lock->ttl_ms), "wait", lock_seconds(hold_ms));
+    const struct call call = {.path = "/lock/acquire",
+                              .body = body,
+                              .hold_ms = hold_ms,
+                              .line_ms = wait_ms > hold_ms ? wait_ms : 0,
+                              .refusal = refusal};
     uint64_t sent_ms = clock_boot_ms();
     int error = client_call(lock->client, &call, &answer);
     lock->fence = (uint64_t)json_integer_value(json_object_get(answer, "fence"));
@@ -150,19 +198,11 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
     return error ? error : lock->fence == 0 ? client_refuse_answer() : 0;
 }
 
-/* Only a response says that a lock is held by somebody else, or that asking again is useless. */
-static bool lock_may_ask_again(int error, const json_t *refusal)
-{
-    const char *type = json_string_value(json_object_get(refusal, "error_type"));
-    return error == E_CONFLICT || !type || strcmp(type, "NO_LEADER") == 0 ||
-           strcmp(type, "OUTCOME_UNKNOWN") == 0 || strcmp(type, "RATE_LIMITED") == 0;
-}
-
 /* The time to live runs from the moment at which the server gave the lock. */
 static bool lock_is_fresh(struct lock *lock)
 {
     return clock_boot_ms() + 2 * LOCK_TERM_BEFORE(lock->ttl_ms) < atomic_load(&lock->end_ms) ||
-           lock_renew(lock) == 0;
+           lock_renew(lock, false) == 0;
 }
 
 static int lock_acquire(struct lock *lock, uint64_t wait_ms)
@@ -171,14 +211,14 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
     for (;;) {
         json_t *refusal = NULL;
         uint64_t now_ms = clock_boot_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
-        int error =
-            lock_ask(lock, left_ms < LOCK_WAIT_MAX_MS ? left_ms : LOCK_WAIT_MAX_MS, &refusal);
+        int error = lock_ask(lock, left_ms, &refusal);
         if (!error && lock_is_fresh(lock))
             return 0;
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
         if (error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0))
             lock_release_lost(lock);
-        bool is_over = clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;
+        /* insic itself ends a long wait, so one more request has to find out who holds the lock. */
+        bool is_over = left_ms <= LOCK_WAIT_MAX_MS && clock_boot_ms() + LOCK_PAUSE_MS >= until_ms;
         bool ends = error && (is_over || !lock_may_ask_again(error, refusal));
         if (ends)
             lock_report(lock, error, refusal);
@@ -216,7 +256,7 @@ static void *lock_run_renewals(void *arg)
     struct lock *lock = arg;
     uint64_t pause_ms = lock_pause_ms(lock);
     while (!lock_is_over(lock, pause_ms)) {
-        int error = lock_renew(lock);
+        int error = lock_renew(lock, true);
         pause_ms = error ? LOCK_PAUSE_MS : lock_pause_ms(lock);
         if (error != E_CONFLICT)
             continue;
@@ -224,7 +264,7 @@ static void *lock_run_renewals(void *arg)
         child_wake();
         return NULL;
     }
-    if (lock_send(lock, "/lock/release", 0) == E_CONFLICT)
+    if (lock_release(lock))
         atomic_store(&lock->is_lost, true);
     return NULL;
 }
@@ -255,6 +295,7 @@ static int lock_run(struct lock *lock, char *const *words)
     CHECK(pthread_create(&thread, NULL, lock_run_renewals, lock) == 0);
     if (!failure)
         child_wait(&child);
+    lock->was_cut = child.is_cut && !child_guard_is_gone();
     CHECK(sem_post(&lock->over) == 0);
     CHECK(pthread_join(thread, NULL) == 0);
     if (failure || child_guard_is_gone())

@@ -16,11 +16,15 @@
 #define READY_ASK_MS 1000             /* at least this long for each node */
 #define READY_STATE "ready"
 
-/* The message of a response that is not 200, or its status if it does not come from a node. */
-static json_t *ready_reason(const struct http_answer *answer)
+static json_t *ready_state_of(const struct target *target, const struct http_answer *answer)
 {
-    json_t *body = json_loadb(answer->body.len ? (const char *)answer->body.data : "",
-                              answer->body.len, 0, NULL);
+    if (answer->status == 0)
+        return json_sprintf("no response: %s", answer->problem);
+    if (target_is_another(target, answer->node))
+        return json_sprintf("no response: %s responds at %s instead", answer->node, target->url);
+    if (answer->status == 200)
+        return json_string(READY_STATE);
+    json_t *body = http_answer_json(answer);
     const char *message = json_string_value(json_object_get(body, "message"));
     json_t *reason = message ? json_sprintf("not ready: %s", message)
                              : json_sprintf("no INSI server: HTTP status %ld", answer->status);
@@ -28,61 +32,82 @@ static json_t *ready_reason(const struct http_answer *answer)
     return reason;
 }
 
-static json_t *ready_ask(struct client *client, const struct target *target)
+static bool ready_is(const json_t *row)
 {
-    uint64_t share_ms = client->options->timeout_ms / client->targets.count;
-    uint64_t timeout_ms = share_ms > READY_ASK_MS ? share_ms : READY_ASK_MS;
-    const struct http_request request = {.target = target,
-                                         .path = CLIENT_API "/readyz",
-                                         .query = "",
-                                         .token = "",
-                                         .timeout_ms = timeout_ms,
-                                         .connect_ms = timeout_ms};
-    struct http_answer answer;
-    json_t *state;
-    if (http_send(client->http, &request, &answer) != 0)
-        state = json_sprintf("no response: %s", answer.problem);
-    else if (answer.status == 200)
-        state = json_string(READY_STATE);
-    else
-        state = ready_reason(&answer);
-    http_answer_fini(&answer);
-    CHECK(state);
-    return state;
+    return strcmp(json_string_value(json_object_get(row, "state")), READY_STATE) == 0;
 }
 
-static bool ready_is(const json_t *state)
+/* NULL: the node has no row. */
+static const json_t *ready_find(const json_t *rows, const char *node)
 {
-    return strcmp(json_string_value(state), READY_STATE) == 0;
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (strcmp(json_string_value(json_object_get(json_array_get(rows, i), "node")), node) == 0)
+            return json_array_get(rows, i);
+    return NULL;
 }
 
-/* Asks all targets, and updates their rows. Reports a new reason on stderr if the caller is going
- * to wait. Returns whether all are ready. */
-static bool ready_ask_all(struct client *client, json_t *rows, bool is_waiting)
+static void ready_add(json_t *rows, const char *node, json_t *state)
 {
-    bool all = true;
-    for (unsigned i = 0; i < client->targets.count; i++) {
-        const struct target *target = &client->targets.list[i];
-        json_t *row = json_array_get(rows, i), *state = ready_ask(client, target);
-        bool is_news = !json_equal(state, json_object_get(row, "state"));
-        if (is_waiting && is_news && !ready_is(state))
-            print_note("Waiting for %s: %s", json_string_value(json_object_get(row, "node")),
-                       json_string_value(state));
-        all &= ready_is(state);
-        CHECK(json_object_set_new(row, "state", state) == 0);
+    CHECK(json_array_append_new(rows, json_pack("{s:s, s:o}", "node", node, "state", state)) == 0);
+}
+
+/* Adds the voters that a node cannot reach, and that the file does not have. A name has no space,
+ * but the list may end with " and 5 more". */
+static void ready_add_absent(json_t *rows, struct http_answer *answer)
+{
+    char *save = NULL;
+    for (char *name = strtok_r(answer->absent, ",", &save); name;
+         name = strtok_r(NULL, ",", &save)) {
+        name += strspn(name, " ");
+        name[strcspn(name, " ")] = '\0';
+        if (!ready_find(rows, name))
+            ready_add(rows, name,
+                      json_sprintf("not in the configuration: a voter that %s cannot reach",
+                                   answer->node));
     }
-    return all;
 }
 
-static json_t *ready_rows(const struct client *client)
+/* Asks all targets at once. Returns a row for each, and for other voters that are down if the
+ * question is about the whole cluster. */
+static json_t *ready_ask(struct client *client)
 {
+    const struct targets *targets = &client->targets;
+    uint64_t share_ms = client->options->timeout_ms / targets->count;
+    struct http_answer *answers = mem_alloc(targets->count * sizeof(*answers));
     json_t *rows = json_array();
-    for (unsigned i = 0; i < client->targets.count; i++) {
-        const struct target *target = &client->targets.list[i];
-        CHECK(json_array_append_new(
-                  rows, json_pack("{s:s}", "node", target->id ? target->id : target->url)) == 0);
+    http_probe_all(client->http, targets, CLIENT_API "/readyz",
+                   share_ms > READY_ASK_MS ? share_ms : READY_ASK_MS, answers);
+    for (unsigned i = 0; i < targets->count; i++) {
+        const struct target *target = &targets->list[i];
+        ready_add(rows, target->id ? target->id : target->url, ready_state_of(target, &answers[i]));
     }
+    for (unsigned i = 0; i < targets->count; i++) {
+        if (!client->options->target && !client->options->endpoint)
+            ready_add_absent(rows, &answers[i]);
+        http_answer_fini(&answers[i]);
+    }
+    free(answers);
     return rows;
+}
+
+/* Replaces the rows. Reports a new reason on stderr if the caller is going to wait. Returns whether
+ * all are ready. */
+static bool ready_update(struct client *client, json_t **rows, bool is_waiting)
+{
+    json_t *fresh = ready_ask(client), *row;
+    size_t index;
+    bool all = true;
+    json_array_foreach(fresh, index, row)
+    {
+        const char *node = json_string_value(json_object_get(row, "node"));
+        if (is_waiting && !ready_is(row) && !json_equal(row, ready_find(*rows, node)))
+            print_note("Waiting for %s: %s", node,
+                       json_string_value(json_object_get(row, "state")));
+        all &= ready_is(row);
+    }
+    json_decref(*rows);
+    *rows = fresh;
+    return all;
 }
 
 static void ready_print(const json_t *rows, bool as_json)
@@ -109,11 +134,11 @@ int command_ready(struct client *client, struct arguments *arguments)
         return E_USAGE;
     }
     uint64_t deadline_ms = clock_boot_ms() + wait_ms;
-    json_t *rows = ready_rows(client);
-    bool all = ready_ask_all(client, rows, wait_ms > 0);
+    json_t *rows = NULL;
+    bool all = ready_update(client, &rows, wait_ms > 0);
     while (!all && clock_boot_ms() < deadline_ms) {
         nanosleep(&pause, NULL);
-        all = ready_ask_all(client, rows, true);
+        all = ready_update(client, &rows, true);
     }
     ready_print(rows, client->options->json);
     json_decref(rows);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "insic/output.h"
@@ -86,10 +87,15 @@ static int download_run(struct download *download)
     struct client *client = download->client;
     struct client_attempt attempts[LIMIT_NODES];
     unsigned count = client->targets.count, made = 0, refused = count;
+    uint64_t deadline_ms = clock_boot_ms() + client->options->timeout_ms;
     while (made < count && !download->has_begun) {
         struct client_attempt *attempt = &attempts[made];
         attempt->target = &client->targets.list[(client->first + made) % count];
         download_try(download, attempt);
+        if (attempt->error == 0 && http_await_retry(&attempt->answer, deadline_ms)) {
+            http_answer_fini(&attempt->answer);
+            continue;
+        }
         if (attempt->error == 0)
             refused = made;
         made++;
@@ -104,7 +110,7 @@ static int download_run(struct download *download)
     else if (refused < count)
         error = client_report_answer(client, &attempts[refused], download->wish->path);
     else
-        error = client_report_unreachable(attempts, made);
+        error = client_report_unreachable(client, attempts, made);
     while (made > 0)
         http_answer_fini(&attempts[--made].answer);
     return error;

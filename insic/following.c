@@ -146,17 +146,24 @@ static int following_report(const struct following *following,
         if (attempts[i - 1].error == 0)
             return client_report_answer(following->client, &attempts[i - 1],
                                         following->path + strlen(CLIENT_API));
-    return client_report_unreachable(attempts, made);
+    return client_report_unreachable(following->client, attempts, made);
 }
 
-/* Asks each server once. Returns 0 if one accepted the subscription, and its stream has ended. */
+/* Asks each server once, and again after a 429. Returns 0 if one accepted the subscription, and its stream has ended. */
 static int following_open(struct following *following)
 {
     struct client_attempt attempts[LIMIT_NODES];
     unsigned made = 0, count = following->client->targets.count;
     bool final = false;
-    while (!final && !following->was_open && made < count)
+    uint64_t deadline_ms = clock_boot_ms() + following->client->options->timeout_ms;
+    while (!final && !following->was_open && made < count) {
         final = following_try(following, &attempts[made++]);
+        bool starts_over = false;
+        for (unsigned i = 0; made == count && !final && !following->was_open && i < made; i++)
+            starts_over = starts_over || http_await_retry(&attempts[i].answer, deadline_ms);
+        while (starts_over && made > 0)
+            http_answer_fini(&attempts[--made].answer);
+    }
     int error = 0;
     CHECK(made > 0); /* there is always a server to ask */
     if (final || !following->was_open)

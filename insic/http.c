@@ -4,6 +4,8 @@
 #include <curl/curl.h>
 #include <errno.h>
 #include <limits.h>
+#include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +28,9 @@
 /* TCP gives up a dead host after the idle time and the number of probes that the system sets. */
 #define HTTP_KEEPALIVE_IDLE_S 15L
 #define HTTP_KEEPALIVE_PROBE_S 5L
+#define HTTP_RETRY_LEAST_MS 100 /* for Retry-After: 0 */
+#define HTTP_RETRY_TAKES_MS 500 /* with less time, the outcome of a write might remain unknown */
+#define HTTP_REPEAT_PAUSE_MS 1000
 
 struct insic_http {
     CURL *easy;
@@ -151,6 +156,28 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
                  text);
 }
 
+/* Leaves out as it is if the response lacks the header. */
+static void http_copy_header(struct insic_http *http, const char *name, char *out, size_t size)
+{
+    struct curl_header *header;
+    if (curl_easy_header(http->easy, name, 0, CURLH_HEADER, -1, &header) == CURLHE_OK &&
+        slice_is_printable(slice_text(header->value)))
+        snprintf(out, size, "%s", header->value);
+}
+
+static void http_take_headers(struct insic_http *http, struct http_answer *answer)
+{
+    char retry[2] = "";
+    curl_off_t retry_s = 0;
+    CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
+    CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
+    http_copy_header(http, "Retry-After", retry, sizeof(retry));
+    if (answer->status == 429 && retry[0] && retry_s < INT_MAX / 1000)
+        answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
+    http_copy_header(http, "Insi-Node", answer->node, sizeof(answer->node));
+    http_copy_header(http, "Insi-Absent", answer->absent, sizeof(answer->absent));
+}
+
 /* ---- streams ---- */
 
 struct follow { /* an open stream */
@@ -266,24 +293,134 @@ static int follow_result(const struct follow *follow, int error)
     return follow->has_begun && !error ? E_PEER_DOWN : error;
 }
 
+/* ---- a request that keeps its place in a line ---- */
+
+struct repeat { /* one copy of the request */
+    CURL *easy; /* NULL: none */
+    struct slice rest;
+    struct buf body;
+    char error[CURL_ERROR_SIZE];
+    bool is_done;
+    CURLcode code;
+    long status; /* 0 without a response */
+};
+
+static void repeat_start(struct repeat *repeat, CURLM *multi, struct insic_http *http,
+                         const struct buf *body)
+{
+    *repeat = (struct repeat){.easy = curl_easy_duphandle(http->easy), .rest = buf_slice(body)};
+    CHECK(repeat->easy);
+    buf_init(&repeat->body, HTTP_ANSWER_BYTES_MAX);
+    HTTP_SET(repeat, CURLOPT_READDATA, &repeat->rest);
+    HTTP_SET(repeat, CURLOPT_WRITEDATA, &repeat->body);
+    HTTP_SET(repeat, CURLOPT_ERRORBUFFER, repeat->error);
+    HTTP_SET(repeat, CURLOPT_PRIVATE, repeat);
+    CHECK(curl_multi_add_handle(multi, repeat->easy) == CURLM_OK);
+}
+
+static void repeat_stop(struct repeat *repeat, CURLM *multi)
+{
+    if (!repeat->easy)
+        return;
+    CHECK(curl_multi_remove_handle(multi, repeat->easy) == CURLM_OK);
+    curl_easy_cleanup(repeat->easy);
+    buf_fini(&repeat->body);
+    *repeat = (struct repeat){0};
+}
+
+static void repeat_take_results(CURLM *multi)
+{
+    int running, messages;
+    CHECK(curl_multi_perform(multi, &running) == CURLM_OK);
+    for (const CURLMsg *message; (message = curl_multi_info_read(multi, &messages)) != NULL;) {
+        struct repeat *repeat = NULL;
+        CHECK(curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &repeat) == CURLE_OK);
+        repeat->is_done = true;
+        repeat->code = message->data.result;
+        if (repeat->code == CURLE_OK)
+            CHECK(curl_easy_getinfo(repeat->easy, CURLINFO_RESPONSE_CODE, &repeat->status) ==
+                  CURLE_OK);
+    }
+}
+
+/* Returns the copy that decides. While the next copy is under way, a 409 to the present one means
+ * that it was replaced. A next copy that the server has not looked at changes nothing. */
+static struct repeat *repeat_run(struct repeat copies[2], CURLM *multi, struct insic_http *http,
+                                 const struct http_request *request)
+{
+    struct repeat *present = &copies[0], *next = &copies[1];
+    uint64_t due_ms = request->repeat_ms > 0 ? clock_boot_ms() + request->repeat_ms : UINT64_MAX;
+    repeat_start(present, multi, http, request->body);
+    for (;;) {
+        repeat_take_results(multi);
+        uint64_t now_ms = clock_boot_ms();
+        if (present->status == 409 && next->easy) {
+            struct repeat *replaced = present;
+            repeat_stop(replaced, multi);
+            present = next;
+            next = replaced;
+        }
+        if (present->is_done || now_ms >= request->end_ms)
+            return present;
+        if (next->is_done && next->status != 0 && next->status != 429 && next->status < 500)
+            return next;
+        if (next->is_done) {
+            repeat_stop(next, multi);
+            due_ms = now_ms + HTTP_REPEAT_PAUSE_MS;
+        } else if (!next->easy && now_ms >= due_ms) {
+            repeat_start(next, multi, http, request->body);
+            due_ms = now_ms + request->repeat_ms;
+        }
+        uint64_t wake_ms = next->easy || due_ms > request->end_ms ? request->end_ms : due_ms;
+        int wait_ms = wake_ms - now_ms < INT_MAX ? (int)(wake_ms - now_ms) : INT_MAX;
+        CHECK(curl_multi_poll(multi, NULL, 0, wait_ms, NULL) == CURLM_OK);
+    }
+}
+
+/* The copy that decides becomes the handle of http. */
+static CURLcode repeat_perform(struct insic_http *http, const struct http_request *request,
+                               struct http_answer *answer)
+{
+    struct repeat copies[2] = {0};
+    CURLM *multi = curl_multi_init();
+    CHECK(multi);
+    struct repeat *last = repeat_run(copies, multi, http, request);
+    CURLcode code = last->is_done ? last->code : CURLE_OPERATION_TIMEDOUT;
+    CHECK(curl_multi_remove_handle(multi, last->easy) == CURLM_OK);
+    curl_easy_cleanup(http->easy);
+    http->easy = last->easy;
+    last->easy = NULL;
+    HTTP_SET(http, CURLOPT_ERRORBUFFER, http->error);
+    memcpy(http->error, last->error, sizeof(http->error));
+    buf_fini(&answer->body);
+    answer->body = last->body;
+    repeat_stop(&copies[0], multi);
+    repeat_stop(&copies[1], multi);
+    CHECK(curl_multi_cleanup(multi) == CURLM_OK);
+    return code;
+}
+
 /* ---- one request ---- */
 
-static CURLcode http_perform_at(struct insic_http *http, struct follow *follow)
+static CURLcode http_perform_at(struct insic_http *http, const struct http_request *request,
+                                struct follow *follow, struct http_answer *answer)
 {
+    if (request->end_ms > 0)
+        return repeat_perform(http, request, answer);
     return follow ? follow_perform(follow) : curl_easy_perform(http->easy);
 }
 
 static CURLcode http_perform(struct insic_http *http, const struct http_request *request,
                              struct follow *follow, struct http_answer *answer)
 {
-    CURLcode code = http_perform_at(http, follow);
-    if (code != CURLE_COULDNT_RESOLVE_HOST || !request->target->loopback)
+    CURLcode code = http_perform_at(http, request, follow, answer);
+    if (code != CURLE_COULDNT_RESOLVE_HOST || !request->target->fallback)
         return code;
-    struct curl_slist *connect_to = http_append(NULL, request->target->loopback);
+    struct curl_slist *connect_to = http_append(NULL, request->target->fallback);
     HTTP_SET(http, CURLOPT_CONNECT_TO, connect_to);
     buf_clear(&answer->body);
     http->error[0] = '\0';
-    code = http_perform_at(http, follow);
+    code = http_perform_at(http, request, follow, answer);
     HTTP_SET(http, CURLOPT_CONNECT_TO, NULL);
     curl_slist_free_all(connect_to);
     return code;
@@ -300,7 +437,7 @@ static size_t http_on_send(char *out, size_t size, size_t count, void *arg)
 
 /* If a connection that was used before ends without a response, libcurl repeats the request by
  * itself. But it cannot begin the body again that it gets in this way, so no write happens twice,
- * and client.c learns that the outcome is unknown. */
+ * and failover.c learns that the outcome is unknown. */
 static void http_set_body(struct insic_http *http, const struct buf *body)
 {
     http->rest = buf_slice(body);
@@ -402,7 +539,7 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
         http_set_upload(http, request);
     CURLcode code = http_perform(http, request, follow, answer);
     if (code == CURLE_OK)
-        CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
+        http_take_headers(http, answer);
     else
         http_explain(http, code, answer);
     curl_easy_reset(http->easy); /* its options point to memory that is freed here */
@@ -433,6 +570,72 @@ int http_stream(struct insic_http *http, const struct http_request *request,
                             .deadline_ms = clock_boot_ms() + request->timeout_ms};
     int error = http_exchange(http, request, &follow, answer);
     return follow_result(&follow, error);
+}
+
+int http_probe(struct insic_http *http, const struct target *target, const char *path,
+               uint64_t timeout_ms, struct http_answer *answer)
+{
+    const struct http_request request = {.target = target,
+                                         .path = path,
+                                         .query = "",
+                                         .token = "",
+                                         .timeout_ms = timeout_ms,
+                                         .connect_ms = timeout_ms};
+    return http_send(http, &request, answer);
+}
+
+struct http_prober {
+    pthread_t thread;
+    struct insic_http *http;
+    const struct target *target;
+    const char *path;
+    uint64_t timeout_ms;
+    struct http_answer *answer;
+};
+
+static void *http_run_prober(void *arg)
+{
+    const struct http_prober *prober = arg;
+    (void)http_probe(prober->http, prober->target, prober->path, prober->timeout_ms,
+                     prober->answer);
+    return NULL;
+}
+
+void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
+                    uint64_t timeout_ms, struct http_answer *answers)
+{
+    struct http_prober probers[LIMIT_NODES];
+    unsigned count = targets->count;
+    for (unsigned i = 0; i < count; i++) {
+        probers[i] = (struct http_prober){.http = http_new(&http->options),
+                                          .target = &targets->list[i],
+                                          .path = path,
+                                          .timeout_ms = timeout_ms,
+                                          .answer = &answers[i]};
+        CHECK(pthread_create(&probers[i].thread, NULL, http_run_prober, &probers[i]) == 0);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(pthread_join(probers[i].thread, NULL) == 0);
+        http_free(&probers[i].http);
+    }
+}
+
+/* ---- answers ---- */
+
+json_t *http_answer_json(const struct http_answer *answer)
+{
+    if (answer->body.len == 0)
+        return NULL;
+    return json_loadb((const char *)answer->body.data, answer->body.len, JSON_ALLOW_NUL, NULL);
+}
+
+bool http_await_retry(const struct http_answer *answer, uint64_t deadline_ms)
+{
+    if (answer->retry_ms == 0 ||
+        clock_boot_ms() + answer->retry_ms + HTTP_RETRY_TAKES_MS > deadline_ms)
+        return false;
+    (void)poll(NULL, 0, (int)answer->retry_ms);
+    return true;
 }
 
 void http_answer_fini(struct http_answer *answer)

@@ -1,16 +1,18 @@
 /* http.h - one request to one server, with libcurl. The response comes at once, or as a stream.
  *
  * The protocol is HTTP/1.1, with or without TLS. insic ignores the proxies of the environment, so
- * that no proxy sees a token, and follows no redirects. client.c chooses the server, and decides
+ * that no proxy sees a token, and follows no redirects. failover.c chooses the server, and decides
  * what happens if it does not respond.
  */
 #ifndef INSI_INSIC_HTTP_H
 #define INSI_INSIC_HTTP_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/missing.h"
 #include "insic/target.h"
 
 struct insic_http;
@@ -50,6 +52,10 @@ struct http_request {
     uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
     uint64_t connect_ms;        /* for the connection alone */
     uint64_t stall_ms;          /* give up if no bytes move for this long; 0: never */
+    /* A POST that waits in a line is sent again this often, with the same key, while the one before
+     * it is still open. So it takes the place of that one. timeout_ms applies to each. 0: never. */
+    uint64_t repeat_ms;
+    uint64_t end_ms; /* boot time at which insic closes all of them; 0: never */
 };
 
 struct http_answer {
@@ -58,12 +64,31 @@ struct http_answer {
     struct buf body;
     bool sent;         /* without a response: a part of the request may have reached the server */
     char problem[512]; /* without a response: the reason */
+    uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
+    /* Of /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
+     * that it cannot reach, with ", " between them. */
+    char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
 };
 
 /* Returns 0 with a response of any status. Otherwise returns E_TIMEOUT, E_PEER_DOWN or E_TOO_LARGE,
  * with the reason in the answer. Call http_answer_fini in every case. */
 int http_send(struct insic_http *http, const struct http_request *request,
               struct http_answer *answer);
+
+/* The same for a GET without a token, such as /healthz. */
+int http_probe(struct insic_http *http, const struct target *target, const char *path,
+               uint64_t timeout_ms, struct http_answer *answer);
+
+/* The same at all targets at once, with an answer for each. Its status is 0 without a response. */
+void http_probe_all(const struct insic_http *http, const struct targets *targets, const char *path,
+                    uint64_t timeout_ms, struct http_answer *answers);
+
+/* The body as JSON, which the caller decrefs; NULL if it is not JSON. Strings may contain NUL. */
+json_t *http_answer_json(const struct http_answer *answer);
+
+/* Waits as long as a 429 asks, if that leaves time for another request before the deadline (boot
+ * time). False: it has not waited. */
+bool http_await_retry(const struct http_answer *answer, uint64_t deadline_ms);
 
 struct http_stream {
     const char *type; /* the Content-Type of the stream */

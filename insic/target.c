@@ -102,35 +102,43 @@ static char *target_bracketed(const char *host)
     return target_format("%s%s%s", v6 ? "[" : "", host, v6 ? "]" : "");
 }
 
-/* The loopback address for a server that listens on all addresses; NULL for any other host. */
-static const char *target_loopback_of(const char *host)
+/* A node that listens on all addresses is at the host where its peers reach it, if the file names
+ * one that the binding covers. */
+static const char *target_host_of(const struct config_node *node, const char *loopback)
 {
-    if (strcmp(host, "0.0.0.0") == 0)
-        return "127.0.0.1";
-    return strcmp(host, "::") == 0 ? "::1" : NULL;
+    const char *host = node->http_address.host, *raft = node->raft_address.host;
+    if (!config_is_any_host(host))
+        return host;
+    return config_is_any_host(raft) || (strchr(raft, ':') && !strchr(host, ':')) ? loopback : raft;
 }
 
 /* With a clientDomain the URL has that name, so that libcurl checks the certificate against it, and
- * the connection goes to the binding. A node that listens on all addresses may run on another
- * machine. Then DNS decides, and the loopback address is for a name that DNS does not know. */
+ * the connection goes to the binding. For a node that listens on all addresses, DNS decides. A name
+ * that DNS does not know may be that of this machine. */
 static void target_from_node(struct targets *targets, const struct config *config,
                              const struct config_node *node)
 {
     struct target *target = &targets->list[targets->count++];
     const char *scheme = config->tls.enabled ? "https" : "http", *domain = node->client_domain;
-    const char *everywhere = target_loopback_of(node->http_address.host);
-    char *host = target_bracketed(everywhere ? everywhere : node->http_address.host);
+    bool is_v6 = strchr(node->http_address.host, ':') != NULL;
+    char *host = target_bracketed(target_host_of(node, is_v6 ? "::1" : "127.0.0.1"));
+    const char *name = domain[0] ? domain : host, *loopback = is_v6 ? "[::1]" : "127.0.0.1";
     unsigned port = node->http_address.port;
-    if (domain[0]) {
-        char *to = target_format("%s:%u:%s:%u", domain, port, host, port);
-        target->url = target_format("%s://%s:%u", scheme, domain, port);
-        *(everywhere ? &target->loopback : &target->connect_to) = to;
-    } else {
-        target->url = target_format("%s://%s:%u", scheme, host, port);
-    }
+    target->is_guessed = config_is_any_host(node->http_address.host);
+    target->url = target_format("%s://%s:%u", scheme, name, port);
+    if (target->is_guessed && strcmp(name, loopback) != 0)
+        target->fallback =
+            target_format("%s:%u:%s:%u", name, port, domain[0] ? host : loopback, port);
+    else if (domain[0])
+        target->connect_to = target_format("%s:%u:%s:%u", domain, port, host, port);
     target->id = node->id;
     target->name = target_format("%s (%s)", node->id, target->url);
     free(host);
+}
+
+bool target_is_another(const struct target *target, const char *node)
+{
+    return target->id && node[0] && strcmp(target->id, node) != 0;
 }
 
 void target_refuse_node(const struct config *config, const char *flag, const char *id)
@@ -178,7 +186,7 @@ void targets_fini(struct targets *targets)
         free(targets->list[i].name);
         free(targets->list[i].url);
         free(targets->list[i].connect_to);
-        free(targets->list[i].loopback);
+        free(targets->list[i].fallback);
     }
     free(targets->list);
     *targets = (struct targets){0};

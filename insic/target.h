@@ -12,7 +12,8 @@ struct target {
     char *name;       /* for messages: the node's id and URL, or the URL of --endpoint */
     char *url;        /* scheme, host, port and path up to the API's own, without a last '/' */
     char *connect_to; /* for CURLOPT_CONNECT_TO: the address of the host; NULL: ask DNS */
-    char *loopback;   /* the same, if DNS does not know the host; NULL: none */
+    char *fallback;   /* the same, if DNS does not know the host; NULL: none */
+    bool is_guessed;  /* the node listens on all addresses, and the file has no httpAddress */
 };
 
 struct targets {
@@ -26,6 +27,9 @@ struct targets {
 int targets_choose(struct targets *targets, const struct options *options,
                    const struct config *config);
 void targets_fini(struct targets *targets);
+
+/* Whether the node that has responded is not the one that was meant. node: "" if it is not known. */
+bool target_is_another(const struct target *target, const char *node);
 
 /* Reports that the configuration has no such node. */
 void target_refuse_node(const struct config *config, const char *flag, const char *id);

@@ -20,6 +20,8 @@ static void refuse(const char *message, void *arg)
 #define THREE                                                                                      \
     HEAD NODE("n0", "1", "10.0.0.1:80", "") NODE("n1", "2", "10.0.0.2:80", "")                     \
         NODE("n2", "3", "10.0.0.3:80", "")
+#define ANYWHERE(raft, http)                                                                       \
+    "  n1: {raftBinding: '" raft "', httpBinding: '" http "', nodeSecret: s}\n"
 #define TLS "tls: {cert: c, key: k, ca: a}\n"
 
 static void parse(struct config *config, const char *text)
@@ -40,7 +42,7 @@ Test(target, the_default_leader_comes_first_then_the_others_as_in_the_file)
     cr_expect_str_eq(targets.list[1].url, "http://10.0.0.1:80");
     cr_expect_str_eq(targets.list[2].url, "http://10.0.0.3:80");
     cr_expect_null(targets.list[0].connect_to);
-    cr_expect_null(targets.list[0].loopback);
+    cr_expect_null(targets.list[0].fallback);
     targets_fini(&targets);
     config_fini(&config);
 }
@@ -67,7 +69,7 @@ Test(target, a_named_node_is_the_only_one)
 }
 
 struct lead {
-    const char *node, *url, *connect_to, *loopback;
+    const char *node, *url, *connect_to, *fallback;
 };
 
 Test(target, a_binding_and_a_domain_make_url_and_address)
@@ -81,11 +83,13 @@ Test(target, a_binding_and_a_domain_make_url_and_address)
         {HEAD NODE("n1", "1", "[fe80::1]:80", ""), "http://[fe80::1]:80", NULL, NULL},
         {HEAD NODE("n1", "1", "some.host:80", "db.org"), "http://db.org:80",
          "db.org:80:some.host:80", NULL},
-        {HEAD NODE("n1", "1", "0.0.0.0:80", ""), "http://127.0.0.1:80", NULL, NULL},
-        {HEAD NODE("n1", "1", "[::]:80", ""), "http://[::1]:80", NULL, NULL},
+        {HEAD NODE("n1", "1", "0.0.0.0:80", ""), "http://h:80", NULL, "h:80:127.0.0.1:80"},
+        {HEAD NODE("n1", "1", "[::]:80", ""), "http://h:80", NULL, "h:80:[::1]:80"},
         {HEAD NODE("n1", "1", "0.0.0.0:80", "db.org") TLS, "https://db.org:80", NULL,
-         "db.org:80:127.0.0.1:80"},
-        {HEAD NODE("n1", "1", "[::]:80", "db.org"), "http://db.org:80", NULL, "db.org:80:[::1]:80"},
+         "db.org:80:h:80"},
+        {HEAD ANYWHERE("0.0.0.0:1", "0.0.0.0:80"), "http://127.0.0.1:80", NULL, NULL},
+        {HEAD ANYWHERE("[::]:1", "[::]:80"), "http://[::1]:80", NULL, NULL},
+        {HEAD ANYWHERE("[fd00::1]:1", "0.0.0.0:80"), "http://127.0.0.1:80", NULL, NULL},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct config config;
@@ -97,8 +101,8 @@ Test(target, a_binding_and_a_domain_make_url_and_address)
         cr_expect_str_eq(target->url, cases[i].url, "case %zu", i);
         cr_expect_str_eq(target->connect_to ? target->connect_to : "none",
                          cases[i].connect_to ? cases[i].connect_to : "none", "case %zu", i);
-        cr_expect_str_eq(target->loopback ? target->loopback : "none",
-                         cases[i].loopback ? cases[i].loopback : "none", "case %zu", i);
+        cr_expect_str_eq(target->fallback ? target->fallback : "none",
+                         cases[i].fallback ? cases[i].fallback : "none", "case %zu", i);
         targets_fini(&targets);
         config_fini(&config);
     }

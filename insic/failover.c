@@ -1,0 +1,345 @@
+/* failover.c - see failover.h. */
+#include "insic/failover.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/hash.h"
+#include "base/token.h"
+#include "insic/print.h"
+#include "insic/value.h"
+
+#define FAILOVER_KEY_BYTES 16       /* random */
+#define FAILOVER_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
+#define FAILOVER_BYTES_LEVEL 2      /* from which on it knows values that are not text */
+#define FAILOVER_SHORT_BYTES 65536u /* of a body, which takes no time to send */
+#define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
+#define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
+
+/* The share of --timeout for the first node that gets a write. By default it is more than
+ * limits.requestTimeout, after which a node without a leader says that nothing was written. */
+#define FAILOVER_FIRST_SHARE(timeout_ms) ((timeout_ms)*3 / 5)
+
+struct failover {
+    struct client *client;
+    const struct call *call;
+    const struct buf *body;
+    char key[2 * FAILOVER_KEY_BYTES + 1]; /* "": the call takes none */
+    uint64_t timeout_ms, deadline_ms;
+    bool is_repeated; /* the write may have happened, so its request must stay the same */
+};
+
+static uint64_t failover_least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+static uint64_t failover_rest_ms(const struct failover *failover)
+{
+    uint64_t now_ms = clock_boot_ms();
+    return failover->deadline_ms > now_ms ? failover->deadline_ms - now_ms : 1;
+}
+
+/* Of the time that remains, for one of `left` servers. */
+static uint64_t failover_share_ms(const struct failover *failover, unsigned left)
+{
+    return (failover_least(failover_rest_ms(failover), failover->timeout_ms) + left - 1) / left;
+}
+
+static bool failover_is_refusal(const struct client_attempt *attempt, long status, const char *type)
+{
+    if (attempt->error || attempt->answer.status != status)
+        return false;
+    json_t *json = http_answer_json(&attempt->answer);
+    const char *text = json_string_value(json_object_get(json, "error_type"));
+    bool found = text && strcmp(text, type) == 0;
+    json_decref(json);
+    return found;
+}
+
+/* ---- before a write -------------------------------------------------------------------------- */
+
+/* Silent servers must leave the first share to the one that works. */
+static void failover_probe(const struct failover *failover, const char *path,
+                           struct client_attempt *attempt, unsigned left)
+{
+    uint64_t timeout_ms = failover_share_ms(failover, left);
+    if (left > 1) {
+        uint64_t spare_ms = (failover->timeout_ms - FAILOVER_FIRST_SHARE(failover->timeout_ms)) /
+                            (failover->client->targets.count - 1);
+        timeout_ms =
+            failover_least(timeout_ms, spare_ms > FAILOVER_PROBE_MS ? spare_ms : FAILOVER_PROBE_MS);
+    }
+    attempt->error =
+        http_probe(failover->client->http, attempt->target, path, timeout_ms, &attempt->answer);
+    attempt->answer.sent = false; /* nothing of the write */
+}
+
+/* Release 0.1.0 names no level. A node that has heard no leader since its start does not know it,
+ * and is the last choice. False: the attempt has failed. */
+static bool failover_learn_level(const struct failover *failover, struct client_attempt *attempt,
+                                 struct client_level *level, unsigned left)
+{
+    failover_probe(failover, CLIENT_API "/healthz", attempt, left);
+    if (attempt->error)
+        return false;
+    json_t *json = http_answer_json(&attempt->answer);
+    bool is_waiting = json_is_false(json_object_get(json, "level_known"));
+    level->is_known = attempt->answer.status == 200 && !is_waiting;
+    level->number = json_integer_value(json_object_get(json, "level"));
+    level->is_checked_there = is_waiting;
+    failover->client->has_keys |= level->number >= FAILOVER_KEYS_LEVEL;
+    json_decref(json);
+    if (is_waiting && left > 1) {
+        attempt->error = E_NO_LEADER;
+        snprintf(attempt->answer.problem, sizeof(attempt->answer.problem),
+                 "it has had no leader since its start");
+        return false;
+    }
+    http_answer_fini(&attempt->answer);
+    return true;
+}
+
+/* Decides whether the server gets the write. An older one would ignore "encoding", and store the
+ * base64 as text. False: the attempt is over. */
+static bool failover_prepare_write(struct failover *failover, struct client_attempt *attempt,
+                                   unsigned left)
+{
+    struct client *client = failover->client;
+    struct client_level *level = &client->levels[attempt->target - client->targets.list];
+    json_int_t needed = failover->call->body && value_is_encoded_in(buf_slice(failover->body))
+                            ? FAILOVER_BYTES_LEVEL
+                            : 0;
+    bool asks = level->is_known ? level->number < needed
+                                : needed > 0 || failover->key[0] || client->targets.count > 1;
+    if (asks && !failover_learn_level(failover, attempt, level, left))
+        return false;
+    if (level->number >= needed || level->is_checked_there)
+        return true;
+    *attempt = (struct client_attempt){.target = attempt->target, .error = E_UPGRADE_PENDING};
+    return false;
+}
+
+/* ---- one round ------------------------------------------------------------------------------- */
+
+/* An upload takes as long as it needs. A server stores nothing of one that breaks off. */
+static void failover_try_upload(struct client *client, struct http_request *request,
+                                struct client_attempt *attempt)
+{
+    request->timeout_ms = 0;
+    request->stall_ms = client->options->timeout_ms;
+    request->connect_ms = request->stall_ms / client->targets.count + 1;
+    attempt->error = http_send(client->http, request, &attempt->answer);
+    attempt->answer.sent = attempt->answer.sent && request->upload->has_ended;
+    print_progress_end();
+}
+
+static bool failover_can_send_again(const struct http_upload *upload)
+{
+    return !upload ||
+           (!upload->error && (upload->length >= 0 || (size_t)upload->taken <= upload->ahead.len));
+}
+
+/* Each server gets a share of the remaining time. A write that cannot be repeated, is large, or
+ * waits gets all of it. */
+static void failover_set_times(const struct failover *failover, struct http_request *request,
+                               unsigned left)
+{
+    const struct call *call = failover->call;
+    uint64_t share_ms = failover_share_ms(failover, left);
+    uint64_t first_ms = FAILOVER_FIRST_SHARE(failover->timeout_ms);
+    request->timeout_ms = failover_rest_ms(failover);
+    request->connect_ms = share_ms;
+    request->stall_ms = !request->body && left > 1 ? share_ms : 0;
+    if (call->line_ms > 0) {
+        request->timeout_ms = call->hold_ms + failover->timeout_ms;
+        request->end_ms = failover->deadline_ms;
+        if (request->key)
+            request->repeat_ms = failover_least(call->hold_ms / 2, 3 * failover->timeout_ms);
+    } else if (request->key && left > 1 && request->body->len <= FAILOVER_SHORT_BYTES &&
+               call->hold_ms == 0) {
+        bool is_first = !failover->is_repeated && !call->is_urgent;
+        request->timeout_ms = is_first ? failover_least(request->timeout_ms, first_ms) : share_ms;
+    }
+}
+
+static void failover_try(struct failover *failover, struct client_attempt *attempt, unsigned left)
+{
+    struct client *client = failover->client;
+    const struct call *call = failover->call;
+    char path[CLIENT_PATH_BYTES];
+    if (failover->body && !failover_prepare_write(failover, attempt, left))
+        return;
+    CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API, call->path) < sizeof(path));
+    struct http_request request = {.target = attempt->target,
+                                   .path = path,
+                                   .query = call->query ? call->query : "",
+                                   .token = call->token ? call->token : client->token,
+                                   .body = failover->body,
+                                   .upload = call->upload,
+                                   .key =
+                                       client->has_keys && failover->key[0] ? failover->key : NULL};
+    if (call->upload) {
+        failover_try_upload(client, &request, attempt);
+        return;
+    }
+    failover_set_times(failover, &request, left);
+    attempt->error = http_send(client->http, &request, &attempt->answer);
+}
+
+/* After a NO_LEADER that took long, there is no time for a second one, and the outcome of the write
+ * would be unknown. So only a node that is ready gets it. False: the attempt is over. */
+static bool failover_is_worth_trying(const struct failover *failover,
+                                     const struct failover_round *round,
+                                     struct client_attempt *attempt, unsigned left)
+{
+    if (!round->counts || !failover->body || failover->is_repeated ||
+        failover_rest_ms(failover) > FAILOVER_FIRST_SHARE(failover->timeout_ms))
+        return true;
+    failover_probe(failover, CLIENT_API "/readyz", attempt, left);
+    if (attempt->error || failover_is_refusal(attempt, 503, "NO_LEADER"))
+        return false;
+    http_answer_fini(&attempt->answer);
+    return true;
+}
+
+/* Asks the servers in turn. */
+static void failover_try_all(struct failover *failover, struct failover_round *round)
+{
+    struct client *client = failover->client;
+    unsigned count = client->targets.count, first = client->first;
+    round->made = 0;
+    round->counts = NULL;
+    while (round->made < count && failover_can_send_again(failover->call->upload)) {
+        unsigned index = (first + round->made) % count, left = count - round->made;
+        struct client_attempt *attempt = &round->attempts[round->made++];
+        attempt->target = &client->targets.list[index];
+        if (!failover_is_worth_trying(failover, round, attempt, left))
+            continue;
+        failover_try(failover, attempt, left);
+        if (!attempt->error)
+            round->counts = attempt;
+        if (!attempt->error && !failover_is_refusal(attempt, 503, "NO_LEADER")) {
+            client->first = index;
+            break;
+        }
+        if (attempt->error && (failover->body || failover->call->upload) && attempt->answer.sent) {
+            round->counts = attempt;
+            client->first = (index + 1) % count;
+            break;
+        }
+    }
+}
+
+void failover_round_fini(struct failover_round *round)
+{
+    for (unsigned i = 0; i < round->made; i++)
+        http_answer_fini(&round->attempts[i].answer);
+}
+
+/* ---- writes of unknown outcome --------------------------------------------------------------- */
+
+/* Uploads, calls below /admin and /alias, pops that may delete their item, and acquisitions that
+ * wait in one request take no key. */
+static bool failover_takes_key(const struct call *call, const struct buf *body)
+{
+    if (call->is_leased || call->line_ms > 0)
+        return true;
+    return body && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
+           strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
+}
+
+/* A proxy that lost the response answers with 502 or 504. */
+static bool failover_is_unknown(const struct client_attempt *attempt)
+{
+    if (!attempt || attempt->error)
+        return attempt != NULL;
+    return attempt->answer.status == 502 || attempt->answer.status == 504 ||
+           failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
+}
+
+/* Whether the response to a repeated write shows what has become of the first one. Other refusals
+ * come from servers that did not look. */
+static bool failover_is_decided(const struct client_attempt *attempt)
+{
+    return attempt && !attempt->error && attempt->answer.status < 500 &&
+           attempt->answer.status != 401 && attempt->answer.status != 429;
+}
+
+/* Repeats a write until its outcome is known. The round is then the one that shows it. */
+static void failover_repeat(struct failover *failover, struct failover_round *round)
+{
+    struct failover_round again;
+    uint64_t until_ms = failover_least(
+        failover->deadline_ms, clock_boot_ms() + failover->timeout_ms + failover->call->hold_ms);
+    failover->is_repeated = true;
+    while (clock_boot_ms() + FAILOVER_PAUSE_MS < until_ms) {
+        usleep(FAILOVER_PAUSE_MS * 1000);
+        failover_try_all(failover, &again);
+        if (failover_is_decided(again.counts)) {
+            failover_round_fini(round);
+            memcpy(round->attempts, again.attempts, again.made * sizeof(again.attempts[0]));
+            round->made = again.made;
+            round->counts = round->attempts + (again.counts - again.attempts);
+            return;
+        }
+        if (again.counts && !again.counts->error && !failover->call->is_urgent)
+            (void)http_await_retry(&again.counts->answer, until_ms);
+        failover_round_fini(&again);
+    }
+}
+
+/* ---- a call ---------------------------------------------------------------------------------- */
+
+void failover_send(struct client *client, const struct call *call, const struct buf *body,
+                   struct failover_round *round)
+{
+    struct failover failover = {.client = client, .call = call, .body = body};
+    uint64_t begin_ms = clock_boot_ms();
+    failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
+    failover.deadline_ms =
+        begin_ms + (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
+    if (failover_takes_key(call, body)) {
+        uint8_t bytes[FAILOVER_KEY_BYTES];
+        token_random(bytes, sizeof(bytes));
+        hash_hex(bytes, sizeof(bytes), failover.key);
+    }
+    failover_try_all(&failover, round);
+    while (round->counts && !round->counts->error && !call->is_urgent &&
+           failover_can_send_again(call->upload) &&
+           http_await_retry(&round->counts->answer, begin_ms + failover.timeout_ms)) {
+        failover_round_fini(round);
+        failover_try_all(&failover, round);
+    }
+    CHECK(round->made > 0);
+    if (failover.key[0] && client->has_keys && failover_is_unknown(round->counts))
+        failover_repeat(&failover, round);
+}
+
+bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
+                          unsigned count, struct client_attempt *out)
+{
+    const struct targets *targets = &client->targets;
+    bool may_know = false, found = false;
+    for (unsigned i = 0; i < count; i++)
+        may_know |= attempts[i].error == E_TIMEOUT || attempts[i].error == E_NO_LEADER;
+    if (!may_know || targets->count == 1)
+        return false;
+    struct http_answer *answers = mem_alloc(targets->count * sizeof(*answers));
+    http_probe_all(client->http, targets, CLIENT_API "/readyz", FAILOVER_PROBE_MS, answers);
+    for (unsigned i = 0; i < targets->count; i++) {
+        struct client_attempt attempt = {.target = &targets->list[i], .answer = answers[i]};
+        if (!found && failover_is_refusal(&attempt, 503, "NO_LEADER")) {
+            *out = attempt;
+            found = true;
+        } else {
+            http_answer_fini(&answers[i]);
+        }
+    }
+    free(answers);
+    return found;
+}

@@ -1,0 +1,38 @@
+/* failover.h - takes one call to a server that responds to it. Nothing here prints.
+ *
+ * A call tries one server after the other. It goes to the next one if a server cannot be reached or
+ * responds with 503 NO_LEADER, and repeats a read also if no response comes. After a 429 it waits as
+ * long as the server asks. --timeout applies to one call, over all servers that it tries.
+ *
+ * A write that may have happened is repeated only with an idempotency key, until its outcome is
+ * known. Servers of releases that don't know such keys would apply it again. So before its first
+ * write to a server, insic asks it for the cluster's level, which never goes down. That question
+ * also keeps writes away from a server that is frozen.
+ */
+#ifndef INSI_INSIC_FAILOVER_H
+#define INSI_INSIC_FAILOVER_H
+
+#include "insic/client.h"
+
+struct failover_round { /* of attempts, at most one at each server */
+    struct client_attempt attempts[LIMIT_NODES];
+    unsigned made;
+    /* The attempt that decides the outcome: the last one with a response, or a write that may have
+     * arrived. NULL: no server got the request. */
+    struct client_attempt *counts;
+};
+
+/* body: the JSON of a POST, or NULL. An attempt has the error E_UPGRADE_PENDING if the level of the
+ * server is too low for the call. Call failover_round_fini afterwards. */
+void failover_send(struct client *client, const struct call *call, const struct buf *body,
+                   struct failover_round *round);
+void failover_round_fini(struct failover_round *round);
+
+/* For attempts that all ended without a response. A node without a leader says so only after
+ * limits.requestTimeout, which may be more than its share of --timeout. So this asks for the reason
+ * at /readyz, which takes up to a second. True: *out has a NO_LEADER, and the caller calls
+ * http_answer_fini. */
+bool failover_find_reason(struct client *client, const struct client_attempt *attempts,
+                          unsigned count, struct client_attempt *out);
+
+#endif
