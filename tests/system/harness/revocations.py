@@ -24,11 +24,10 @@ class Revocations:
             expect(self._create(client), 200).json["key"] for _ in range(STOCK)
         )
         client.close()
-        for node in self.nodes:
-            client = node.client(self.valid)
-            expect(client.set("valid", "1"), 200)
-            client.close()
-        self.level = self._ask(self.nodes[0], None, self._health).json["level"]
+        expect(self._ask(self.nodes[0], self.valid, lambda one: one.set("valid", "1"), 30), 200)
+        for node in self.nodes:  # from now on, no node may miss the key or its value
+            expect(self._ask(node, self.valid, lambda one: one.get("valid"), 30), 200)
+        self.level = self._ask(self.nodes[0], None, self._health, 30).json["level"]
         self.revoked, self.refusals, self.failures = [], collections.Counter(), []
         self.ends = threading.Event()
         jobs = [(self._revoke, self.nodes)]
@@ -43,8 +42,8 @@ class Revocations:
         return client.call("GET", "/healthz")
 
     @staticmethod
-    def _ask(node, token, call):
-        client = node.client(token, timeout=2)
+    def _ask(node, token, call, timeout=2):
+        client = node.client(token, timeout)
         try:
             return call(client)
         finally:

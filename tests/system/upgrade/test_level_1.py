@@ -28,10 +28,10 @@ class Everything:
 
 @pytest.mark.parametrize("boot", [None, "00000000-0000-4000-8000-000000000001"], ids=["maps", "log"])
 def test_a_node_alone_opens_its_data(make_old, boot):
-    """After a kill it uses its maps. After a power cut it uses the snapshot and the log."""
+    """After a stop it uses its map. After a power cut it uses the snapshot and the log."""
     upgrade = make_old(1, level=1)
     everything, node = Everything(upgrade.cluster), upgrade.nodes[0]
-    upgrade.install(node, kill=True, environment={"INSI_TEST_BOOT_ID": boot} if boot else {})
+    upgrade.install(node, kill=bool(boot), environment={"INSI_TEST_BOOT_ID": boot} if boot else {})
     upgrade.wait_level()
     everything.check(node)
     expect(node.root().blob("PUT", "new", bytes(400_000)), 200)

@@ -189,7 +189,9 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     expect(client.set(last, contents.values[last]), 200)
     client.close()
     assert maps.entries(node, "before") > 0
-    upgrade.install(node, OLD, kill=True)
+    for worker in ("cacheq", "events"):
+        node.signal_worker(worker, signal.SIGCONT)
+    upgrade.install(node, OLD)  # only a stop keeps the map
     contents.check(node)
     cut_log(node, contents.token, contents.events[-1])  # with snapshots of this map
     assert maps.entries(node, "before") > 0
@@ -202,7 +204,7 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
 @pytest.mark.parametrize(
     "end, lost",
     [
-        ("killed", set()),
+        ("killed", {"storage", "cacheq", "events"}),
         ("stopped", {"cacheq", "events"}),  # their maps are on tmpfs
         ("without-power", {"storage", "cacheq", "events"}),
     ],
