@@ -127,6 +127,13 @@ def test_rewind_leaves_the_last_position_of_the_log_alone(api, listen):
     assert not subscriber.gaps and subscriber.indexes == [new]
 
 
+def test_a_strict_request_takes_ping_and_rewind(listen):
+    wish, strict = {"topic": "t", "ping": 1, "rewind": "true"}, "handling=strict"
+    socket = listen(wish, headers={"Prefer": strict}).socket
+    stream = listen(wish, Stream, more=["--header", f"Prefer: {strict}"])
+    assert socket.response_headers["ping-interval"] == stream.headers["ping-interval"] == "1"
+
+
 def test_rewind_needs_a_linearizable_request(api):
     expect(api.call("GET", "/events/stream?topic=t&rewind=true&consistency=stale"), 400)
 
