@@ -25,7 +25,7 @@ DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist pytho
 	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
 	adduser
 DEPS_DEB   := dpkg-dev
-DEPS_MORE  := chromium prometheus haproxy
+DEPS_MORE  := chromium prometheus haproxy zsh debootstrap
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
 DEPS_FUZZ  := clang libclang-rt-dev
@@ -201,7 +201,7 @@ $(BUILD)/obj/%.o: %.c $(BUILD)/flags $(H2O_READY)
 ifdef H2O
 H2O_FILES := $(wildcard $(addprefix $(H2O)/source/,deps/cloexec/cloexec.c deps/libgkc/gkc.c \
 	deps/picohttpparser/picohttpparser.c lib/http1.c lib/tunnel.c lib/common/*.c lib/core/*.c \
-	lib/http2/*.c lib/handler/chunked.c lib/handler/mimemap.c \
+	lib/http2/*.c lib/handler/chunked.c lib/handler/headers_util.c lib/handler/mimemap.c \
 	$(patsubst %,deps/libyrmcds/%.c,close connect recv send send_text socket strerror text_mode)))
 $(H2O)/given: FORCE
 	$(call stamp,$(H2O_SRC))

@@ -95,7 +95,12 @@ check_needs() {
 # shellcheck disable=SC2016 # apt expands the format
 print_mirrors() {
     set -- apt-get indextargets --format '$(REPO_URI)' 'Component: main'
-    { "$@" 'Label: Debian' | grep . || "$@" --no-release-info; } | awk '!seen[$0]++'
+    { "$@" 'Label: Debian' | grep . || "$@" --no-release-info; } | while read -r uri; do
+        case $uri in
+        mirror+file:*) list=${uri#*:} && awk '/^[a-z]/ { print $1 }' "${list%/}" ;;
+        *) echo "$uri" ;;
+        esac
+    done | sed 's|/*$|/|' | awk '!seen[$0]++'
 }
 
 action=$1

@@ -64,8 +64,10 @@ fi
 
 rm -rf "$folder"
 mkdir -p "$folder/deps"
-cp -R "$tree/LICENSE" "$tree/include" "$tree/lib" "$folder"
-for name in cloexec golombset klib libgkc libyrmcds picohttpparser yoml; do
+cp -R "$tree/include" "$tree/lib" "$folder"
+cp "$tree/LICENSE" "$folder/copyright"
+[ ! -f "$tree/debian/copyright" ] || cp -f "$tree/debian/copyright" "$folder"
+for name in cloexec golombset klib libgkc libyrmcds picohttpparser ssl-conservatory yoml; do
     cp -R "$tree/deps/$name" "$folder/deps"
 done
 chmod -R u+w "$folder"
