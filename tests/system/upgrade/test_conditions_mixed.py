@@ -1,0 +1,61 @@
+"""Conditions at a node of this release, while the others run an earlier one."""
+
+from contextlib import closing
+
+from harness.client import expect
+from harness.wait import until
+
+OF_LEVEL_3 = [
+    ("/set", {"key": "new", "value": ""}, {"If-None-Match": "*"}),
+    ("/bump", {"key": "n", "value": 1, "exact": True}, {}),
+    ("/cache/bump", {"key": "n", "value": 1, "exact": True}, {}),
+    ("/atomic/new", {"key": "n", "value": 1}, {}),
+    ("/bump", {"key": "m", "value": 1, "exact": True, "exists": False}, {}),
+    ("/transaction", {"do": [{"call": "/atomic/new", "key": "m", "value": 1}]}, {}),
+    ("/transaction", {"do": [{"call": "/delete", "key": "none", "exists": False}] * 501}, {}),
+]
+
+
+def test_level_2_holds_or_refuses_each_condition(make_old):
+    upgrade = make_old(new=1, level=2)
+    with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("conditions"))) as client:
+        held = {"lock": "l", "fence": client.acquire("l", ttl=600).json["fence"]}
+        for path in ("/set", "/cache/set"):
+            body = {"key": "k", "value": "3", "exists": False} | held
+            expect(client.post(path, body, "once"), 200)
+            assert expect(client.post(path, body), 409).json["reason"] == "exists"
+            expect(client.post(path, body | {"fence": 1}), 409, "LOCK_LOST")
+        for path, body, headers in OF_LEVEL_3:
+            expect(client.call("POST", path, body, headers), 503, "UPGRADE_PENDING")
+
+        # These have another result at level 3.
+        swap = {"key": "none", "old_value": "", "new_value": ""}
+        for path in ("/cas", "/cache/cas", "/delete"):
+            assert expect(client.post(path, swap), 409).json["reason"] == "differs"
+        client.queue_new("q")
+        client.push("q", "x")
+        lease = client.pop("q", lease=0.01).json["id"]
+        until(lambda: client.queue_length("q").json["length"], "the lease ends")
+        expect(client.nack("q", lease, delay=600), 200)
+        upgrade.cluster.wait_equal()
+
+        for node in upgrade.nodes[1:]:
+            upgrade.install(node)
+        upgrade.wait_level()
+        for path, body, headers in OF_LEVEL_3:
+            expect(client.call("POST", path, body, headers), 200)
+        assert expect(client.post("/cas", swap), 409).json["reason"] == "missing"
+        again = client.post(
+            "/cache/set", {"key": "k", "value": "3", "exists": False} | held, "once"
+        )
+        assert "Idempotency-Replayed" in expect(again, 200).headers
+        upgrade.cluster.wait_equal()
+
+
+def test_level_1_refuses_conditions(make_old):
+    upgrade = make_old(new=1, level=1, limits={"maxValue": "4MiB"})
+    with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("conditions"))) as client:
+        for value in ("small", "x" * 3_000_000):
+            body = {"key": "k", "value": value, "exists": False}
+            expect(client.post("/set", body), 503, "UPGRADE_PENDING")
+        expect(client.get("k"), 404)
