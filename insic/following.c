@@ -149,7 +149,8 @@ static int following_report(const struct following *following,
     return client_report_unreachable(following->client, attempts, made);
 }
 
-/* Asks each server once, and again after a 429. Returns 0 if one accepted the subscription, and its stream has ended. */
+/* Asks each server once, and again after a 429. Returns 0 if one accepted the subscription, and its
+ * stream has ended. */
 static int following_open(struct following *following)
 {
     struct client_attempt attempts[LIMIT_NODES];

@@ -56,15 +56,6 @@ static int request_look_there(struct map *map, MDB_txn *txn, void *arg)
     return request_lacks_time(request) ? E_BUSY : request->route->look(request, map, txn);
 }
 
-/* If this is called, the worker has applied everything that anybody knew of. */
-static int request_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
-{
-    (void)map;
-    (void)txn;
-    (void)arg;
-    return 0;
-}
-
 /* A stale read waits for a map that is being rebuilt. If only a leader knows how far the map must
  * get, or if there is one to ask, the request becomes linearizable. */
 static int request_read(struct request *request, enum proc worker, read_look_fn *look)
@@ -112,9 +103,9 @@ static int request_decide(struct request *request)
     if (error == 0 && route->of_all && request->verdict == REQUEST_ADMITTED)
         error = request_read(request, PROC_EVENTS, request_look_there);
     if (error == 0 && route->kind == ROUTE_SUBSCRIBE && request->verdict == REQUEST_ADMITTED)
-        error = request_read(request, request->worker, request_look_at_nothing);
+        error = request_read(request, request->worker, reads_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED && request_checks_dead(request))
-        error = request_read(request, PROC_CACHEQ, request_look_at_nothing);
+        error = request_read(request, PROC_CACHEQ, reads_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED)
         error = request_check_informed(request);
     return error;
