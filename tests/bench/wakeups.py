@@ -8,8 +8,8 @@ One client sends one request after the other, to a cluster of three and to a sin
 that was woken waits again when it is done, which the kernel counts as a voluntary context switch.
 This number hardly depends on the machine or on other programs. The best of several rounds counts.
 
---check fails when a request wakes more threads than its bound and a fifth. It stops after the first
-round in which all requests keep their bounds."""
+--check fails when a request wakes more threads than its bound. It stops after the first round in
+which all requests keep their bounds."""
 
 import argparse
 import collections
@@ -24,14 +24,14 @@ from harness.client import expect  # noqa: E402
 from harness.cluster import Cluster  # noqa: E402
 from harness.raw import Raw, request  # noqa: E402
 
-# request: wake-ups in all nodes together. Whoever makes a request cheaper lowers its bound.
+# request: wake-ups in all nodes together, about a fifth above what is measured.
+# Whoever makes a request cheaper lowers its bound.
 BOUNDS = {
-    "SET at the leader of three nodes": 24,
-    "SET at a single node": 9,
-    "GET at a follower": 5,
-    "GET at the leader": 1,
+    "SET at the leader of three nodes": 28,
+    "SET at a single node": 10,
+    "GET at a follower": 6,
+    "GET at the leader": 1.2,
 }
-TOLERANCE = 1.2
 IDLE_SECONDS = 0.5
 
 Cost = collections.namedtuple("Cost", "wakeups cpu_seconds")  # of one process
@@ -121,7 +121,7 @@ class Measurement:
             print(f"{'  other nodes':34}" + "".join(f"{cell:9.1f}" for cell in others))
 
     def is_over(self):
-        return total(self.best).wakeups > BOUNDS[self.what] * TOLERANCE
+        return total(self.best).wakeups > BOUNDS[self.what]
 
 
 def measure(count, choose, options):
@@ -170,7 +170,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--rounds", type=int, default=10, help="of each request (10)")
     parser.add_argument("--requests", type=int, default=100, help="in each round (100)")
-    parser.add_argument("--check", action="store_true", help="fail beyond a bound and a fifth")
+    parser.add_argument("--check", action="store_true", help="fail beyond a bound")
     options = parser.parse_args()
     measurements = [
         one
