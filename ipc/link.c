@@ -195,14 +195,14 @@ static void link_refuse(struct link *link, const struct hello *hello, const char
     char node[LIMIT_NODE_ID_BYTES] = "";
     if (hello->node.len > 0 && hello->node.len < sizeof(node))
         memcpy(node, hello->node.data, hello->node.len);
+    const char *advice = error == E_VERSION
+                             ? "the peer runs another release; restart the whole node"
+                             : "give each node its own runDir";
     LOG_ERROR("link_refused", LOG_STR("url", link->url), LOG_STR("reason", error_name(error)),
               LOG_STR("field", what), LOG_U64("own_version", LINK_PROTOCOL_VERSION),
               LOG_U64("peer_version", hello->version), LOG_U64("peer_process", hello->proc),
               LOG_U64("peer_index", hello->index), LOG_STR("peer_node", node),
-              LOG_STR("advice",
-                      error == E_VERSION
-                          ? "the processes of this node are of two releases; restart the whole node"
-                          : "give each node a runDir of its own"));
+              LOG_STR("advice", advice));
 }
 
 static void link_go_up(struct link *link, uint64_t start_id)

@@ -30,6 +30,7 @@
 #include "base/log.h"
 #include "base/packet.h"
 #include "base/token.h"
+#include "shm/board.h"
 #include "shm/metrics.h"
 
 #define PROCESS_ARENAS 2 /* of malloc: threads that only help need none of their own */
@@ -223,6 +224,21 @@ static void process_load_config(struct process *process)
     process_init_log(process, process->config.logging.level, process->config.logging.format);
 }
 
+/* After an installation, an insid that still runs starts workers of the new release. Other faults
+ * of the board are reported by the worker that opens it for its work. */
+static void process_check_release(struct process *process)
+{
+    struct board *board;
+    int error = board_open(&board, process->paths.board, false);
+    board_close(&board);
+    if (error != E_VERSION)
+        return;
+    LOG_ERROR(
+        "board_open_failed", LOG_STR("path", process->paths.board), LOG_CAUSE(error, 0),
+        LOG_STR("advice", "insid runs another release than this worker; restart the whole node"));
+    process_exit(process, 1);
+}
+
 /* An insid that runs since before an upgrade may have made another file, or none. */
 static void process_join_metrics(const struct process *process)
 {
@@ -244,6 +260,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_keep_descriptors(process);
     process_open_signals(process);
     process_load_config(process);
+    process_check_release(process);
     ballast_use(process->paths.ballast);
     process_join_metrics(process);
     while (process->start_id == 0)
