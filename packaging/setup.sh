@@ -14,7 +14,7 @@ install -d -m 0755 /etc/insi
 rm -f $config.new
 "$insid" --new-cfg $config.new >/dev/null
 more='To add nodes, see "From one node to three" in docs/operations/cluster.md.'
-sed -i -e "s/^\(# INSI configuration\) of .*/\1. $more/" \
+sed -i -e "s|^\(# INSI configuration\) of .*|\1. $more|" \
     -e 's|^dataDir: \./insi-data|dataDir: /var/lib/insi|' \
     -e '/^  node1:/,/^$/{/^$/!d}' $config.new
 chown insi:insi $config.new
