@@ -99,11 +99,17 @@ groups:
           summary: "INSI node {{ $labels.instance }} has room for few more subscribers"
           description: "Add nodes, or raise sessions.maxConnections."
 
+      # A cluster that never made a backup has no time of one. It gets two days for its first.
       - alert: InsiBackupOld
-        expr: time() - max by (job) (insi_backup_timestamp_seconds) > 2 * 86400
+        expr: >-
+          time() - max by (job) (insi_backup_timestamp_seconds) > 2 * 86400 or
+          (0 * max by (job) (up{job="insi"}) and max by (job) (up{job="insi"} offset 2d)
+          unless max by (job) (max_over_time(insi_backup_timestamp_seconds[2d])))
         labels: {severity: warning}
         annotations:
-          summary: "The last backup of INSI is {{ $value | humanizeDuration }} old"
+          summary: >-
+            {{ if $value }}The last backup of INSI is {{ $value | humanizeDuration }} old{{ else
+            }}No node of INSI reports a backup{{ end }}
           description: "Run `insic backup`, and find out why nobody else did."
 
       - alert: InsiCertificateExpires

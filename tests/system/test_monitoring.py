@@ -35,8 +35,12 @@ def queries():
 
 @pytest.mark.parametrize(
     "command",
-    [("check", "rules", ALERTS), ("test", "rules", "tests/monitoring/alerts_test.yml")],
-    ids=["syntax", "alerts"],
+    [
+        ("check", "rules", ALERTS),
+        ("test", "rules", "tests/monitoring/alerts_test.yml"),
+        ("test", "rules", "tests/monitoring/backups_test.yml"),
+    ],
+    ids=["syntax", "alerts", "backups"],
 )
 def test_rules(command):
     run = subprocess.run(

@@ -1,0 +1,37 @@
+# As alerts_test.yml, for the alert about backups. It takes days, so rules are evaluated once an hour.
+rule_files: [../../monitoring/alerts.yml]
+evaluation_interval: 1h
+
+tests:
+  # The last backup counts, whichever node sent it.
+  - interval: 1h
+    input_series:
+      - {series: 'insi_backup_timestamp_seconds{job="insi",instance="a"}', values: "3600x100"}
+      - {series: 'insi_backup_timestamp_seconds{job="insi",instance="b"}', values: "36000x100"}
+    alert_rule_test:
+      - {alertname: InsiBackupOld, eval_time: 55h}
+      - alertname: InsiBackupOld
+        eval_time: 60h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi}
+            exp_annotations:
+              summary: "The last backup of INSI is 2d 2h 0m 0s old"
+              description: "Run `insic backup`, and find out why nobody else did."
+
+  # No backup is made for 70 hours. Then the node that has sent one goes down.
+  - interval: 1h
+    input_series:
+      - {series: 'up{job="insi",instance="a"}', values: "1x130"}
+      - {series: 'insi_backup_timestamp_seconds{job="insi",instance="b"}', values: "_x70 252000x2"}
+    alert_rule_test:
+      - {alertname: InsiBackupOld, eval_time: 47h}
+      - alertname: InsiBackupOld
+        eval_time: 49h
+        exp_alerts: &none
+          - exp_labels: {severity: warning, job: insi}
+            exp_annotations:
+              summary: "No node of INSI reports a backup"
+              description: "Run `insic backup`, and find out why nobody else did."
+      - {alertname: InsiBackupOld, eval_time: 71h}
+      - {alertname: InsiBackupOld, eval_time: 100h}
+      - {alertname: InsiBackupOld, eval_time: 125h, exp_alerts: *none}
