@@ -150,9 +150,11 @@ static void replica_tell_role(struct replica *replica, const struct raft_update 
     if (replica->group.role == update->role && replica->group.term == update->term &&
         replica->group.leader == update->leader)
         return;
-    LOG_INFO("role_changed", LOG_STR("role", replica_role_name(update->role)),
-             LOG_U64("term", update->term),
-             LOG_STR("leader", group_name_of(&replica->group, replica->peers, update->leader)));
+    /* The core of a node that is left out stands for election again and again, in vain. */
+    bool is_idle = update->leader == RAFT_NONE && joining_is_left_out(&replica->joining);
+    LOG_AT(is_idle ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "role_changed",
+           LOG_STR("role", replica_role_name(update->role)), LOG_U64("term", update->term),
+           LOG_STR("leader", group_name_of(&replica->group, replica->peers, update->leader)));
     replica->group.role = update->role;
     replica->group.term = update->term;
     replica->group.leader = update->leader;

@@ -151,8 +151,9 @@ static void joining_log_old_member(struct joining *joining, const struct peer_in
 {
     if (pace_allows(&joining->foreign_pace, loop_now_ns(joining->options.loop), JOINING_TELL_NS))
         LOG_WARN("old_member_kept_out", LOG_STR("peer", info->name),
-                 LOG_STR("reason", "the peer has data of the cluster that this one replaces; stop "
-                                   "it, move its folder away, and start it"));
+                 LOG_STR("reason",
+                         "the peer has data of the cluster that this one replaces, maybe "
+                         "with newer writes; see 'A cluster was replaced' in the runbook"));
 }
 
 /* Rule 3. If nodes of two clusters know each other, one of the clusters was founded by mistake. */
@@ -274,12 +275,12 @@ static void joining_on_timer(void *arg)
 void joining_on_leader(struct joining *joining)
 {
     uint64_t timeout_ns = joining->options.config->raft.election_timeout_ms * NS_PER_MS;
-    if (joining->options.group->leader == RAFT_NONE) {
-        joining_ask_later(joining, joining->was_member ? 2 * timeout_ns : JOINING_ASK_NEW_NS);
-    } else {
+    if (joining->options.group->leader != RAFT_NONE) {
         joining->seeks = false;
         joining->said = PEER_VERDICT_NO_CLUSTER;
         loop_timer_clear(joining->options.loop, &joining->timer);
+    } else if (joining->timer.due_ns == 0) { /* a failed election must not postpone the question */
+        joining_ask_later(joining, joining->was_member ? 2 * timeout_ns : JOINING_ASK_NEW_NS);
     }
     joining_stand(joining);
 }
@@ -375,6 +376,11 @@ void joining_on_message(struct joining *joining, struct peer *from, enum peer_me
         joining_on_answer(joining, from, body);
     else
         joining_on_invite(joining, from, body);
+}
+
+bool joining_is_left_out(const struct joining *joining)
+{
+    return joining->is_replaced || joining->said == PEER_VERDICT_REMOVED;
 }
 
 void joining_note_member(struct joining *joining)

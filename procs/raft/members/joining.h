@@ -80,10 +80,12 @@ struct joining {
 void joining_init(struct joining *joining, const struct joining_options *options);
 void joining_begin(struct joining *joining); /* at the start, after the links are open */
 
-/* The group has another leader, or none. */
+/* The role, the term or the leader has changed. */
 void joining_on_leader(struct joining *joining);
 /* A config with this node is committed, or is part of a snapshot. */
 void joining_note_member(struct joining *joining);
+/* Whether this node knows that it was removed, or that its cluster was replaced. */
+bool joining_is_left_out(const struct joining *joining);
 
 /* There is a connection to this peer; there is one from it. */
 void joining_on_up(struct joining *joining, struct peer *peer);

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import time
+from contextlib import closing
 
 import pytest
 
@@ -163,6 +164,34 @@ def test_a_node_removed_while_away_stays_out(three):
             one.close()
     work.check_no_errors()
     work.check([leader, stays])
+
+
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["removed", "replaced"])
+def test_a_node_whose_elections_are_refused_learns_that_it_is_out(three, is_replaced):
+    """It never saw the entry that removed it, so it stands for election again and again. Replaced:
+    a node with a new disk has had its name meanwhile."""
+    leader = three.wait_leader()
+    gone = three.followers(leader)[0]
+    three.allow("event=node_removed", "event=rebuild_ordered", "event=node_not_let_in")
+    assert gone.stop() == 0
+    if is_replaced:
+        os.rename(gone.data, f"{gone.data}.old")
+        gone.start()
+        three.wait_voters()
+        assert gone.stop() == 0
+        shutil.rmtree(gone.data)
+        os.rename(f"{gone.data}.old", gone.data)
+    else:
+        with closing(leader.root()) as root:
+            expect(root.remove(gone.id), 200)
+    assert leader.stop() == 0  # no leader remembers that it has something to tell the node
+    leader.start()
+    position = gone.log.size()
+    gone.start(wait=False)
+    gone.log.wait_for("node_removed", position)
+    with closing(gone.root()) as outside:
+        answer = until(lambda: refused(outside), "the removed node refuses", 10, 0.05)
+    assert "removed" in answer.json["message"], answer
 
 
 @pytest.mark.timing
