@@ -13,6 +13,7 @@
 #define ACKED_ITEMS 32 /* per block */
 #define ACKED_HEAD_BYTES 8
 #define ACKED_ONE_BYTES 9
+#define ACKED_INDEX_MASK ((1ull << 48) - 1) /* what a record keeps of an index */
 #define ACKED_ROUND_MS 10000
 #define ACKED_RECORD_BYTES (ACKED_HEAD_BYTES + ACKED_ITEMS * ACKED_ONE_BYTES)
 #define ACKED_NUMBER                                                                               \
@@ -84,13 +85,13 @@ int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queu
     return later_put(cacheq, turn->txn, queue, until_ms, ACKED_NUMBER | block, LATER_FORGET, NULL);
 }
 
-int acked_find(const struct cacheq *cacheq, MDB_txn *txn, const struct lease_id *lease,
-               uint64_t *index)
+int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
+               const struct lease_id *lease, uint64_t *index)
 {
     uint8_t wanted[ACKED_ONE_BYTES], bytes[8] = {0};
     MDB_val stored;
 
-    int error = acked_get(cacheq, txn, lease->queue, lease->number / ACKED_ITEMS, &stored);
+    int error = acked_get(cacheq, turn->txn, lease->queue, lease->number / ACKED_ITEMS, &stored);
     if (error != 0)
         return error;
     acked_write(wanted, lease, 0);
@@ -100,6 +101,8 @@ int acked_find(const struct cacheq *cacheq, MDB_txn *txn, const struct lease_id 
             continue;
         memcpy(bytes, record + at + 3, 6);
         *index = bytes_get_u64(bytes);
+        if (turn->level >= ERAS_LEVEL)
+            *index = eras_complete_index(&cacheq->eras, turn->index, *index, ACKED_INDEX_MASK);
         return 0;
     }
     return E_NOT_FOUND;

@@ -138,6 +138,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
     int error = deleted_scopes_load(&cacheq->deleted_scopes, map, txn, cacheq_remove_some, cacheq);
+    if (error == 0)
+        error = eras_load(&cacheq->eras, map, txn);
     return error != 0 ? error : cacheq_rewind(cacheq, map, txn);
 }
 

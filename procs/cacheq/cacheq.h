@@ -16,6 +16,7 @@
 #include "procs/worker/number.h"
 #include "procs/worker/waiting.h"
 #include "procs/worker/worker.h"
+#include "shm/eras.h"
 #include "shm/volatile.h"
 
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
@@ -46,6 +47,7 @@ struct cacheq {
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi held, later, wakes, acked, taken;
     struct deleted_scopes deleted_scopes;
+    struct eras eras;
     uint64_t used_bytes;            /* size of entries, queues and items; "used_bytes" in "meta" */
     uint64_t earliest_ms;           /* no deadline is earlier; UINT64_MAX: there is none */
     uint64_t latest_due;            /* no entry has a later due (shm/volatile.h) */
@@ -245,6 +247,9 @@ struct take_wish {     /* what a QUEUE_TAKE asks for, as a waiter keeps it */
     uint64_t body_hash;
 };
 struct take_wish leases_wish(const struct command *command);
+/* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
+struct lease_id leases_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
+                          uint32_t hand);
 /* Hands out an item that is in no database, and holds it if there is a lease. cacheq->popped gets
  * the result. */
 int leases_hand_out(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -277,8 +282,8 @@ int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_i
 /* acked.c - acks of the last ten minutes, so that a client may repeat one. */
 int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
               const struct lease_id *lease);
-int acked_find(const struct cacheq *cacheq, MDB_txn *txn, const struct lease_id *lease,
-               uint64_t *index); /* E_NOT_FOUND */
+int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
+               const struct lease_id *lease, uint64_t *index); /* E_NOT_FOUND */
 /* The time of LATER_FORGET has come: forgets the block, unless a later ack is in it. */
 int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
                  uint64_t number);

@@ -13,6 +13,22 @@
 #define LEASES_KEEP_BYTES (64u << 10) /* result memory that is kept for reuse */
 #define LEASES_LATE_NACK_LEVEL 3 /* from which a nack delays an item that is no longer leased */
 
+/* ---- ids ---- */
+
+struct lease_id leases_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
+                          uint32_t hand)
+{
+    return (struct lease_id){queue_id, number + eras_offset(&cacheq->eras, hand), hand};
+}
+
+/* The reverse: the id with the number of its item. If another cluster has handed it out, no item has
+ * that number. */
+static struct lease_id leases_resolve(const struct cacheq *cacheq, struct lease_id id)
+{
+    id.number -= eras_offset(&cacheq->eras, id.hand);
+    return id;
+}
+
 /* ---- handing out ---- */
 
 static void leases_begin_result(struct cacheq *cacheq)
@@ -43,9 +59,10 @@ static int leases_complete(struct cacheq *cacheq, const struct worker_turn *turn
     struct held_item held = {
         .item = *item, .until_ms = turn->stamp_ms + popped.lease_ms, .is_once = wish->is_once};
 
-    held.item.hand++;
+    held.item.hand =
+        turn->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
     held.item.attempts++;
-    popped.id = (struct lease_id){queue->id, item->number, held.item.hand};
+    popped.id = leases_id(cacheq, queue->id, item->number, held.item.hand);
     popped.attempt = held.item.attempts;
     popped_end(&cacheq->popped, place, &popped);
     if (popped.lease_ms == 0)
@@ -118,7 +135,7 @@ int leases_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_res
         const struct queue_view queue = {.id = popped.id.queue};
         struct held_item held;
         size_t place;
-        int error = held_get(cacheq, txn, &queue, popped.id.number, &held);
+        int error = held_get(cacheq, txn, &queue, leases_resolve(cacheq, popped.id).number, &held);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
         if (error != 0 || held.is_delayed || held.item.hand != popped.id.hand)
@@ -134,7 +151,8 @@ int leases_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_res
 
 /* ---- what becomes of a lease ---- */
 
-/* Does the command to one lease. Returns E_NOT_FOUND if it is lost. *index: when it was done. */
+/* Does the command to one lease, whose id is resolved. Returns E_NOT_FOUND if it is lost. *index:
+ * when it was done. */
 typedef int lease_fn(struct cacheq *cacheq, const struct worker_turn *turn,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index);
@@ -153,6 +171,7 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index)
 {
+    const struct lease_id id = leases_id(cacheq, lease->queue, lease->number, lease->hand);
     struct held_item held;
     struct queue_item item;
 
@@ -165,8 +184,8 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
         error = items_take(cacheq, turn, queue, lease, &cacheq->item, &item);
     }
     if (error == E_NOT_FOUND && !turn->is_transaction)
-        return acked_find(cacheq, turn->txn, lease, index);
-    return error != 0 ? error : acked_add(cacheq, turn, queue, lease);
+        return acked_find(cacheq, turn, &id, index);
+    return error != 0 ? error : acked_add(cacheq, turn, queue, &id);
 }
 
 /* Takes an item that has come back from this lease out of its queue, to hold it again. */
@@ -260,14 +279,15 @@ static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, stru
     buf_clear(lost);
     CHECK(buf_append(lost, first, sizeof(first)) == 0);
     for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
-        const struct lease_id lease = lease_id_get((const uint8_t *)ids.data + at);
+        const struct lease_id id = lease_id_get((const uint8_t *)ids.data + at);
+        const struct lease_id lease = leases_resolve(cacheq, id);
         uint64_t index = turn->index;
         error = lease.queue == queue.id ? function(cacheq, turn, command, &queue, &lease, &index)
                                         : E_NOT_FOUND;
         first_index = index < first_index ? index : first_index;
         if (error != E_NOT_FOUND)
             continue;
-        lease_id_put(bytes, &lease);
+        lease_id_put(bytes, &id);
         CHECK(buf_append(lost, bytes, sizeof(bytes)) == 0);
         error = 0;
     }

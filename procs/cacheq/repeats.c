@@ -83,7 +83,7 @@ static int repeats_append(struct cacheq *cacheq, const struct worker_turn *turn,
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     const struct popped popped = {
-        .id = {queue->id, number, held.item.hand},
+        .id = leases_id(cacheq, queue->id, number, held.item.hand),
         .attempt = held.item.attempts,
         .lease_ms = held.until_ms > turn->stamp_ms ? held.until_ms - turn->stamp_ms : 1};
     CHECK(popped_begin(&cacheq->popped, &place) == 0);
