@@ -133,10 +133,16 @@ int backup_check_end(struct backup_check *check)
 int backup_check_file(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg)
 {
+    backup_check_begin(check);
+    return backup_check_rest(check, fd, progress, arg);
+}
+
+int backup_check_rest(struct backup_check *check, int fd,
+                      void (*progress)(void *arg, const struct backup_check *check), void *arg)
+{
     uint8_t *room = mem_alloc(BACKUP_READ_BYTES);
     ssize_t got = 1;
     int error = 0;
-    backup_check_begin(check);
     while (!error && got != 0) {
         got = read(fd, room, BACKUP_READ_BYTES);
         if (got < 0 && errno == EINTR)
@@ -152,11 +158,43 @@ int backup_check_file(struct backup_check *check, int fd,
     return error ? error : end;
 }
 
-const char *backup_fault(int error)
+#define BACKUP_PACKED(magic, format, command)                                                      \
+    {                                                                                              \
+        magic, sizeof(magic) - 1,                                                                  \
+            "is compressed with " format "; unpack it first, or pipe it from '" command            \
+            "' and give - as the file"                                                             \
+    }
+
+/* Recognizes the common formats by their first bytes. NULL: it is none of them. */
+static const char *backup_compression_fault(const struct backup_check *check)
 {
+    static const struct {
+        const char *magic;
+        size_t len;
+        const char *fault;
+    } formats[] = {
+        BACKUP_PACKED("\x1f\x8b", "gzip", "gzip -dc"),
+        BACKUP_PACKED("\x28\xb5\x2f\xfd", "zstd", "zstd -dc"),
+        BACKUP_PACKED("\3757zXZ", "xz", "xz -dc"),
+        BACKUP_PACKED("BZh", "bzip2", "bzip2 -dc"),
+        BACKUP_PACKED("\x04\x22\x4d\x18", "lz4", "lz4 -dc"),
+        BACKUP_PACKED("PK\x03\x04", "zip", "unzip -p"),
+    };
+    for (size_t i = 0; i < sizeof(formats) / sizeof(formats[0]) && check->bytes == 0; i++)
+        if (check->taken >= formats[i].len &&
+            memcmp(check->edge, formats[i].magic, formats[i].len) == 0)
+            return formats[i].fault;
+    return NULL;
+}
+
+const char *backup_fault(const struct backup_check *check, int error)
+{
+    const char *compressed = backup_compression_fault(check);
+    if (compressed)
+        return compressed;
     switch (error) {
     case E_TRUNCATED:
-        return "is incomplete";
+        return check->taken == 0 ? "is incomplete: it is empty" : "is incomplete";
     case E_VERSION:
         return "was made by a newer release; use that one";
     case E_CORRUPT:

@@ -52,6 +52,7 @@ enum proc_fd {
     PROC_FD_CONTROL = 3, /* SOCK_SEQPACKET to the supervisor */
     PROC_FD_CONFIG = 4,  /* sealed memfd: configuration, certificates and keys, already checked */
     PROC_FD_HTTP = 5,    /* gateway: bound and listening socket (httpBinding) */
+    PROC_FD_BACKUP = 5,  /* raft with --restore: reads the backup */
     PROC_FD_ADMIN = 6,   /* gateway 0: adminBinding, if set */
     PROC_FD_LOCK = 7,    /* keeps the node's folder locked while this worker runs; never used */
 };
@@ -61,8 +62,16 @@ enum proc_fd {
  * other way. */
 #define PROC_EXIT_STOP_NODE 3
 
-/* Arguments of a worker: --node <id> --index <n> --config-name <path>. Raft also gets
- * --found, --found-anew or --restore <backup> if insid was started with it. */
+/* Arguments of a worker: --node <id> --index <n> --config-name <path>. Raft also gets --found or
+ * --found-anew if insid was started with it.
+ *
+ * For --restore and --found-anew, insid first runs raft alone with --prepare and waits for it to
+ * exit (insid-supervisor/restore.h). It passes on that option, --replace-cluster and --exit, and
+ * adds --read-only unless it has locked the node's folder. Status 0 lets insid continue. */
+#define PROC_FOUNDING_ARGUMENTS 6
+#define PROC_NOT_EMPTY /* what both programs say about a node's folder */                          \
+    "is not empty: start the node without --restore, which never overwrites data. If the data is " \
+    "lost or damaged, see 'All lost, with a backup' in the runbook"
 
 /* Control messages: each is one byte in its own packet. Text follows the byte of FAILED. */
 #define PROC_REASON_BYTES 1024

@@ -59,7 +59,7 @@ static int backup_verify(const char *file)
     if (error == E_IO)
         return print_file_error("read", file);
     if (error)
-        print_error("Error", "%s %s", file, backup_fault(error));
+        print_error("Error", "%s %s", file, backup_fault(&check, error));
     else
         backup_print(stdout, file, &check);
     return error ? E_IO : 0;

@@ -17,6 +17,7 @@
 #include "base/packet.h"
 #include "insid-supervisor/spawn.h"
 
+#define CHILD_ARGUMENTS 7  /* that every worker gets, with its name */
 #define CHILD_WORDS_MAX 64 /* per turn, so that one worker cannot block the others */
 
 void child_init(struct child *child, enum proc proc, unsigned index)
@@ -38,19 +39,15 @@ static pid_t child_spawn(const struct child *child, const struct node *node,
     snprintf(name, sizeof(name), "%s", proc_program(child->proc));
     snprintf(index, sizeof(index), "%u", child->index);
     char *path = mem_copy_string(file->path);
-    char *arguments[] = {name,
-                         option_node,
-                         node->self->id,
-                         option_index,
-                         index,
-                         option_config,
-                         path,
-                         raft ? node->founding[0] : NULL,
-                         raft ? node->founding[1] : NULL,
-                         NULL};
+    char *arguments[CHILD_ARGUMENTS + PROC_FOUNDING_ARGUMENTS + 1] = {
+        name, option_node, node->self->id, option_index, index, option_config, path};
+    if (raft)
+        memcpy((void *)&arguments[CHILD_ARGUMENTS], (const void *)node->founding,
+               sizeof(node->founding));
+    int input = gateway ? node->http_fds[child->index] : node->backup_fd;
     const struct spawn spawn = {.program = program,
                                 .arguments = arguments,
-                                .fds = {fds[0], fds[1], gateway ? node->http_fds[child->index] : -1,
+                                .fds = {fds[0], fds[1], input,
                                         gateway && child->index == 0 ? node->admin_fd : -1,
                                         node->workers_lock_fd},
                                 .quiet = true};

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -45,28 +46,83 @@ static void config_file_print(struct config_file *file)
     file->len = strlen(file->text);
 }
 
-int config_file_read(struct config_file *file, const char *path,
-                     const struct config_reading *reading, config_error_fn *report, void *arg)
+/* Returns a sealed memfd with these bytes, or -1 with errno. */
+static int config_file_seal(struct slice bytes)
+{
+    int fd = memfd_create("insi-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
+    if (fd < 0)
+        return -1;
+    if (file_write(fd, bytes) != 0 || fchmod(fd, 0600) != 0 ||
+        fcntl(fd, F_ADD_SEALS, F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE) != 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+/* Returns E_TOO_LARGE, or E_IO with errno. */
+static int config_file_load(struct config_file *file, struct buf *text)
+{
+    struct stat info;
+    int fd = file_open_input(file->path);
+    if (fd < 0)
+        return E_IO;
+    int error = fstat(fd, &info) == 0 ? file_read_from(text, fd) : E_IO;
+    if (!error && (!S_ISREG(info.st_mode) || strcmp(file->path, "-") == 0)) {
+        int kept = config_file_seal(buf_slice(text));
+        file->pipe_fd = kept > 0 ? kept : 0;
+        error = kept < 0 ? E_IO : 0;
+    }
+    int saved = errno;
+    close(fd);
+    errno = saved;
+    return error;
+}
+
+/* Frees the text. error: of reading it. */
+static int config_file_parse(struct config_file *file, struct buf *text, int error,
+                             config_error_fn *report, void *arg)
 {
     char message[CONFIG_FILE_MESSAGE_BYTES];
-    struct buf text;
-    *file = (struct config_file){.path = path, .reading = *reading};
-    buf_init(&text, CONFIG_FILE_BYTES_MAX);
-    int error = file_read(&text, path);
     if (error) {
         int saved = error == E_TOO_LARGE ? EFBIG : errno;
-        snprintf(message, sizeof(message), "cannot read %s: %s", path, strerror(saved));
+        snprintf(message, sizeof(message), "cannot read %s: %s", file->path, strerror(saved));
         report(message, arg);
-        config_file_forget(&text);
+        config_file_forget(text);
         errno = saved;
         return E_IO;
     }
-    error = config_read(&file->config, buf_slice(&text), path, reading, report, arg);
-    config_file_forget(&text);
+    error = config_read(&file->config, buf_slice(text), file->path, &file->reading, report, arg);
+    config_file_forget(text);
     if (error)
-        return error;
-    config_file_print(file);
-    return 0;
+        config_file_fini(file);
+    else
+        config_file_print(file);
+    return error;
+}
+
+int config_file_read(struct config_file *file, const char *path,
+                     const struct config_reading *reading, config_error_fn *report, void *arg)
+{
+    struct buf text;
+    *file = (struct config_file){.path = path, .reading = *reading};
+    buf_init(&text, CONFIG_FILE_BYTES_MAX);
+    return config_file_parse(file, &text, config_file_load(file, &text), report, arg);
+}
+
+int config_file_read_again(struct config_file *fresh, const struct config_file *file,
+                           config_error_fn *report, void *arg)
+{
+    struct buf text;
+    if (file->pipe_fd == 0)
+        return config_file_read(fresh, file->path, &file->reading, report, arg);
+    LOG_WARN("config_note", LOG_STR("reason", "the configuration came through a pipe, so a reload "
+                                              "reads only the certificates again"));
+    *fresh = (struct config_file){.path = file->path, .reading = file->reading};
+    buf_init(&text, CONFIG_FILE_BYTES_MAX);
+    int error =
+        lseek(file->pipe_fd, 0, SEEK_SET) == 0 ? file_read_from(&text, file->pipe_fd) : E_IO;
+    return config_file_parse(fresh, &text, error, report, arg);
 }
 
 int config_file_load_certificates(struct config_file *file, certificates_report_fn *report,
@@ -87,9 +143,11 @@ void config_file_log_notes(const struct config_file *file)
 int config_file_find_places(struct config_file *file, const char *path)
 {
     struct buf text;
+    struct stat info;
     *file = (struct config_file){.path = path};
     buf_init(&text, CONFIG_FILE_BYTES_MAX);
-    int error = file_read(&text, path);
+    bool is_regular = stat(path, &info) == 0 && S_ISREG(info.st_mode); /* a pipe is used up */
+    int error = is_regular ? file_read(&text, path) : E_IO;
     if (!error) {
         config_find_places(&file->config, buf_slice(&text));
         file->text = mem_copy_string(""); /* config_file_fini frees both */
@@ -103,36 +161,46 @@ void config_file_fini(struct config_file *file)
     if (file->text)
         config_fini(&file->config);
     config_file_forget_text(file);
+    if (file->pipe_fd != 0)
+        close(file->pipe_fd);
+    file->pipe_fd = 0;
 }
 
 int config_file_share(const struct config_file *file)
 {
-    int fd = memfd_create("insi-config", MFD_CLOEXEC | MFD_ALLOW_SEALING);
-    if (fd < 0)
-        return -1;
-    if (file_write(fd, slice_of(file->text, file->len)) != 0 ||
-        fcntl(fd, F_ADD_SEALS, F_SEAL_SEAL | F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_WRITE) != 0) {
-        close(fd);
-        return -1;
-    }
-    return fd;
+    return config_file_seal(slice_of(file->text, file->len));
+}
+
+/* Returns a new descriptor, or -1 with errno. */
+static int config_file_open_output(const char *path, bool *is_new)
+{
+    struct stat info;
+    *is_new = false;
+    if (file_leads_to(path, STDOUT_FILENO))
+        return fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+    if (stat(path, &info) == 0 && (S_ISFIFO(info.st_mode) || S_ISCHR(info.st_mode)))
+        return open(path, O_WRONLY | O_CLOEXEC | O_NOCTTY);
+    *is_new = true;
+    return open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 }
 
 int config_file_create(const char *path, const char *dev_data_dir)
 {
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    bool is_new;
+    int fd = config_file_open_output(path, &is_new);
     if (fd < 0) {
-        fprintf(stderr, "insid: cannot create %s: %s\n", path, strerror(errno));
-        return errno == EEXIST ? E_EXISTS : E_IO;
+        int cause = errno;
+        fprintf(stderr, "insid: cannot create %s: %s\n", path, strerror(cause));
+        return cause == EEXIST ? E_EXISTS : E_IO;
     }
     char *text = config_template(dev_data_dir);
     int error = file_write(fd, slice_text(text));
-    if (!error && fsync(fd) != 0)
+    if (!error && is_new && fsync(fd) != 0)
         error = E_IO;
-    if (error) {
+    if (error)
         fprintf(stderr, "insid: cannot write %s: %s\n", path, strerror(errno));
-        unlink(path); /* O_EXCL guarantees that this process created it */
-    }
+    if (error && is_new)
+        unlink(path);
     close(fd);
     explicit_bzero(text, strlen(text));
     free(text);

@@ -7,16 +7,22 @@
 struct config_file {
     const char *path;
     struct config_reading reading; /* how to read it again */
-    char *text;                    /* for workers: see config_print; contains secrets and keys */
+    /* A pipe can be read only once, so this memfd keeps its bytes; 0: the file is a regular one. */
+    int pipe_fd;
+    char *text; /* for workers: see config_print; contains secrets and keys */
     size_t len;
     struct config config;
     struct certificates_end certificates;
 };
 
-/* Reads and parses the file, and reports every error. Returns E_IO with errno, or E_INVALID. Free
- * with config_file_fini. */
+/* Reads and parses the file, and reports every error. It may be a pipe, or "-" for stdin. Returns
+ * E_IO with errno, or E_INVALID. Free with config_file_fini. */
 int config_file_read(struct config_file *file, const char *path,
                      const struct config_reading *reading, config_error_fn *report, void *arg);
+
+/* The same for a file that was read before. A pipe gives the same text as then. */
+int config_file_read_again(struct config_file *fresh, const struct config_file *file,
+                           config_error_fn *report, void *arg);
 
 /* Prints an error of config_file_read to stderr. */
 void config_file_to_stderr(const char *message, void *arg);
@@ -38,8 +44,9 @@ void config_file_fini(struct config_file *file);
 /* Returns a sealed memfd with the text, for workers to inherit; -1 with errno. */
 int config_file_share(const struct config_file *file);
 
-/* Writes a new configuration (mode 0600) and never overwrites a file. dev_data_dir: see
- * config_template. Returns E_EXISTS or E_IO after printing the error to stderr. */
+/* Writes a new configuration to a new file (mode 0600), to a pipe or terminal, or to stdout if the
+ * name leads there. It never overwrites a file. dev_data_dir: see config_template. Returns E_EXISTS
+ * or E_IO after printing the error to stderr. */
 int config_file_create(const char *path, const char *dev_data_dir);
 
 #endif

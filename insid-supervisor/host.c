@@ -29,7 +29,7 @@ struct host_node {
 };
 
 struct host {
-    const char *config_path;
+    const struct config_file *file;
     char self[PATH_BYTES]; /* path of the insid program */
     struct host_node nodes[LIMIT_NODES];
     unsigned count;
@@ -40,10 +40,13 @@ struct host {
 static void host_start(struct host *host, struct host_node *node)
 {
     char program[] = "insid", as[] = "--as", option[] = "--config";
-    char *id = mem_copy_string(node->id), *path = mem_copy_string(host->config_path);
+    int pipe_fd = host->file->pipe_fd; /* the node gets what came through a pipe as descriptor 3 */
+    char *id = mem_copy_string(node->id);
+    char *path = mem_copy_string(pipe_fd ? "/proc/self/fd/3" : host->file->path);
     char *arguments[] = {program, as, id, option, path, NULL};
-    const struct spawn spawn = {
-        .program = host->self, .arguments = arguments, .fds = {-1, -1, -1, -1, -1}};
+    const struct spawn spawn = {.program = host->self,
+                                .arguments = arguments,
+                                .fds = {pipe_fd ? pipe_fd : -1, -1, -1, -1, -1}};
     pid_t pid = spawn_start(&spawn);
     int saved = errno;
     free(id);
@@ -159,13 +162,14 @@ static void host_export_count(const struct config *config)
     CHECK(setenv(MEMORY_NODES_ENV, count, 1) == 0);
 }
 
-int host_run(const struct config *config, const char *config_path)
+int host_run(const struct config_file *file)
 {
+    const struct config *config = &file->config;
     struct host *host = mem_alloc(sizeof(*host));
     const sigset_t set = supervise_signals();
     CHECK(sigprocmask(SIG_BLOCK, &set, NULL) == 0);
     CHECK(readlink("/proc/self/exe", host->self, sizeof(host->self) - 1) > 0);
-    host->config_path = config_path;
+    host->file = file;
     host->count = config->node_count;
     host_export_count(config);
     for (unsigned i = 0; i < host->count; i++) {

@@ -8,10 +8,10 @@
 #ifndef INSI_SUPERVISOR_HOST_H
 #define INSI_SUPERVISOR_HOST_H
 
-#include "base/config.h"
+#include "insid-supervisor/config_file.h"
 
 /* Runs until it is stopped or no node is left. Returns the exit status: 0 stopped on request, 1 a
  * node failed. */
-int host_run(const struct config *config, const char *config_path);
+int host_run(const struct config_file *file);
 
 #endif

@@ -11,6 +11,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/file.h"
 #include "base/memory.h"
 #include "base/path.h"
 #include "base/version.h"
@@ -92,7 +93,7 @@ static void main_guard_memory(void)
 static void main_check_mode(const char *config)
 {
     struct stat info;
-    if (stat(config, &info) == 0 && (info.st_mode & 077) != 0)
+    if (stat(config, &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & 077) != 0)
         LOG_WARN("config_open_to_others", LOG_STR("file", config),
                  LOG_STR("advice", "the file contains secrets; run chmod 600 on it"));
 }
@@ -110,14 +111,11 @@ static struct child_limits main_limits(void)
 
 static void main_set_founding(struct node *node, const struct insid_options *asked)
 {
-    static char found[] = "--found", found_anew[] = "--found-anew", restore[] = "--restore";
+    static char found[] = "--found", found_anew[] = "--found-anew";
     if (asked->founds)
         node->founding[0] = found;
     else if (asked->founds_anew)
         node->founding[0] = found_anew;
-    else if (asked->restores)
-        node->founding[0] = restore;
-    node->founding[1] = asked->restores;
 }
 
 static int main_supervise_once(struct config_file *file, const struct insid_options *asked,
@@ -144,6 +142,10 @@ static int main_supervise(struct config_file *file, const struct insid_options *
     char workers[PATH_BYTES];
     if (spawn_find_workers(workers) != 0)
         return MAIN_FAILED;
+    if ((asked->restores || asked->founds_anew) && restore_prepare(file, asked, workers) != 0)
+        return MAIN_FAILED;
+    if (asked->exits)
+        return 0;
     int status;
     do
         status = main_supervise_once(file, asked, workers);
@@ -185,9 +187,7 @@ static int main_run_node(struct insid_options *options)
         main_guard_memory();
         main_check_mode(options->config);
         config_file_log_notes(&file);
-        bool is_possible = !options->restores ||
-                           restore_begin(&file.config, options->node, options->restores) == 0;
-        status = is_possible ? main_supervise(&file, options) : MAIN_FAILED;
+        status = main_supervise(&file, options);
     }
     config_file_fini(&file);
     return status;
@@ -248,7 +248,7 @@ static int main_run_host(struct insid_options *options)
         dev_print_first_steps(&file.config);
     main_begin_log("host", "", &file.config);
     main_guard_memory();
-    int status = host_run(&file.config, options->config);
+    int status = host_run(&file);
     config_file_fini(&file);
     return status;
 }
@@ -274,8 +274,9 @@ static int main_new_config(const struct insid_options *options)
 {
     if (config_file_create(options->new_config, NULL) != 0)
         return MAIN_FAILED;
-    printf("%s: created for three nodes, with new secrets (keep the file private, mode 0600)\n",
-           options->new_config);
+    fprintf(file_leads_to(options->new_config, STDOUT_FILENO) ? stderr : stdout,
+            "%s: created for three nodes, with new secrets (keep the file private, mode 0600)\n",
+            options->new_config);
     return 0;
 }
 
@@ -303,16 +304,18 @@ static void main_reset_signals(void)
     CHECK(sigprocmask(SIG_SETMASK, &none, NULL) == 0);
 }
 
+static volatile sig_atomic_t main_early_status;
+
 static void main_on_early_stop(int number)
 {
     (void)number;
-    _exit(0);
+    _exit(main_early_status);
 }
 
-/* Until supervise_hold_signals there is nothing to clean up, so a stop signal exits with status
- * 0. */
-static void main_stop_early(void)
+/* Until supervise_hold_signals there is nothing to clean up, so a stop signal exits at once. */
+static void main_stop_early(int status)
 {
+    main_early_status = status;
     CHECK(signal(SIGTERM, main_on_early_stop) != SIG_ERR);
     CHECK(signal(SIGINT, main_on_early_stop) != SIG_ERR);
 }
@@ -327,10 +330,10 @@ int main(int argc, char **argv)
     main_reset_signals();
     switch (options.mode) {
     case INSID_HOST:
-        main_stop_early();
+        main_stop_early(0);
         return main_run_host(&options);
     case INSID_AS:
-        main_stop_early();
+        main_stop_early(options.exits ? MAIN_FAILED : 0); /* there, 0 means restored */
         return main_run_node(&options);
     case INSID_NEW_CONFIG:
         return main_new_config(&options);

@@ -195,24 +195,30 @@ static int node_lock_workers(struct node *node)
     return error;
 }
 
-static void node_unlock(struct node *node)
+void node_unlock(struct node *node)
 {
     node_close(&node->workers_lock_fd);
     node_close(&node->lock_fd);
 }
 
-int node_lock(struct node *node, const struct config *config, const char *id)
+void node_init(struct node *node, const struct config *config, const char *id)
 {
     *node = (struct node){.config = config,
                           .self = config_find_node(config, id),
                           .lock_fd = -1,
                           .workers_lock_fd = -1,
                           .shm_fd = -1,
+                          .backup_fd = -1,
                           .admin_fd = -1,
                           .gateway_count = config_gateway_count(config)};
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         node->http_fds[i] = -1;
     CHECK(path_of_node(&node->paths, config, id) == 0); /* node_check_paths has checked the paths */
+}
+
+int node_lock(struct node *node, const struct config *config, const char *id)
+{
+    node_init(node, config, id);
     int error = node_make_private(node->paths.data);
     error = error ? error : node_lock_own(node);
     error = error ? error : node_lock_workers(node);
@@ -348,12 +354,17 @@ bool node_has_board(const struct node *node)
            info.st_ino == node->board_inode;
 }
 
+int node_prepare_folder(const struct node *node)
+{
+    int error = node_raise_limits();
+    return error ? error : node_mark_filled_in(node);
+}
+
 int node_prepare(struct node *node)
 {
     ballast_use(node->paths.ballast);
-    int error = node_raise_limits();
+    int error = node_prepare_folder(node);
     error = error ? error : node_lock_shm(node);
-    error = error ? error : node_mark_filled_in(node);
     error = error ? error : node_make_folders(node);
     error = error ? error : node_write_pid(node);
     error = error ? error : node_make_board(node);

@@ -7,6 +7,7 @@
 #include <sys/types.h>
 
 #include "base/path.h"
+#include "base/proc.h"
 
 struct node {
     const struct config *config;
@@ -17,9 +18,9 @@ struct node {
                             have exited */
     int shm_fd; /* the locked folder on tmpfs; a separate lock, because containers with different
                     data may share the tmpfs; -1: not locked */
-    /* Arguments of raft that say how a new cluster begins (base/proc.h); NULL: none. The second one
-     * is the value of the first. */
-    char *founding[2];
+    /* Arguments of raft that say how a new cluster begins (base/proc.h), up to the first NULL. */
+    char *founding[PROC_FOUNDING_ARGUMENTS];
+    int backup_fd; /* for raft with --restore; borrowed; -1: none */
     unsigned gateway_count;
     int http_fds[LIMIT_GATEWAYS]; /* one listening socket per gateway process (SO_REUSEPORT) */
     int admin_fd;                 /* -1 without adminBinding */
@@ -31,6 +32,9 @@ struct node {
  * stderr, returns E_TOO_LARGE, or E_IO if the working directory has no path. */
 int node_check_paths(const struct config *config, const char *id, const char *config_name);
 
+/* Fills in the node without touching a file. */
+void node_init(struct node *node, const struct config *config, const char *id);
+
 /* Step 1 of 3: initializes node and takes the locks. Returns E_IO, or E_BUSY if another insid uses
  * the data folder, after printing the error to stderr; then the caller has nothing to release.
  * Waits up to ten seconds for the workers of a killed insid to exit, because two raft processes
@@ -41,6 +45,11 @@ int node_lock(struct node *node, const struct config *config, const char *id);
  * another insid uses the folder on tmpfs, after printing the error to stderr; then everything is
  * released. */
 int node_prepare(struct node *node);
+
+/* Instead of steps 2 and 3, to give the folder data without starting the node (restore.h). The first
+ * returns E_IO after printing the error to stderr. */
+int node_prepare_folder(const struct node *node);
+void node_unlock(struct node *node);
 
 /* Call before a worker starts: on a full disk it frees space for the worker's sockets. */
 void node_make_room(const struct node *node);

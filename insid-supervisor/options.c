@@ -19,7 +19,9 @@ enum {
     OPTION_VERSION,
     OPTION_FOUND,
     OPTION_FOUND_ANEW,
-    OPTION_RESTORE
+    OPTION_RESTORE,
+    OPTION_REPLACE,
+    OPTION_EXIT
 };
 
 static const struct option options_long[] = {{"host", no_argument, NULL, OPTION_HOST},
@@ -27,6 +29,8 @@ static const struct option options_long[] = {{"host", no_argument, NULL, OPTION_
                                              {"found", no_argument, NULL, OPTION_FOUND},
                                              {"found-anew", no_argument, NULL, OPTION_FOUND_ANEW},
                                              {"restore", required_argument, NULL, OPTION_RESTORE},
+                                             {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
+                                             {"exit", no_argument, NULL, OPTION_EXIT},
                                              {"config", required_argument, NULL, OPTION_CONFIG},
                                              {"new-cfg", required_argument, NULL, OPTION_NEW},
                                              {"check-config", no_argument, NULL, OPTION_CHECK},
@@ -50,13 +54,17 @@ void options_print_help(void)
         "                                          most nodes are lost for good: run one that is "
         "left.\n"
         "                                          It begins a new cluster with all of its data\n"
-        "  insid --as NODE --restore BACKUP [--config FILE]\n"
-        "                                          run one node, which begins a new cluster with "
-        "the "
-        "data\n"
-        "                                          of a backup; its folder must be empty\n"
+        "  insid --as NODE --restore BACKUP [--exit] [--config FILE]\n"
+        "                                          begin a new cluster with the data of a backup\n"
+        "                                          (- for stdin); the node's folder must be "
+        "empty.\n"
+        "                                          With --exit, only prepare the folder\n"
+        "      --replace-cluster                   with --found-anew or --restore: continue even\n"
+        "                                          if the other nodes have a leader. Their "
+        "cluster\n"
+        "                                          stops serving, and its newer writes are lost\n"
         "  insid --new-cfg FILE                    write a commented configuration with new\n"
-        "                                          secrets (mode 0600)\n"
+        "                                          secrets (mode 0600; - for stdout)\n"
         "  insid --check-config [--config FILE]    check a configuration and list its errors\n"
         "  insid --version\n"
         "  insid --help\n"
@@ -98,6 +106,13 @@ static int options_finish(const struct insid_options *options, bool chosen)
         return options_refuse("--found, --found-anew and --restore require --as NODE");
     if (ways > 1)
         return options_refuse("--found, --found-anew and --restore cannot be combined");
+    if (options->replaces_cluster && !options->restores && !options->founds_anew)
+        return options_refuse("--replace-cluster requires --restore or --found-anew");
+    if (options->exits && !options->restores)
+        return options_refuse("--exit requires --restore");
+    if (options->restores && strcmp(options->restores, "-") == 0 &&
+        strcmp(options->config, "-") == 0)
+        return options_refuse("--restore and --config cannot both read stdin");
     if (options->mode == INSID_NEW_CONFIG && options->config_given)
         return options_refuse("--new-cfg cannot be combined with --config");
     return 0;
@@ -186,6 +201,12 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             break;
         case OPTION_RESTORE:
             options->restores = optarg;
+            break;
+        case OPTION_REPLACE:
+            options->replaces_cluster = true;
+            break;
+        case OPTION_EXIT:
+            options->exits = true;
             break;
         case OPTION_CONFIG:
             options->config = optarg;

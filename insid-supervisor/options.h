@@ -23,6 +23,8 @@ struct insid_options {
     bool founds;            /* --found */
     bool founds_anew;       /* --found-anew */
     char *restores;         /* --restore; NULL if not given */
+    bool replaces_cluster;  /* --replace-cluster */
+    bool exits;             /* --exit */
     const char *new_config; /* --new-cfg */
     const char *ctl;        /* with ctl: "status", "reload", "restart" or "stop" */
     const char *worker;     /* with ctl restart: the worker */

@@ -83,7 +83,7 @@ static int reload_refuse(struct config_file *fresh, const char *changed, const c
 int reload_file(struct config_file *file, const char *node, struct buf *errors)
 {
     struct config_file fresh;
-    int error = config_file_read(&fresh, file->path, &file->reading, reload_on_error, errors);
+    int error = config_file_read_again(&fresh, file, reload_on_error, errors);
     if (error) {
         LOG_ERROR("config_reload_refused", LOG_STR("file", file->path), LOG_CAUSE(error, errno));
         return error;

@@ -6,60 +6,64 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/backup.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "base/path.h"
+#include "base/file.h"
+#include "insid-supervisor/child.h"
 
-/* Returns whether the folder contains something, or cannot be read. */
+#define RESTORE_MARK "restoring" /* node_paths.restoring */
+
+/* ---- the folder -------------------------------------------------------------------------------
+ */
+
+/* Files that insid makes before the node has data. The mark is removed last. */
+static const char *const restore_own_files[] = {"lock", "lock.workers", PATH_FILLED_IN,
+                                                RESTORE_MARK, NULL};
+
+static bool restore_is_listed(const char *name, const char *const *names)
+{
+    while (*names && strcmp(*names, name) != 0)
+        names++;
+    return *names != NULL;
+}
+
+/* Returns whether the folder contains more than insid's own files, or cannot be read. It may be the
+ * root of a file system. */
 static bool restore_has_files(const char *folder)
 {
+    static const char *const always[] = {".", "..", "lost+found", NULL};
     DIR *stream = opendir(folder);
     bool is_empty = true;
     if (!stream)
         return errno != ENOENT;
     for (struct dirent *entry; is_empty && (entry = readdir(stream));)
-        is_empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+        is_empty = restore_is_listed(entry->d_name, always) ||
+                   restore_is_listed(entry->d_name, restore_own_files);
     closedir(stream);
     return !is_empty;
 }
 
-/* An attempt that failed or was interrupted leaves files, but no log. Its mark tells it from a
- * damaged node, whose maps may be all that is left of its data. */
-static int restore_check_folder(const struct node_paths *paths)
+/* An attempt that was interrupted leaves files, but no log. Its mark tells it from a damaged node,
+ * whose maps may be all that is left of its data. */
+bool restore_folder_is_free(const struct node_paths *paths)
 {
     bool has_begun = access(paths->restoring, F_OK) == 0 && !restore_has_files(paths->log) &&
                      !restore_has_files(paths->snapshots);
-    if (has_begun || !restore_has_files(paths->data))
-        return 0;
-    fprintf(stderr,
-            "insid: %s is not empty: start the node without --restore, or move the folder away to "
-            "restore the backup\n",
-            paths->data);
-    return E_EXISTS;
+    return has_begun || !restore_has_files(paths->data);
 }
 
-static int restore_check_backup(const char *path)
+static int restore_refuse_folder(const struct node_paths *paths)
 {
-    struct backup_check check;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    int error = fd < 0 ? E_IO : backup_check_file(&check, fd, NULL, NULL);
-    if (error == E_IO)
-        fprintf(stderr, "insid: cannot read %s: %s\n", path, strerror(errno));
-    else if (error)
-        fprintf(stderr, "insid: %s %s\n", path, backup_fault(error));
-    if (fd >= 0)
-        close(fd);
-    return error;
+    fprintf(stderr, "insid: %s " PROC_NOT_EMPTY "\n", paths->data);
+    return E_EXISTS;
 }
 
 static int restore_mark(const struct node_paths *paths)
 {
-    int fd = path_make_folder(paths->data) == 0
-                 ? open(paths->restoring, O_WRONLY | O_CREAT | O_CLOEXEC, 0600)
-                 : -1;
+    int fd = open(paths->restoring, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) {
         fprintf(stderr, "insid: cannot write %s: %s\n", paths->restoring, strerror(errno));
         return E_IO;
@@ -68,11 +72,130 @@ static int restore_mark(const struct node_paths *paths)
     return 0;
 }
 
-int restore_begin(const struct config *config, const char *node, const char *backup)
+/* If nothing was restored, leaves the folder as it was found. */
+static void restore_tidy(const struct node_paths *paths, bool has_existed)
 {
-    struct node_paths paths;
-    CHECK(path_of_node(&paths, config, node) == 0); /* node_check_paths has checked the paths */
-    int error = restore_check_folder(&paths);
-    error = error ? error : restore_check_backup(backup);
-    return error ? error : restore_mark(&paths);
+    char path[PATH_BYTES + 16];
+    if (restore_has_files(paths->data))
+        return;
+    for (const char *const *name = restore_own_files; *name; name++) {
+        snprintf(path, sizeof(path), "%s/%s", paths->data, *name);
+        (void)unlink(path);
+    }
+    if (!has_existed)
+        (void)rmdir(paths->data);
+}
+
+/* ---- insi-raft --------------------------------------------------------------------------------
+ */
+
+static void restore_set_arguments(struct node *node, const struct insid_options *options)
+{
+    static char prepare[] = "--prepare", restore[] = "--restore", replace[] = "--replace-cluster",
+                exits[] = "--exit", read_only[] = "--read-only", input[] = "standard input";
+    char **next = node->founding;
+    *next++ = prepare;
+    if (options->restores) {
+        *next++ = restore;
+        *next++ = strcmp(options->restores, "-") == 0 ? input : options->restores;
+    }
+    if (options->replaces_cluster)
+        *next++ = replace;
+    if (options->exits)
+        *next++ = exits;
+    if (node->lock_fd < 0)
+        *next = read_only;
+}
+
+/* The worker logs why it fails. */
+static int restore_run_raft(struct node *node, const struct config_file *file,
+                            const struct insid_options *options, const char *workers)
+{
+    struct child raft;
+    int status = 0;
+    restore_set_arguments(node, options);
+    child_init(&raft, PROC_RAFT, 0);
+    if (child_start(&raft, node, file, workers) != 0) {
+        fprintf(stderr, "insid: cannot start %s: %s\n", proc_program(PROC_RAFT), strerror(errno));
+        return E_IO;
+    }
+    while (waitpid(raft.pid, &status, 0) < 0)
+        CHECK(errno == EINTR);
+    child_close(&raft);
+    if (WIFEXITED(status) && WEXITSTATUS(status) <= 1)
+        return WEXITSTATUS(status) == 0 ? 0 : E_IO;
+    child_note_failed_start(&raft, status);
+    fprintf(stderr, "insid: %s failed: %s\n", proc_program(PROC_RAFT), raft.reason);
+    return E_IO;
+}
+
+/* The same with the locks of the node's folder, so that the worker may write there. */
+static int restore_run_locked(struct node *node, const struct config_file *file,
+                              const struct insid_options *options, const char *workers)
+{
+    bool has_existed = access(node->paths.data, F_OK) == 0;
+    int backup_fd = node->backup_fd;
+    int error = node_lock(node, &file->config, options->node);
+    if (error)
+        return error;
+    node->backup_fd = backup_fd;
+    if (options->restores) /* another insid may have filled the folder before the lock was free */
+        error = restore_folder_is_free(&node->paths) ? restore_mark(&node->paths)
+                                                     : restore_refuse_folder(&node->paths);
+    error = error ? error : node_prepare_folder(node);
+    error = error ? error : restore_run_raft(node, file, options, workers);
+    restore_tidy(&node->paths, has_existed);
+    node_unlock(node);
+    return error;
+}
+
+/* ---- the backup -------------------------------------------------------------------------------
+ */
+
+static int restore_open_backup(const char *name, int *out)
+{
+    int fd = file_open_input(name);
+    if (fd < 0) {
+        fprintf(stderr, "insid: cannot read %s: %s%s\n", name, strerror(errno),
+                errno == EACCES ? "; pipe it from a user who can, with --restore -" : "");
+        return E_IO;
+    }
+    if (isatty(fd)) {
+        fprintf(stderr, "insid: --restore %s: this is a terminal; give a file or a pipe\n", name);
+        close(fd);
+        return E_INVALID;
+    }
+    *out = fd;
+    return 0;
+}
+
+static int restore_from_backup(struct node *node, const struct config_file *file,
+                               const struct insid_options *options, const char *workers)
+{
+    bool is_free = restore_folder_is_free(&node->paths);
+    if (access(node->paths.data, R_OK) != 0 && errno != ENOENT) {
+        fprintf(stderr, "insid: cannot read %s: %s\n", node->paths.data, strerror(errno));
+        return E_IO;
+    }
+    if (!is_free && !options->exits)
+        return restore_refuse_folder(&node->paths);
+    int error = restore_open_backup(options->restores, &node->backup_fd);
+    if (error)
+        return error;
+    int fd = node->backup_fd;
+    error = is_free ? restore_run_locked(node, file, options, workers)
+                    : restore_run_raft(node, file, options, workers);
+    close(fd);
+    return error;
+}
+
+int restore_prepare(const struct config_file *file, const struct insid_options *options,
+                    const char *workers)
+{
+    struct node node;
+    node_init(&node, &file->config, options->node);
+    if (options->restores)
+        return restore_from_backup(&node, file, options, workers);
+    return options->replaces_cluster ? restore_run_locked(&node, file, options, workers)
+                                     : restore_run_raft(&node, file, options, workers);
 }

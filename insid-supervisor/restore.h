@@ -1,12 +1,22 @@
-/* restore.h - what insid does before a node starts with --restore. */
+/* restore.h - what insid does before a node starts with --restore or --found-anew.
+ *
+ * The work needs the peers' protocol and LMDB, so insi-raft does it: insid runs it alone and waits
+ * for its end (base/proc.h). It asks the other nodes, and for --restore it fills the node's folder.
+ */
 #ifndef INSI_SUPERVISOR_RESTORE_H
 #define INSI_SUPERVISOR_RESTORE_H
 
-#include "base/config.h"
+#include "base/path.h"
+#include "insid-supervisor/config_file.h"
+#include "insid-supervisor/options.h"
 
-/* Checks that the node can be restored, and marks its folder, so that the same command works again
- * if this attempt fails. Reads the whole backup. Returns 0, or an error after printing it to
- * stderr: E_EXISTS if the folder is not empty, E_IO, or an error of base/backup.h. */
-int restore_begin(const struct config *config, const char *node, const char *backup);
+/* Whether a backup may be restored into the node's folder: it is missing, empty, or has only what
+ * an interrupted attempt left. */
+bool restore_folder_is_free(const struct node_paths *paths);
+
+/* Returns 0 if the node may start. Otherwise the cause is on stderr, and the node's folder is as it
+ * was. workers: the folder of the programs. */
+int restore_prepare(const struct config_file *file, const struct insid_options *options,
+                    const char *workers);
 
 #endif

@@ -10,7 +10,6 @@
 #include "shm/map_error.h"
 #include "shm/map_write.h"
 
-#define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8)
 #define RING_INDEX_BYTES 8
 #define RING_KEY_BYTES (RING_INDEX_BYTES + 2)
 
@@ -207,12 +206,35 @@ int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t la
     return error;
 }
 
+/* The new index for an old one that follows shift->old_index. */
+static uint64_t ring_shift_next(const struct ring_shift *shift, uint64_t index)
+{
+    uint64_t kept = index + (shift->to_index - shift->last_index);
+    return kept > shift->new_index ? kept : shift->new_index + 1;
+}
+
+/* Moves the corrections of dates up to an old index. */
+static void ring_shift_dates(struct ring *ring, const struct ring_shift *shift, uint64_t index)
+{
+    for (unsigned i = 0; i < EVENT_DATES_CORRECTIONS; i++) {
+        uint64_t *corrected = &ring->dates.corrections[i].index;
+        if (*corrected != 0 && *corrected <= index)
+            *corrected = ring_shift_next(shift, *corrected);
+    }
+}
+
 /* The bytes leave the map before they come back, because writing moves pages. */
 static int ring_shift_one(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor,
-                          const struct ring_event *event, const MDB_val *stored, uint64_t by)
+                          const struct ring_event *event, const MDB_val *stored,
+                          struct ring_shift *shift)
 {
+    if (event->index != shift->old_index) {
+        ring_shift_dates(ring, shift, event->index);
+        shift->new_index = ring_shift_next(shift, event->index);
+        shift->old_index = event->index;
+    }
     uint8_t key_bytes[RING_KEY_BYTES];
-    MDB_val key = ring_key(key_bytes, event->index + by, event->number);
+    MDB_val key = ring_key(key_bytes, shift->new_index, event->number);
     MDB_val copy = {stored->mv_size, mem_copy(stored->mv_data, stored->mv_size)};
 
     int error = map_delete_at(cursor);
@@ -222,17 +244,8 @@ static int ring_shift_one(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor,
     return error;
 }
 
-static void ring_shift_rest(struct ring *ring, uint64_t by)
-{
-    ring->dropped_index += by;
-    for (unsigned i = 0; i < EVENT_DATES_CORRECTIONS; i++) {
-        if (ring->dates.corrections[i].index != 0)
-            ring->dates.corrections[i].index += by;
-    }
-}
-
-static int ring_shift_some(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor, uint64_t last_index,
-                           uint64_t by, unsigned limit_events, bool *is_done)
+static int ring_shift_some(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor,
+                           struct ring_shift *shift, unsigned limit_events)
 {
     for (unsigned i = 0; i < limit_events; i++) {
         struct ring_event event = {0};
@@ -241,29 +254,44 @@ static int ring_shift_some(struct ring *ring, MDB_txn *txn, MDB_cursor *cursor, 
         int error = found == 0 ? ring_event_of(ring, &key, &stored, &event) : 0;
         if (found != 0 && found != MDB_NOTFOUND)
             return map_error_unless_done("cursor", found);
-        if (error == 0 && (found != 0 || event.index > last_index)) {
-            ring_shift_rest(ring, by);
-            *is_done = true;
+        if (error == 0 && (found != 0 || event.index > shift->last_index)) {
+            ring_shift_dates(ring, shift, shift->last_index);
+            shift->is_done = true;
             return 0;
         }
         if (error == 0)
-            error = ring_shift_one(ring, txn, cursor, &event, &stored, by);
+            error = ring_shift_one(ring, txn, cursor, &event, &stored, shift);
         if (error != 0)
             return error;
     }
     return 0;
 }
 
-int ring_shift(struct ring *ring, MDB_txn *txn, uint64_t last_index, uint64_t by,
-               unsigned limit_events, bool *is_done)
+/* Leaves one index for each event below the span. Everything before them counts as dropped. */
+static int ring_shift_begin(struct ring *ring, MDB_txn *txn, struct ring_shift *shift)
+{
+    MDB_stat stat = {0};
+
+    int error = map_error_unless_done("stat", mdb_stat(txn, ring->events, &stat));
+    shift->new_index = shift->to_index - RING_SHIFT_SPAN - stat.ms_entries;
+    CHECK(shift->new_index >= shift->last_index);
+    uint64_t kept = ring->dropped_index + (shift->to_index - shift->last_index);
+    if (kept > shift->new_index)
+        shift->new_index = kept;
+    ring->dropped_index = shift->new_index;
+    return error;
+}
+
+int ring_shift(struct ring *ring, MDB_txn *txn, struct ring_shift *shift, unsigned limit_events)
 {
     MDB_cursor *cursor;
 
-    *is_done = false;
-    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, ring->events, &cursor));
+    int error = shift->new_index == 0 ? ring_shift_begin(ring, txn, shift) : 0;
+    if (error == 0)
+        error = map_error_unless_done("cursor", mdb_cursor_open(txn, ring->events, &cursor));
     if (error != 0)
         return error;
-    error = ring_shift_some(ring, txn, cursor, last_index, by, limit_events, is_done);
+    error = ring_shift_some(ring, txn, cursor, shift, limit_events);
     mdb_cursor_close(cursor);
     return error;
 }

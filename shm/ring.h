@@ -22,6 +22,7 @@
 #include "shm/map.h"
 
 #define RING_EVENT_BYTES 64
+#define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8) /* of a record */
 
 struct ring {
     MDB_dbi events;
@@ -85,12 +86,20 @@ int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after, ring
 int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t last_index,
               unsigned limit_events, ring_visit_fn *visit, void *arg);
 
-/* Raises all indexes by the same number, for events that continue another log (procs/raft/anew/).
- * last_index: no event had a higher one, and no event is `by` entries older. Does at most
- * limit_events of them; call it again, in any transaction, until *is_done. Whoever has an earlier
- * position then gets a gap. */
-int ring_shift(struct ring *ring, MDB_txn *txn, uint64_t last_index, uint64_t by,
-               unsigned limit_events, bool *is_done);
+/* Gives the events higher indexes, so that they continue another log (procs/raft/anew/). Whoever has
+ * an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries keep their
+ * distance from the end of the log. Older ones move closer together, because the indexes further
+ * back may belong to a cluster that was restored from the same backup a moment ago. */
+#define RING_SHIFT_SPAN (1u << 16)
+struct ring_shift {
+    /* The end of the old log, and the index that stands for it in the new one. They differ by at
+     * least RING_SHIFT_SPAN and the number of events. */
+    uint64_t last_index, to_index;
+    uint64_t old_index, new_index; /* of the event that was moved last; 0 at first */
+    bool is_done;
+};
+/* Moves at most limit_events; call it again, in any transaction, until shift->is_done. */
+int ring_shift(struct ring *ring, MDB_txn *txn, struct ring_shift *shift, unsigned limit_events);
 
 /* Removes an event as if it had never existed, unless it is missing. before: its ring_before. */
 int ring_remove(struct ring *ring, MDB_txn *txn, struct position before);

@@ -65,7 +65,11 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"config-name", required_argument, NULL, 'c'},
                                             {"found", no_argument, NULL, 'f'},
                                             {"found-anew", no_argument, NULL, 'a'},
+                                            {"prepare", no_argument, NULL, 'p'},
                                             {"restore", required_argument, NULL, 'r'},
+                                            {"replace-cluster", no_argument, NULL, 'R'},
+                                            {"exit", no_argument, NULL, 'x'},
+                                            {"read-only", no_argument, NULL, 'o'},
                                             {NULL, 0, NULL, 0}};
     const char *config_name = NULL, *index = NULL;
     opterr = 0;
@@ -80,8 +84,16 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->found = true;
         else if (option == 'a')
             process->found_anew = true;
+        else if (option == 'p')
+            process->founding.prepares = true;
         else if (option == 'r')
-            process->restores = optarg;
+            process->founding.backup = optarg;
+        else if (option == 'R')
+            process->founding.replaces_cluster = true;
+        else if (option == 'x')
+            process->founding.exits = true;
+        else if (option == 'o')
+            process->founding.is_read_only = true;
         else
             process_refuse(process->proc);
     }
@@ -262,7 +274,8 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
     process_load_config(process);
     process_check_release(process);
     ballast_use(process->paths.ballast);
-    process_join_metrics(process);
+    if (!process->founding.prepares) /* the node does not run yet */
+        process_join_metrics(process);
     while (process->start_id == 0)
         token_random(&process->start_id, sizeof(process->start_id));
 }

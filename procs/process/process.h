@@ -31,6 +31,12 @@ struct process_hooks {
     void *arg;
 };
 
+struct process_founding { /* raft before the node starts: see the arguments in base/proc.h */
+    bool prepares;
+    const char *backup; /* --restore: its name, for messages; NULL: none */
+    bool replaces_cluster, exits, is_read_only;
+};
+
 struct process {
     enum proc proc;
     unsigned index;          /* among the processes of this kind */
@@ -38,8 +44,8 @@ struct process {
     const char *config_name; /* path of the configuration file, as insid was given it */
     bool found;              /* raft: the operator wants a new cluster (insid --found) */
     bool found_anew;         /* raft: with the data of this node (insid --found-anew) */
-    const char *restores;    /* raft: path of a backup (insid --restore); NULL: none */
-    uint64_t start_id;       /* random, never 0 */
+    struct process_founding founding;
+    uint64_t start_id; /* random, never 0 */
     struct config config;
     const struct config_node *self; /* this node in config */
     struct node_paths paths;

@@ -1,9 +1,12 @@
 /* raft_main.c - insi-raft: the log, votes, and the order of all writes. */
 #include <errno.h>
 #include <malloc.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/log.h"
+#include "procs/raft/anew/anew_backup.h"
+#include "procs/raft/anew/anew_log.h"
 #include "procs/raft/replica.h"
 
 /* The process keeps freed memory while it works, because returning it and getting it back costs
@@ -36,11 +39,20 @@ static void raft_on_reload(void *arg)
     replica_reload(raft->replica);
 }
 
+static _Noreturn void raft_prepare(struct process *process)
+{
+    int error = process->founding.backup ? anew_from_backup(process, PROC_FD_BACKUP)
+                                         : anew_prepare_log(process);
+    _exit(error ? 1 : 0);
+}
+
 int main(int argc, char **argv)
 {
     static struct raft_main raft;
     struct process *process = &raft.process;
     process_start(process, PROC_RAFT, argc, argv);
+    if (process->founding.prepares)
+        raft_prepare(process);
     mallopt(M_ARENA_MAX, 1); /* malloc_trim returns the memory of this arena only */
     mallopt(M_MMAP_THRESHOLD, RAFT_MMAP_BYTES);
     mallopt(M_TRIM_THRESHOLD, RAFT_KEEP_BYTES);

@@ -15,7 +15,6 @@
 #include "base/token.h"
 #include "ipc/entry.h"
 #include "procs/raft/anew/anew.h"
-#include "procs/raft/anew/anew_backup.h"
 #include "procs/raft/anew/anew_log.h"
 #include "procs/raft/anew/seal.h"
 #include "procs/raft/members/discard.h"
@@ -90,8 +89,9 @@ static void replica_found_anew(struct replica *replica)
     struct process *process = replica->process;
     if (!process->found_anew) {
         LOG_ERROR("founding_anew_unfinished",
-                  LOG_STR("reason", "--found-anew was interrupted; start this node with it again, "
-                                    "or move its folder away if the other nodes have a leader"));
+                  LOG_STR("reason", "--found-anew was interrupted; start this node with it again. "
+                                    "If the other nodes have a leader by now, see 'A majority "
+                                    "lost' in the runbook"));
         process_exit(process, PROC_EXIT_STOP_NODE);
     }
     if (anew_from_log(process) != 0)
@@ -339,8 +339,6 @@ struct replica *replica_start(struct process *process, struct loop *loop, struct
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
         replica_found_anew(replica);
-    if (process->restores && anew_from_backup(process, process->restores) != 0)
-        process_exit(process, PROC_EXIT_STOP_NODE);
     replica_open_log(replica, &state);
     replica_forget_founding(replica, &state);
     replica_note_identity(replica, &state);

@@ -69,8 +69,7 @@ const char *request_why_outcast(const struct request_shared *shared)
     if (lease.standing == BOARD_STANDING_REMOVED)
         return "this node was removed from its cluster; an operator has to add it again";
     if (lease.standing == BOARD_STANDING_REPLACED)
-        return "this node's cluster was replaced by a new one; stop the node, move its folder "
-               "away, and start it";
+        return "this node's cluster was replaced by a new one; see its log";
     if (lease.standing == BOARD_STANDING_FOREIGN)
         return "this node's data belongs to a different cluster; see its log";
     return NULL;

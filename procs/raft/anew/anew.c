@@ -9,14 +9,21 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
+#include "base/token.h"
 #include "procs/raft/space/disk_guard.h"
+#include "procs/raft/wal/wal_meta.h"
 
 #define ANEW_FOLDER "anew"
 #define ANEW_WHOLE ANEW_FOLDER "/whole"
-#define ANEW_WAIT_MS 100 /* between two looks at the supervisor's messages */
+#define ANEW_WAIT_MS 100                  /* between two looks at the supervisor's messages */
+#define ANEW_EARLIEST_MS 1577836800000ull /* 2020: a clock before it was never set */
+#define ANEW_LATEST_MS 7258118400000ull   /* 2200: leaves 2^50 indexes */
+#define ANEW_JUMP_LEAST (1ull << 40)
+#define ANEW_JUMP_SPREAD (1ull << 42)
 
 static int anew_failed(const char *path, int error)
 {
@@ -30,11 +37,21 @@ static int anew_path(char out[PATH_BYTES], const struct node_paths *paths, const
     return len > 0 && len < PATH_BYTES ? 0 : anew_failed(paths->data, E_TOO_LARGE);
 }
 
-bool anew_has_log(const struct node_paths *paths)
+static bool anew_has_log(const struct node_paths *paths)
 {
     char identity[PATH_BYTES + 16];
     snprintf(identity, sizeof(identity), "%s/identity", paths->log);
     return access(identity, F_OK) == 0;
+}
+
+int anew_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    struct wal_identity identity = {0};
+    int error = anew_has_log(&process->paths)
+                    ? wal_load_identity(process->paths.log, process->node, &identity)
+                    : 0;
+    memcpy(cluster, identity.cluster, WAL_CLUSTER_BYTES);
+    return error;
 }
 
 /* ---- putting it in place ----------------------------------------------------------------------
@@ -117,15 +134,27 @@ static int anew_open_log(struct anew *anew, uint64_t *raft_id)
     return error ? error : wal_set_cluster(anew->wal, anew->to.cluster, true);
 }
 
+uint64_t anew_choose_index(const struct snapshot *from, uint64_t wall_ms, uint64_t random)
+{
+    uint64_t wall_us = wall_ms * 1000, least = anew_parts_least_index(from);
+    if (wall_ms >= ANEW_EARLIEST_MS && wall_ms < ANEW_LATEST_MS && wall_us > from->index)
+        return wall_us > least ? wall_us : least;
+    uint64_t index = least + ANEW_JUMP_LEAST + random % ANEW_JUMP_SPREAD;
+    return index < ANEW_INDEX_LIMIT - ANEW_JUMP_SPREAD ? index : 0;
+}
+
 static int anew_describe(struct anew *anew, const struct snapshot *from,
                          const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
-    uint64_t raft_id;
-    anew->to = (struct snapshot){.index = from->index + ANEW_INDEXES,
+    uint64_t raft_id, random;
+    token_random(&random, sizeof(random));
+    anew->to = (struct snapshot){.index = anew_choose_index(from, clock_wall_ms(), random),
                                  .term = from->term,
                                  .level = from->level,
                                  .stamp_ms = from->stamp_ms};
     memcpy(anew->to.cluster, cluster, WAL_CLUSTER_BYTES);
+    if (anew->to.index == 0)
+        return anew_failed(anew->log, E_TOO_LARGE);
     int error = anew_open_log(anew, &raft_id);
     return error ? error : members_of_self(&anew->to.members, raft_id, anew->process->self);
 }
@@ -137,10 +166,10 @@ static int anew_make_folders(struct anew *anew, const struct snapshot *from)
     int error = anew_path(folder, paths, ANEW_FOLDER);
     error = error ? error : anew_path(anew->log, paths, ANEW_FOLDER "/log");
     error = error ? error : anew_path(anew->snapshots, paths, ANEW_FOLDER "/snapshots");
+    error = error ? error : anew_remove(paths);
     if (error)
         return error;
-    if (path_remove_tree(folder) != 0 || path_make_folder(anew->log) != 0 ||
-        path_make_folder(anew->snapshots) != 0)
+    if (path_make_folder(anew->log) != 0 || path_make_folder(anew->snapshots) != 0)
         return anew_failed(folder, E_IO);
     path_write_in_place(anew->log);
     error = snapshot_store_begin(anew->snapshots, SNAPSHOT_MAKING, snapshot_bytes(from),

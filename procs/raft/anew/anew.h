@@ -5,8 +5,10 @@
  *      snapshots stay as they are, and a start without the request removes the folder.
  *   2. The file anew/whole says that it is complete. From then on, every start finishes the
  *      replacement of log and snapshots.
- *   3. The new log begins ANEW_INDEXES after the earlier one's. So nothing that a client remembers
- *      of the earlier cluster (ETags, positions of events) matches anything new.
+ *   3. The new log begins at the wall clock in microseconds. No cluster writes a million entries a
+ *      second, so that is after every index of every earlier cluster, also of one that was restored
+ *      from the same backup. Nothing that a client remembers (ETags, fences, positions, ids of
+ *      leases) matches anything new. Indexes stay below 2^53, so JavaScript reads them exactly.
  *   4. The new cluster's id says which cluster it replaces (anew_id.h).
  *
  * Everything blocks, and is logged. It runs at a start, before the log is opened.
@@ -18,7 +20,7 @@
 #include "procs/raft/anew/anew_parts.h"
 #include "procs/raft/wal/wal.h"
 
-#define ANEW_INDEXES (1ull << 40)
+#define ANEW_INDEX_LIMIT (1ull << 53)
 
 struct anew {
     const struct process *process;
@@ -32,6 +34,10 @@ struct anew {
 /* For hooks that are called after each piece of work. arg: the struct process. */
 void anew_progress(void *arg);
 
+/* Rule 3: the index that the new log continues from. If the clock cannot be right, that is at least
+ * 2^40 after the snapshot, and `random` keeps two restores of one backup apart. 0: none is left. */
+uint64_t anew_choose_index(const struct snapshot *from, uint64_t wall_ms, uint64_t random);
+
 /* Begins with an empty folder. from: the snapshot to continue with. cluster: the id of the new one.
  * anew_end has to follow in any case. */
 int anew_begin(struct anew *anew, struct process *process, const struct snapshot *from,
@@ -43,7 +49,9 @@ int anew_begin_log(struct anew *anew, uint64_t term);
  * Otherwise removes it. Returns error, or its own. */
 int anew_end(struct anew *anew, int error);
 
-bool anew_has_log(const struct node_paths *paths);
+/* Reads which cluster the node's log belongs to; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION,
+ * E_IO. */
+int anew_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES]);
 
 /* Also at every start. Puts what is complete in the place of the node's log and snapshots, and
  * removes what is left of an attempt. The mark of insid --restore stays until the node has a log.

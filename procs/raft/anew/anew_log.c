@@ -14,8 +14,10 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "procs/raft/anew/anew.h"
+#include "procs/raft/anew/inquiry.h"
 #include "procs/raft/anew/seal.h"
 #include "procs/raft/anew/survivors.h"
+#include "procs/raft/members/anew_id.h"
 #include "procs/raft/members/group.h"
 
 #define ANEW_CLOCK_BYTES 4096
@@ -176,4 +178,27 @@ int anew_from_log(struct process *process)
     snapshot_list_fini(&old->snapshots);
     free(old);
     return error;
+}
+
+int anew_prepare_log(struct process *process)
+{
+    const bool replaces = process->founding.replaces_cluster;
+    uint8_t cluster[WAL_CLUSTER_BYTES];
+    struct inquiry inquiry;
+    int error = replaces ? anew_finish(&process->paths) : 0;
+    error = error ? error : anew_read_cluster(process, cluster);
+    if (error || survivors_is_used(process, cluster))
+        return error;
+    inquiry_run(&inquiry, process);
+    if (replaces && group_is_cluster(cluster)) {
+        /* The new cluster has to replace the latest one, whatever this machine's clock says. */
+        bool is_later = anew_id_replaces(inquiry.cluster, cluster);
+        return seal_renew(&process->paths, is_later ? inquiry.cluster : cluster);
+    }
+    const char *objection = replaces ? "this node has no data of a cluster to continue with"
+                                     : inquiry_objection(&inquiry);
+    if (objection)
+        LOG_ERROR("founding_anew_refused", LOG_STR("peer", inquiry.node),
+                  LOG_STR("reason", objection));
+    return objection ? E_EXISTS : 0;
 }

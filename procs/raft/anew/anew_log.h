@@ -16,6 +16,11 @@
 
 #include "procs/process/process.h"
 
+/* Before the node starts: refuses with E_EXISTS if the other nodes have a leader (inquiry.h),
+ * unless the flag was used before. With --replace-cluster it seals the log instead, so survivors.h
+ * is not asked. Otherwise it changes nothing. E_CORRUPT, E_FOREIGN, E_VERSION, E_IO. Logged. */
+int anew_prepare_log(struct process *process);
+
 /* Takes the next step. If the log is sealed afterwards, the caller has a snapshot made at its last
  * index, and restarts the process. No error loses data. E_NOT_FOUND: the node belongs to no
  * cluster. E_CORRUPT, E_FOREIGN, E_VERSION, E_STORAGE_FULL, E_IO. Logged. */

@@ -12,6 +12,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/spool.h"
+#include "shm/eras.h"
 #include "shm/ring.h"
 
 #define PARTS_READ_BYTES (1u << 20)
@@ -30,10 +31,15 @@ static int parts_failed(const char *path, int error)
     return error;
 }
 
-static int parts_damaged(const char *path, const char *reason)
+/* The caller reports a damaged backup under its own name. */
+static int parts_damaged(const struct anew_parts *parts, const char *path, int error)
 {
-    LOG_ERROR("snapshot_not_taken_over", LOG_STR("path", path), LOG_STR("reason", reason));
-    return E_CORRUPT;
+    if (!parts->check)
+        LOG_ERROR("snapshot_not_taken_over", LOG_STR("path", path),
+                  LOG_STR("reason", error == E_TRUNCATED
+                                        ? "the old file is too short"
+                                        : "the old file does not match its checksum"));
+    return error;
 }
 
 /* ---- copying ----------------------------------------------------------------------------------
@@ -53,6 +59,8 @@ static int parts_copy_bytes(const struct anew_parts *parts, int fd, uint64_t lef
             continue;
         }
         hash_sum_add(sum, bytes, (size_t)got);
+        if (parts->check) /* its head has announced these bytes */
+            CHECK(backup_check_add(parts->check, slice_of(bytes, (size_t)got)) == 0);
         error = spool_write(spool, bytes, (size_t)got);
         left -= (uint64_t)got;
         parts->progress(parts->arg);
@@ -74,37 +82,39 @@ static int parts_copy(const struct anew_parts *parts, const struct snapshot_part
     spool_close(&spool);
     hash_sum_end(&sum, found);
     if (error == E_TRUNCATED)
-        return parts_damaged(path, "the old file is too short");
+        return parts_damaged(parts, path, error);
     if (error)
         return parts_failed(path, error);
-    return memcmp(found, part->sum, sizeof(found)) == 0
-               ? 0
-               : parts_damaged(path, "the old file does not match its checksum");
+    return memcmp(found, part->sum, sizeof(found)) == 0 ? 0 : parts_damaged(parts, path, E_CORRUPT);
 }
 
 /* ---- the map ----------------------------------------------------------------------------------
  */
 
+uint64_t anew_parts_least_index(const struct snapshot *from)
+{
+    uint64_t events = from->parts[PROC_WORKER_SLOT(PROC_EVENTS)].bytes / RING_HEAD_BYTES;
+    return from->index + events + RING_SHIFT_SPAN;
+}
+
 /* In transactions of limited size, before the map gets its new index. */
 static int parts_shift_events(const struct anew_parts *parts, struct map *map)
 {
-    uint64_t last_index = map_applied_index(map), by = parts->to->index - last_index;
-    bool is_done = false;
+    struct ring_shift shift = {.last_index = parts->from->index, .to_index = parts->to->index};
     int error = 0;
-    while (!error && !is_done) {
+    while (!error && !shift.is_done) {
         struct ring ring;
         MDB_txn *txn;
         error = map_write_begin(map, &txn);
         if (error)
             return error;
         error = ring_load(&ring, map, txn);
-        error =
-            error ? error : ring_shift(&ring, txn, last_index, by, PARTS_SHIFT_EVENTS, &is_done);
+        error = error ? error : ring_shift(&ring, txn, &shift, PARTS_SHIFT_EVENTS);
         error = error ? error : ring_store(&ring, map, txn);
         if (error)
             map_write_abort(map);
         else
-            error = map_write_commit(map, last_index);
+            error = map_write_commit(map, shift.last_index);
         parts->progress(parts->arg);
     }
     return error;
@@ -123,6 +133,8 @@ static int parts_write(const struct anew_parts *parts, struct map *map, struct s
     error = error ? error
                   : map_meta_put_bytes(map, txn, MAP_META_LINEAGE, parts->to->cluster,
                                        sizeof(parts->to->cluster));
+    if (!error && map_kind(map) == MAP_VOLATILE)
+        error = eras_begin(map, txn, parts->from->index, parts->to->index);
     if (error) {
         map_write_abort(map);
         return error;

@@ -24,9 +24,10 @@ static void replaced_log(const uint8_t cluster[WAL_CLUSTER_BYTES],
     hash_hex(by, WAL_CLUSTER_BYTES, other);
     LOG_ERROR("cluster_replaced", LOG_STR("cluster", own), LOG_STR("by", other),
               LOG_STR("peer", peer),
-              LOG_STR("reason", "an operator has founded a new cluster with the data of this one; "
-                                "this node serves nobody. Stop it, move its folder away, and "
-                                "start it: it joins the new cluster"));
+              LOG_STR("reason", "an operator has replaced this node's cluster with --restore or "
+                                "--found-anew. This node serves nobody, and keeps its data, which "
+                                "may have writes that the new cluster lacks; see 'A cluster was "
+                                "replaced' in the runbook"));
 }
 
 void replaced_note(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],

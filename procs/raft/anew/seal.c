@@ -44,18 +44,27 @@ static int seal_read(const char *path, const uint8_t cluster[WAL_CLUSTER_BYTES],
     return error;
 }
 
+int seal_renew(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    char path[SEAL_PATH_BYTES];
+    uint8_t successor[WAL_CLUSTER_BYTES];
+    seal_path(path, paths);
+    anew_id_make(successor, cluster, clock_wall_ms() / 1000);
+    int error = file_replace_surely(path, slice_of(successor, WAL_CLUSTER_BYTES));
+    if (error)
+        LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
+    return error;
+}
+
 int seal_mark(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],
               uint8_t successor[WAL_CLUSTER_BYTES])
 {
     char path[SEAL_PATH_BYTES];
-    int error;
+    int error = seal_exists(paths) ? 0 : seal_renew(paths, cluster);
+    if (error)
+        return error;
     seal_path(path, paths);
-    if (seal_exists(paths)) {
-        error = seal_read(path, cluster, successor);
-    } else {
-        anew_id_make(successor, cluster, clock_wall_ms() / 1000);
-        error = file_replace_surely(path, slice_of(successor, WAL_CLUSTER_BYTES));
-    }
+    error = seal_read(path, cluster, successor);
     if (error)
         LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
     return error;

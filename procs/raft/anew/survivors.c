@@ -54,21 +54,26 @@ int survivors_note_used(const struct process *process, const uint8_t cluster[WAL
     return survivors_write(process, SURVIVORS_USED, id);
 }
 
-/* Rule 4. */
-static bool survivors_were_asked(const struct survivors *survivors)
+bool survivors_is_used(const struct process *process, const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     char path[SURVIVORS_PATH_BYTES], id[SURVIVORS_ID_BYTES + 1];
     struct buf text;
-    survivors_path(path, survivors->options.process, SURVIVORS_USED);
-    hash_hex(survivors->options.group->cluster, WAL_CLUSTER_BYTES, id);
+    survivors_path(path, process, SURVIVORS_USED);
+    hash_hex(cluster, WAL_CLUSTER_BYTES, id);
     buf_init(&text, SURVIVORS_ID_BYTES);
     bool is_used = file_read(&text, path) == 0 && slice_equal(buf_slice(&text), slice_text(id));
     buf_fini(&text);
-    if (is_used)
-        LOG_WARN("found_ignored", LOG_STR("cluster", id), LOG_STR("marked", path),
-                 LOG_STR("reason", "--found-anew was already used for this cluster; start the node "
-                                   "without it, or remove the file if most nodes are lost again"));
     return is_used;
+}
+
+static void survivors_log_ignored(const struct survivors_options *options)
+{
+    char path[SURVIVORS_PATH_BYTES], id[SURVIVORS_ID_BYTES + 1];
+    survivors_path(path, options->process, SURVIVORS_USED);
+    hash_hex(options->group->cluster, WAL_CLUSTER_BYTES, id);
+    LOG_WARN("found_ignored", LOG_STR("cluster", id), LOG_STR("marked", path),
+             LOG_STR("reason", "--found-anew was already used for this cluster; start the node "
+                               "without it, or remove the file if most nodes are lost again"));
 }
 
 /* ---- the decision -----------------------------------------------------------------------------
@@ -129,8 +134,8 @@ static void survivors_decide(struct survivors *survivors)
     const struct survivor *newer = survivors_newer(survivors);
     if (group->is_apart) {
         survivors_refuse(survivors, options->process->node,
-                         "another cluster has taken the place of this node's; stop this node, move "
-                         "its folder away, and start it");
+                         "another cluster has taken the place of this node's; see 'A cluster was "
+                         "replaced' in the runbook");
     } else if (group->leader != RAFT_NONE) {
         (void)survivors_note_used(options->process, group->cluster);
         survivors_refuse(survivors, group_name_of(group, options->peers, group->leader),
@@ -178,10 +183,14 @@ void survivors_on_vote(struct survivors *survivors, const struct raft_message *m
     *one = (struct survivor){message->from, message->vote.last_index, message->vote.last_term};
 }
 
+uint64_t survivors_wait_ns(const struct config *config)
+{
+    uint64_t timeouts_ns = SURVIVORS_TIMEOUTS * config->raft.election_timeout_ms * NS_PER_MS;
+    return timeouts_ns > SURVIVORS_WAIT_NS ? timeouts_ns : SURVIVORS_WAIT_NS;
+}
+
 void survivors_init(struct survivors *survivors, const struct survivors_options *options)
 {
-    const struct config *config = &options->process->config;
-    uint64_t timeouts_ns = SURVIVORS_TIMEOUTS * config->raft.election_timeout_ms * NS_PER_MS;
     *survivors = (struct survivors){.options = *options,
                                     .timer = {.fire = survivors_on_timer, .arg = survivors}};
     if (!options->process->found_anew)
@@ -191,11 +200,12 @@ void survivors_init(struct survivors *survivors, const struct survivors_options 
                          "this node has no data of a cluster; it joins the others");
         return;
     }
-    if (survivors_were_asked(survivors))
+    if (survivors_is_used(options->process, options->group->cluster)) {
+        survivors_log_ignored(options);
         return;
+    }
     survivors->is_asked = true;
-    survivors->due_ns = loop_now_ns(options->loop) +
-                        (timeouts_ns > SURVIVORS_WAIT_NS ? timeouts_ns : SURVIVORS_WAIT_NS);
+    survivors->due_ns = loop_now_ns(options->loop) + survivors_wait_ns(&options->process->config);
     loop_timer_set(options->loop, &survivors->timer,
                    loop_now_ns(options->loop) + SURVIVORS_LOOK_NS);
 }

@@ -1,5 +1,6 @@
 /* survivors.h - decides whether this node may begin a new cluster with its data (insid
- * --found-anew), by what the other members that are left have.
+ * --found-anew), by what the other members that are left have. They had no leader before this node
+ * started (inquiry.h), but may elect one with its vote.
  *
  *   1. While no leader is known, every voter stands for election again and again. Its request names
  *      the end of its log. So this node only has to listen.
@@ -61,5 +62,8 @@ void survivors_on_vote(struct survivors *survivors, const struct raft_message *m
 bool survivors_have_agreed(const struct process *process);
 /* Rule 4. E_IO, logged. */
 int survivors_note_used(const struct process *process, const uint8_t cluster[WAL_CLUSTER_BYTES]);
+bool survivors_is_used(const struct process *process, const uint8_t cluster[WAL_CLUSTER_BYTES]);
+/* Rule 2: within this time, a majority that runs has elected a leader. */
+uint64_t survivors_wait_ns(const struct config *config);
 
 #endif

@@ -401,6 +401,11 @@ void peers_listen(struct peers *peers)
     peer_in_listen(peers);
 }
 
+bool peers_are_listening(const struct peers *peers)
+{
+    return peers->listener_count > 0;
+}
+
 void peers_free(struct peers **peers_pointer)
 {
     struct peers *peers = *peers_pointer;

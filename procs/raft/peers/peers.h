@@ -97,6 +97,7 @@ struct peers_options {
 int peers_new(struct peers **out, const struct peers_options *options, struct loop *loop);
 /* Starts to listen. If the port is in use, that is logged, and tried again every second. */
 void peers_listen(struct peers *peers);
+bool peers_are_listening(const struct peers *peers);
 void peers_free(struct peers **peers);
 
 /* After a SIGHUP: new connections use the new certificates. E_INVALID: the old ones stay in use. */

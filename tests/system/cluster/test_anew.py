@@ -8,11 +8,11 @@ import pytest
 from harness.claims import Claims, Orders
 from harness.client import expect
 from harness.nemesis import wipe
+from harness.restoring import index_shift
 from harness.subscriber import Subscriber
 from harness.wait import until
 from harness.watcher import WatchSocket
 
-INDEXES = 1 << 40
 ANEW = ["--found-anew"]
 
 
@@ -41,10 +41,10 @@ def test_writes_after_the_last_snapshot_keep_their_outcomes(three):
     leader.start(options=ANEW)
     assert leader.log.find("cluster_founded_anew"), "it is not ready before"
     with closing(leader.client(claims.token)) as client:
-        assert expect(client.acquire("new"), 200).json["fence"] > position + INDEXES
+        assert expect(client.acquire("new"), 200).json["fence"] > position + index_shift(leader)
     with Subscriber(leader, claims.token, "topic", after=position) as subscriber:
         subscriber.wait(2)
-        assert subscriber.gaps and subscriber.indexes == [position + INDEXES]
+        assert subscriber.gaps and subscriber.indexes == [position + index_shift(leader)]
     with WatchSocket(leader, claims.token, {"key": "once"}, position) as watcher:
         watcher.wait_map({"once": "1"})
         assert watcher.frames[0]["reset"]

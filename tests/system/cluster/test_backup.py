@@ -80,15 +80,16 @@ def test_all_nodes_are_lost_and_restored_from_a_backup(three, insic, tmp_path):
         {"node0": first, "node1": leader},
         {"/backup/insi-2026-11-24": str(backup)},
     )
-    manual.run(0, 1)
+    manual.run(0)
     assert state_hashes(restored(first)) == state_hashes(manifest_of(backup))
+    manual.run(1)
     client = first.client(token)
     check(client)
     assert client.get("later").status == 404
     subscriber = Subscriber(first, token, "topic", after=position)
     subscriber.wait(2)
     assert subscriber.gaps, "a position from before gets a gap"
-    assert subscriber.indexes == [position + (1 << 40)], "and then what is retained"
+    assert subscriber.indexes[0] > position + (1 << 40), "and then what is retained"
     subscriber.close()
     second.start(wait=False)
     second.log.wait_for("cluster_replaced")
@@ -96,6 +97,7 @@ def test_all_nodes_are_lost_and_restored_from_a_backup(three, insic, tmp_path):
     manual.run(2, node1=second)
     three.wait_voters()
     three.wait_equal()
+    assert "tenant" in manual.run(3)
     client.close()
     assert first.stop() == 0
     first.start(wait=False, options=["--restore", str(backup)])

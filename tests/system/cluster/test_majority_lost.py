@@ -2,14 +2,13 @@
 
 import os
 import subprocess
+import time
 
 from harness import binaries
 from harness.client import Dropped, expect
 from harness.manual import Manual
 from harness.wait import until
 from harness.writers import Writers
-
-INDEXES = 1 << 40
 
 
 def refusal(node):
@@ -48,6 +47,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     mark = three.scratch.file("killed")
     leader.environment = {"INSI_TEST_FAIL": f"anew_log_replaced:kill:{mark}"}
     manual = Manual(three, "A majority lost", {"node2": leader, "node1": burnt})
+    begun_us = time.time() * 1e6
     manual.run(0, 1, 2)
     assert os.path.exists(mark)
     client = leader.client(token)
@@ -55,7 +55,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     assert len(founded) == 1
     writers.check(client)
     answer = expect(client.set("new", "1"), 200)
-    assert INDEXES < answer.index < 2 * INDEXES
+    assert begun_us < answer.index < time.time() * 1e6
 
     position = old.log.size()
     old.start(wait=False)

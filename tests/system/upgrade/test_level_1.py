@@ -8,6 +8,7 @@ from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, cut_log
 from harness.claims import Claims, Orders
 from harness.client import expect
 from harness.nemesis import wipe
+from harness.restoring import index_shift
 from harness.workload import Workload
 
 
@@ -52,7 +53,7 @@ def test_its_backup_is_restored(make_old, tmp_path):
     wipe(node)
     upgrade.install(node, options=["--restore", str(backup)])
     upgrade.wait_level()
-    everything.check(node, shift=1 << 40)
+    everything.check(node, shift=index_shift(node))
 
 
 def check_transactions_wait(node, token):

@@ -14,6 +14,7 @@ from harness.client import expect
 from harness.nemesis import Nemesis, wipe
 from harness.publisher import Publishers
 from harness.subscriber import Follower
+from harness.restoring import index_shift
 from harness.wait import until
 from harness.workload import Workload
 
@@ -306,9 +307,9 @@ def test_a_backup_of_the_old_level_is_restored(make_old, tmp_path):
     for node in upgrade.nodes:
         wipe(node)
     first.start(options=["--restore", str(backup)])
-    contents.check(first, shift=1 << 40)
+    contents.check(first, shift=index_shift(first))
     for node in others:
         upgrade.install(node, wait=False)
     upgrade.cluster.wait_voters()
     upgrade.cluster.wait_equal()
-    contents.check(others[0], shift=1 << 40)
+    contents.check(others[0], shift=index_shift(first))

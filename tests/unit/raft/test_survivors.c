@@ -163,3 +163,22 @@ Test(anew_id, says_which_clusters_it_replaces)
                   "both were founded in one second, and only one of them may serve");
     cr_assert_not(anew_id_replaces(second, other));
 }
+
+/* ---- the indexes ---- */
+
+Test(anew, a_new_log_begins_at_the_clock_unless_that_is_wrong)
+{
+    const uint64_t now_ms = 1800000000000, now_us = now_ms * 1000;
+    static struct snapshot from = {.index = 100};
+    cr_assert_eq(anew_choose_index(&from, now_ms, 7), now_us);
+    from.index = now_us - 1;
+    cr_assert_eq(anew_choose_index(&from, now_ms, 7), anew_parts_least_index(&from));
+    const uint64_t wrong_ms[] = {5000, now_ms - 1000, 400 * now_ms};
+    for (unsigned i = 0; i < 3; i++) {
+        uint64_t index = anew_choose_index(&from, wrong_ms[i], UINT64_MAX);
+        cr_assert(index > from.index + (1ull << 40) && index < ANEW_INDEX_LIMIT);
+        cr_assert_neq(anew_choose_index(&from, wrong_ms[i], 7), index);
+    }
+    from.index = ANEW_INDEX_LIMIT - (1ull << 40);
+    cr_assert_eq(anew_choose_index(&from, now_ms, 7), 0);
+}

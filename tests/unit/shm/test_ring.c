@@ -217,26 +217,25 @@ Test(ring, bytes_that_no_event_accounts_for_are_corruption)
 
 Test(ring, events_can_continue_another_log)
 {
-    const uint64_t by = 1000;
-    bool is_done = false;
+    struct ring_shift shift = {.last_index = 20, .to_index = 100020};
     unsigned steps = 0;
     for (uint64_t index = 11; index <= 20; index++)
         cr_assert_eq(append(index, "t", "x"), 0);
     ring.dropped_index = 7;
     ring.dates.corrections[0] = (struct event_correction){15, 2000};
-    for (; !is_done; steps++)
-        cr_assert_eq(ring_shift(&ring, txn, 20, by, 4, &is_done), 0);
+    for (; !shift.is_done; steps++)
+        cr_assert_eq(ring_shift(&ring, txn, &shift, 4), 0);
     cr_assert_eq(steps, 3);
-    cr_assert_eq(ring.dropped_index, 1007);
-    cr_assert_eq(ring.dates.corrections[0].index, 1015);
+    cr_assert_eq(ring.dropped_index, 100007);
+    cr_assert_eq(ring.dates.corrections[0].index, 100015);
     cr_assert_eq(ring.dates.corrections[1].index, 0);
     seen[0] = '\0';
     int left = 2;
     cr_assert_eq(ring_scan(&ring, txn, position_at(0), show, &left), 0);
-    cr_assert_str_eq(seen, "1011:t=x@1011 1012:t=x@1012 ");
+    cr_assert_str_eq(seen, "100011:t=x@1011 100012:t=x@1012 ");
     seen[0] = '\0';
-    cr_assert_eq(ring_scan(&ring, txn, position_at(1019), show, NULL), 0);
-    cr_assert_str_eq(seen, "1020:t=x@1020 ");
+    cr_assert_eq(ring_scan(&ring, txn, position_at(100019), show, NULL), 0);
+    cr_assert_str_eq(seen, "100020:t=x@1020 ");
 }
 
 /* ---- several events at one index ---- */
@@ -311,7 +310,21 @@ Test(ring, the_events_of_an_index_are_shifted_in_order)
 {
     append_many(1, 3);
     append_many(2, 2);
-    for (bool is_done = false; !is_done;)
-        cr_assert_eq(ring_shift(&ring, txn, 2, 100, 2, &is_done), 0);
-    cr_assert_str_eq(positions("0"), "101-1 101-2 101 102-1 102 ");
+    for (struct ring_shift shift = {.last_index = 2, .to_index = 100002}; !shift.is_done;)
+        cr_assert_eq(ring_shift(&ring, txn, &shift, 2), 0);
+    cr_assert_str_eq(positions("0"), "100001-1 100001-2 100001 100002-1 100002 ");
+}
+
+Test(ring, old_events_move_close_to_the_beginning_of_the_new_log)
+{
+    struct ring_shift shift = {.last_index = 900000, .to_index = 2000000 + RING_SHIFT_SPAN + 4};
+    append_many(5, 2);
+    append_many(700, 1);
+    append_many(900000, 1);
+    ring.dates.corrections[0] = (struct event_correction){700, 2000};
+    while (!shift.is_done)
+        cr_assert_eq(ring_shift(&ring, txn, &shift, 1), 0);
+    cr_assert_eq(ring.dropped_index, 2000000);
+    cr_assert_eq(ring.dates.corrections[0].index, 2000002);
+    cr_assert_str_eq(positions("0"), "2000001-1 2000001 2000002 2065540 ");
 }

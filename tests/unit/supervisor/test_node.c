@@ -466,14 +466,14 @@ Test(node, a_restore_that_did_not_end_can_be_repeated)
     struct config config;
     parse(&config, folder, "", "");
     cr_assert_eq(path_of_node(&paths, &config, "node0"), 0);
-    cr_assert_eq(restore_begin(&config, "node0", "/missing"), E_IO, "there is no such backup");
+    cr_assert(restore_folder_is_free(&paths), "there is no folder");
     cr_assert_eq(path_make_folder(paths.values), 0);
-    cr_assert_eq(restore_begin(&config, "node0", "/missing"), E_EXISTS, "a damaged node's maps");
+    cr_assert_not(restore_folder_is_free(&paths), "a damaged node's maps");
     cr_assert_eq(path_make_folder(paths.restoring), 0);
-    cr_assert_eq(restore_begin(&config, "node0", "/missing"), E_IO);
+    cr_assert(restore_folder_is_free(&paths));
     char identity[PATH_BYTES + 16];
     snprintf(identity, sizeof(identity), "%s/identity", paths.log);
     cr_assert_eq(path_make_folder(identity), 0);
-    cr_assert_eq(restore_begin(&config, "node0", "/missing"), E_EXISTS);
+    cr_assert_not(restore_folder_is_free(&paths));
     config_fini(&config);
 }

@@ -1,0 +1,42 @@
+/* inquiry.h - asks the other nodes of the file whether they have a leader, before this node begins
+ * a cluster that would replace theirs.
+ *
+ * It sends JOIN as a node that has a log and belongs to no cluster, under a random raft id. Every
+ * release answers that with its cluster and its leader, and none makes a member of the sender. It
+ * answers no requests itself, so no cluster is founded on its word.
+ *
+ * The inquiry ends with the first leader. A node that cannot be reached is waited for
+ * INQUIRY_REACH_NS. A node that has a cluster but no leader may be in an election, and is waited for
+ * as long as survivors.h waits.
+ */
+#ifndef INSI_RAFT_INQUIRY_H
+#define INSI_RAFT_INQUIRY_H
+
+#include "base/clock.h"
+#include "procs/process/process.h"
+#include "procs/raft/wal/wal_format.h"
+
+#define INQUIRY_REACH_NS (3 * NS_PER_S)
+
+enum inquiry_finding {                     /* the highest one counts */
+                       INQUIRY_NO_CLUSTER, /* no node that was reached belongs to a cluster */
+                       INQUIRY_NO_LEADER,  /* the node belongs to one, and knows no leader */
+                       INQUIRY_NO_ANSWER,  /* it belongs to one, and its answer did not arrive */
+                       INQUIRY_NOT_ASKED, /* this node cannot listen at its raftBinding, where answers arrive */
+                       INQUIRY_LEADER
+};
+
+struct inquiry {
+    enum inquiry_finding finding;
+    char node[LIMIT_NODE_ID_BYTES];     /* the node that the finding is about; "": none */
+    uint8_t cluster[WAL_CLUSTER_BYTES]; /* of that node */
+};
+
+/* Blocks for some seconds, and writes no file. */
+void inquiry_run(struct inquiry *out, const struct process *process);
+
+/* If the others have a leader, or may have one: why this node must not replace their cluster, and
+ * what the operator can do. Otherwise NULL. */
+const char *inquiry_objection(const struct inquiry *inquiry);
+
+#endif
