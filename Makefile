@@ -93,7 +93,8 @@ STORAGE_SRC := $(call src,procs/storage)
 CACHEQ_SRC  := $(call src,procs/cacheq)
 EVENTS_SRC  := $(call src,procs/events)
 GATEWAY_SRC := $(call src,procs/gateway) \
-	$(foreach part,http writes subscribers requests watch calls,$(call src,procs/gateway/$(part)))
+	$(foreach part,http http/h2o writes subscribers requests watch calls,\
+	$(call src,procs/gateway/$(part)))
 INSID_SRC   := $(call src,insid-supervisor)
 INSIC_SRC   := $(call src,insic)
 WORKER_SRC  := $(call src,procs/worker)
@@ -170,8 +171,8 @@ deps-bench:
 # ---- compile and link -------------------------------------------------------------------------
 # A stamp is written anew when what it holds has changed, and only then: objects depend on the
 # flags, libraries and programs on the list of sources, so that a source that was deleted goes.
-SOURCES  := $(sort $(wildcard $(addsuffix /*.c,base ipc shm procs/* procs/*/* insid-supervisor \
-	insic tests/* tests/*/*)))
+SOURCES  := $(sort $(wildcard $(addsuffix /*.c,base ipc shm procs/* procs/*/* procs/*/*/* \
+	insid-supervisor insic tests/* tests/*/*)))
 RECIPES  := Makefile tests/tests.mk
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
@@ -182,11 +183,6 @@ $(BUILD)/flags: FORCE | $(BUILD)/needs.ok $(H2O_READY)
 	$(call stamp,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL))
 $(BUILD)/sources: FORCE
 	$(call stamp,$(LDFLAGS_ALL) $(SOURCES))
-
-# <h2o/http2_internal.h> includes a khash.h that Debian does not package.
-$(foreach name,http2 http2_inflow,\
-	$(BUILD)/obj/procs/gateway/http/$(name).o $(BUILD)/tidy/procs/gateway/http/$(name).ok): \
-	CPPFLAGS_ALL += -iquote procs/gateway/http/klib
 
 # The compiler does not report the files that the assembler includes.
 CONSOLE_FILES := $(wildcard procs/gateway/console/*)

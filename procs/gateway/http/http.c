@@ -13,13 +13,14 @@
 #include "base/log.h"
 #include "procs/gateway/http/http1.h"
 #include "procs/gateway/http/http1_inflow.h"
-#include "procs/gateway/http/http2.h"
+#include "procs/gateway/http/http2_session.h"
 #include "procs/gateway/http/http_accept.h"
 #include "procs/gateway/http/http_errors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/http_room.h"
 #include "procs/gateway/http/http_sweep.h"
 #include "procs/gateway/http/inflow_private.h"
+#include "procs/gateway/http/tcp.h"
 #include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
 
@@ -213,6 +214,21 @@ void http_awaited(h2o_req_t *request, bool large)
         h2o_socket_read_stop(socket);
 }
 
+void http_abort(h2o_req_t *request)
+{
+    if (http_is_version_2(request))
+        http2_abort(request);
+    else
+        shutdown(h2o_socket_get_fd(http_socket_of(request)), SHUT_RDWR); /* h2o notices that */
+}
+
+uint64_t http_taken(h2o_req_t *request)
+{
+    if (http_is_version_2(request))
+        return http2_taken(request);
+    return tcp_acknowledged(h2o_socket_get_fd(http_socket_of(request)));
+}
+
 /* ---- connections -----------------------------------------------------------------------------
  */
 
@@ -279,7 +295,6 @@ static void http_serve(struct http_listener *listener, h2o_socket_t *client)
         (struct http_connection){.http = http, .socket = client, .ssl = listener->accept.ssl_ctx};
     if (connection->ssl != NULL)
         SSL_CTX_up_ref(connection->ssl);
-    h2o_linklist_init_anchor(&connection->refused);
     h2o_linklist_init_anchor(&connection->inflows);
     client->on_close.cb = http_on_connection_closed;
     client->on_close.data = connection;
@@ -316,6 +331,7 @@ static void http_on_sweep_timer(void *arg)
     if (http->connections == 0)
         return;
     http_sweep(http);
+    http2_sweep(http);
     http->hooks.on_sweep(http->hooks.arg);
     timer_set_by(&http->sweep_timer, clock_boot_ns() + HTTP_SWEEP_MS * NS_PER_MS);
 }
@@ -350,7 +366,7 @@ static void http_set_limits(struct http *http)
 {
     /* Some calls may have two values, and h2o does not tell calls apart. So a body that is somewhat
      * too large is read and refused by the handler. What is larger still is refused at once over
-     * HTTP/1, by h2o, and dropped over HTTP/2 (http2.h). */
+     * HTTP/1, by h2o, and dropped over HTTP/2 (http2_request.c). */
     http->config.max_request_entity_size = http_body_max(http) + HTTP_BODY_SLACK_BYTES;
 }
 
@@ -361,7 +377,6 @@ static void http_configure(struct http *http)
     config->server_name = h2o_iovec_init(H2O_STRLIT("insi"));
     config->http1.req_timeout = HTTP_NEVER_MS; /* it would count uploads: see http_sweep.c */
     config->http1.upgrade_to_http2 = 0;
-    config->http2.idle_timeout = http->process->config.limits.idle_timeout_ms;
     http_set_limits(http);
     /* Bodies stay in memory: h2o would move large ones to a file in /tmp. */
     h2o_socket_buffer_mmap_settings.threshold = SIZE_MAX;
@@ -369,6 +384,7 @@ static void http_configure(struct http *http)
     http->admin.hosts[0] = http_host(http, "admin", HTTP_ADMIN);
     h2o_context_init(&http->context, http->loop, config);
     h2o_timeout_init(http->loop, &http->linger_timeout, HTTP_LINGER_MS);
+    h2o_timeout_init(http->loop, &http->cut_timeout, HTTP2_CUT_MS);
 }
 
 static void http_listen(struct http *http, struct http_listener *listener, int fd, SSL_CTX *ssl)
@@ -431,8 +447,9 @@ void http_open(struct http *http)
     timers_add(http->timers, &http->stop_timer, http_on_stop_timer, http);
     h2o_linklist_init_anchor(&http->yielded);
     h2o_linklist_init_anchor(&http->answered);
+    h2o_linklist_init_anchor(&http->sessions);
     http_count_descriptors(http);
-    log_take_streams("skipping frame"); /* h2o prints that for HTTP/2 frames of unknown types */
+    log_take_streams(NULL); /* h2o prints its complaints */
     http_configure(http);
     http_listen(http, &http->public, PROC_FD_HTTP, ssl);
     if (http->process->index == 0 && http->process->self->admin.host != NULL)
@@ -444,7 +461,6 @@ void http_reload(struct http *http)
     struct http_listener *listener = &http->public;
     SSL_CTX *fresh = NULL, *old = listener->accept.ssl_ctx;
     http_set_limits(http);
-    http->context.http2.idle_timeout.timeout = http->process->config.limits.idle_timeout_ms;
     http_count_descriptors(http);
     if (!http->process->config.tls.enabled || old == NULL)
         return; /* whether there is TLS is settled at the start */
@@ -470,6 +486,7 @@ void http_stop(struct http *http)
     http_close_listener(&http->public);
     http_close_listener(&http->admin);
     h2o_context_request_shutdown(&http->context);
+    http2_let_go(http);
     timer_set_by(&http->idle_timer, now_ns + HTTP_STOP_IDLE_MS * NS_PER_MS);
     timer_set_by(&http->stop_timer, http->connections > 0 ? now_ns + HTTP_STOP_MS * NS_PER_MS : 0);
 }
@@ -479,6 +496,7 @@ static void http_on_idle_timer(void *arg)
 {
     struct http *http = arg;
     http_let_go(http);
+    http2_let_go(http);
     timer_set_by(&http->idle_timer, clock_boot_ns() + HTTP_STOP_IDLE_MS * NS_PER_MS);
 }
 

@@ -86,18 +86,17 @@ struct http {
     h2o_timeout_t linger_timeout; /* http_errors.h */
     unsigned lingering;
     h2o_linklist_t answered;          /* http1.c: connections to watch again */
+    h2o_timeout_t cut_timeout;        /* http2_session.h */
+    h2o_linklist_t sessions;          /* http2_session.c: connections that speak HTTP/2 */
     size_t inflow_room, inflow_early; /* inflow.c: bytes for started bodies, and in the others */
 };
 
 #define HTTP_BODY_TOO_LARGE "the body is larger than limits.maxBody"
+#define HTTP_BODY_TOO_SLOW "the body arrives too slowly"
+#define HTTP_HEAD_TOO_LONG "request line and headers are too long"
 #define HTTP_TOO_MANY_BODIES "too many large requests are in progress"
 
 typedef void http_left_fn(void *arg);
-
-/* h2o's function for the next frame of an HTTP/2 connection. */
-struct st_h2o_http2_conn_t;
-typedef ssize_t http2_expect_fn(struct st_h2o_http2_conn_t *conn, const uint8_t *frame, size_t len,
-                                const char **error);
 
 struct http_connection { /* a socket's on_close.data */
     struct http *http;
@@ -110,21 +109,29 @@ struct http_connection { /* a socket's on_close.data */
     bool is_deaf;       /* something came while a request waits: nothing more is heard */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
     uint64_t idle_since_ns, idle_written; /* http_sweep.c: when, and after how many bytes */
-    http2_expect_fn *expect;              /* http2.c: h2o's */
-    h2o_linklist_t refused;               /* http2.c: requests whose bodies are dropped */
     struct timeval accepted_at;           /* http_accept.c */
     h2o_timeout_entry_t handshake;        /* http_accept.c */
     h2o_linklist_t answered;              /* http1.c: in http->answered */
     struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
     bool has_head;                        /* http1.c: it has looked at the present request */
-    bool has_preface;                     /* http2.c: frames follow */
-    bool has_cut_body;                    /* http2_inflow.c: an answer came before a body's end */
     h2o_linklist_t inflows;               /* inflow.c */
 };
 
 static inline struct http_connection *http_connection_of(const h2o_req_t *request)
 {
     return http_socket_of(request)->on_close.data;
+}
+
+/* How long a request may take to arrive, of which so many bytes have come. */
+static inline uint64_t http_request_ms(uint64_t bytes)
+{
+    return HTTP_REQUEST_MS + bytes * 1000 / HTTP_BODY_BYTES_PER_S;
+}
+
+/* How long a client may take to read an answer of this length. */
+static inline uint64_t http_answer_ms(uint64_t bytes)
+{
+    return HTTP_ANSWER_MS + bytes * 1000 / HTTP_ANSWER_BYTES_PER_S;
 }
 
 /* Takes over the inherited sockets. Ends the process when there is none, or when the certificate
@@ -151,7 +158,7 @@ void http_awaited(h2o_req_t *request, bool large);
 
 /* Of a request over HTTP/1 that waits for its answer: calls left when the client has closed its
  * end, or the connection broke. It does not hear of that when the client has sent something before,
- * such as its next request: http_client_has_left tells. (Over HTTP/2 h2o ends the request.) */
+ * such as its next request: http_client_has_left tells. (Over HTTP/2 the request is freed.) */
 void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg);
 
 /* Whether the client of a request that waits has closed its end: costs nothing while nothing came.
@@ -167,5 +174,12 @@ bool http_was_answered(h2o_req_t *request);
 /* http_tell_left of an answer that lasts, once and for sure: what the client sends is thrown away.
  */
 void http_watch(h2o_req_t *request, http_left_fn *left, void *arg);
+
+/* Breaks off an answer, even during a write: HTTP/1 loses the connection, HTTP/2 only the stream.
+ * The request is freed later. Until then, the bytes of that write must stay valid. */
+void http_abort(h2o_req_t *request);
+
+/* A number that changes whenever the client has taken bytes of the answer. */
+uint64_t http_taken(h2o_req_t *request);
 
 #endif

@@ -2,24 +2,18 @@
 #include "procs/gateway/http/http_accept.h"
 
 #include <h2o/http1.h>
-#include <h2o/http2.h>
 
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http1.h"
-#include "procs/gateway/http/http2.h"
+#include "procs/gateway/http/http2_session.h"
 
-static void http_accept_as(h2o_accept_ctx_t *accept, h2o_socket_t *socket, bool is_version_2)
+static void http_accept_version_1(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
 {
     const struct http_connection *connection = socket->on_close.data;
     size_t arrived = socket->input->size;
     socket->input->size = 0; /* hidden from h2o until we watch */
-    if (is_version_2) {
-        h2o_http2_accept(accept, socket, connection->accepted_at);
-        http2_watch(socket);
-    } else {
-        h2o_http1_accept(accept, socket, connection->accepted_at);
-        http1_watch(socket);
-    }
+    h2o_http1_accept(accept, socket, connection->accepted_at);
+    http1_watch(socket);
     socket->input->size = arrived;
     if (arrived > 0)
         socket->_cb.read(socket, NULL);
@@ -34,7 +28,10 @@ static void http_accept_on_handshake(h2o_socket_t *socket, const char *error)
         return;
     }
     h2o_iovec_t protocol = h2o_socket_ssl_get_selected_protocol(socket);
-    http_accept_as(socket->data, socket, h2o_memis(protocol.base, protocol.len, H2O_STRLIT("h2")));
+    if (h2o_memis(protocol.base, protocol.len, H2O_STRLIT("h2")))
+        http2_accept(socket->data, socket);
+    else
+        http_accept_version_1(socket->data, socket);
 }
 
 static void http_accept_on_timeout(h2o_timeout_entry_t *entry)
@@ -47,7 +44,7 @@ void http_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
     struct http_connection *connection = socket->on_close.data;
     connection->accepted_at = *h2o_get_timestamp(accept->ctx, NULL, NULL);
     if (connection->ssl == NULL) {
-        http_accept_as(accept, socket, false);
+        http_accept_version_1(accept, socket);
         return;
     }
     socket->data = accept;

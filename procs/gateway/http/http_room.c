@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "procs/gateway/http/http.h"
-#include "procs/gateway/http/http2.h"
+#include "procs/gateway/http/http2_session.h"
 #include "procs/gateway/http/http_errors.h"
 #include "procs/gateway/http/http_framing.h"
 #include "procs/gateway/http/http_request.h"
@@ -91,7 +91,7 @@ static int http_room_look_1(h2o_req_t *request, void *arg)
 {
     struct http_room_look *look = arg;
     h2o_socket_t *socket = http_socket_of(request);
-    bool is_being_refused = socket->_cb.write != NULL && socket->_cb.read == NULL;
+    bool is_being_refused = h2o_socket_is_writing(socket) && !h2o_socket_is_reading(socket);
     if (!is_being_refused && !http_room_takes(look, request, socket->input->size))
         http_room_refuse(look->http, request);
     else if (!is_being_refused && request->processed_at.at.tv_sec == 0)
@@ -99,13 +99,11 @@ static int http_room_look_1(h2o_req_t *request, void *arg)
     return 0;
 }
 
-static int http_room_look_2(h2o_req_t *request, void *arg)
+static void http_room_look_2(h2o_req_t *request, void *arg)
 {
-    struct http_room_look *look = arg;
     uint64_t bytes = http2_body_bytes(request);
-    if (bytes > 0 && !http_room_takes(look, request, bytes))
-        http2_refuse(request, REPLY_RATE_LIMITED);
-    return 0;
+    if (bytes > 0 && !http_room_takes(arg, request, bytes))
+        http2_refuse(request);
 }
 
 void http_room_check(struct http *http)
@@ -116,7 +114,7 @@ void http_room_check(struct http *http)
     struct http_room_look look = {
         .http = http, .room = http_room_bytes(http->process->config.limits.max_body_bytes)};
     http->config.http1.callbacks.foreach_request(&http->context, http_room_look_1, &look);
-    http->config.http2.callbacks.foreach_request(&http->context, http_room_look_2, &look);
+    http2_each_request(http, http_room_look_2, &look);
     uint64_t now_ns = clock_boot_ns();
     http->room_due_ns = now_ns + HTTP_ROOM_MS * NS_PER_MS + ROOM_REST * (now_ns - begun_ns);
     http->dropped += look.refused;

@@ -8,7 +8,6 @@
 
 #include "base/clock.h"
 #include "procs/gateway/http/http.h"
-#include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/inflow_private.h"
 
@@ -28,8 +27,7 @@ static uint64_t http_age_ms(struct http *http, struct timeval since)
 /* A request of which so many bytes have come has not arrived in time. */
 static bool http_is_late(struct http *http, const h2o_req_t *request, uint64_t bytes)
 {
-    return http_age_ms(http, request->timestamps.request_begin_at) >
-           HTTP_REQUEST_MS + bytes * 1000 / HTTP_BODY_BYTES_PER_S;
+    return http_age_ms(http, request->timestamps.request_begin_at) > http_request_ms(bytes);
 }
 
 static bool http_is_not_taken(struct http *http, const h2o_req_t *request)
@@ -38,8 +36,8 @@ static bool http_is_not_taken(struct http *http, const h2o_req_t *request)
         return false; /* ours to answer, by its deadline */
     /* An answer whose length is not known is a stream, and may last. */
     uint64_t bytes = request->res.content_length;
-    return bytes != SIZE_MAX && http_age_ms(http, request->timestamps.response_start_at) >
-                                    HTTP_ANSWER_MS + bytes * 1000 / HTTP_ANSWER_BYTES_PER_S;
+    return bytes != SIZE_MAX &&
+           http_age_ms(http, request->timestamps.response_start_at) > http_answer_ms(bytes);
 }
 
 static void http_shut(const h2o_req_t *request, int how)
@@ -79,29 +77,9 @@ static int http1_sweep(h2o_req_t *request, void *arg)
     return 0;
 }
 
-/* h2o notes no times for streams. So the first sweep that sees one in a state notes it. */
-static int http2_sweep(h2o_req_t *request, void *arg)
-{
-    struct http *http = arg;
-    if (!http2_has_begun(request))
-        return 0;
-    if (request->timestamps.request_begin_at.tv_sec == 0)
-        request->timestamps.request_begin_at = http_now(http);
-    if (request->res.status != 0 && request->timestamps.response_start_at.tv_sec == 0)
-        request->timestamps.response_start_at = http_now(http);
-    inflow_sweep(request);
-    if (request->processed_at.at.tv_sec == 0
-            ? http_is_late(http, request, http2_arrived_bytes(request))
-            : http_is_not_taken(http, request))
-        http_shut(request, SHUT_RDWR);
-    return 0;
-}
-
 void http_sweep(struct http *http)
 {
-    h2o_globalconf_t *config = &http->config;
-    config->http1.callbacks.foreach_request(&http->context, http1_sweep, http);
-    config->http2.callbacks.foreach_request(&http->context, http2_sweep, http);
+    http->config.http1.callbacks.foreach_request(&http->context, http1_sweep, http);
 }
 
 static int http1_let_go(h2o_req_t *request, void *arg)

@@ -1,4 +1,4 @@
-/* http_sweep.h - connections that take too long, and connections to be let go at the end.
+/* http_sweep.h - HTTP/1 connections that take too long, or are to be let go at the end.
  *
  * Nothing here frees anything: a connection that has to go is shut down, and h2o finds it closed.
  */
@@ -14,7 +14,7 @@ struct http;
 /* Requests that arrive too slowly, answers that are taken too slowly. */
 void http_sweep(struct http *http);
 
-/* HTTP/1 connections without a request. (Those of HTTP/2 end by h2o's GOAWAY.) */
+/* Connections without a request. */
 void http_let_go(struct http *http);
 
 #endif

@@ -24,8 +24,6 @@ static void inflow_release(struct inflow *inflow)
 static void inflow_on_gone(void *memory)
 {
     struct inflow *inflow = memory;
-    if (inflow->source != NULL && inflow->source->on_gone != NULL)
-        inflow->source->on_gone(inflow);
     h2o_linklist_unlink(&inflow->link);
     h2o_timeout_unlink(&inflow->wake);
     inflow_release(inflow);
@@ -159,7 +157,7 @@ void inflow_sweep(const h2o_req_t *request)
         return;
     inflow->credit_ns -= (int64_t)(HTTP_SWEEP_MS * NS_PER_MS);
     if (inflow->credit_ns < 0)
-        inflow_fail(inflow, REPLY_BAD_REQUEST, "the body arrives too slowly");
+        inflow_fail(inflow, REPLY_BAD_REQUEST, HTTP_BODY_TOO_SLOW);
 }
 
 /* ---- for handlers ---------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* inflow_private.h - what inflow.c offers to the rest of this folder, above all to its sources:
- * http1_inflow.c and http2_inflow.c. */
+ * http1_inflow.c and http2_request.c. */
 #ifndef INSI_GATEWAY_INFLOW_PRIVATE_H
 #define INSI_GATEWAY_INFLOW_PRIVATE_H
 
@@ -12,8 +12,6 @@ struct inflow_source {
     void (*invite)(struct inflow *inflow);
     /* The answer begins; slot is as for h2o_add_ostream. May be NULL. */
     void (*on_answer)(struct inflow *inflow, h2o_ostream_t **slot);
-    /* The request is being freed. May be NULL. */
-    void (*on_gone)(struct inflow *inflow);
 };
 
 struct inflow {

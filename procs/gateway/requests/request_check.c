@@ -90,7 +90,7 @@ bool request_check(struct request *request, const char *allow)
     } else if (request->route == NULL) {
         request_refuse(request, REPLY_NOT_FOUND_PATH, "no such path");
     } else if (!request_headers_fit(request->http)) {
-        request_refuse(request, REPLY_BAD_REQUEST, "request line and headers are too long");
+        request_refuse(request, REPLY_BAD_REQUEST, HTTP_HEAD_TOO_LONG);
     } else if (request->http->entity.len >
                config->limits.max_body_bytes * (request->route->has_two_values ? 2 : 1)) {
         request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, HTTP_BODY_TOO_LARGE);

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/socket.h>
 
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http.h"
@@ -33,11 +32,6 @@ struct event_stream { /* in the request's memory, and freed with it */
     char note[STREAM_NOTE_BYTES];  /* the first bytes, then the last ping */
 };
 
-static int event_stream_descriptor(const struct event_stream *stream)
-{
-    return h2o_socket_get_fd(stream->http->conn->callbacks->get_socket(stream->http->conn));
-}
-
 /* ---- the end --------------------------------------------------------------------------------- */
 
 /* The stream's memory may be freed by this. */
@@ -48,16 +42,14 @@ static void event_stream_finish(struct event_stream *stream, h2o_send_state_t st
     h2o_send(stream->http, NULL, 0, state);
 }
 
-/* Bytes that h2o has cannot be taken back, so this shuts down the connection, and h2o notices that.
- * Until then h2o may still read the bytes, because the HTTP/2 client may have sent a window update
- * before. */
+/* Bytes that h2o has cannot be taken back, so they are kept until the request is freed. */
 static void event_stream_cut(struct event_stream *stream)
 {
     if (stream->is_writing)
         subscriber_take_written(stream->subscriber, &stream->cut);
     stream->subscriber = NULL;
     if (stream->is_writing || stream->is_final)
-        shutdown(event_stream_descriptor(stream), SHUT_RDWR);
+        http_abort(stream->http);
     else
         event_stream_finish(stream, H2O_SEND_STATE_ERROR);
 }
@@ -107,7 +99,8 @@ static void event_stream_abort(struct subscriber *subscriber)
 
 static uint64_t event_stream_taken(struct subscriber *subscriber)
 {
-    return tcp_acknowledged(event_stream_descriptor(subscriber->carrier));
+    const struct event_stream *stream = subscriber->carrier;
+    return http_taken(stream->http);
 }
 
 static struct slice event_stream_ping_at(struct subscriber *subscriber, uint64_t index)
@@ -168,7 +161,7 @@ void event_stream_open(h2o_req_t *http, struct subscriber *subscriber, struct sl
     subscriber->transport = &event_stream_transport;
     subscriber->carrier = stream;
     if (!http_is_version_2(http))
-        tcp_limit_unsent(event_stream_descriptor(stream), subscriber->window);
+        tcp_limit_unsent(h2o_socket_get_fd(http_socket_of(http)), subscriber->window);
     http_watch(http, event_stream_on_left, stream);
     event_stream_describe(http, origin);
     h2o_start_response(http, &stream->super);

@@ -7,6 +7,7 @@ import struct
 from .client import BASE
 
 DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8
+PING, GOAWAY, CONTINUATION = 6, 7, 9
 END_STREAM, END_HEADERS, ACK = 1, 4, 1
 INITIAL_WINDOW_SIZE = 4
 DEFAULT_WINDOW, FRAME_BYTES = 65535, 16384
@@ -65,7 +66,7 @@ def _read(connection, size):
     return received
 
 
-def _next_frame(connection):
+def next_frame(connection):
     head = _read(connection, 9)
     payload = _read(connection, int.from_bytes(head[:3], "big"))
     return head[3], head[4], int.from_bytes(head[5:], "big"), payload
@@ -74,7 +75,7 @@ def _next_frame(connection):
 def receive(connection, kind, stream):
     """The payload of the next such frame. Others are skipped."""
     while True:
-        found, _, number, payload = _next_frame(connection)
+        found, _, number, payload = next_frame(connection)
         if (found, number) == (kind, stream):
             return payload
 
@@ -92,7 +93,7 @@ def put(node, token, path, body):
                 flags = END_STREAM if sent + size == len(body) else 0
                 connection.sendall(frame(DATA, flags, 1, body[sent : sent + size]))
                 windows, sent = [window - size for window in windows], sent + size
-            kind, flags, stream, payload = _next_frame(connection)
+            kind, flags, stream, payload = next_frame(connection)
             if kind == DATA:
                 return payload
             if kind == WINDOW_UPDATE:

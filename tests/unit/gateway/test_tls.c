@@ -1,5 +1,6 @@
 /* test_tls.c - a real gateway with a certificate: HTTPS, HTTP/2, and certificates that change. */
 #include <fcntl.h>
+#include <nghttp2/nghttp2.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,6 +46,7 @@ struct tls_client {
     SSL_CTX *context;
     SSL *ssl;
     int fd;
+    nghttp2_hd_inflater *hpack;
 };
 
 /* False when there is no handshake. Nothing that the test plays is needed for one. */
@@ -57,6 +59,7 @@ static bool tls_connect(struct tls_client *client, int max_version, const char *
     client->ssl = SSL_new(client->context);
     if (alpn != NULL)
         SSL_set_alpn_protos(client->ssl, (const unsigned char *)alpn, (unsigned)strlen(alpn));
+    cr_assert_eq(nghttp2_hd_inflate_new(&client->hpack), 0);
     client->fd = client_connect(&fake);
     SSL_set_fd(client->ssl, client->fd);
     return SSL_connect(client->ssl) == 1;
@@ -64,6 +67,9 @@ static bool tls_connect(struct tls_client *client, int max_version, const char *
 
 static void tls_close(struct tls_client *client)
 {
+    if (client->hpack != NULL)
+        nghttp2_hd_inflate_del(client->hpack);
+    client->hpack = NULL;
     SSL_free(client->ssl);
     SSL_CTX_free(client->context);
     close(client->fd);
@@ -236,12 +242,21 @@ static void put_request(struct tls_client *client, uint32_t stream, int method, 
     put_frame(client, 1, 0x4 | (has_body ? 0 : 0x1), stream, block, 4 + bytes.len);
 }
 
-/* HPACK has an index for 200, and h2o writes the others out. */
-static int status_of(const uint8_t *block)
+/* Every block of a connection has to pass here, because later ones refer to it. */
+static int status_of(struct tls_client *client, const uint8_t *block, size_t len)
 {
-    if (block[0] == 0x88)
-        return 200;
-    return block[0] == 0x08 ? (int)strtol((const char *)block + 2, NULL, 10) : 0;
+    int status = 0;
+    for (int flags = 0; (flags & NGHTTP2_HD_INFLATE_FINAL) == 0;) {
+        nghttp2_nv field;
+        ssize_t used = nghttp2_hd_inflate_hd2(client->hpack, &field, &flags, block, len, 1);
+        cr_assert_geq(used, 0);
+        block += used;
+        len -= (size_t)used;
+        if ((flags & NGHTTP2_HD_INFLATE_EMIT) != 0 && status == 0) /* it comes first */
+            status = (int)strtol((const char *)field.value, NULL, 10);
+    }
+    nghttp2_hd_inflate_end_headers(client->hpack);
+    return status;
 }
 
 #define ANY_STREAM 0
@@ -265,10 +280,11 @@ static int await_answer(struct tls_client *client, uint32_t stream)
                 return 0;
             got += (size_t)count;
         }
+        int status = head[3] == 1 ? status_of(client, payload, len) : 0;
         if (head[8] != stream && (stream != ANY_STREAM || head[8] == 0))
             continue;
         if (head[3] == 1)
-            return status_of(payload);
+            return status;
         cr_assert(head[3] != 3, "the stream was reset");
     }
 }
@@ -339,6 +355,6 @@ Test(tls, incomplete_bodies_of_a_connection_are_bounded_together)
         cr_assert(status == 401 || status == 429, "%d", status);
         refused += status == 429;
     }
-    cr_assert(refused >= 50 - 32 && refused < 30, "%u", refused); /* the last piece of each stays */
+    cr_assert_eq(refused, 50 - 32);
     tls_close(&client);
 }

@@ -1,0 +1,111 @@
+/* http2_private.h - what the files of the HTTP/2 server share. http2_session.c uses
+ * http2_request.c and http2_answer.c, and these use http2_stream.c.
+ *
+ * nghttp2 must not be entered again from its callbacks, and a handler may do anything. So callbacks
+ * only put a stream in one of the connection's lines. The session starts, continues and frees
+ * requests when nghttp2 has returned.
+ */
+#ifndef INSI_GATEWAY_HTTP2_PRIVATE_H
+#define INSI_GATEWAY_HTTP2_PRIVATE_H
+
+#include <nghttp2/nghttp2.h>
+
+#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/http2_head.h"
+#include "procs/gateway/http/inflow.h"
+
+#define HTTP2_WINDOW_BYTES (16u << 20) /* of a connection, and of a body that is not streamed */
+
+struct http2_session {
+    h2o_conn_t super;
+    h2o_linklist_t link; /* in http->sessions */
+    struct http *http;
+    h2o_socket_t *socket;
+    nghttp2_session *framing;
+    h2o_timeout_entry_t wake; /* a stream has given nghttp2 something to send */
+    struct buf output;        /* frames for the next write */
+    h2o_linklist_t streams;
+    unsigned stream_count;
+    h2o_linklist_t ready;    /* line of requests to start */
+    h2o_linklist_t framed;   /* line of streams whose pieces are all in `output` */
+    h2o_linklist_t written;  /* the same for the write in progress */
+    h2o_linklist_t closed;   /* line of streams to free */
+    uint64_t arriving_bytes; /* in the incomplete bodies that are not streamed */
+    _Atomic uint64_t resets; /* for rate_advance */
+    uint64_t idle_ms;
+    uint64_t notice_ns; /* when the client was told that the process stops; 0: it was not */
+    bool has_read, has_goaway;
+};
+
+enum http2_phase {
+    HTTP2_HEAD,    /* its fields are arriving */
+    HTTP2_BODY,    /* its body is arriving, and the handler wants all of it at once */
+    HTTP2_STARTED, /* it is ready for its handler, or is there */
+    HTTP2_ANSWER,  /* its answer has begun */
+};
+
+struct http2_stream {
+    h2o_linklist_t link; /* in session->streams */
+    h2o_linklist_t line; /* in one of the session's lines, or in none */
+    struct http2_session *session;
+    int32_t id;
+    enum http2_phase phase;
+    uint64_t phase_ms; /* counted by the sweeps */
+    bool is_closed;    /* nghttp2 no longer knows of it */
+    /* the request */
+    struct http2_head head;
+    struct buf body;
+    struct inflow *inflow;       /* NULL: the body is not streamed */
+    uint64_t arrived;            /* bytes of the body, dropped or not */
+    struct inflow_fault refusal; /* without a message: none */
+    /* the answer */
+    h2o_ostream_t output;
+    H2O_VECTOR(h2o_iovec_t) pieces; /* borrowed from the handler until it is asked for more */
+    size_t next_piece, unsent;      /* unsent: bytes */
+    bool is_final;                  /* no pieces follow these */
+    bool is_sent;                   /* its last frame is in the output, or has left */
+    h2o_timeout_entry_t cut;        /* it was answered before the end of its body */
+    uint64_t taken, taken_at_bytes; /* http2_taken: its last result, and bytes_sent at that time */
+    h2o_req_t request;
+};
+
+static inline struct http2_stream *http2_stream_of(const h2o_req_t *request)
+{
+    return H2O_STRUCT_FROM_MEMBER(struct http2_stream, request, request);
+}
+
+/* NULL: the stream was closed or reset. */
+static inline struct http2_stream *http2_stream_find(nghttp2_session *framing, int32_t id)
+{
+    return nghttp2_session_get_stream_user_data(framing, id);
+}
+
+/* ---- http2_stream.c -------------------------------------------------------------------------- */
+
+struct http2_stream *http2_stream_new(struct http2_session *session, int32_t id);
+void http2_stream_free(struct http2_stream *stream); /* and its request */
+void http2_stream_enter(struct http2_stream *stream, enum http2_phase phase);
+void http2_stream_queue(struct http2_stream *stream, h2o_linklist_t *line);
+struct http2_stream *http2_stream_dequeue(h2o_linklist_t *line); /* NULL: it is empty */
+
+/* Makes the session send what nghttp2 has, before the loop waits again. */
+void http2_wake(struct http2_session *session);
+
+/* Ends the stream with RST_STREAM. Its request is freed soon, but not within this call. */
+void http2_stream_reset(struct http2_stream *stream, nghttp2_error_code code);
+
+/* ---- http2_request.c ------------------------------------------------------------------------- */
+
+void http2_request_set_callbacks(nghttp2_session_callbacks *callbacks);
+
+/* Gives up a request in HTTP2_BODY: the client gets its refusal without sending the rest. */
+void http2_request_time_out(struct http2_stream *stream);
+
+/* ---- http2_answer.c -------------------------------------------------------------------------- */
+
+void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks);
+
+/* Lets the stream take the answer to its request. */
+void http2_answer_open(struct http2_stream *stream);
+
+#endif
