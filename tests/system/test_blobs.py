@@ -115,7 +115,8 @@ def test_conditions(api, shared, token):
     expect(announce(shared, token, 1 << 30, "If-None-Match: *"), 412)
     for method in ("GET", "PUT", "DELETE"):
         expect(api.blob(method, "k", if_match=f'"other", W/{tag}'), 412)
-    assert expect(api.blob("GET", "k", if_none_match=f"W/{tag}"), 304).headers["etag"] == tag
+    cached = expect(api.blob("GET", "k", if_none_match=f"W/{tag}"), 304)
+    assert cached.headers["etag"] == tag and "content-length" not in cached.headers
     new = expect(api.blob("PUT", "k", b"2", if_match=f'"x", {tag}'), 200).headers["etag"]
     assert expect(api.blob("GET", "k", if_none_match=tag), 200).body == b"2"
     expect(api.blob("DELETE", "k", if_match=new), 200)

@@ -35,7 +35,7 @@ static bool http_is_not_taken(struct http *http, const h2o_req_t *request)
     if (request->timestamps.response_start_at.tv_sec == 0)
         return false; /* ours to answer, by its deadline */
     /* An answer whose length is not known is a stream, and may last. */
-    uint64_t bytes = request->res.content_length;
+    uint64_t bytes = request->res.status != 304 ? request->res.content_length : 0;
     return bytes != SIZE_MAX &&
            http_age_ms(http, request->timestamps.response_start_at) > http_answer_ms(bytes);
 }

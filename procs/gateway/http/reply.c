@@ -165,7 +165,8 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     CHECK(reply->status != 0);
     http->res.status = (int)reply->status;
     http->res.reason = reply_phrase(reply->status);
-    http->res.content_length = reply->body.len;
+    /* Over HTTP/2, Go's client takes a length in a 304 for a body that is missing. */
+    http->res.content_length = reply->status != 304 ? reply->body.len : SIZE_MAX;
     http->res.headers = (h2o_headers_t){NULL};
     if (reply->closes)
         http->http1_is_persistent = 0;
