@@ -173,8 +173,9 @@ def wrong_includes():
         for parent, _, names in os.walk(os.path.join(ROOT, folder)):
             own = os.path.relpath(parent, ROOT)
             for name in sorted(name for name in names if name.endswith((".c", ".h"))):
-                used = re.findall(r'^#include "(.+)/', read(f"{own}/{name}"), re.M)
-                for other in sorted(set(used) - before[own] - {own}):
+                used = re.findall(r'^#include "(.+?)(?:/h2o)?/[^/]+"', read(f"{own}/{name}"), re.M)
+                part = own.removesuffix("/h2o")  # http/h2o/ counts as http/
+                for other in sorted(set(used) - before[part] - {part}):
                     yield f"{own}/{name}: includes {other}, against the order in docs/internals/architecture.md"
 
 

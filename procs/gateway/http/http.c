@@ -2,7 +2,6 @@
 #include "procs/gateway/http/http.h"
 
 #include <errno.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -11,23 +10,21 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "procs/gateway/http/http1.h"
-#include "procs/gateway/http/http1_inflow.h"
+#include "procs/gateway/http/h2o/http1.h"
+#include "procs/gateway/http/h2o/http1_inflow.h"
+#include "procs/gateway/http/h2o/http_accept.h"
+#include "procs/gateway/http/h2o/http_errors.h"
+#include "procs/gateway/http/h2o/http_room.h"
+#include "procs/gateway/http/h2o/http_sweep.h"
 #include "procs/gateway/http/http2_session.h"
-#include "procs/gateway/http/http_accept.h"
-#include "procs/gateway/http/http_errors.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/http_room.h"
-#include "procs/gateway/http/http_sweep.h"
 #include "procs/gateway/http/inflow_private.h"
-#include "procs/gateway/http/tcp.h"
 #include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
 
 #define HTTP_BODY_SLACK_BYTES (1u << 20)
 #define HTTP_ACCEPTS_PER_EVENT 64
 #define HTTP_ACCEPT_AGAIN_MS 100
-#define HTTP_DISCARD_BYTES 4096
 #define HTTP_REST_TELL_S 60 /* it may rest for each connection that comes */
 
 struct http_handler {
@@ -109,124 +106,6 @@ void http_end_turn(struct http *http)
     http->turn_connection = 0;
     http1_end_turn(http);
     http_room_check(http);
-}
-
-/* Behind an answer that lasts nothing is answered any more. What comes is thrown away, or it would
- * hide the client's end. */
-static bool http_has_discarded(h2o_socket_t *socket)
-{
-    char bytes[HTTP_DISCARD_BYTES];
-    ssize_t count = recv(h2o_socket_get_fd(socket), bytes, sizeof(bytes), MSG_DONTWAIT);
-    return count > 0 || (count < 0 && (errno == EAGAIN || errno == EINTR));
-}
-
-/* Also behind what it has sent before. */
-static bool http_socket_has(h2o_socket_t *socket, short event)
-{
-    struct pollfd client = {.fd = h2o_socket_get_fd(socket), .events = event};
-    return poll(&client, 1, 0) == 1;
-}
-
-static bool http_socket_has_ended(h2o_socket_t *socket)
-{
-    return http_socket_has(socket, POLLRDHUP);
-}
-
-/* Something came, or the client left: nothing that the waiting request could use, but a pop must
- * not take an item for somebody who is gone. */
-static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error)
-{
-    struct http_connection *connection = socket->on_close.data;
-    (void)error;
-    if (connection->discards && http_has_discarded(socket))
-        return;
-    h2o_socket_read_stop(socket);
-    connection->is_deaf = true;
-    if (connection->left != NULL && (connection->discards || http_socket_has_ended(socket)))
-        connection->left(connection->left_arg);
-}
-
-/* The socket of a streamed body belongs to http1_inflow.c. */
-static bool http_can_await(const h2o_req_t *request)
-{
-    return !http_is_version_2(request) && http_connection_of(request)->hidden.head_len == 0;
-}
-
-void http_await(h2o_req_t *request)
-{
-    if (!http_can_await(request))
-        return;
-    h2o_socket_t *socket = http_socket_of(request);
-    http_connection_of(request)->is_deaf = false;
-    h2o_socket_dont_read(socket, 1);
-    h2o_socket_read_start(socket, http_on_ready_while_awaiting);
-}
-
-bool http_client_has_left(h2o_req_t *request)
-{
-    return !http_is_version_2(request) && http_connection_of(request)->is_deaf &&
-           http_socket_has_ended(http_socket_of(request));
-}
-
-bool http_client_has_ended(h2o_req_t *request)
-{
-    return !http_is_version_2(request) && http_socket_has_ended(http_socket_of(request));
-}
-
-/* h2o calls an answer complete, too, when the connection broke while it was sent. A short answer
- * leaves in one piece, or not at all because the connection was broken before. */
-bool http_was_answered(h2o_req_t *request)
-{
-    if (http_is_version_2(request))
-        return request->bytes_sent >= request->res.content_length;
-    h2o_socket_t *socket = http_socket_of(request);
-    bool is_short = request->res.content_length <= HTTP_ONE_WRITE_BYTES;
-    return request->timestamps.response_end_at.tv_sec != 0 &&
-           (is_short || !http_socket_has(socket, 0)); /* POLLERR, POLLHUP */
-}
-
-void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg)
-{
-    if (!http_can_await(request))
-        return;
-    struct http_connection *connection = http_connection_of(request);
-    connection->left = left;
-    connection->left_arg = arg;
-}
-
-void http_watch(h2o_req_t *request, http_left_fn *left, void *arg)
-{
-    if (http_is_version_2(request))
-        return;
-    http_tell_left(request, left, arg);
-    http_connection_of(request)->discards = true;
-    http_await(request);
-}
-
-void http_awaited(h2o_req_t *request, bool large)
-{
-    if (!http_can_await(request))
-        return;
-    h2o_socket_t *socket = http_socket_of(request);
-    http_connection_of(request)->left = NULL;
-    h2o_socket_dont_read(socket, 0);
-    if (large)
-        h2o_socket_read_stop(socket);
-}
-
-void http_abort(h2o_req_t *request)
-{
-    if (http_is_version_2(request))
-        http2_abort(request);
-    else
-        shutdown(h2o_socket_get_fd(http_socket_of(request)), SHUT_RDWR); /* h2o notices that */
-}
-
-uint64_t http_taken(h2o_req_t *request)
-{
-    if (http_is_version_2(request))
-        return http2_taken(request);
-    return tcp_acknowledged(h2o_socket_get_fd(http_socket_of(request)));
 }
 
 /* ---- connections -----------------------------------------------------------------------------

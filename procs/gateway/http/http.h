@@ -21,7 +21,7 @@
 
 #include "base/buf.h"
 #include "base/pace.h"
-#include "procs/gateway/http/http_framing.h"
+#include "procs/gateway/http/h2o/http_framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/timers.h"
 #include "procs/process/process.h"

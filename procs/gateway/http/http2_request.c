@@ -10,9 +10,9 @@
  */
 #include "base/check.h"
 #include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/h2o/http_room.h"
 #include "procs/gateway/http/http2_private.h"
 #include "procs/gateway/http/http2_session.h"
-#include "procs/gateway/http/http_room.h"
 #include "procs/gateway/http/http_text.h"
 #include "procs/gateway/http/inflow_private.h"
 #include "shm/metrics.h"

@@ -6,8 +6,8 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "procs/gateway/http/h2o/http_errors.h"
 #include "procs/gateway/http/http2_private.h"
-#include "procs/gateway/http/http_errors.h"
 #include "procs/gateway/http/inflow_private.h"
 #include "shm/rate.h"
 

@@ -1,10 +1,11 @@
 /* http_framing.c - see http_framing.h. h2o keeps the headers in question to itself, but the head of
  * a request stays in the connection's buffer until the request has been answered. */
-#include "procs/gateway/http/http_framing.h"
+#include "procs/gateway/http/h2o/http_framing.h"
 
 #include <string.h>
 
 #include "base/limits.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/http_text.h"
 

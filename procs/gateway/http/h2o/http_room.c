@@ -1,15 +1,16 @@
 /* http_room.c - see http_room.h. */
-#include "procs/gateway/http/http_room.h"
+#include "procs/gateway/http/h2o/http_room.h"
 
 #include <stdio.h>
 #include <sys/socket.h>
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "procs/gateway/http/h2o/http_errors.h"
+#include "procs/gateway/http/h2o/http_framing.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http2_session.h"
-#include "procs/gateway/http/http_errors.h"
-#include "procs/gateway/http/http_framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 

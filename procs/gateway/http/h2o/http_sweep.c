@@ -2,11 +2,12 @@
  * doing shows in its timestamps, which are of the wall clock. A clock that jumps may cost a slow
  * client its connection, or give it more time once.
  */
-#include "procs/gateway/http/http_sweep.h"
+#include "procs/gateway/http/h2o/http_sweep.h"
 
 #include <sys/socket.h>
 
 #include "base/clock.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/inflow_private.h"

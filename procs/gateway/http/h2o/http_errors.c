@@ -1,5 +1,5 @@
 /* http_errors.c - see http_errors.h. */
-#include "procs/gateway/http/http_errors.h"
+#include "procs/gateway/http/h2o/http_errors.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"

@@ -1,10 +1,11 @@
 /* http1_inflow.c - see http1_inflow.h. The head stays at the front of the socket's buffer, because
  * h2o removes it after the answer. The body is cut out after it, so that the next request follows
  * the head as h2o expects. */
-#include "procs/gateway/http/http1_inflow.h"
+#include "procs/gateway/http/h2o/http1_inflow.h"
 
 #include "procs/gateway/http/chunked.h"
-#include "procs/gateway/http/http_errors.h"
+#include "procs/gateway/http/h2o/http_errors.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/inflow_private.h"
 #include "procs/gateway/http/tcp.h"
 

@@ -1,10 +1,11 @@
 /* http_accept.c - see http_accept.h. */
-#include "procs/gateway/http/http_accept.h"
+#include "procs/gateway/http/h2o/http_accept.h"
 
 #include <h2o/http1.h>
 
+#include "procs/gateway/http/h2o/http1.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
-#include "procs/gateway/http/http1.h"
 #include "procs/gateway/http/http2_session.h"
 
 static void http_accept_version_1(h2o_accept_ctx_t *accept, h2o_socket_t *socket)

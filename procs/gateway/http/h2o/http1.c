@@ -1,8 +1,9 @@
 /* http1.c - see http1.h. */
-#include "procs/gateway/http/http1.h"
+#include "procs/gateway/http/h2o/http1.h"
 
 #include "base/check.h"
 #include "base/limits.h"
+#include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
 
 /* bytes: what has arrived of the connection's next request. */
