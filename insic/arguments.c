@@ -1,6 +1,8 @@
 /* arguments.c - the arguments of a command, and the flags that only this command has. */
 #include "insic/arguments.h"
 
+#include <ctype.h>
+#include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -54,7 +56,8 @@ static int arguments_take_flag(struct arguments *arguments, const char *usage, c
 {
     size_t len = strcspn(words[*at], "=");
     const char *value = "";
-    if (words[*at][len])
+    bool is_joined = words[*at][len] != '\0';
+    if (is_joined)
         value = words[*at] + len + 1;
     else if (usage[len] == ' ' && *at + 1 < count)
         value = words[++*at];
@@ -62,7 +65,7 @@ static int arguments_take_flag(struct arguments *arguments, const char *usage, c
         print_error("Error", "a value is missing, as in '%.*s'", (int)strcspn(usage, "]"), usage);
         return E_USAGE;
     }
-    arguments->flags[arguments->flag_count++] = (struct arguments_flag){usage, value};
+    arguments->flags[arguments->flag_count++] = (struct arguments_flag){usage, value, is_joined};
     return 0;
 }
 
@@ -107,15 +110,23 @@ int arguments_check_command(const struct arguments *arguments, const char *name)
     return E_USAGE;
 }
 
-const char *arguments_flag(const struct arguments *arguments, const char *name)
+/* The last one counts. */
+static const struct arguments_flag *arguments_given(const struct arguments *arguments,
+                                                    const char *name)
 {
     size_t len = strlen(name);
     for (unsigned i = arguments->flag_count; i > 0; i--) {
         const struct arguments_flag *flag = &arguments->flags[i - 1];
         if (strcspn(flag->usage, " ]") == len && memcmp(flag->usage, name, len) == 0)
-            return flag->value;
+            return flag;
     }
     return NULL;
+}
+
+const char *arguments_flag(const struct arguments *arguments, const char *name)
+{
+    const struct arguments_flag *flag = arguments_given(arguments, name);
+    return flag ? flag->value : NULL;
 }
 
 static int arguments_read_stdin(struct arguments *arguments, json_t **out)
@@ -142,5 +153,33 @@ int arguments_value(struct arguments *arguments, unsigned n, json_t **out)
         return arguments_read_stdin(arguments, out);
     *out = json_string(arguments->list[n]); /* command_run checked the text */
     CHECK(*out);
+    return 0;
+}
+
+int arguments_flag_number(const struct arguments *arguments, const char *name, json_t **out)
+{
+    const char *text = arguments_flag(arguments, name);
+    char *end;
+    *out = NULL;
+    if (!text)
+        return 0;
+    errno = 0;
+    long long number = strtoll(text, &end, 10);
+    if (!isdigit((unsigned char)*text) || *end || errno) {
+        print_error("Error", "%s must be a whole number, not '%s'", name, text);
+        return E_USAGE;
+    }
+    *out = json_integer(number);
+    return 0;
+}
+
+int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out)
+{
+    const struct arguments_flag *flag = arguments_given(arguments, name);
+    *out = NULL;
+    if (flag && !flag->is_joined && strcmp(flag->value, "-") == 0)
+        return arguments_read_stdin(arguments, out);
+    if (flag)
+        *out = json_string(flag->value); /* command_run checked the text */
     return 0;
 }

@@ -12,6 +12,7 @@
 struct arguments_flag {
     const char *usage; /* "--wait 5s] ...": points into the usage text */
     const char *value; /* "" for a flag without a value */
+    bool is_joined;    /* "--flag=value": a '-' is not stdin */
 };
 
 struct arguments {
@@ -42,6 +43,11 @@ int arguments_check_command(const struct arguments *arguments, const char *name)
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);
+
+/* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out is
+ * NULL if the flag is not given, and after an error, which they report. */
+int arguments_flag_number(const struct arguments *arguments, const char *name, json_t **out);
+int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out);
 
 /* The n-th argument as a JSON string. '-' stands for the bytes of stdin, unless it came after "--".
  * They may be binary (value.h). Returns E_USAGE, E_IO or E_TOO_LARGE after reporting the error. */

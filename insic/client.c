@@ -127,19 +127,39 @@ static int client_code_of(const struct http_answer *answer, const char *type)
     case 404:
         return E_NOT_FOUND;
     case 409:
+    case 412:
         return E_CONFLICT;
     default:
         return E_IO;
     }
 }
 
-/* A 404 for the path, not for a key: every release ends the message in this way. */
-static bool client_lacks_path(const struct http_answer *answer, const char *message)
+/* A 404 for the path, not for a key. Releases without reasons end the message in this way. */
+static bool client_lacks_path(const struct http_answer *answer, const json_t *refusal)
 {
     static const char end[] = "no such path";
+    const char *message = client_text_of(refusal, "message");
     size_t len = strlen(message);
-    return answer->status == 404 && len >= sizeof(end) - 1 &&
-           strcmp(message + len - (sizeof(end) - 1), end) == 0;
+    return answer->status == 404 &&
+           (strcmp(client_text_of(refusal, "reason"), "path") == 0 ||
+            (len >= sizeof(end) - 1 && strcmp(message + len - (sizeof(end) - 1), end) == 0));
+}
+
+/* What follows the subject of a conflict; NULL: the reason is not about it. */
+static const char *client_explain(const struct call *call, const char *reason)
+{
+    bool has_index = json_object_get(call->conditions, "index");
+    if (strcmp(reason, "exists") == 0)
+        return "already exists";
+    if (strcmp(reason, "missing") == 0)
+        return "does not exist";
+    if (strcmp(reason, "below_zero") == 0)
+        return "would fall below 0";
+    if (strcmp(reason, "differs") != 0)
+        return NULL;
+    if (has_index && json_object_get(call->conditions, "old_value"))
+        return "has another value or index";
+    return has_index ? "was last written at another index" : "has another value";
 }
 
 /* Names the call that made a transaction fail: "call 1 (/set): ". Other refusals get "". */
@@ -166,19 +186,24 @@ static int client_report_refusal(const struct call *call, const struct target *t
 {
     const char *type = client_text_of(json, "error_type");
     const char *message = client_text_of(json, "message");
-    if (client_lacks_path(answer, message)) {
+    if (client_lacks_path(answer, json)) {
         print_error("Error", "%s has no path " CLIENT_API "%s (%s)", target->url, call->path, type);
         return E_IO;
     }
     char place[CLIENT_PLACE_BYTES];
     client_name_place(place, call, json);
+    const char *what = call->subject ? client_explain(call, client_text_of(json, "reason")) : NULL;
+    bool is_conflict = answer->status == 409 && strcmp(type, "CONFLICT") == 0;
     if (call->missing && answer->status == 404 && strcmp(type, "NOT_FOUND") == 0)
         print_error("Error", "%s", call->missing);
-    else if (answer->status == 409 && strcmp(type, "CONFLICT") == 0)
-        print_error("Conflict", "%s%s", place, call->conflict ? call->conflict : message);
+    else if (is_conflict && what)
+        print_error("Conflict", "%s %s", call->subject, what);
+    else if (is_conflict) /* call->conflict knows nothing of conditions */
+        print_error("Conflict", "%s%s", place,
+                    call->conflict && !call->conditions ? call->conflict : message);
     else
-        print_error(answer->status == 409 ? "Conflict" : "Error", "%s%s (%s)", place, message,
-                    type);
+        print_error(client_code_of(answer, type) == E_CONFLICT ? "Conflict" : "Error", "%s%s (%s)",
+                    place, message, type);
     return client_code_of(answer, type);
 }
 
@@ -280,13 +305,18 @@ static int client_report_unread(const struct http_upload *upload)
     return print_file_error("read", upload->name);
 }
 
-static int client_report_unsent(struct client *client, const struct failover_round *round)
+static int client_report_unsent(struct client *client, const struct call *call,
+                                const struct failover_round *round)
 {
     for (unsigned i = 0; i < round->made; i++) {
         if (round->attempts[i].error != E_UPGRADE_PENDING)
             continue;
-        print_error("Error", "the value is not UTF-8, and the cluster takes only text until all "
-                             "nodes are upgraded (UPGRADE_PENDING)");
+        if (call->conditions)
+            print_error("Error", "the cluster cannot obey these flags until all nodes are "
+                                 "upgraded; nothing was written (UPGRADE_PENDING)");
+        else
+            print_error("Error", "the value is not UTF-8, and the cluster takes only text until "
+                                 "all nodes are upgraded (UPGRADE_PENDING)");
         return E_IO;
     }
     return client_report_unreachable(client, round->attempts, round->made);
@@ -294,14 +324,29 @@ static int client_report_unsent(struct client *client, const struct failover_rou
 
 /* ---- calls ---- */
 
-static void client_encode(struct buf *out, json_t *body)
+/* Makes the body with the conditions in it, and the transaction that can replace it. Values are
+ * encoded in place, so each form gets its own copies. */
+static void client_encode_conditions(const struct call *call, struct buf *body,
+                                     struct condition_checks *checks)
 {
-    value_encode(body);
-    char *text = json_dumps(body, JSON_COMPACT);
-    CHECK(text);
-    CHECK(buf_append_text(out, text) == 0);
-    free(text);
-    json_decref(body);
+    json_t *conditions = json_deep_copy(call->conditions), *write = json_deep_copy(call->body);
+    if (write)
+        value_append_json(body, write);
+    else
+        CHECK(buf_append(body, call->text->data, call->text->len) == 0);
+    condition_encode_checks(checks, call->path, json_object_get(write, "key"), buf_slice(body),
+                            call->conditions);
+    if (write) {
+        buf_clear(body);
+        CHECK(json_object_update(call->body, conditions) == 0);
+        value_append_json(body, call->body);
+    } else {
+        size_t joint = --body->len; /* "}{" becomes "," */
+        value_append_json(body, conditions);
+        body->data[joint] = ',';
+    }
+    json_decref(write);
+    json_decref(conditions);
 }
 
 /* The same as the reports, without reporting. */
@@ -326,24 +371,31 @@ static int client_take_quietly(struct client *client, const struct call *call,
 int client_call(struct client *client, const struct call *call, json_t **out)
 {
     struct buf own;
+    struct condition_checks checks = {.place = 0};
     struct failover_round round;
     int error;
     buf_init(&own, CLIENT_BODY_BYTES_MAX);
-    if (call->body)
-        client_encode(&own, call->body);
-    failover_send(client, call, call->body ? &own : call->text, &round);
+    buf_init(&checks.body, CLIENT_BODY_BYTES_MAX);
+    if (call->conditions)
+        client_encode_conditions(call, &own, &checks);
+    else if (call->body)
+        value_append_json(&own, call->body);
+    json_decref(call->body);
+    failover_send(client, call, own.len > 0 ? &own : call->text, &checks, &round);
     const struct client_attempt *counts = round.counts;
     if (call->refusal)
         error = client_take_quietly(client, call, &round, out);
     else if (call->upload && call->upload->error)
         error = client_report_unread(call->upload);
     else if (!counts)
-        error = client_report_unsent(client, &round);
+        error = client_report_unsent(client, call, &round);
     else if (counts->error)
         error = client_report_unknown(counts);
     else
         error = client_take_answer(client, call, counts->target, &counts->answer, out);
     failover_round_fini(&round);
+    json_decref(call->conditions);
+    buf_fini(&checks.body);
     buf_fini(&own);
     return error;
 }

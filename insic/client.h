@@ -43,13 +43,17 @@ struct call {
     const char *query;          /* "?key=a", or the key of a blob; NULL: none */
     json_t *body;               /* of a POST; the call frees it. NULL: see text */
     const struct buf *text;     /* of a POST, as JSON text; if NULL too: a GET */
+    json_t *conditions;         /* of body or text (condition.h); the call frees it. NULL: none */
+    const char *method;         /* "DELETE", with an empty text; NULL: as said here */
+    const char *header;         /* one more, such as "If-Match: *"; NULL: none */
     struct http_upload *upload; /* of a PUT; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* what 404 NOT_FOUND means; NULL: the server's message */
     const char *conflict;       /* what 409 CONFLICT means; NULL: the server's message */
-    uint64_t timeout_ms;        /* instead of --timeout; 0: --timeout */
-    json_t **refusal;           /* takes a refusal, and errors are not reported; NULL: they are */
-    uint64_t hold_ms; /* time for which the server may hold the request, beyond --timeout */
+    const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
+    uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
+    json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */
+    uint64_t hold_ms;    /* time for which the server may hold the request, beyond --timeout */
     /* Time for which the request keeps its place in a line, if that is more than hold_ms. insic
      * then gives up, and the outcome is unknown. */
     uint64_t line_ms;

@@ -26,29 +26,40 @@
     "The time to live is a duration such as 250ms, 90s or 1h30m. Default: cache.defaultTTL of "    \
     "the\n"                                                                                        \
     "server."
+#define EXACT_HELP "--exact: a sum below 0 is a conflict, and changes nothing."
+
+/* The conditions of a write, and what they are about. */
+#define IF_LOCK "[--lock KEY] [--fence N]"
+#define IF_ENTRY "[--if-value V] [--if-absent] " IF_LOCK
+#define IF_ANY "[--if-index N] " IF_ENTRY
+#define OF_KEY .subject = "key '%'"
+#define OF_COUNTER .subject = "counter '%'"
+#define COMMAND_USAGE_BYTES 256
+
 #define RAW "--raw: print the value without a newline after it."
 
 const struct insic_command command_table[] = {
     {"get", "<key> [--raw]", TOKEN, "print the value of a key\n" RAW, .path = "/get",
      .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},
     {"set", "<key> <value>", TOKEN, "set the value of a key", .path = "/set",
-     BODY(KEY_FIELD, VALUE_FIELD)},
+     BODY(KEY_FIELD, VALUE_FIELD), OF_KEY, .conditions = IF_ANY},
     {"delete", "<key>", TOKEN, "delete a key\nThis also succeeds if the key does not exist.",
-     .path = "/delete", BODY(KEY_FIELD)},
+     .path = "/delete", BODY(KEY_FIELD), OF_KEY, .conditions = IF_ANY},
     {"setnx", "<key> <value>", TOKEN, "set the value of a key if it does not exist",
      .path = "/setnx", BODY(KEY_FIELD, VALUE_FIELD), .conflict = "key '%' already exists"},
     {"cas", "<key> <old> <new>", TOKEN, "replace the value of a key if it is <old>", .path = "/cas",
      BODY(KEY_FIELD, {"old_value", COMMAND_VALUE}, {"new_value", COMMAND_VALUE}),
-     .conflict = "key '%' does not exist or has another value"},
-    {"bump", "<key> <n>", TOKEN,
+     .conflict = "key '%' does not exist or has another value", OF_KEY},
+    {"bump", "<key> <n> [--exact]", TOKEN,
      "add a whole number to a value and print the sum\n"
-     "A key that does not exist counts as 0, and the sum is never below 0.",
+     "A key that does not exist counts as 0, and the sum is never below 0.\n" EXACT_HELP,
      .path = "/bump", BODY(KEY_FIELD, {"value", COMMAND_INTEGER}), .prints = "value",
-     .type = JSON_STRING},
+     .type = JSON_STRING, OF_KEY, .conditions = IF_ANY},
     {"append", "<key> <text>", TOKEN,
      "append text to a value and print the new length\n"
      "The length is in bytes. The key is created if it does not exist.",
-     .path = "/append", BODY(KEY_FIELD, VALUE_FIELD), .prints = "length", .type = JSON_INTEGER},
+     .path = "/append", BODY(KEY_FIELD, VALUE_FIELD), .prints = "length", .type = JSON_INTEGER,
+     OF_KEY, .conditions = IF_ANY},
     {"iterate prefix", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the keys that begin with a prefix\n"
      "Prints one key per line, in byte order. The prefix '' stands for all keys. Without a limit\n"
@@ -79,7 +90,8 @@ const struct insic_command command_table[] = {
      "may also be indented, or in one array.",
      .run = command_import},
     {"cache set", "<key> <value> [ttl]", TOKEN, "set a cache entry that expires\n" TTL_HELP,
-     .path = "/cache/set", BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS})},
+     .path = "/cache/set", BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS}), OF_KEY,
+     .conditions = IF_ENTRY},
     {"cache get", "<key> [--raw]", TOKEN, "print the value of a cache entry\n" RAW,
      .path = "/cache/get", .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},
     {"cache setnx", "<key> <value> [ttl]", TOKEN,
@@ -89,23 +101,24 @@ const struct insic_command command_table[] = {
      "replace the value of a cache entry if it is <old>\n" TTL_HELP, .path = "/cache/cas",
      BODY(KEY_FIELD, {"old_value", COMMAND_VALUE}, {"new_value", COMMAND_VALUE},
           {"ttl", COMMAND_SECONDS}),
-     .conflict = "key '%' does not exist or has another value"},
-    {"cache bump", "<key> <n> [ttl]", TOKEN,
+     .conflict = "key '%' does not exist or has another value", OF_KEY},
+    {"cache bump", "<key> <n> [ttl] [--exact]", TOKEN,
      "add a whole number to a cache entry and print the sum\n"
      "An entry that does not exist counts as 0 and gets the time to live. An entry that exists\n"
-     "keeps its deadline.\n" TTL_HELP,
+     "keeps its deadline.\n" TTL_HELP "\n" EXACT_HELP,
      .path = "/cache/bump", BODY(KEY_FIELD, {"value", COMMAND_INTEGER}, {"ttl", COMMAND_SECONDS}),
-     .prints = "value", .type = JSON_STRING},
+     .prints = "value", .type = JSON_STRING, OF_KEY, .conditions = IF_ENTRY},
     {"cache iterate", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the keys of cache entries\n"
      "The arguments are those of 'iterate prefix'.",
      .run = command_cache_iterate},
     {"cache delete", "<key>", TOKEN, "delete a cache entry", .path = "/cache/delete",
-     BODY(KEY_FIELD)},
-    {"atomic new", "<key> [true|false]", TOKEN,
-     "create a counter with the value 0\nWith true, a counter that exists is reset to 0.",
+     BODY(KEY_FIELD), OF_KEY, .conditions = IF_ENTRY},
+    {"atomic new", "<key> [true|false] [--value N]", TOKEN,
+     "create a counter\n"
+     "It begins at 0, or at --value. With true, a counter that exists is reset to that.",
      .path = "/atomic/new", BODY(KEY_FIELD, {"overwrite", COMMAND_FLAG, "false"}),
-     .conflict = "counter '%' already exists"},
+     .conflict = "counter '%' already exists", OF_COUNTER},
     {"atomic get", "<key>", TOKEN,
      "print the value of a counter\nA counter that does not exist counts as 0.",
      .path = "/atomic/get", .prints = "value", .type = JSON_INTEGER},
@@ -113,14 +126,15 @@ const struct insic_command command_table[] = {
      "add a whole number to a counter and print the sum\n"
      "The counter is created if it does not exist. If the sum is below 0, the counter becomes 0;\n"
      "with --exact, it does not change, and that is a conflict.",
-     .path = "/atomic/add", BODY(KEY_FIELD, {"delta", COMMAND_INTEGER}), .sets = "--exact",
-     .prints = "new_value", .type = JSON_INTEGER, .conflict = "counter '%' would fall below 0"},
+     .path = "/atomic/add", BODY(KEY_FIELD, {"delta", COMMAND_INTEGER}), .prints = "new_value",
+     .type = JSON_INTEGER, .conflict = "counter '%' would fall below 0", OF_COUNTER,
+     .conditions = IF_ANY},
     {"atomic iterate", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the names of counters\n"
      "The arguments are those of 'iterate prefix'.",
      .run = command_atomic_iterate},
-    {"atomic delete", "<key>", TOKEN, "delete a counter", .path = "/atomic/delete",
-     BODY(KEY_FIELD)},
+    {"atomic delete", "<key>", TOKEN, "delete a counter", .path = "/atomic/delete", BODY(KEY_FIELD),
+     OF_COUNTER, .conditions = IF_ANY},
     {"lock", "<key> [--ttl 30s] [--wait 10s] -- <command>...", TOKEN,
      "run a command while holding a lock\n"
      "insic renews the lock, and releases it when the command has ended. If it cannot renew the "
@@ -128,6 +142,7 @@ const struct insic_command command_table[] = {
      "it ends the command before somebody else can hold the lock. The command finds the lock and "
      "its\n"
      "fence in $INSI_LOCK and $INSI_FENCE. The exit status is that of the command.\n"
+     "What the command leaves running ends before the release, except daemons (setsid, nohup).\n"
      "--ttl: how long the lock stays if nobody renews it.\n"
      "--wait: wait up to this long for the lock.",
      .run = command_lock},
@@ -143,12 +158,13 @@ const struct insic_command command_table[] = {
     {"blob put", "<key> <file> [--type TYPE]", TOKEN,
      "store a file as a blob\n"
      "'-' stands for stdin. --type: its Content-Type, instead of application/octet-stream.",
-     .run = command_blob_put},
+     .run = command_blob_put, .conditions = "[--if-index N] [--if-absent]"},
     {"blob get", "<key> [file]", TOKEN,
      "save a blob in a file, or print it\n"
      "The file changes only when all of the blob has arrived. '-' stands for stdout.",
      .run = command_blob_get},
-    {"blob delete", "<key>", TOKEN, "delete a blob", .path = "/blob/delete", BODY(KEY_FIELD)},
+    {"blob delete", "<key>", TOKEN, "delete a blob", .run = command_blob_delete,
+     .conditions = "[--if-index N]"},
     {"blob list", "[prefix]", TOKEN, "list blobs with their sizes and types",
      .run = command_blob_list},
     {"queue new", "<key> [--lease 30s] [--max-attempts 5] [--dead jobs.dead]", TOKEN,
@@ -158,7 +174,7 @@ const struct insic_command command_table[] = {
      .run = command_queue_new},
     {"queue push", "<key> <value> [--delay 10m]", TOKEN,
      "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.",
-     .run = command_queue_push},
+     .run = command_queue_push, .conditions = IF_LOCK},
     {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
@@ -185,7 +201,7 @@ const struct insic_command command_table[] = {
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
      "The data is a string, or any JSON value with --json.",
-     .run = command_publish},
+     .run = command_publish, .conditions = IF_LOCK},
     {"subscribe", "<topic> [--after N]", TOKEN,
      "print the events of a topic as they arrive\n"
      "'news/*' stands for all topics with that prefix. --after N: begin with the retained events\n"
@@ -280,6 +296,15 @@ const struct insic_command command_table[] = {
     {.name = NULL},
 };
 
+static const struct {
+    const char *usage, *help;
+} command_conditions[] = {
+    {"--if-index", "--if-index N          the key was last written at this index (see -o json)"},
+    {"--if-value", "--if-value V          the key has this value"},
+    {"--if-absent", "--if-absent           the key does not exist"},
+    {"--lock", "--lock KEY --fence N  this fence still holds the lock"},
+};
+
 /* How many words name this command; 0: they name another one. */
 static unsigned command_match(const char *name, char *const *words, unsigned count)
 {
@@ -342,6 +367,12 @@ void command_print_help(FILE *out, const struct insic_command *command)
 {
     command_print_usage(out, command);
     fprintf(out, "\n%c%s\n", command->help[0] & ~0x20, command->help + 1); /* capital letter */
+    if (!command->conditions)
+        return;
+    fputs("\nConditions; if one is false, nothing is written, and that is a conflict:\n", out);
+    for (size_t i = 0; i < sizeof(command_conditions) / sizeof(command_conditions[0]); i++)
+        if (strstr(command->conditions, command_conditions[i].usage))
+            fprintf(out, "  %s\n", command_conditions[i].help);
 }
 
 void command_print_overview(FILE *out)
@@ -358,6 +389,8 @@ void command_print_overview(FILE *out)
             width = 0;
         }
         fprintf(out, "%*s%.*s\n", 44 - width, "", (int)strcspn(command->help, "\n"), command->help);
+        if (command->conditions)
+            fprintf(out, "      %s\n", command->conditions);
     }
     fputs("  help [command]                            explain one command\n"
           "\n"
@@ -474,7 +507,10 @@ static int command_run_one(const struct options *options, const struct insic_com
     char *const *words = options->words + name_words;
     unsigned count = options->word_count - name_words, plain_from = options->plain_from;
     plain_from = plain_from > name_words ? plain_from - name_words : 0;
-    int error = arguments_parse(&arguments, command->arguments, words, count, plain_from);
+    char usage[COMMAND_USAGE_BYTES];
+    CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s", command->arguments,
+                           command->conditions ? command->conditions : "") < sizeof(usage));
+    int error = arguments_parse(&arguments, usage, words, count, plain_from);
     error = error ? error : command_check_count(command, &arguments);
     unsigned own =
         arguments_are_open(command->arguments) && plain_from < count ? plain_from : count;

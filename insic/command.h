@@ -39,16 +39,17 @@ struct insic_command {
      * its own. The arguments are valid UTF-8, except the words of another program's command. NULL:
      * the command is one call of the API, described by the members below (command_call). */
     int (*run)(struct client *client, struct arguments *arguments);
-    const char *alone; /* a flag with which the command needs no server; client is NULL then */
+    const char *alone;      /* a flag with which the command needs no server; client is NULL then */
+    const char *conditions; /* more of the usage text: the flags of condition.h; NULL: none */
 
     const char *path;                                /* "/set" */
     struct command_field fields[COMMAND_FIELDS_MAX]; /* of a POST; without fields: a GET of a key */
-    const char *sets;   /* "--exact": a flag that sets the field "exact" to true; NULL: none */
-    const char *prints; /* a member of the response; NULL: "OK" */
-    json_type type;     /* its type: JSON_STRING, JSON_INTEGER */
+    const char *prints;                              /* a member of the response; NULL: "OK" */
+    json_type type;                                  /* its type: JSON_STRING, JSON_INTEGER */
     /* Messages for 404 NOT_FOUND and 409 CONFLICT, with '%' for the first argument. NULL: print the
      * message of the server. */
     const char *missing, *conflict;
+    const char *subject; /* "key '%'", for a conflict that names its reason */
 };
 
 extern const struct insic_command command_table[]; /* ends with name NULL */
@@ -104,6 +105,7 @@ int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
 int command_blob_put(struct client *client, struct arguments *arguments);
 int command_blob_get(struct client *client, struct arguments *arguments);
+int command_blob_delete(struct client *client, struct arguments *arguments);
 int command_blob_list(struct client *client, struct arguments *arguments);
 int command_lock(struct client *client, struct arguments *arguments);
 int command_holders(struct client *client, struct arguments *arguments);

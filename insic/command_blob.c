@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "insic/command.h"
+#include "insic/condition.h"
 #include "insic/download.h"
 #include "insic/output.h"
 #include "insic/print.h"
@@ -16,6 +17,7 @@
 
 #define BLOB_PATH "/blobs/"
 #define BLOB_URL_BYTES_MAX (1u << 20)
+#define BLOB_HEADER_BYTES 64
 #define BLOB_AHEAD_BYTES (4u << 20) /* enough to earn the longest pause that a node allows */
 
 /* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
@@ -58,11 +60,27 @@ static int blob_measure(struct http_upload *upload)
     return 0;
 }
 
-static int blob_send(struct client *client, const char *key, struct http_upload *upload)
+/* The header for --if-index or --if-absent; "": none. Every release with blobs obeys it. */
+static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER_BYTES])
+{
+    json_t *conditions;
+    int error = condition_take(arguments, BLOB_PATH, &conditions);
+    const json_t *index = json_object_get(conditions, "index");
+    if (index)
+        snprintf(out, BLOB_HEADER_BYTES, "If-Match: \"%" JSON_INTEGER_FORMAT "\"",
+                 json_integer_value(index));
+    else
+        snprintf(out, BLOB_HEADER_BYTES, "%s", conditions ? "If-None-Match: *" : "");
+    json_decref(conditions);
+    return error;
+}
+
+/* call: without path and key. */
+static int blob_send(struct client *client, const char *key, struct call call)
 {
     struct buf text;
-    const struct call call = {
-        .path = BLOB_PATH, .query = blob_encode_key(&text, key), .upload = upload};
+    call.path = BLOB_PATH;
+    call.query = blob_encode_key(&text, key);
     int error = client_call_ok(client, &call);
     buf_fini(&text);
     return error;
@@ -76,6 +94,9 @@ int command_blob_put(struct client *client, struct arguments *arguments)
         print_error("Error", "--type must be up to %d printable characters", LIMIT_BLOB_TYPE_BYTES);
         return E_USAGE;
     }
+    char header[BLOB_HEADER_BYTES];
+    if (blob_take_condition(arguments, header) != 0)
+        return E_USAGE;
     struct http_upload upload = {
         .fd = file_open_input(file), .name = is_stdin ? "stdin" : file, .type = type, .length = -1};
     if (upload.fd < 0)
@@ -83,7 +104,8 @@ int command_blob_put(struct client *client, struct arguments *arguments)
     buf_init(&upload.ahead, BLOB_AHEAD_BYTES);
     int error = blob_measure(&upload);
     error = error ? error : blob_read_ahead(&upload);
-    error = error ? error : blob_send(client, arguments->list[0], &upload);
+    const struct call call = {.upload = &upload, .header = header[0] ? header : NULL};
+    error = error ? error : blob_send(client, arguments->list[0], call);
     buf_fini(&upload.ahead);
     close(upload.fd);
     return error;
@@ -109,6 +131,21 @@ int command_blob_get(struct client *client, struct arguments *arguments)
     else
         puts("OK");
     return 0;
+}
+
+/* Only DELETE takes a condition, and only the POST an idempotency key. */
+int command_blob_delete(struct client *client, struct arguments *arguments)
+{
+    const char *key = arguments->list[0];
+    char header[BLOB_HEADER_BYTES];
+    const struct buf empty = {0};
+    if (blob_take_condition(arguments, header) != 0)
+        return E_USAGE;
+    if (header[0])
+        return blob_send(client, key,
+                         (struct call){.method = "DELETE", .text = &empty, .header = header});
+    json_t *body = json_pack("{s:s}", "key", key);
+    return client_call_ok(client, &(struct call){.path = "/blob/delete", .body = body});
 }
 
 int command_blob_list(struct client *client, struct arguments *arguments)

@@ -7,6 +7,7 @@
 #include "base/config.h"
 #include "base/error.h"
 #include "insic/command.h"
+#include "insic/condition.h"
 #include "insic/print.h"
 
 #define CALL_MS_PER_S 1000
@@ -119,12 +120,24 @@ static int call_body(const struct insic_command *command, struct arguments *argu
         if (!error && value)
             CHECK(json_object_set_new(body, command->fields[i].name, value) == 0);
     }
-    if (!error && command->sets && arguments_flag(arguments, command->sets))
-        CHECK(json_object_set_new(body, command->sets + strlen("--"), json_true()) == 0);
     if (error)
         json_decref(body);
     else
         *out = body;
+    return error;
+}
+
+/* Every release knows "exact" of /atomic/add, so only that of a bump is a condition. */
+static int call_write(const struct insic_command *command, struct arguments *arguments,
+                      struct call *call)
+{
+    int error = condition_take(arguments, command->path, &call->conditions);
+    error = error ? error : call_body(command, arguments, &call->body);
+    if (error)
+        json_decref(call->conditions);
+    else if (arguments_flag(arguments, "--exact"))
+        condition_add(strcmp(command->path, "/atomic/add") == 0 ? &call->body : &call->conditions,
+                      "exact", json_true());
     return error;
 }
 
@@ -158,15 +171,18 @@ int command_call(struct client *client, const struct insic_command *command,
 {
     struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
-    int error = is_read ? 0 : call_body(command, arguments, &call.body);
+    int error = is_read ? 0 : call_write(command, arguments, &call);
     if (error)
         return error;
     char *missing = call_sentence(command->missing, arguments->list[0]);
     char *conflict = call_sentence(command->conflict, arguments->list[0]);
+    char *subject = call_sentence(command->subject, arguments->list[0]);
+    call.subject = subject;
     call.missing = missing;
     call.conflict = conflict;
     error = call_send(client, command, &call, arguments->list[0]);
     free(missing);
     free(conflict);
+    free(subject);
     return error;
 }

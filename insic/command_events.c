@@ -5,6 +5,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
+#include "insic/condition.h"
 #include "insic/input.h"
 #include "insic/json_text.h"
 #include "insic/print.h"
@@ -41,36 +42,29 @@ static void publish_encode(struct buf *out, const char *topic, struct slice data
     json_decref(name);
 }
 
-static int publish_json(struct client *client, const char *topic, const json_t *data)
-{
-    struct buf body;
-    struct slice text = slice_of(json_string_value(data), json_string_length(data));
-    int error = publish_check_json(&text);
-    if (error)
-        return error;
-    buf_init(&body, EVENTS_BODY_BYTES_MAX);
-    publish_encode(&body, topic, text);
-    const struct call call = {.path = "/events", .text = &body};
-    error = client_call_ok(client, &call);
-    buf_fini(&body);
-    return error;
-}
-
 int command_publish(struct client *client, struct arguments *arguments)
 {
     const char *topic = arguments->list[0];
-    json_t *data;
+    struct call call = {.path = "/events"};
+    bool is_json = arguments_flag(arguments, "--json");
+    struct buf body;
+    json_t *data = NULL;
     int error = arguments_value(arguments, 1, &data);
-    if (error)
-        return error;
-    if (arguments_flag(arguments, "--json")) {
-        error = publish_json(client, topic, data);
-        json_decref(data);
-        return error;
+    struct slice text = slice_of(json_string_value(data), json_string_length(data));
+    if (!error && is_json)
+        error = publish_check_json(&text);
+    error = error ? error : condition_take(arguments, call.path, &call.conditions);
+    buf_init(&body, EVENTS_BODY_BYTES_MAX);
+    if (!error && is_json) {
+        publish_encode(&body, topic, text);
+        call.text = &body;
+    } else if (!error) {
+        call.body = json_pack("{s:s, s:O}", "topic", topic, "data", data);
     }
-    const struct call call = {.path = "/events",
-                              .body = json_pack("{s:s, s:o}", "topic", topic, "data", data)};
-    return client_call_ok(client, &call);
+    error = error ? error : client_call_ok(client, &call);
+    buf_fini(&body);
+    json_decref(data);
+    return error;
 }
 
 /* ---- subscribe ---- */

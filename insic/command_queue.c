@@ -1,6 +1,4 @@
 /* command_queue.c - the commands of queues that have flags, or print more than one member. */
-#include <ctype.h>
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,6 +7,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
+#include "insic/condition.h"
 #include "insic/print.h"
 #include "insic/value.h"
 
@@ -21,18 +20,11 @@
 static int queue_add_number(const struct arguments *arguments, const char *flag, json_t *body,
                             const char *name)
 {
-    const char *text = arguments_flag(arguments, flag);
-    char *end;
-    if (!text)
-        return 0;
-    errno = 0;
-    long long number = strtoll(text, &end, 10);
-    if (!isdigit((unsigned char)*text) || *end || errno) {
-        print_error("Error", "%s must be a whole number, not '%s'", flag, text);
-        return E_USAGE;
-    }
-    json_object_set_new(body, name, json_integer(number));
-    return 0;
+    json_t *number;
+    int error = arguments_flag_number(arguments, flag, &number);
+    if (number)
+        json_object_set_new(body, name, number);
+    return error;
 }
 
 /* ---- new, push, nack ------------------------------------------------------------------------- */
@@ -58,14 +50,16 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     json_t *answer = NULL, *value = NULL;
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     int error = command_add_duration(arguments, "--delay", body, "delay");
-    if (!error)
-        error = arguments_value(arguments, 1, &value);
+    struct call call = {.path = "/queue/push", .body = body};
+    error = error ? error : condition_take(arguments, call.path, &call.conditions);
+    error = error ? error : arguments_value(arguments, 1, &value);
     if (error) {
+        json_decref(call.conditions);
         json_decref(body);
         return error;
     }
     json_object_set_new(body, "value", value);
-    error = client_call(client, &(struct call){.path = "/queue/push", .body = body}, &answer);
+    error = client_call(client, &call, &answer);
     if (error)
         return error;
     const json_t *length = json_object_get(answer, "new_length");

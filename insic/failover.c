@@ -28,6 +28,8 @@ struct failover {
     struct client *client;
     const struct call *call;
     const struct buf *body;
+    const struct condition_checks *checks;
+    bool uses_checks;                     /* in place of body */
     char key[2 * FAILOVER_KEY_BYTES + 1]; /* "": the call takes none */
     uint64_t timeout_ms, deadline_ms;
     bool is_repeated; /* the write may have happened, so its request must stay the same */
@@ -104,21 +106,31 @@ static bool failover_learn_level(const struct failover *failover, struct client_
     return true;
 }
 
-/* Decides whether the server gets the write. An older one would ignore "encoding", and store the
- * base64 as text. False: the attempt is over. */
+/* An older server would ignore "encoding", and store the base64 as text. */
+static json_int_t failover_needed_level(const struct failover *failover)
+{
+    if (failover->call->conditions)
+        return failover->uses_checks ? CONDITION_CHECKS_LEVEL : CONDITION_LEVEL;
+    bool has_bytes = failover->call->body && value_is_encoded_in(buf_slice(failover->body));
+    return has_bytes ? FAILOVER_BYTES_LEVEL : 0;
+}
+
+/* Decides whether the server gets the write, and in which form. False: the attempt is over. */
 static bool failover_prepare_write(struct failover *failover, struct client_attempt *attempt,
                                    unsigned left)
 {
     struct client *client = failover->client;
     struct client_level *level = &client->levels[attempt->target - client->targets.list];
-    json_int_t needed = failover->call->body && value_is_encoded_in(buf_slice(failover->body))
-                            ? FAILOVER_BYTES_LEVEL
-                            : 0;
+    json_int_t needed = failover_needed_level(failover);
     bool asks = level->is_known ? level->number < needed
                                 : needed > 0 || failover->key[0] || client->targets.count > 1;
     if (asks && !failover_learn_level(failover, attempt, level, left))
         return false;
-    if (level->number >= needed || level->is_checked_there)
+    if (!failover->is_repeated)
+        failover->uses_checks = failover->checks->body.len > 0 && level->number < CONDITION_LEVEL;
+    /* A server that does not know transactions refuses them, so an unknown level does no harm. */
+    if (level->number >= failover_needed_level(failover) || level->is_checked_there ||
+        (failover->uses_checks && !level->is_known))
         return true;
     *attempt = (struct client_attempt){.target = attempt->target, .error = E_UPGRADE_PENDING};
     return false;
@@ -174,21 +186,27 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     char path[CLIENT_PATH_BYTES];
     if (failover->body && !failover_prepare_write(failover, attempt, left))
         return;
-    CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API, call->path) < sizeof(path));
-    struct http_request request = {.target = attempt->target,
-                                   .path = path,
-                                   .query = call->query ? call->query : "",
-                                   .token = call->token ? call->token : client->token,
-                                   .body = failover->body,
-                                   .upload = call->upload,
-                                   .key =
-                                       client->has_keys && failover->key[0] ? failover->key : NULL};
+    CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API,
+                           failover->uses_checks ? "/transaction" : call->path) < sizeof(path));
+    struct http_request request = {
+        .target = attempt->target,
+        .path = path,
+        .query = call->query ? call->query : "",
+        .token = call->token ? call->token : client->token,
+        .method = call->method,
+        .header = call->header,
+        .is_strict = call->body != NULL,
+        .body = failover->uses_checks ? &failover->checks->body : failover->body,
+        .upload = call->upload,
+        .key = client->has_keys && failover->key[0] ? failover->key : NULL};
     if (call->upload) {
         failover_try_upload(client, &request, attempt);
         return;
     }
     failover_set_times(failover, &request, left);
     attempt->error = http_send(client->http, &request, &attempt->answer);
+    if (!attempt->error && failover->uses_checks)
+        condition_unwrap(&attempt->answer.body, failover->checks->place);
 }
 
 /* After a NO_LEADER that took long, there is no time for a second one, and the outcome of the write
@@ -243,13 +261,13 @@ void failover_round_fini(struct failover_round *round)
 
 /* ---- writes of unknown outcome --------------------------------------------------------------- */
 
-/* Uploads, calls below /admin and /alias, pops that may delete their item, and acquisitions that
+/* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions that
  * wait in one request take no key. */
 static bool failover_takes_key(const struct call *call, const struct buf *body)
 {
     if (call->is_leased || call->line_ms > 0)
         return true;
-    return body && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
+    return body && !call->method && call->hold_ms == 0 && strncmp(call->path, "/admin/", 7) != 0 &&
            strncmp(call->path, "/alias/", 7) != 0 && strcmp(call->path, "/queue/pop") != 0;
 }
 
@@ -296,9 +314,9 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
 /* ---- a call ---------------------------------------------------------------------------------- */
 
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
-                   struct failover_round *round)
+                   const struct condition_checks *checks, struct failover_round *round)
 {
-    struct failover failover = {.client = client, .call = call, .body = body};
+    struct failover failover = {.client = client, .call = call, .body = body, .checks = checks};
     uint64_t begin_ms = clock_boot_ms();
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =

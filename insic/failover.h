@@ -13,6 +13,7 @@
 #define INSI_INSIC_FAILOVER_H
 
 #include "insic/client.h"
+#include "insic/condition.h"
 
 struct failover_round { /* of attempts, at most one at each server */
     struct client_attempt attempts[LIMIT_NODES];
@@ -22,10 +23,10 @@ struct failover_round { /* of attempts, at most one at each server */
     struct client_attempt *counts;
 };
 
-/* body: the JSON of a POST, or NULL. An attempt has the error E_UPGRADE_PENDING if the level of the
+/* body: the JSON of a POST, or NULL. checks: its form for a server that would ignore its conditions. An attempt has the error E_UPGRADE_PENDING if the level of the
  * server is too low for the call. Call failover_round_fini afterwards. */
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
-                   struct failover_round *round);
+                   const struct condition_checks *checks, struct failover_round *round);
 void failover_round_fini(struct failover_round *round);
 
 /* For attempts that all ended without a response. A node without a leader says so only after

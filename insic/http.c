@@ -136,6 +136,10 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append_named(headers, "Accept", stream->type);
     if (request->key)
         headers = http_append_named(headers, "Idempotency-Key", request->key);
+    if (request->is_strict)
+        headers = http_append(headers, "Prefer: handling=strict");
+    if (request->header)
+        headers = http_append(headers, request->header);
     if (request->last_event_id)
         headers = http_append_named(headers, "Last-Event-ID", request->last_event_id);
     return headers;
@@ -430,6 +434,8 @@ static size_t http_on_send(char *out, size_t size, size_t count, void *arg)
 {
     struct slice *rest = arg;
     size_t len = size * count < rest->len ? size * count : rest->len;
+    if (len == 0)
+        return 0;
     memcpy(out, rest->data, len);
     *rest = slice_of((const char *)rest->data + len, rest->len - len);
     return len;
@@ -529,6 +535,7 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     http_set_answer(http, request, follow, answer);
     HTTP_SET(http, CURLOPT_URL, (const char *)url.data);
     HTTP_SET(http, CURLOPT_HTTPHEADER, headers);
+    HTTP_SET(http, CURLOPT_CUSTOMREQUEST, request->method);
     if (target->connect_to) {
         connect_to = http_append(NULL, target->connect_to);
         HTTP_SET(http, CURLOPT_CONNECT_TO, connect_to);

@@ -48,6 +48,9 @@ struct http_request {
     const struct buf *body;     /* of a POST; NULL: a GET */
     struct http_upload *upload; /* in place of body; NULL: none */
     const char *key;            /* Idempotency-Key of a POST; NULL: none */
+    const char *method;         /* instead of POST; NULL: none */
+    const char *header;         /* one more; NULL: none */
+    bool is_strict;             /* the server is to refuse fields that it would ignore */
     const char *last_event_id;  /* the last event of a stream that arrived; NULL: none */
     uint64_t timeout_ms;        /* for the whole request; for a stream, until it begins */
     uint64_t connect_ms;        /* for the connection alone */

@@ -39,6 +39,15 @@ void value_encode(json_t *object)
     CHECK(json_object_set_new(object, "encoding", json_string("base64")) == 0);
 }
 
+void value_append_json(struct buf *out, json_t *object)
+{
+    value_encode(object);
+    char *text = json_dumps(object, JSON_COMPACT | JSON_REAL_PRECISION(15));
+    CHECK(text);
+    CHECK(buf_append_text(out, text) == 0);
+    free(text);
+}
+
 static bool value_decode_string(json_t *string)
 {
     size_t len;

@@ -10,10 +10,13 @@
 #include <jansson.h>
 #include <stdbool.h>
 
-#include "base/slice.h"
+#include "base/buf.h"
 
 /* If a value of the object is not UTF-8, encodes all its values, and adds "encoding". */
 void value_encode(json_t *object);
+
+/* Calls value_encode, and appends the object as compact JSON. */
+void value_append_json(struct buf *out, json_t *object);
 
 /* If the object has "encoding":"base64", removes that, and decodes its values. False: a value is
  * not base64. */

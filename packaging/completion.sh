@@ -5,6 +5,10 @@ _insi_words()
     "$1" --help 2>/dev/null | awk -v program="${1##*/}" -v before="$2" -v typed="$3" '
     {
         sub("^  " program " ", "  ")
+        if (program == "insic" && /^ +\[--/) { # the conditions of the command above
+            usage[lines] = usage[lines] $0
+            all = all $0 " "
+        }
         if (!/^  [^ ]/) next
         sub(/^  /, "")
         sub(/  .*/, "")

@@ -145,7 +145,7 @@ class FakeServer:
     def __init__(self, *answers, host="127.0.0.1", certificate=None, respond=None, level=0):
         self.answers = list(answers) or [Answer()]
         self.respond = respond
-        self.level = level
+        self.health = answer(status="ok", level=level) if level else answer(status="ok")
         self.asked = []
         self.over = threading.Event()
         self.take_expected_body = True
@@ -165,7 +165,7 @@ class FakeServer:
 
     def on_request(self, asked):
         if asked.path == "/db/api/v1/healthz":
-            return answer(status="ok", level=self.level) if self.level else answer(status="ok")
+            return self.health
         self.asked.append(asked)
         if self.respond:
             return self.respond(asked)

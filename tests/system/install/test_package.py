@@ -114,6 +114,7 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
         *("peek", "pop", "push")
     ]
     assert complete(tmp_path, "insic", "queue", "pop", "--le") == ["--lease"]
+    assert complete(tmp_path, "insic", "cache", "set", "--if") == ["--if-absent", "--if-value"]
     assert complete(tmp_path, "insic", "get", "--ro") == ["--root"]
     assert complete(tmp_path, "insid", "ctl", "") == ["reload", "restart", "status", "stop"]
     assert complete(tmp_path, "insid", "--as", "node0", "--found") == ["--found", "--found-anew"]

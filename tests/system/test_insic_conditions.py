@@ -1,0 +1,192 @@
+"""insic never drops the condition of a write, whatever the level of the node that gets it."""
+
+import http.client
+import json
+
+import pytest
+
+from fake_server import DROP, NO_LEADER, Answer, FakeServer, answer
+from harness.client import expect
+
+DONE = answer(index=9, results=[{}, {}])
+
+
+@pytest.fixture(params=["level 3", "level 2"])
+def run(request, insic, shared, token):
+    """insic at a real node. For level 2, a proxy reports that level."""
+
+    def forward(asked):
+        assert asked.path.endswith("/transaction") or not {"exists", "lock"} & set(body_of(asked))
+        node = http.client.HTTPConnection("127.0.0.1", shared.http_port)
+        node.request(asked.method, asked.target, asked.body or None, asked.headers)
+        response = node.getresponse()
+        reply = Answer(response.status, response.read())
+        node.close()
+        return reply
+
+    with FakeServer(respond=forward, level=2) as proxy:
+        direct = f"http://127.0.0.1:{shared.http_port}"
+        url = direct if request.param == "level 3" else proxy.url
+        insic.environment.update(INSI_ENDPOINT=url, INSI_API_KEY=token)
+        yield lambda line, **how: insic("--exit-codes", *line.split(), **how)
+
+
+def body_of(asked):
+    return asked.json if asked.body else {}
+
+
+def check_conflict(run, message):
+    assert (run.status, run.out, run.error) == (3, b"", f"Conflict: {message}\n")
+
+
+@pytest.mark.parametrize("space", ["", "cache"])
+def test_conditions_on_a_value(run, space):
+    check_conflict(run(f"{space} set k 1 --if-value 0"), "key 'k' does not exist")
+    assert run(f"{space} set k 1 --if-absent").text == "OK\n"
+    check_conflict(run(f"{space} set k 2 --if-absent"), "key 'k' already exists")
+    check_conflict(run(f"{space} delete k --if-value 2"), "key 'k' has another value")
+    assert run(f"{space} bump k 2 --if-value 1").text == "3\n"
+    assert run(f"{space} delete k --if-value 3").text == "OK\n"
+    assert run(f"{space} get k").status == 3
+
+
+def test_an_index_and_the_response_of_the_plain_call(run):
+    index = json.loads(run("-o json set k a").out)["index"]
+    response = json.loads(run(f"-o json append k b --if-index {index}").out)
+    assert response == {"index": response["index"], "length": 2} and response["index"] > index
+    refused = run(f"-o json set k c --if-index {index}")
+    assert refused.error == "Conflict: key 'k' was last written at another index\n"
+    assert "call" not in json.loads(refused.out) and run("get k").text == "ab\n"
+
+
+def test_values_that_are_not_text(run):
+    assert run("set k - --if-absent", stdin=b"\xff").status == 0
+    assert run("set k text --if-value -", stdin=b"\xfe").status == 3
+    assert run("set k text --if-value -", stdin=b"\xff").status == 0
+    assert run("set k - --if-value text", stdin=b"\xfd").status == 0
+    assert run("get k --raw").out == b"\xfd"
+    assert run("set -- k -").status == run("delete k --if-value=-").status == 0
+
+
+def test_counters(run):
+    assert run("atomic new c --value 5").text == "OK\n"
+    check_conflict(run("atomic new c --value 6"), "counter 'c' already exists")
+    check_conflict(run("atomic add c 1 --if-value 6"), "counter 'c' has another value")
+    check_conflict(run("atomic add c -6 --exact --if-value 5"), "counter 'c' would fall below 0")
+    assert run("atomic add c 1 --if-value 5").text == "6\n"
+    assert run("atomic new c true --value 2").status == 0
+    assert run("atomic delete c --if-value 2").status == 0
+
+
+def test_a_fence(run, api):
+    assert run("queue new q").status == 0
+    fence = expect(api.acquire("l"), 200).json["fence"]
+    writes = [
+        "set k v",
+        "cache set k v 1m",
+        "queue push q v",
+        "publish t v",
+        "publish t 1.0 --json",
+    ]
+    for write in writes:
+        assert run(f"{write} --lock l --fence {fence}").status == 0
+        lost = run(f"{write} --lock l --fence {fence + 1}")
+        assert lost.status == 3 and lost.error.endswith("(LOCK_LOST)\n")
+    assert run("queue length q").text == "1\n"
+
+
+@pytest.mark.parametrize("run", ["level 3"], indirect=True)
+def test_exact_bumps_reasons_and_blobs(run):
+    for bump in "bump", "cache bump":
+        assert run(f"{bump} n 1 --exact").text == "1\n"
+        check_conflict(run(f"{bump} n -2 --exact"), "key 'n' would fall below 0")
+    check_conflict(run("cas n 2 3"), "key 'n' has another value")
+    check_conflict(run("cas none 2 3"), "key 'none' does not exist")
+    index = json.loads(run("-o json blob put b - --if-absent", stdin=b"1").out)["index"]
+    for write in "put b - --if-absent", "put b - --if-index 1", "delete b --if-index 1":
+        assert run(f"blob {write}", stdin=b"2").status == 3
+    assert run("blob get b").out == b"1"
+    assert run(f"blob delete b --if-index {index}").text == "OK\n"
+    assert run("blob get b").status == 3
+
+
+def paths(server):
+    return [asked.path.removeprefix("/db/api/v1") for asked in server.asked]
+
+
+def test_each_node_gets_the_form_that_it_obeys(insic):
+    with FakeServer(NO_LEADER, level=3) as new, FakeServer(DONE, level=2) as old:
+        insic.configure(new.binding, old.binding)
+        assert insic("--root", "set", "k", "v", "--if-absent").text == "OK\n"
+    assert (paths(new), new.last.json) == (["/set"], {"key": "k", "value": "v", "exists": False})
+    assert paths(old) == ["/transaction"] and old.last.json["do"] == [
+        {"call": "/check", "key": "k", "of": "values", "exists": False},
+        {"call": "/set", "key": "k", "value": "v"},
+    ]
+
+
+def test_a_write_of_unknown_outcome_keeps_its_form(insic):
+    """Its idempotency key counts for one path and one body."""
+    with FakeServer(DROP, DONE, level=3) as new, FakeServer(DONE, level=2) as old:
+        insic.configure(new.binding, old.binding)
+        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
+    assert (paths(new), paths(old)) == (["/set", "/set"], [])
+    with FakeServer(DROP, level=2) as old, FakeServer(DONE, level=3) as new:
+        insic.configure(old.binding, new.binding)
+        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
+    assert new.last.body == old.last.body and paths(new) == ["/transaction"]
+
+
+def test_a_node_that_does_not_know_the_level_is_the_last_choice(insic):
+    with FakeServer(DONE) as first, FakeServer(DONE) as second:
+        for server in first, second:
+            server.health = answer(status="ok", level_known=False)
+        insic.configure(first.binding, second.binding)
+        assert insic("--root", "set", "k", "v", "--if-absent").status == 0
+    assert (paths(first), paths(second)) == ([], ["/transaction"])
+
+
+@pytest.mark.parametrize(
+    "level, line",
+    [(2, "bump k -1 --exact"), (1, "set k v --if-absent"), (0, "delete k --if-index 4")],
+)
+def test_what_a_cluster_cannot_obey_is_not_sent(insic, level, line):
+    with FakeServer(DONE, level=level) as server:
+        run = insic.at(server, *line.split())
+    assert run.status == 1 and run.error.endswith("(UPGRADE_PENDING)\n") and not server.asked
+
+
+@pytest.mark.parametrize(
+    "line, message",
+    [
+        ("set k v --lock l", "--lock and --fence must be given together"),
+        ("publish t v --fence 4", "--lock and --fence must be given together"),
+        ("set k v --if-absent --if-index 4", "--if-absent contradicts"),
+        ("set k v --if-index=", "--if-index must be a whole number, not ''"),
+        ("atomic add c 1 --if-value x", "--if-value must be a whole number, not 'x'"),
+        ("set k - --if-value -", "only one argument can be '-'"),
+        ("cache set k v --if-index 4", "'cache set' has no flag '--if-index'"),
+        ("setnx k v --lock l --fence 4", "'setnx' has no flag '--lock'"),
+    ],
+)
+def test_wrong_usage(insic, line, message):
+    with FakeServer(DONE, level=3) as server:
+        run = insic.at(server, *line.split())
+    assert run.status == 2 and message in run.error and not server.asked
+
+
+def test_only_bodies_that_insic_builds_are_strict(insic):
+    with FakeServer(DONE, level=3) as server:
+        for line in "set k v", "transaction []", "publish t {} --json":
+            assert insic.at(server, *line.split()).status == 0
+    assert [asked.headers.get("prefer") for asked in server.asked] == [
+        "handling=strict",
+        None,
+        None,
+    ]
+
+
+def test_a_missing_path_is_not_a_missing_key(insic):
+    with FakeServer(answer(404, error_type="NOT_FOUND", reason="path", message="no")) as server:
+        run = insic.at(server, "--exit-codes", "get", "k")
+    assert run.status == 1 and "has no path" in run.error
