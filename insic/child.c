@@ -23,12 +23,19 @@
 #define CHILD_PATH_BYTES 64
 #define CHILD_WAKE SIGALRM /* of the timer, of child_wake, and of the guard's death */
 
+struct child_list {
+    pid_t *pids;
+    size_t count;
+};
+
 static struct {
     pid_t guard;
     sigset_t awaited; /* the signals for commands, SIGCHLD and CHILD_WAKE */
     sigset_t mask;    /* with which insic was started */
     timer_t timer;    /* in boot time, which includes the time for which the machine is suspended */
     char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
+    /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
+    struct child_list inherited;
 } child_self;
 
 /* ---- descendants ----------------------------------------------------------------------------- */
@@ -43,8 +50,8 @@ static bool child_reap(pid_t pid, int *status)
     return ended == pid;
 }
 
-/* The children of a killed child become ours, so nobody is left in the end. A signal handler may
- * call this. */
+/* The children of a killed child become ours, so nobody is left in the end. A signal handler of
+ * the keeper may call this. */
 static void child_kill_all(void)
 {
     const struct timespec pause = {.tv_nsec = NS_PER_MS};
@@ -92,10 +99,13 @@ static bool child_is_in_our_group(pid_t pid)
     return getpgid(pid) == getpgrp();
 }
 
-struct child_list {
-    pid_t *pids;
-    size_t count;
-};
+static bool child_is_inherited(pid_t pid)
+{
+    for (size_t i = 0; i < child_self.inherited.count; i++)
+        if (child_self.inherited.pids[i] == pid)
+            return true;
+    return false;
+}
 
 /* Each thread of the parent has its own children. */
 static void child_list_add(struct child_list *list, pid_t parent, bool with_daemons)
@@ -111,7 +121,7 @@ static void child_list_add(struct child_list *list, pid_t parent, bool with_daem
             continue;
         while (fscanf(children, "%15s", word) == 1) {
             pid_t pid = (pid_t)strtol(word, NULL, 10);
-            if (pid <= 0 || (!with_daemons && child_is_daemon(pid)))
+            if (pid <= 0 || child_is_inherited(pid) || (!with_daemons && child_is_daemon(pid)))
                 continue;
             list->pids = reallocarray(list->pids, list->count + 1, sizeof(pid));
             CHECK(list->pids);
@@ -361,7 +371,8 @@ _Noreturn static void child_guard(pid_t keeper)
                                                        : 0;
     bool is_ours = signal != 0 && sigismember(&received, signal);
     if (WIFSIGNALED(status) && !is_ours) {
-        child_kill_all();
+        for (; child_signal_all(SIGKILL, true, false); usleep(1000))
+            (void)child_reap(0, NULL);
         print_error("Error", "insic was killed, so the command was ended");
         exit(1);
     }
@@ -382,12 +393,14 @@ void child_split(void)
     CHECK(signal(SIGCHLD, SIG_DFL) != SIG_ERR); /* if it is ignored, no exit status is kept */
     CHECK(signal(CHILD_WAKE, child_on_wake) != SIG_ERR);
     child_self.guard = getpid();
+    child_list_add(&child_self.inherited, child_self.guard, true);
     child_adopt_orphans();
     fflush(stdout);
     pid_t keeper = child_fork(CHILD_WAKE);
     CHECK(keeper >= 0);
     if (keeper > 0)
         child_guard(keeper);
+    child_self.inherited.count = 0;
     child_adopt_orphans();
     child_block();
 }

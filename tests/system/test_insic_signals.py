@@ -188,6 +188,13 @@ def test_ctrl_c_reaches_every_process(scene, command, script):
     scene.check_ended(command)
 
 
+def test_children_from_before_insic_are_left_alone(scene):
+    script = f"sh program & until [ -e pid ]; do sleep 0.01; done; exec {INSIC} lock l -- true"
+    environment = os.environ | scene.insic.environment
+    subprocess.run(["sh", "-c", script], cwd=scene.folder, env=environment, check=True, timeout=60)
+    assert scene.runs() and not (scene.folder / "got").exists()
+
+
 def test_ctrl_c_ends_a_loop(scene):
     loop = f"while :; do {INSIC} lock l -- sh -c 'touch runs; exec sleep 60'; done"
     with scene.terminal("bash", "-c", loop) as (process, keyboard):
