@@ -109,7 +109,8 @@ static const char *target_host_of(const struct config_node *node, const char *lo
     const char *host = node->http_address.host, *raft = node->raft_address.host;
     if (!config_is_any_host(host))
         return host;
-    return config_is_any_host(raft) || (strchr(raft, ':') && !strchr(host, ':')) ? loopback : raft;
+    bool is_other_family = strchr(host, ':') ? strcmp(raft, "127.0.0.1") == 0 : !!strchr(raft, ':');
+    return config_is_any_host(raft) || is_other_family ? loopback : raft;
 }
 
 /* With a clientDomain the URL has that name, so that libcurl checks the certificate against it, and

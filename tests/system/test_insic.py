@@ -102,7 +102,7 @@ def test_bump_by_what_is_no_number(insic, number):
     assert run.status == 2 and not server.asked
     assert run.error == (
         f"Error: <n> must be a whole number of 64 bits such as 5 or -3, not '{number}'\n"
-        "Usage: insic bump <key> <n>\n"
+        "Usage: insic bump <key> <n> [--exact]\n"
     )
 
 

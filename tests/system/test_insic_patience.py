@@ -119,10 +119,10 @@ def conflicts(root):
     )
 
 
-def test_a_long_wait_keeps_its_place(insic, shared, token, api, root):
-    insic.environment.update(
-        INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
-    )
+def test_a_long_wait_keeps_its_place(insic, cluster, node):
+    token = cluster.create_key("line")
+    api, root = node.client(token), node.root()
+    insic.environment.update(INSI_ENDPOINT=f"http://127.0.0.1:{node.http_port}", INSI_API_KEY=token)
     fence = expect(api.acquire("l", ttl=60), 200).json["fence"]
 
     def waiter(name, *flags):
@@ -143,6 +143,8 @@ def test_a_long_wait_keeps_its_place(insic, shared, token, api, root):
             until(lambda: conflicts(root) > before, "the first one has repeated its request")
             expect(api.release("l", fence), 200)
             assert first.end().status == second.end().status == 0
+    api.close()
+    root.close()
     assert (insic.folder / "f").read_text() == "first\nsecond\n"
 
 
