@@ -1,7 +1,7 @@
 /* link_send.c - the sending half of a link: a turn's messages become one batch.
  *
- * The socket takes what it has room for; all other bytes wait here, where they are counted and can be
- * thrown away when the peer goes. Meanwhile the open batch goes on growing, so a slow receiver
+ * The socket takes what it has room for; all other bytes wait here, where they are counted and can
+ * be thrown away when the peer goes. Meanwhile the open batch goes on growing, so a slow receiver
  * makes batches larger, not more. There is no timer.
  */
 #include <string.h>

@@ -84,7 +84,7 @@ void raw_say_hello(struct raw *raw, const struct raw_hello *hello);
 /* connect and a good hello, up to the end's being up */
 void raw_meet(struct raw *raw, struct end *end);
 
-/* Sent and announced: bytes as they are; a batch behind its length; READ_INDEX; one or two frames. */
+/* Each sends and rings: plain bytes; a batch after its length; READ_INDEX; one or two frames. */
 void raw_send_bytes(struct raw *raw, struct slice bytes);
 void raw_send(struct raw *raw, struct slice batch);
 void raw_send_number(struct raw *raw, uint64_t number);
