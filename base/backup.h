@@ -60,7 +60,7 @@ int backup_check_file(struct backup_check *check, int fd,
 /* The same for a check that has begun: reads the rest of the file, and ends the check. */
 int backup_check_rest(struct backup_check *check, int fd,
                       void (*progress)(void *arg, const struct backup_check *check), void *arg);
-/* Tells people what is wrong with the file, in words such as "is incomplete". error: of the check. */
+/* Tells people what is wrong with the file, in words such as "is incomplete". */
 const char *backup_fault(const struct backup_check *check, int error);
 
 #endif

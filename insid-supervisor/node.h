@@ -46,8 +46,8 @@ int node_lock(struct node *node, const struct config *config, const char *id);
  * released. */
 int node_prepare(struct node *node);
 
-/* Instead of steps 2 and 3, to give the folder data without starting the node (restore.h). The first
- * returns E_IO after printing the error to stderr. */
+/* Instead of steps 2 and 3, to give the folder data without starting the node (restore.h). The
+ * first returns E_IO after printing the error to stderr. */
 int node_prepare_folder(const struct node *node);
 void node_unlock(struct node *node);
 

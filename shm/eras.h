@@ -1,11 +1,11 @@
 /* eras.h - the restores that the queues of volatile.mdb have been through, so that no id of a lease
  * is handed out twice. An era begins with each --restore and --found-anew (procs/raft/anew/).
  *
- * The id of a lease has the number of its item and a `hand` (ipc/popped.h). Both count on from where
- * the restored data stood, and the lost cluster has already used these values. So the highest bits
- * of hand name the era in which the item was handed out, and the number in the id is raised by an
- * amount that follows from the first index of that era. Such indexes never repeat. Leases that the
- * restored data hold keep their hand, and with it their id.
+ * The id of a lease has the number of its item and a `hand` (ipc/popped.h). Both count on from
+ * where the restored data stood, and the lost cluster has already used these values. So the
+ * highest bits of hand name the era in which the item was handed out, and the number in the id is
+ * raised by an amount that follows from the first index of that era. Such indexes never repeat.
+ * Leases that the restored data hold keep their hand, and with it their id.
  *
  *   meta   "eras"   count(8), and for each of ERAS_KEPT places: old_index(8) new_index(8)
  *                   Era n has place n % ERAS_KEPT. Missing: there was no restore, and it is era 0.

@@ -21,8 +21,8 @@ struct lease_id leases_id(const struct cacheq *cacheq, uint64_t queue_id, uint64
     return (struct lease_id){queue_id, number + eras_offset(&cacheq->eras, hand), hand};
 }
 
-/* The reverse: the id with the number of its item. If another cluster has handed it out, no item has
- * that number. */
+/* The reverse: the id with the number of its item. If another cluster has handed it out, no item
+ * has that number. */
 static struct lease_id leases_resolve(const struct cacheq *cacheq, struct lease_id id)
 {
     id.number -= eras_offset(&cacheq->eras, id.hand);

@@ -6,8 +6,8 @@
  * answers no requests itself, so no cluster is founded on its word.
  *
  * The inquiry ends with the first leader. A node that cannot be reached is waited for
- * INQUIRY_REACH_NS. A node that has a cluster but no leader may be in an election, and is waited for
- * as long as survivors.h waits.
+ * INQUIRY_REACH_NS. A node that has a cluster but no leader may be in an election, and is waited
+ * for as long as survivors.h waits.
  */
 #ifndef INSI_RAFT_INQUIRY_H
 #define INSI_RAFT_INQUIRY_H
@@ -18,12 +18,13 @@
 
 #define INQUIRY_REACH_NS (3 * NS_PER_S)
 
-enum inquiry_finding {                     /* the highest one counts */
-                       INQUIRY_NO_CLUSTER, /* no node that was reached belongs to a cluster */
-                       INQUIRY_NO_LEADER,  /* the node belongs to one, and knows no leader */
-                       INQUIRY_NO_ANSWER,  /* it belongs to one, and its answer did not arrive */
-                       INQUIRY_NOT_ASKED, /* this node cannot listen at its raftBinding, where answers arrive */
-                       INQUIRY_LEADER
+/* The highest finding counts. */
+enum inquiry_finding {
+    INQUIRY_NO_CLUSTER, /* no node that was reached belongs to a cluster */
+    INQUIRY_NO_LEADER,  /* the node belongs to one, and knows no leader */
+    INQUIRY_NO_ANSWER,  /* it belongs to one, and its answer did not arrive */
+    INQUIRY_NOT_ASKED,  /* this node cannot listen for answers */
+    INQUIRY_LEADER
 };
 
 struct inquiry {

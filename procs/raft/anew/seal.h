@@ -20,7 +20,7 @@ bool seal_exists(const struct node_paths *paths);
  * cluster. E_CORRUPT, E_IO. */
 int seal_mark(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],
               uint8_t successor[WAL_CLUSTER_BYTES]);
-/* Marks the log with the id of a new cluster that replaces this one, even if it has a mark. E_IO. */
+/* Marks the log with a new id that replaces this cluster, even if it has a mark. E_IO. */
 int seal_renew(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES]);
 /* Appends the config to a marked log that was just opened. It is durable after wal_close. */
 int seal_append(const struct process *process, struct wal *wal, const struct wal_state *state);
