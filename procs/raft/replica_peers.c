@@ -223,6 +223,8 @@ void replica_update_peers(struct replica *replica)
     if (replica->members_are_new)
         peers_set_members(replica->peers, &replica->group.members);
     replica->members_are_new = false;
+    peers_set_leading(replica->peers,
+                      group_leads(&replica->group) && replica->group.config_committed);
     peers_seek(replica->peers, replica->joining.seeks && !replica->group.is_sealed);
 }
 

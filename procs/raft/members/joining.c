@@ -287,8 +287,15 @@ void joining_on_leader(struct joining *joining)
 
 void joining_on_up(struct joining *joining, struct peer *peer)
 {
-    if (joining->seeks && joining->options.group->leader == RAFT_NONE)
+    if (joining->options.group->leader != RAFT_NONE)
+        return;
+    if (joining->was_member && peer_info(peer)->knows_successor) {
+        const struct peer_join_answer answer = {.verdict = PEER_VERDICT_REMOVED};
+        joining_hear_verdict(joining, peer, &answer);
+        joining_stand(joining);
+    } else if (joining->seeks) {
         joining_ask(joining, peer);
+    }
 }
 
 /* ---- answers ----------------------------------------------------------------------------------

@@ -189,7 +189,7 @@ static void peer_in_greet(struct inbound *in)
     peer_in_answer(in, greeting, sizeof(greeting));
 }
 
-static bool peer_in_welcome(struct inbound *in, const struct peer_hello *hello)
+static bool peer_in_welcome(struct inbound *in, const struct peer_hello *hello, uint64_t raft_id)
 {
     struct peers *peers = in->peers;
     struct peer_hello own;
@@ -199,7 +199,7 @@ static bool peer_in_welcome(struct inbound *in, const struct peer_hello *hello)
     peers_fill_hello(peers, &own);
     peers_fill_head(peers, &head);
     head.direction = PEER_ANSWERED;
-    head.receiver = in->peer->info.id;
+    head.receiver = raft_id;
     head.number = 1;
     memcpy(head.nonce, hello->nonce, sizeof(head.nonce));
     buf_init(&out, PEER_STRANGER_BYTES);
@@ -239,12 +239,31 @@ static void peer_in_accept(struct inbound *in, struct peer *peer)
     peers->hooks.heard(peers->hooks.arg, peer);
 }
 
+/* The running member that has the name of the sender, if the sender is a former one. */
+static const struct peer *peer_in_find_successor(const struct peers *peers,
+                                                 const struct peer_head *head, struct slice name)
+{
+    const struct peer *peer = peers_by_name(peers, name);
+    bool is_successor =
+        peers->leads && peer && peer->in && peer->info.id == peer->member_id &&
+        peer->member_id != head->sender && peer_in_is_of_cluster(peers, head) &&
+        loop_now_ns(peers->loop) - peer->info.heard_ns < PEER_SILENCE_MS * NS_PER_MS;
+    return is_successor ? peer : NULL;
+}
+
 static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
                              struct slice messages)
 {
     struct peer_hello hello;
     if (peer_in_decode_hello(messages, &hello) != 0) {
         peer_in_fault(in, PEER_FAULT_MALFORMED, "malformed hello");
+        return;
+    }
+    const struct peer *successor = peer_in_find_successor(in->peers, head, hello.name);
+    if (successor) {
+        if (peer_in_welcome(in, &hello, successor->member_id))
+            peer_in_fault(in, PEER_FAULT_IDENTITY,
+                          "a former member; another node has its name now");
         return;
     }
     struct peer *peer = peers_introduce(in->peers, head, &hello, &in->from);
@@ -254,7 +273,7 @@ static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
     }
     peer_in_accept(in, peer);
     if (!in->is_over)
-        peer_in_welcome(in, &hello);
+        peer_in_welcome(in, &hello, peer->info.id);
 }
 
 /* ---- frames -----------------------------------------------------------------------------------

@@ -333,6 +333,7 @@ static void peer_out_open(struct peer *peer, const struct peer_head *head,
     out->is_told = false;
     out->tries = 0;
     peer->info.is_up = true;
+    peer->info.knows_successor = head->receiver != RAFT_NONE && head->receiver != peers->raft_id;
     peer_out_watch(peer);
     peers->hooks.up(peers->hooks.arg, peer);
 }

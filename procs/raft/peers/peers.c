@@ -186,6 +186,7 @@ void peers_set_members(struct peers *peers, const struct members *members)
         if (peer->is_member) /* this node may have to tell a former member about its removal */
             peer->wanted_until_ns = loop_now_ns(peers->loop) + PEERS_LINGER_MS * NS_PER_MS;
         peer->is_member = false;
+        peer->member_id = RAFT_NONE;
     }
     for (uint32_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
@@ -199,11 +200,17 @@ void peers_set_members(struct peers *peers, const struct members *members)
             continue;
         }
         peer->is_member = true;
+        peer->member_id = member->id;
         snprintf(peer->places[2], sizeof(peer->places[2]), "%s", member->raft_address);
     }
     for (struct peer *peer = peers->list; peer; peer = peer->next)
         peer_reconsider(peer);
     peers->sweeps = true;
+}
+
+void peers_set_leading(struct peers *peers, bool leads)
+{
+    peers->leads = leads;
 }
 
 void peers_set_level(struct peers *peers, uint32_t level)

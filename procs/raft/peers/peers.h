@@ -51,9 +51,10 @@ struct peer_info {
     char release[MSG_RELEASE_BYTES]; /* the release that it runs; "": not reported yet */
     /* "": it has never been connected. */
     char raft_address[MEMBER_ADDRESS_BYTES], http_address[MEMBER_ADDRESS_BYTES];
-    bool is_up;        /* this node has a connection to it */
-    bool is_heard;     /* it has a connection to this node */
-    uint64_t heard_ns; /* when its last frame arrived; 0: none */
+    bool is_up;           /* this node has a connection to it */
+    bool is_heard;        /* it has a connection to this node */
+    bool knows_successor; /* it knows another member of this name (peers_set_leading) */
+    uint64_t heard_ns;    /* when its last frame arrived; 0: none */
 };
 
 enum peer_fault {
@@ -110,6 +111,10 @@ void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BY
 void peers_set_level(struct peers *peers, uint32_t level);
 /* These nodes are dialed. Others are dialed only while they send messages. */
 void peers_set_members(struct peers *peers, const struct members *members);
+/* A member may have been replaced under its name, and then start with its old disk. A peer has one
+ * connection for each name, so a leader keeps that of the member while the member runs. It welcomes
+ * the other node with the member's raft id, and disconnects it. */
+void peers_set_leading(struct peers *peers, bool leads);
 /* Whether to dial all configured nodes, or only the members. */
 void peers_seek(struct peers *peers, bool all);
 

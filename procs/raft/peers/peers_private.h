@@ -84,6 +84,7 @@ struct peer {
     char places[PEER_PLACES][MEMBER_ADDRESS_BYTES]; /* [0] is unused: see info.raft_address */
     char domain[PEER_HOST_BYTES];                   /* clientDomain; "" if not configured */
     bool is_configured, is_member;
+    uint64_t member_id; /* the raft id that the config has for this name; 0: none */
     uint64_t wanted_until_ns;
     struct peer_out out;
     struct inbound *in; /* NULL: it has no connection to this node */
@@ -109,6 +110,7 @@ struct peers {
     struct peer_tls *tls; /* NULL: no TLS */
     struct rng rng;
     bool seeks;
+    bool leads;  /* peers_set_leading */
     bool sweeps; /* at the end of this turn, removes peers that are no longer needed */
     struct peer *list;
     unsigned count;

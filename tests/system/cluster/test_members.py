@@ -10,6 +10,7 @@ import pytest
 
 from harness import nemesis, timing
 from harness.client import expect
+from harness.node import Node
 from harness.wait import until
 from harness.workload import Workload
 
@@ -192,6 +193,31 @@ def test_a_node_whose_elections_are_refused_learns_that_it_is_out(three, is_repl
     with closing(gone.root()) as outside:
         answer = until(lambda: refused(outside), "the removed node refuses", 10, 0.05)
     assert "removed" in answer.json["message"], answer
+
+
+def test_a_replaced_node_learns_that_beside_its_running_successor(three):
+    leader = three.wait_leader()
+    new = three.followers(leader)[0]
+    three.allow("event=rebuild_ordered", "event=node_not_let_in", "event=peer_refused")
+    assert new.stop() == 0
+    folder = three.scratch.file("old-machine")
+    os.mkdir(folder)
+    os.rename(new.data, f"{folder}/{new.id}")
+    with open(new.config_path, encoding="utf-8") as file:
+        text = file.read().replace(three.settings.values["dataDir"], folder)
+    with open(f"{folder}/cluster.yaml", "w", encoding="utf-8") as file:
+        file.write(text)
+    old = Node(new.id, f"{folder}/cluster.yaml", three.settings, folder)
+    three.move_node(new)
+    new.start()
+    three.wait_voters()
+    position = leader.log.size()
+    old.start(wait=False)
+    try:
+        old.log.wait_for("node_removed")
+        assert not leader.log.find("peer_down", position, peer=new.id)
+    finally:
+        old.clean_up()
 
 
 @pytest.mark.timing
