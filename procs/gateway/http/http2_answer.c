@@ -3,8 +3,6 @@
  * The handler's pieces stay where they are until the client's windows and the socket take them. The
  * handler is asked for more when the last of them was written.
  */
-#include <stdio.h>
-
 #include "base/check.h"
 #include "procs/gateway/http/http2_private.h"
 #include "procs/gateway/http/http2_session.h"
@@ -21,8 +19,9 @@ static ssize_t http2_measure_data(nghttp2_session *framing, int32_t id, uint8_t 
                                   size_t room, uint32_t *flags, nghttp2_data_source *source,
                                   void *arg)
 {
-    const struct http2_session *session = arg;
-    const struct http2_stream *stream = http2_stream_find(framing, id);
+    struct http2_session *session = arg;
+    const struct http2_stream *stream = http2_stream_find(session, id);
+    (void)framing;
     (void)unused;
     (void)source;
     if (stream == NULL || (stream->unsent == 0 && !stream->is_final))
@@ -40,7 +39,8 @@ static int http2_on_data_frame(nghttp2_session *framing, nghttp2_frame *frame, c
                                size_t len, nghttp2_data_source *source, void *arg)
 {
     struct http2_session *session = arg;
-    struct http2_stream *stream = http2_stream_find(framing, frame->hd.stream_id);
+    struct http2_stream *stream = http2_stream_find(session, frame->hd.stream_id);
+    (void)framing;
     (void)source;
     CHECK(buf_append(&session->output, head, HTTP2_FRAME_HEAD_BYTES) == 0);
     stream->unsent -= len;
@@ -65,35 +65,51 @@ void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks)
 
 /* ---- h2o's side ------------------------------------------------------------------------------ */
 
-static nghttp2_nv http2_field(const char *name, size_t name_len, const char *value, size_t len)
+/* nghttp2 borrows both strings until it has made the frame. The name is in lower case. */
+static nghttp2_nv http2_field(const h2o_iovec_t *name, h2o_iovec_t value)
 {
-    return (nghttp2_nv){(uint8_t *)name, (uint8_t *)value, name_len, len, NGHTTP2_NV_FLAG_NONE};
+    return (nghttp2_nv){(uint8_t *)name->base, (uint8_t *)value.base, name->len, value.len,
+                        NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE};
+}
+
+/* snprintf would take 3 % of the time of a GET. */
+static h2o_iovec_t http2_digits(h2o_mem_pool_t *pool, uint64_t number)
+{
+    const size_t room = sizeof(H2O_UINT64_LONGEST_STR);
+    char *end = (char *)h2o_mem_alloc_pool(pool, room) + room, *first = end;
+    do {
+        *--first = (char)('0' + number % 10);
+        number /= 10;
+    } while (number > 0);
+    return h2o_iovec_init(first, (size_t)(end - first));
 }
 
 static void http2_answer_begin(struct http2_stream *stream)
 {
     static const nghttp2_data_provider body = {.read_callback = http2_measure_data};
-    h2o_req_t *request = &stream->request;
-    h2o_context_t *context = request->conn->ctx;
-    const h2o_headers_t *headers = &request->res.headers;
-    const h2o_iovec_t server = context->globalconf->server_name;
-    char status[sizeof(H2O_UINT64_LONGEST_STR)], length[sizeof(H2O_UINT64_LONGEST_STR)];
+    const h2o_res_t *answer = &stream->request.res;
+    h2o_mem_pool_t *pool = &stream->request.pool;
+    h2o_context_t *context = stream->session->super.ctx;
     h2o_timestamp_t now;
-    h2o_get_timestamp(context, &request->pool, &now);
+    h2o_get_timestamp(context, pool, &now);
 
     nghttp2_nv *fields =
-        h2o_mem_alloc_pool(&request->pool, (HTTP2_OWN_FIELDS + headers->size) * sizeof(*fields));
+        h2o_mem_alloc_pool(pool, (HTTP2_OWN_FIELDS + answer->headers.size) * sizeof(*fields));
     size_t count = 0;
-    int len = snprintf(status, sizeof(status), "%d", request->res.status);
-    fields[count++] = http2_field(H2O_STRLIT(":status"), status, (size_t)len);
-    fields[count++] = http2_field(H2O_STRLIT("server"), server.base, server.len);
-    fields[count++] = http2_field(H2O_STRLIT("date"), now.str->rfc1123, H2O_TIMESTR_RFC1123_LEN);
-    for (const h2o_header_t *at = headers->entries; count - 3 < headers->size; at++)
-        fields[count++] = http2_field(at->name->base, at->name->len, at->value.base, at->value.len);
-    if (request->res.content_length != SIZE_MAX) {
-        len = snprintf(length, sizeof(length), "%zu", request->res.content_length);
-        fields[count++] = http2_field(H2O_STRLIT("content-length"), length, (size_t)len);
+    fields[count++] =
+        http2_field(&H2O_TOKEN_STATUS->buf, http2_digits(pool, (uint64_t)answer->status));
+    fields[count++] = http2_field(&H2O_TOKEN_SERVER->buf, context->globalconf->server_name);
+    fields[count++] = http2_field(&H2O_TOKEN_DATE->buf,
+                                  h2o_iovec_init(now.str->rfc1123, H2O_TIMESTR_RFC1123_LEN));
+    for (size_t i = 0; i < answer->headers.size; i++) {
+        const h2o_header_t *header = &answer->headers.entries[i];
+        fields[count] = http2_field(header->name, header->value);
+        /* A handler's strings need not outlive h2o_send. */
+        fields[count++].flags = h2o_iovec_is_token(header->name) ? NGHTTP2_NV_FLAG_NO_COPY_NAME : 0;
     }
+    if (answer->content_length != SIZE_MAX)
+        fields[count++] =
+            http2_field(&H2O_TOKEN_CONTENT_LENGTH->buf, http2_digits(pool, answer->content_length));
     bool has_body = stream->unsent > 0 || !stream->is_final;
     CHECK(nghttp2_submit_response(stream->session->framing, stream->id, fields, count,
                                   has_body ? &body : NULL) == 0);

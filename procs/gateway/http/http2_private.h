@@ -69,15 +69,25 @@ struct http2_stream {
     h2o_req_t request;
 };
 
+static inline struct http2_stream *http2_stream_at(h2o_linklist_t *link)
+{
+    return H2O_STRUCT_FROM_MEMBER(struct http2_stream, link, link);
+}
+
 static inline struct http2_stream *http2_stream_of(const h2o_req_t *request)
 {
     return H2O_STRUCT_FROM_MEMBER(struct http2_stream, request, request);
 }
 
-/* NULL: the stream was closed or reset. */
-static inline struct http2_stream *http2_stream_find(nghttp2_session *framing, int32_t id)
+/* NULL: the stream was closed or reset. Most calls ask for the newest stream. */
+static inline struct http2_stream *http2_stream_find(struct http2_session *session, int32_t id)
 {
-    return nghttp2_session_get_stream_user_data(framing, id);
+    if (h2o_linklist_is_empty(&session->streams))
+        return NULL;
+    struct http2_stream *newest = http2_stream_at(session->streams.prev);
+    if (newest->id == id)
+        return newest->is_closed ? NULL : newest;
+    return nghttp2_session_get_stream_user_data(session->framing, id);
 }
 
 /* ---- http2_stream.c -------------------------------------------------------------------------- */

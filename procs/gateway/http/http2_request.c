@@ -188,9 +188,9 @@ static int http2_on_field(nghttp2_session *framing, const nghttp2_frame *frame, 
                           size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
                           void *arg)
 {
-    struct http2_stream *stream = http2_stream_find(framing, frame->hd.stream_id);
+    struct http2_stream *stream = http2_stream_find(arg, frame->hd.stream_id);
+    (void)framing;
     (void)flags;
-    (void)arg;
     if (stream == NULL)
         return 0;
     bool is_valid = stream->phase == HTTP2_HEAD
@@ -205,9 +205,8 @@ static int http2_on_field(nghttp2_session *framing, const nghttp2_frame *frame, 
 static int http2_on_data(nghttp2_session *framing, uint8_t flags, int32_t id, const uint8_t *data,
                          size_t len, void *arg)
 {
-    struct http2_stream *stream = http2_stream_find(framing, id);
+    struct http2_stream *stream = http2_stream_find(arg, id);
     (void)flags;
-    (void)arg;
     if (stream != NULL && stream->inflow != NULL)
         inflow_add(stream->inflow, slice_of(data, len));
     else if (stream != NULL && stream->phase == HTTP2_BODY)
@@ -220,8 +219,8 @@ static int http2_on_frame(nghttp2_session *framing, const nghttp2_frame *frame, 
 {
     const bool is_data = frame->hd.type == NGHTTP2_DATA;
     const bool is_last = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-    struct http2_stream *stream = http2_stream_find(framing, frame->hd.stream_id);
-    (void)arg;
+    struct http2_stream *stream = http2_stream_find(arg, frame->hd.stream_id);
+    (void)framing;
     if (stream == NULL || (!is_data && frame->hd.type != NGHTTP2_HEADERS))
         return 0;
     if (stream->phase == HTTP2_HEAD)

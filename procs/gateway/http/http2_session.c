@@ -25,11 +25,6 @@ static struct http2_session *http2_session_at(h2o_linklist_t *link)
     return H2O_STRUCT_FROM_MEMBER(struct http2_session, link, link);
 }
 
-static struct http2_stream *http2_stream_at(h2o_linklist_t *link)
-{
-    return H2O_STRUCT_FROM_MEMBER(struct http2_stream, link, link);
-}
-
 /* ---- the end of streams and connections ------------------------------------------------------ */
 
 static void http2_close(struct http2_session *session)
@@ -93,7 +88,7 @@ static int http2_on_frame_sent(nghttp2_session *framing, const nghttp2_frame *fr
     if ((frame->hd.type != NGHTTP2_DATA && frame->hd.type != NGHTTP2_HEADERS) ||
         (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) == 0)
         return 0;
-    struct http2_stream *stream = http2_stream_find(framing, id);
+    struct http2_stream *stream = http2_stream_find(session, id);
     if (stream == NULL)
         return 0;
     stream->is_sent = true;
@@ -109,7 +104,8 @@ static int http2_on_frame_sent(nghttp2_session *framing, const nghttp2_frame *fr
 static int http2_on_stream_closed(nghttp2_session *framing, int32_t id, uint32_t code, void *arg)
 {
     struct http2_session *session = arg;
-    struct http2_stream *stream = http2_stream_find(framing, id);
+    struct http2_stream *stream = http2_stream_find(session, id);
+    (void)framing;
     (void)code;
     if (stream == NULL)
         return 0;
@@ -136,20 +132,23 @@ static bool http2_gather(struct http2_session *session)
 }
 
 /* Starts and frees requests until nothing is left to do. Frames go first, so that a request never
- * starts if a reset or a GOAWAY tells the client that it did not. */
+ * starts if a reset or a GOAWAY tells the client that it did not, and nghttp2 is done with the
+ * headers of a request that is freed. */
 static bool http2_settle(struct http2_session *session)
 {
-    struct http2_stream *stream;
-    do {
-        if (!http2_gather(session))
-            return false;
-        h2o_timeout_unlink(&session->wake);
-        while ((stream = http2_stream_dequeue(&session->closed)) != NULL)
+    while (http2_gather(session)) {
+        struct http2_stream *stream = http2_stream_dequeue(&session->closed);
+        if (stream != NULL) {
             http2_stream_free(stream);
-        while ((stream = http2_stream_dequeue(&session->ready)) != NULL)
-            h2o_process_request(&stream->request);
-    } while (h2o_timeout_is_linked(&session->wake));
-    return true;
+        } else if (h2o_linklist_is_empty(&session->ready)) {
+            h2o_timeout_unlink(&session->wake);
+            return true;
+        } else {
+            while ((stream = http2_stream_dequeue(&session->ready)) != NULL)
+                h2o_process_request(&stream->request);
+        }
+    }
+    return false;
 }
 
 static bool http2_has_backlog(const struct http2_session *session)
@@ -157,17 +156,16 @@ static bool http2_has_backlog(const struct http2_session *session)
     return session->output.len >= HTTP2_BACKLOG_BYTES || session->stream_count > 2 * HTTP2_STREAMS;
 }
 
+/* Gives nghttp2 the next part of the input, if it may have more. False: a fatal error. */
 static bool http2_receive(struct http2_session *session)
 {
     h2o_buffer_t **input = &session->socket->input;
-    while ((*input)->size > 0 && !http2_has_backlog(session)) {
-        size_t len = (*input)->size < HTTP2_READ_BYTES ? (*input)->size : HTTP2_READ_BYTES;
-        if (nghttp2_session_mem_recv(session->framing, (uint8_t *)(*input)->bytes, len) < 0)
-            return false;
-        h2o_buffer_consume(input, len);
-        if (!http2_settle(session))
-            return false;
-    }
+    size_t len = (*input)->size < HTTP2_READ_BYTES ? (*input)->size : HTTP2_READ_BYTES;
+    if (len == 0 || http2_has_backlog(session))
+        return true;
+    if (nghttp2_session_mem_recv(session->framing, (uint8_t *)(*input)->bytes, len) < 0)
+        return false;
+    h2o_buffer_consume(input, len);
     return true;
 }
 
@@ -187,10 +185,12 @@ static void http2_write(struct http2_session *session)
 static void http2_run(struct http2_session *session)
 {
     h2o_socket_t *socket = session->socket;
-    if (!http2_receive(session) || !http2_settle(session)) {
-        http2_close(session);
-        return;
-    }
+    do {
+        if (!http2_receive(session) || !http2_settle(session)) {
+            http2_close(session);
+            return;
+        }
+    } while (socket->input->size > 0 && !http2_has_backlog(session));
     if (socket->input->size > 0)
         h2o_socket_read_stop(socket);
     else if (!h2o_socket_is_reading(socket))
