@@ -1,4 +1,4 @@
-# As alerts_test.yml, for the alert about backups. It takes days, so rules are evaluated once an hour.
+# As alerts_test.yml, for the alert about backups. It takes days, so rules run once an hour.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1h
 
