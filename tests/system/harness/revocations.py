@@ -56,7 +56,7 @@ class Revocations:
                     job(node)
                 except Dropped:
                     pass
-                except Exception as error:  # the test's own thread reports it
+                except Exception as error:  # noqa: BLE001 (the test's own thread reports it)
                     self.failures.append(f"{node.id}: {error!r}")
                     return
 
