@@ -26,7 +26,7 @@ struct http2_head {      /* starts as zeros */
     const char *refusal; /* NULL, or the message of a 400 */
 };
 
-/* Copies a field into the request. False: the request is malformed, and its stream must be reset. */
+/* Copies a field into the request. False: the request is malformed; reset its stream. */
 bool http2_head_add(struct http2_head *head, h2o_req_t *request, struct slice name,
                     struct slice value);
 

@@ -7,9 +7,9 @@
  *
  * Bounds. A connection has HTTP2_STREAMS streams. Resets do not count against that limit, so they
  * have a rate: one for those of the client, and one for those that it provokes. Beyond either, the
- * client gets a GOAWAY: open streams continue, and new ones need another connection. A head may take
- * HTTP2_CONTINUATIONS further frames. Nothing is read while the client leaves our frames unread.
- * The time limits are those of http.h.
+ * client gets a GOAWAY: open streams continue, and new ones need another connection. A head may
+ * take HTTP2_CONTINUATIONS further frames. Nothing is read while the client leaves our frames
+ * unread. The time limits are those of http.h.
  */
 #ifndef INSI_GATEWAY_HTTP2_SESSION_H
 #define INSI_GATEWAY_HTTP2_SESSION_H
