@@ -44,8 +44,8 @@ int arguments_check_command(const struct arguments *arguments, const char *name)
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);
 
-/* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out is
- * NULL if the flag is not given, and after an error, which they report. */
+/* The value of a flag as a JSON integer that is not negative, or as arguments_value makes it. *out
+ * is NULL if the flag is not given, and after an error, which they report. */
 int arguments_flag_number(const struct arguments *arguments, const char *name, json_t **out);
 int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out);
 

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -54,11 +55,11 @@ static bool child_reap(pid_t pid, int *status)
  * the keeper may call this. */
 static void child_kill_all(void)
 {
-    const struct timespec pause = {.tv_nsec = NS_PER_MS};
     while (waitpid(-1, NULL, WNOHANG) >= 0) {
         char list[4096]; /* each number ends with a space */
         int fd = open(child_self.children, O_RDONLY | O_CLOEXEC);
-        CHECK(fd >= 0);
+        if (fd < 0)
+            abort();
         ssize_t len = read(fd, list, sizeof(list));
         close(fd);
         pid_t pid = 0;
@@ -67,7 +68,7 @@ static void child_kill_all(void)
                 kill(pid, SIGKILL);
             pid = list[i] == ' ' ? 0 : 10 * pid + (list[i] - '0');
         }
-        nanosleep(&pause, NULL);
+        (void)poll(NULL, 0, 1);
     }
 }
 
@@ -133,8 +134,8 @@ static void child_list_add(struct child_list *list, pid_t parent, bool with_daem
 }
 
 /* Sends a signal to all descendants, or none if it is 0. Returns whether there are any. The list is
- * made first, because a process that ends hands its children over. of_terminal: the process group of
- * insic has the signal already. */
+ * made first, because a process that ends hands its children over. of_terminal: the process group
+ * of insic has the signal already. */
 static bool child_signal_all(int signal, bool with_daemons, bool of_terminal)
 {
     struct child_list list = {0};

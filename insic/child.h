@@ -1,8 +1,8 @@
 /* child.h - runs commands of the user, so that none of their processes outlives insic.
  *
  * insic splits into two processes. The guard is the one that the user started: it passes on signals
- * and the exit status. The keeper does the work, and runs the commands. Both adopt the orphans among
- * their descendants. If one of them is killed, the other one kills all that are left.
+ * and the exit status. The keeper does the work, and runs the commands. Both adopt the orphans
+ * among their descendants. If one of them is killed, the other one kills all that are left.
  *
  * A command stays in the process group of insic, so it uses the terminal as it would without insic.
  * It gets the signals that insic gets. SIGINT goes to all of its processes, like Ctrl-C. Any other
@@ -43,9 +43,9 @@ struct child { /* zeroed before first use */
     bool is_signalled;
 };
 
-/* Splits insic, and returns in the keeper, where the signals for commands are blocked. Call it once,
- * before any thread starts. If insic got SIGINT and the keeper exits with 130, the guard dies of
- * SIGINT, because only that ends a loop of a shell. */
+/* Splits insic, and returns in the keeper, where the signals for commands are blocked. Call it
+ * once, before any thread starts. If insic got SIGINT and the keeper exits with 130, the guard dies
+ * of SIGINT, because only that ends a loop of a shell. */
 void child_split(void);
 
 /* Whether the guard was killed. Nobody waits for the results of the keeper then. */

@@ -1,8 +1,9 @@
 /* condition.h - the conditions of a write: from flags, and in a form that older nodes obey.
  *
  * Conditions are the fields of a body that a node of 0.3.0 would ignore while it writes: "exists",
- * "old_value", "index", "lock" and "fence", and also "exact" of a bump and "value" of a new counter.
- * Below CONDITION_LEVEL, a write with conditions travels as a transaction of checks and the write.
+ * "old_value", "index", "lock" and "fence", and also "exact" of a bump and "value" of a new
+ * counter. Below CONDITION_LEVEL, a write with conditions travels as a transaction of checks and
+ * the write.
  */
 #ifndef INSI_INSIC_CONDITION_H
 #define INSI_INSIC_CONDITION_H

@@ -172,8 +172,8 @@ static void failover_set_times(const struct failover *failover, struct http_requ
         request->end_ms = failover->deadline_ms;
         if (request->key)
             request->repeat_ms = failover_least(call->hold_ms / 2, 3 * failover->timeout_ms);
-    } else if (request->key && left > 1 && request->body->len <= FAILOVER_SHORT_BYTES &&
-               call->hold_ms == 0) {
+    } else if (request->key && request->body && left > 1 &&
+               request->body->len <= FAILOVER_SHORT_BYTES && call->hold_ms == 0) {
         bool is_first = !failover->is_repeated && !call->is_urgent;
         request->timeout_ms = is_first ? failover_least(request->timeout_ms, first_ms) : share_ms;
     }
@@ -261,8 +261,8 @@ void failover_round_fini(struct failover_round *round)
 
 /* ---- writes of unknown outcome --------------------------------------------------------------- */
 
-/* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions that
- * wait in one request take no key. */
+/* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions
+ * that wait in one request take no key. */
 static bool failover_takes_key(const struct call *call, const struct buf *body)
 {
     if (call->is_leased || call->line_ms > 0)

@@ -1,8 +1,8 @@
 /* failover.h - takes one call to a server that responds to it. Nothing here prints.
  *
  * A call tries one server after the other. It goes to the next one if a server cannot be reached or
- * responds with 503 NO_LEADER, and repeats a read also if no response comes. After a 429 it waits as
- * long as the server asks. --timeout applies to one call, over all servers that it tries.
+ * responds with 503 NO_LEADER, and repeats a read also if no response comes. After a 429 it waits
+ * as long as the server asks. --timeout applies to one call, over all servers that it tries.
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
  * known. Servers of releases that don't know such keys would apply it again. So before its first
@@ -23,8 +23,9 @@ struct failover_round { /* of attempts, at most one at each server */
     struct client_attempt *counts;
 };
 
-/* body: the JSON of a POST, or NULL. checks: its form for a server that would ignore its conditions. An attempt has the error E_UPGRADE_PENDING if the level of the
- * server is too low for the call. Call failover_round_fini afterwards. */
+/* body: the JSON of a POST, or NULL. checks: its form for a server that would ignore its
+ * conditions. An attempt has the error E_UPGRADE_PENDING if the level of the server is too low for
+ * the call. Call failover_round_fini afterwards. */
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
                    const struct condition_checks *checks, struct failover_round *round);
 void failover_round_fini(struct failover_round *round);

@@ -124,7 +124,8 @@ static int items_check_value(const char *place, json_t *item)
     return E_INVALID;
 }
 
-/* line: where the item begins. A first item that has nothing of an item is a file of another form. */
+/* line: where the item begins. A first item that has nothing of an item is a file of another
+ * form. */
 static int items_check(const struct items *items, json_t *item, uint64_t line)
 {
     char *place = NULL;

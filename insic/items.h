@@ -34,8 +34,8 @@ struct items {
 int items_open(struct items *items, enum items_kind kind, const char *path, const char *name);
 void items_close(struct items *items);
 
-/* Returns 0 with the next item, which the caller decrefs, or with NULL after the last one. Otherwise
- * it has reported the error and its place: E_IO or E_INVALID. */
+/* Returns 0 with the next item, which the caller decrefs, or with NULL after the last one.
+ * Otherwise it has reported the error and its place: E_IO or E_INVALID. */
 int items_next(struct items *items, json_t **out);
 
 /* Reports that the file holds nothing at all, unless it has an item or an array. E_INVALID. */

@@ -23,7 +23,8 @@ struct output {
     bool keeps_old_inode; /* a rename would lose something of that file */
 };
 
-/* Whether a name is "-", or leads to the same file as stdout. insic must print nothing else there. */
+/* Whether a name is "-", or leads to the same file as stdout. insic must print nothing else
+ * there. */
 bool output_is_stdout(const char *file);
 
 /* mode is that of a new file, before the umask. Both return E_IO after reporting the error. Call

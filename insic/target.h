@@ -28,7 +28,8 @@ int targets_choose(struct targets *targets, const struct options *options,
                    const struct config *config);
 void targets_fini(struct targets *targets);
 
-/* Whether the node that has responded is not the one that was meant. node: "" if it is not known. */
+/* Whether the node that has responded is not the one that was meant. node: "" if it is not
+ * known. */
 bool target_is_another(const struct target *target, const char *node);
 
 /* Reports that the configuration has no such node. */
