@@ -94,15 +94,14 @@ void feed_look_at_first_step(struct feed *feed)
  * value. */
 static struct frame *walking_first_frame(struct feed *feed)
 {
-    const struct slice json = buf_slice(&feed->json);
-    struct slice pieces[FRAME_STREAM_PIECES];
-    if (feed->first_step != NULL) {
-        frame_of_stream(feed->first_step, pieces);
-        if (pieces[1].len > json.len && memcmp(pieces[1].data, json.data, json.len) == 0)
-            return frame_ref(feed->first_step);
+    struct frame *frame = frame_of_json(buf_slice(&feed->json), FRAME_ID_FORGOTTEN, 0);
+    if (feed->first_step != NULL &&
+        slice_equal(frame_of_websocket(frame), frame_of_websocket(feed->first_step))) {
+        frame_unref(&frame);
+    } else {
         frame_unref(&feed->first_step);
+        feed->first_step = frame;
     }
-    feed->first_step = frame_of_json(json, FRAME_ID_FORGOTTEN, 0);
     return frame_ref(feed->first_step);
 }
 

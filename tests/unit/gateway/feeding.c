@@ -30,7 +30,7 @@ struct slice feeding_key(unsigned key)
     return slice_of(texts[key], 4);
 }
 
-/* Some are too long to be in a change, and some are not UTF-8. */
+/* Some are too long to be in a change, and some are not UTF-8. Each has a U+2028 to escape. */
 struct slice feeding_value(uint32_t version)
 {
     static char text[VALUE_BYTES];
@@ -39,7 +39,7 @@ struct slice feeding_value(uint32_t version)
         len = CHANGE_VALUE_BYTES + version % 2;
     memset(text, version % 5 == 0 ? '\xff' : 'x', len);
     int head = snprintf(text, sizeof(text), "%u", version);
-    text[head] = '\n';
+    memcpy(text + head, "\n\xe2\x80\xa8", 4);
     return slice_of(text, len);
 }
 
