@@ -266,14 +266,20 @@ def test_a_malformed_condition_is_refused(api, send):
 def test_other_writes_refuse_conditions_but_ignore_an_index(api, send):
     on_locks = {"/queue/push": {"key": "k", "value": ""}, "/events": {"topic": "t", "data": 1}}
     for path, body in (OTHERS | on_locks).items():
-        for name in ["exists", "old_value"] + (path in OTHERS) * ["lock"]:
-            if name not in body:
+        for name in ["exists", "old_value"] + (path in OTHERS) * ["lock", "fence"]:
+            if name not in body and (path, name) != ("/lock/acquire", "fence"):
                 message = expect(send(api, path, body | {name: "x"}), 400).json["message"]
                 assert f"'{name}'" in message and "/check" in message
         assert send(api, path, body | {"index": 1}).status in (200, 404, 409), path
     for name in ("exists", "old_value", "index", "lock", "fence"):
         items = [{"key": "b", "value": "", name: 1}]
         assert f"'{name}'" in expect(send(api, "/batchset", {"items": items}), 400).json["message"]
+
+
+def test_a_lock_can_be_acquired_again_with_its_last_answer(api):
+    held = expect(api.acquire("l"), 200).json
+    expect(api.post("/lock/release", held), 200)
+    expect(api.post("/lock/acquire", held), 200)
 
 
 def test_conditions_in_other_places_are_refused(api):
@@ -289,8 +295,11 @@ def test_conditions_in_other_places_are_refused(api):
     ]:
         for name in ("If-Match", "If-None-Match"):
             expect(api.call("POST", path, body, {name: "*"}), 400)
-    expect(api.post("/delete?exists=false", {"key": "k"}), 400)
-    expect(api.call("DELETE", "/blobs/k?lock=l&fence=1"), 400)
+    for name in ("exists", "old_value", "index", "lock", "fence"):
+        answer = expect(api.post(f"/delete?{name}=1", {"key": "k"}), 400)
+        assert "belongs in the body" in answer.json["message"]
+    # No transaction can have a blob, so the message must not advise one.
+    assert "/check" not in expect(api.call("DELETE", "/blobs/k?lock=l"), 400).json["message"]
     expect(api.post("/blob/delete", {"key": "k", "lock": "l", "fence": 1}), 400)
     expect(post(api, field("key", b"k") + BLOB + field("exists", b"false") + END), 400)
     assert api.get("k").data == "3" and api.blob("GET", "k").body == b"3"

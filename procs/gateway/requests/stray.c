@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/utf8.h"
+#include "ipc/transaction.h"
 #include "procs/gateway/requests/encoding.h"
 
 #define STRAY_TEXT_BYTES 64
@@ -83,6 +84,14 @@ static bool stray_is_among(struct slice name, const char *const *names)
     return *names != NULL;
 }
 
+static void stray_list_conditions(const struct route *route, struct stray_names *taken)
+{
+    if (route->key_check != NULL)
+        stray_add(taken, STRAY_LIST("exists", "old_value", "index"));
+    if (route->write_if != NULL)
+        stray_add(taken, STRAY_LIST("lock", "fence"));
+}
+
 static void stray_list_fields(const struct request *request, struct stray_names *taken)
 {
     const struct route *route = request->route;
@@ -94,10 +103,7 @@ static void stray_list_fields(const struct request *request, struct stray_names 
     if (stray_takes_value(route) ||
         (route->key_check != NULL && stray_takes_value(route->key_check)))
         stray_add(taken, STRAY_LIST(ENCODING_FIELD));
-    if (route->key_check != NULL)
-        stray_add(taken, STRAY_LIST("exists", "old_value", "index"));
-    if (route->write_if != NULL)
-        stray_add(taken, STRAY_LIST("lock", "fence"));
+    stray_list_conditions(route, taken);
 }
 
 static void stray_list_parameters(const struct route *route, struct stray_names *taken)
@@ -111,13 +117,27 @@ static void stray_list_parameters(const struct route *route, struct stray_names 
         stray_add(taken, STRAY_LIST("token"));
 }
 
-/* "index" is not among these, because programs hand the answer of a pop to other calls. */
+/* Programs hand answers to the next call. So "index" is no condition here, and neither is the
+ * "fence" of an acquisition. */
 static bool stray_is_condition(const struct route *route, struct slice name)
 {
-    return route->kind == ROUTE_WRITE &&
-           (stray_is_among(name, STRAY_LIST("exists", "old_value", "lock")) ||
-            (route->command == COMMAND_TRANSACTION &&
-             stray_is_among(name, STRAY_LIST("if", "check", "compare"))));
+    if (route->kind != ROUTE_WRITE)
+        return false;
+    if (slice_equal(name, slice_text("fence")))
+        return route->command != COMMAND_LOCK_ACQUIRE;
+    return stray_is_among(name, STRAY_LIST("exists", "old_value", "lock")) ||
+           (route->command == COMMAND_TRANSACTION &&
+            stray_is_among(name, STRAY_LIST("if", "check", "compare")));
+}
+
+static bool stray_refuse_condition(struct request *request, struct slice name)
+{
+    const enum command_operation command = request->route->command;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
+                         command == COMMAND_TRANSACTION || transaction_allows((int)command)
+                             ? "' is not possible here: make it a /check in 'do' of a /transaction"
+                             : "' is not possible for this call");
+    return false;
 }
 
 /* Passes a name that the call takes, or may ignore. what: the beginning of the refusal. */
@@ -126,11 +146,8 @@ static bool stray_check_name(struct request *request, const char *what, struct s
 {
     if (stray_is_among(name, taken))
         return true;
-    if (stray_is_condition(request->route, name)) {
-        request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
-                             "' is not possible here: make it a /check in 'do' of a /transaction");
-        return false;
-    }
+    if (stray_is_condition(request->route, name))
+        return stray_refuse_condition(request, name);
     if (!request->is_strict)
         return true;
     for (; *taken != NULL; taken++) {
@@ -226,13 +243,19 @@ static const char *stray_find_parameter(const struct route *route, struct slice 
 bool stray_check_query(struct request *request)
 {
     const struct query *query = &request->query;
-    struct stray_names taken = {0};
+    struct stray_names taken = {0}, conditions = {0};
     stray_list_parameters(request->route, &taken);
+    stray_list_conditions(request->route, &conditions);
     for (unsigned i = 0; i < query->count; i++) {
         struct slice name = query->parameters[i].name;
         const char *meant = taken.count > 0 ? stray_find_parameter(request->route, name) : NULL;
         if (meant != NULL)
             return stray_refuse(request, STRAY_PARAMETER, name, meant);
+        if (stray_is_among(name, conditions.names)) {
+            request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
+                                 "' belongs in the body, not in the query");
+            return false;
+        }
         if (!stray_check_name(request, STRAY_PARAMETER, name, taken.names))
             return false;
     }
