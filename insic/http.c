@@ -190,8 +190,7 @@ struct follow { /* an open stream */
     struct http_answer *answer;
     uint64_t deadline_ms; /* the stream must begin, or bring more, until then */
     bool has_begun;
-    bool is_pinged; /* the response has the header Ping-Interval */
-    int error;      /* why insic ended it */
+    int error; /* why insic ended it */
 };
 
 static bool follow_is_stream(struct insic_http *http, const char *wanted)
@@ -206,23 +205,17 @@ static bool follow_is_stream(struct insic_http *http, const char *wanted)
 static void follow_take(struct follow *follow, struct slice bytes)
 {
     const struct http_stream *stream = follow->stream;
+    char interval[2] = "";
     curl_off_t length;
     CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
           CURLE_OK);
     follow->answer->length = length > 0 ? (uint64_t)length : 0;
     if (!follow->error)
         follow->error = stream->on_bytes(stream->arg, bytes);
+    if (stream->pinged_silence_ms > 0)
+        http_copy_header(follow->http, "Ping-Interval", interval, sizeof(interval));
     follow->deadline_ms =
-        clock_boot_ms() + (follow->is_pinged ? stream->pinged_silence_ms : stream->silence_ms);
-}
-
-static size_t follow_on_header(char *line, size_t size, size_t count, void *arg)
-{
-    static const char name[] = "ping-interval:";
-    struct follow *follow = arg;
-    if (size * count >= strlen(name) && strncasecmp(line, name, strlen(name)) == 0)
-        follow->is_pinged = true;
-    return size * count;
+        clock_boot_ms() + (interval[0] ? stream->pinged_silence_ms : stream->silence_ms);
 }
 
 static bool follow_begins(struct follow *follow)
@@ -500,10 +493,6 @@ static void http_set_answer(struct insic_http *http, const struct http_request *
     if (follow) {
         HTTP_SET(http, CURLOPT_WRITEFUNCTION, follow_on_body);
         HTTP_SET(http, CURLOPT_WRITEDATA, follow);
-        if (follow->stream->pinged_silence_ms > 0) {
-            HTTP_SET(http, CURLOPT_HEADERFUNCTION, follow_on_header);
-            HTTP_SET(http, CURLOPT_HEADERDATA, follow);
-        }
         HTTP_SET(http, CURLOPT_TCP_KEEPALIVE, 1L);
         HTTP_SET(http, CURLOPT_TCP_KEEPIDLE, HTTP_KEEPALIVE_IDLE_S);
         HTTP_SET(http, CURLOPT_TCP_KEEPINTVL, HTTP_KEEPALIVE_PROBE_S);
