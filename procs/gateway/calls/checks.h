@@ -1,7 +1,7 @@
 /* checks.h - the conditions of a write, as checks that precede it in a transaction.
  *
- * They need no right of their own and count for no rate limit. A false one is answered by the row of
- * its check.
+ * They need no right of their own and count for no rate limit. If one is false, the row of its
+ * check builds the answer.
  */
 #ifndef INSI_GATEWAY_CHECKS_H
 #define INSI_GATEWAY_CHECKS_H

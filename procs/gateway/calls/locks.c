@@ -102,7 +102,7 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     request_reply(request);
 }
 
-/* Without a detail, a repeated request took its place, or the wait was cancelled before it began. */
+/* There is no detail if a repeated request took its place, or if its wait was cancelled first. */
 void call_locks_refused(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint8_t *detail = outcome->detail.data;

@@ -12,7 +12,7 @@
 
 #include "procs/gateway/calls/copying.h"
 
-/* A call, or a check for one of its conditions: the members of its request that its answer needs. */
+/* What the answer needs of a call, or of the check for one of its conditions. */
 struct transaction_command {
     const struct route *route;
     const struct body_value *object;

@@ -4,8 +4,8 @@
  * LIMIT_JSON_DEPTH deep. A byte order mark before it is skipped.
  *
  * Numbers are converted and strings unescaped within the text, so a value costs a struct and no
- * copy. A name that comes twice in an object, a NUL in a name, a number beyond 64 bits and more than
- * BODY_VALUES_MAX values are refused, except in data that travels through (body_keep_raw).
+ * copy. A name that comes twice in an object, a NUL in a name, a number beyond 64 bits and more
+ * than BODY_VALUES_MAX values are refused, except in data that travels through (body_keep_raw).
  *
  * The text is overwritten meanwhile, and must last as long as what was taken from it. Memory comes
  * from the request's pool and goes with it: nothing has to be freed.

@@ -7,14 +7,12 @@
 
 static bool encoding_is_given(const struct body_value *encoding)
 {
-    return encoding != NULL && encoding->kind != BODY_NULL &&
-           !(encoding->kind == BODY_RAW && slice_equal(encoding->text, slice_text("null")));
+    return encoding != NULL && encoding->kind != BODY_NULL;
 }
 
 static bool encoding_check_name(struct request *request, const struct body_value *encoding)
 {
     struct slice name;
-    body_unquote(encoding);
     if (body_text(encoding, &name) && slice_equal(name, slice_text("base64")))
         return true;
     request_refuse(request, REPLY_BAD_REQUEST,

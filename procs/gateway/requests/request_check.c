@@ -25,8 +25,8 @@ static const char *request_parse_query(struct request *request)
     return query_parse(&request->query, text, h2o_mem_alloc_pool(&http->pool, text.len + 1));
 }
 
-/* Other calls than reads and subscriptions take no query. They only refuse what they must not ignore. */
-static bool request_ignore_query(struct request *request)
+/* For the calls that take no query: refuses a condition in it, and in a strict request anything. */
+static bool request_check_unused_query(struct request *request)
 {
     if (request->http->input.query_at == SIZE_MAX)
         return true;
@@ -102,7 +102,7 @@ bool request_check(struct request *request, const char *allow)
         return request_take_query(request);
     } else {
         return request->route->kind == ROUTE_SUBSCRIBE ||
-               (request_ignore_query(request) && request_check_tags(request) &&
+               (request_check_unused_query(request) && request_check_tags(request) &&
                 request_take_key(request));
     }
     return false;
