@@ -64,6 +64,8 @@ WERROR ?= $(SAN)
 WARN := -Wall -Wextra $(if $(filter-out 0,$(WERROR)),-Werror) -Wshadow -Wpointer-arith \
 	-Wstrict-prototypes -Wmissing-prototypes -Wold-style-definition -Wwrite-strings -Wundef -Wvla \
 	-Wformat=2 -Wimplicit-fallthrough
+# Rows of our tables leave out trailing fields. Only clang objects to that.
+WARN += $(if $(findstring clang,$(shell $(CC) --version 2>/dev/null)),-Wno-missing-field-initializers)
 # accepted(flags): those that this compiler has for its processor
 accepted = $(foreach flag,$(1),\
 	$(shell $(CC) -Werror $(flag) -S -o /dev/null -x c /dev/null 2>/dev/null && echo $(flag)))

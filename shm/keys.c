@@ -235,8 +235,8 @@ int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct 
                const struct atomic_view *atomic)
 {
     uint8_t bytes[KEYS_NUMBER_BYTES];
-    const struct value_view view = {slice_of(bytes, sizeof(bytes)), atomic->index};
 
     bytes_put_u64(bytes, (uint64_t)atomic->value);
+    const struct value_view view = {slice_of(bytes, sizeof(bytes)), atomic->index};
     return value_put(txn, atomics, scope, key, &view, false);
 }
