@@ -8,6 +8,8 @@ BASH_COMPLETION := share/bash-completion/completions
 ZSH_COMPLETION  := share/zsh/site-functions
 IN       := $(DESTDIR)$(PREFIX)
 DOC      := $(IN)/share/doc/insi
+TEXT_FILES := $(addprefix $(IN)/,lib/systemd/system/insi.service share/man/man8/insid.8 \
+	share/man/man1/insic.1 $(BASH_COMPLETION)/insic $(ZSH_COMPLETION)/_insic)
 
 ## make install       programs, documentation, manual pages, completion, and the unit of systemd
 ##                    (DESTDIR= PREFIX=/usr/local)
@@ -20,6 +22,7 @@ install: all
 	install -m 0755 packaging/setup.sh $(IN)/libexec/insi/setup
 	install -m 0644 README.md CHANGELOG.md CONTRIBUTING.md RELEASES cluster.yaml.example $(DOC)
 	find docs -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
+	$(if $(H2O),install -m 0644 $(H2O)/source/copyright $(DOC)/h2o-copyright)
 	install -m 0644 monitoring/* $(DOC)/monitoring
 	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.service >$(IN)/lib/systemd/system/insi.service
 	packaging/man.sh $(BUILD)/insid 8 $(PREFIX)/share/doc/insi/docs/ >$(IN)/share/man/man8/insid.8
@@ -28,6 +31,7 @@ install: all
 	ln -sf insic $(IN)/$(BASH_COMPLETION)/insid
 	(echo '#compdef insic insid'; cat packaging/completion.sh packaging/completion.zsh) \
 	    >$(IN)/$(ZSH_COMPLETION)/_insic
+	chmod 0644 $(TEXT_FILES)
 
 ## make service       install, and run a node as a service of this machine (as root)
 service: install
@@ -36,9 +40,7 @@ service: install
 ## make uninstall     stop the service, and remove what was installed; configuration and data stay
 uninstall:
 	$(if $(DESTDIR),,packaging/service.sh remove $(PREFIX))
-	rm -f $(addprefix $(IN)/,bin/insid bin/insic lib/systemd/system/insi.service \
-	    share/man/man8/insid.8 share/man/man1/insic.1 $(BASH_COMPLETION)/insic \
-	    $(BASH_COMPLETION)/insid $(ZSH_COMPLETION)/_insic)
+	rm -f $(addprefix $(IN)/,bin/insid bin/insic $(BASH_COMPLETION)/insid) $(TEXT_FILES)
 	rm -rf $(IN)/libexec/insi $(DOC)
 
 deps-deb:

@@ -11,7 +11,7 @@ import pytest
 from harness import binaries
 from harness.wait import until
 
-NO_RIGHTS, NOT_INSTALLED, NOT_CONFIGURED, NOT_RUNNING = 4, 5, 6, 7
+NO_RIGHTS, NOT_CONFIGURED, NOT_RUNNING = 4, 6, 7
 
 
 class Script:
@@ -89,9 +89,10 @@ def test_the_statuses_say_what_happened(script):
     until(lambda: script.call("status") == 1, "the status says that the node died", 10)
     assert script.call("start") == script.call("stop") == 0
     assert not os.path.exists(script.pid_file)
+    script.write(DAEMON="/bin/true")  # a program that every user can see
     assert script.call_as_nobody("start") == NO_RIGHTS
-    script.write(DAEMON="/nowhere/insid")
-    assert script.call("start") == NOT_INSTALLED
+    script.write(DAEMON="/nowhere/insid")  # the package was removed
+    assert script.call("start") == script.call("stop") == script.call("restart") == 0
     script.write(CONFIG="/nowhere/cluster.yaml")
     assert script.call("start") == NOT_CONFIGURED
 

@@ -52,6 +52,10 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     machine.run("dpkg -i old.deb")
     machine.run(f"{SERVES} && insic --root set greeting hello")
     assert machine.run(f"stat -c '%U %a' {CONFIG} /var/lib/insi") == "insi 600\ninsi 700\n"
+    assert ".symtab" not in machine.run("readelf -S /usr/bin/insi[cd] /usr/libexec/insi/insi-*")
+    if shutil.which("zsh"):
+        found = machine.run("zsh -fc 'autoload compinit; compinit -D; echo $_comps[insid]'")
+        assert found == "_insic\n"
 
     # An upgrade keeps the administrator's configuration and every acknowledged write.
     changed = machine.read(CONFIG).replace("requestTimeout: 5s", "requestTimeout: 7s")
@@ -73,12 +77,19 @@ def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     # What was removed can return, with its data.
     machine.run("dpkg -r insi")
     assert machine.try_run("pgrep insi || command -v insid").stdout == ""
+    machine.run("/etc/init.d/insi start && /etc/init.d/insi stop")  # as every boot will
     machine.run("dpkg -i new.deb")
     assert machine.run(f"{SERVES} && insic --root get greeting") == "hello\n"
 
     machine.run("dpkg -P insi")
     assert machine.try_run("pgrep insi").stdout == ""
     assert machine.run(OURS) == ""
+
+    # The data have a disk of their own, and the administrator has deleted the configuration.
+    machine.run("mkdir /var/lib/insi && mount -t tmpfs tmpfs /var/lib/insi && dpkg -i new.deb")
+    machine.run(f"{SERVES} && rm -r /etc/insi && dpkg -P insi")
+    assert machine.try_run("pgrep insi").stdout == ""
+    assert machine.run(f"{OURS}; ls -A /var/lib/insi") == "/var/lib/insi\n"
 
 
 def test_a_service_is_made_from_the_sources_and_uninstalled(machine):

@@ -1,0 +1,73 @@
+"""What make does on a machine that lacks something. tests/debian13.sh builds on a real one."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import binaries
+
+ARCHIVES = ["h2o_2.2.5+dfsg2.orig.tar.xz", "h2o_2.2.5+dfsg2-7.debian.tar.xz"]
+TOOLS = "make sh nproc awk sed grep find mkdir mktemp printf rm touch cmp cat sha256sum gcc as"
+
+
+@pytest.fixture
+def make(tmp_path):
+    """make on a machine without apt, where pkg-config finds all libraries except those given."""
+    tools = tmp_path / "bin"
+    tools.mkdir()
+    for name in [*TOOLS.split(), "patch", "xz"]:
+        (tools / name).symlink_to(shutil.which(name, path=os.defpath) or "/bin/false")
+
+    def run(*arguments, without=("libh2o-evloop",)):
+        hidden = "|".join(f"*{name}*" for name in without)
+        (tools / "pkg-config").write_text(
+            f'#!/bin/sh\ncase "$*" in {hidden}) exit 1;; esac\n'
+            f'exec {shutil.which("pkg-config")} "$@"\n'
+        )
+        (tools / "pkg-config").chmod(0o755)
+        return subprocess.run(
+            ["make", f"BUILD={tmp_path}/build", *arguments],
+            cwd=binaries.SOURCE,
+            env={"PATH": str(tools)},
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
+
+    return run
+
+
+@pytest.mark.parametrize("target", ["all", "run", "test"])
+def test_missing_libraries_are_named_without_apt(make, target):
+    run = make(target, without=["lmdb", "jansson"])
+    assert run.returncode != 0
+    assert "the library lmdb" in run.stderr
+    assert "the library jansson" in run.stderr
+    assert "libssl" not in run.stderr
+    assert "dpkg" not in run.stderr
+
+
+def test_without_h2o_and_apt_the_archives_are_named(make):
+    run = make()
+    assert run.returncode != 0
+    assert all(text in run.stderr for text in [*ARCHIVES, "H2O_SRC="])
+
+
+def test_archives_of_h2o_must_be_the_expected_ones(make, tmp_path):
+    assert "is not a folder with h2o's archives" in make(f"H2O_SRC={tmp_path}").stderr
+    for name in ARCHIVES:
+        (tmp_path / name).write_text("something else")
+    run = make(f"H2O_SRC={tmp_path}")
+    assert run.returncode != 0
+    assert "does not have the expected SHA-256" in run.stderr
+    assert not (tmp_path / "build/h2o/source").exists()
+
+
+def test_warnings_are_errors_only_on_request(make, tmp_path):
+    flags = tmp_path / "build/flags"
+    for arguments, is_strict in [((), False), (("WERROR=1",), True)]:
+        assert make(str(flags), "H2O_READY=", *arguments).returncode == 0
+        assert ("-Werror" in flags.read_text().split()) == is_strict
