@@ -255,7 +255,7 @@ include tests/tests.mk packaging/packaging.mk
 ## make run           dependencies, build, and three local nodes in a scratch folder, in the foreground
 run: deps-build
 	$(Q)$(MAKE) --no-print-directory all
-	$(Q)BUILD=$(abspath $(BUILD)) sh tests/run-local.sh cluster.yaml.example
+	$(Q)BUILD=$(abspath $(BUILD)) exec sh tests/run-local.sh cluster.yaml.example
 
 ## make clean         remove what was built (BUILD=, and its sanitized twin)
 clean:
