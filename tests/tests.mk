@@ -29,7 +29,8 @@ test: deps
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
 # AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
 test-more: deps-more
-	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups sim check)
+	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups sim check \
+	    debian13-start)
 wait-ahead:
 	$(Q)tail --pid=$(AHEAD) -f /dev/null
 
@@ -37,7 +38,7 @@ wait-ahead:
 ##                    sanitizers, long simulation and fuzzing, and a soak (about two hours)
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
-	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak)
+	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13)
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -205,6 +206,19 @@ test-upgrade: all releases
 	    $(if $(filter command environment,$(origin MINUTES)),INSI_TEST_UPGRADE_SECONDS=$$(($(MINUTES) * 60))) \
 	    $(SUITE) pytest upgrade $(call PARALLEL,4) tests/system/upgrade $(PYTEST_ARGS)
 
+## make test-debian13 make run, make test and the package on a bare Debian 13 (as root)
+.PHONY: test-debian13 debian13-start deps-debian13
+deps-debian13:
+	$(call install_missing,debootstrap,debootstrap)
+test-debian13: deps-debian13
+	$(Q)$(SUITE) command debian13 tests/debian13.sh all
+debian13-start:
+	+$(Q)$(SUITE) command $@ $(submake) $(BUILD)/debian13.ok
+$(BUILD)/debian13.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES) $(wildcard packaging/*.sh) \
+    tests/debian13.sh tests/run-local.sh
+	$(Q)tests/debian13.sh start
+	@mkdir -p $(@D) && touch $@
+
 ## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
 MINUTES ?= 10
 nemesis: all
@@ -226,7 +240,7 @@ check: deps-check
 	    $(submake) san && exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-check-ahead: releases tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
+check-ahead: $(BUILD)/debian13.ok releases tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:

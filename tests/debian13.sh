@@ -1,0 +1,87 @@
+#!/bin/sh
+# Tries this source tree on a bare Debian 13, which debootstrap makes from this machine's mirror.
+#
+#   debian13.sh start    builds without optimization, and starts three nodes
+#   debian13.sh all      runs the README's two commands, and builds, installs and purges the package
+#
+# Needs root. All mounts and processes live in namespaces, which end before the tree is removed.
+set -eu
+cd "$(dirname "$0")/.."
+what=$1 tree=${2:-}
+# The package names no licence and no maintainer's address yet.
+owners_tags=no-copyright-file,bogus-mail-host,bogus-mail-host-in-debian-changelog
+
+if [ -z "$tree" ]; then
+    [ "$(id -u)" = 0 ] || { echo "only root can make a tree of Debian 13" >&2 && exit 1; }
+    tree=$(mktemp -d "${TMPDIR:-/var/tmp}/insi-debian13.XXXXXX")
+    trap 'rm -rf --one-file-system "$tree"' EXIT
+    trap 'exit 1' HUP INT TERM
+    chmod 0755 "$tree"
+    unshare --mount --propagation private --pid --fork --kill-child --mount-proc \
+        tests/debian13.sh "$what" "$tree"
+    exit
+fi
+[ $$ = 1 ] || exit 2
+trap 'exit 1' HUP INT TERM
+
+# Runs a line of shell in the copy of the sources, as root in a new terminal would.
+inside() {
+    echo "+ $1"
+    ${launcher:-} chroot "$tree" env -i -C /root/insi HOME=/root LANG=C.UTF-8 WERROR="${WERROR:-}" \
+        PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive http_proxy="${http_proxy:-}" \
+        https_proxy="${https_proxy:-}" no_proxy="${no_proxy:-}" sh -ec "$1" </dev/null
+}
+
+make_tree() {
+    eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::https::Proxy)"
+    export http_proxy https_proxy
+    mirror=$(packaging/deps.sh mirrors | head -n 1)
+    mount --bind "$tree" "$tree" # tests that make namespaces need a root that is a mount
+    mkdir -p "$tree/etc/dpkg/dpkg.cfg.d"
+    echo force-unsafe-io >"$tree/etc/dpkg/dpkg.cfg.d/unsafe-io"
+    debootstrap --variant=minbase trixie "$tree" "${mirror:?apt has no mirror}" >"$tree/log" 2>&1 ||
+        { tail -n 20 "$tree/log" && exit 1; }
+    mount -t proc proc "$tree/proc"
+    mount --rbind /sys "$tree/sys"
+    mount --rbind /dev "$tree/dev"
+    mount -t tmpfs tmpfs "$tree/dev/shm"
+    cp /etc/hosts "$tree/etc"
+    mkdir "$tree/root/insi"
+    tar -c --anchored --exclude=./.git --exclude='./build*' . | tar -x -C "$tree/root/insi"
+    inside 'apt-get install -qq -y make >/dev/null'
+}
+
+# The tree shares this machine's network, so its nodes get a loopback address of their own.
+start_three_nodes() {
+    address=127.13.$(shuf -i 1-254 -n 1).$(shuf -i 1-254 -n 1)
+    inside "sed 's/127\\.0\\.0\\.1/$address/; s/: localhost/: $address/' -i.orig cluster.yaml.example
+        make run $1 >run.log 2>&1 &
+        until grep -qs 'Three nodes are ready' run.log; do
+            kill -0 \$! 2>/dev/null || { cat run.log; exit 1; }
+            sleep 0.2
+        done
+        insic='build/insic --config cluster.yaml.example --root'
+        \$insic set greeting hello
+        [ \"\$(\$insic --target node2 get greeting)\" = hello ]
+        kill \$!
+        wait \$! || true
+        mv cluster.yaml.example.orig cluster.yaml.example"
+}
+
+make_tree
+if [ "$what" = start ]; then
+    flags="CFLAGS='-O0 -g0 -U_FORTIFY_SOURCE'"
+    inside "make deps-build && make $flags >/dev/null"
+    # CI builds at idle priority, where nodes would miss their heartbeats.
+    launcher='setsid --wait chrt --other 0 timeout 120'
+    start_three_nodes "$flags"
+else
+    start_three_nodes ''
+    inside 'make test'
+    inside 'make deb && apt-get install -qq -y ./build/insi_*.deb >/dev/null'
+    inside "apt-get install -qq -y --no-install-recommends lintian >/dev/null
+        lintian --fail-on error,warning --suppress-tags $owners_tags build/insi_*.deb"
+    launcher='unshare --net'
+    inside 'ip link set lo up; cd /; /etc/init.d/insi restart; insic --root set greeting hello
+        /etc/init.d/insi stop; apt-get purge -qq -y insi; [ ! -e /var/lib/insi ]'
+fi
