@@ -164,6 +164,17 @@ static int direction_result(nng_aio *aio, size_t *moved)
     return nng_aio_result(aio) == 0 ? 0 : E_PEER_DOWN;
 }
 
+/* NNG has no transfer that fails instead of waiting, but this is one: cancelling cannot undo an
+ * operation that has ended, and one that waits has not moved any byte. */
+static void direction_attempt(const struct link_direction *direction, nng_stream *connection,
+                              nng_iov iov)
+{
+    CHECK(nng_aio_set_iov(direction->attempt, 1, &iov) == 0);
+    direction->begin(connection, direction->attempt);
+    nng_aio_cancel(direction->attempt);
+    nng_aio_wait(direction->attempt);
+}
+
 static int direction_move(struct link_direction *direction, nng_stream *connection, nng_iov iov,
                           size_t *moved)
 {
@@ -173,12 +184,7 @@ static int direction_move(struct link_direction *direction, nng_stream *connecti
     if (pending->is_under_way)
         return operation_take_end(pending) ? direction_result(pending->aio, moved) : 0;
 
-    /* NNG has no transfer that fails instead of waiting, but this is one: cancelling does nothing
-     * to an operation that has ended, and one that waits has not moved any byte. */
-    CHECK(nng_aio_set_iov(direction->attempt, 1, &iov) == 0);
-    direction->begin(connection, direction->attempt);
-    nng_aio_cancel(direction->attempt);
-    nng_aio_wait(direction->attempt);
+    direction_attempt(direction, connection, iov);
     if (nng_aio_result(direction->attempt) != NNG_ECANCELED)
         return direction_result(direction->attempt, moved);
 
@@ -197,6 +203,13 @@ int link_stream_receive(struct link_stream *stream, void *bytes, size_t len, siz
 {
     const nng_iov iov = {.iov_buf = bytes, .iov_len = len};
     return direction_move(&stream->in, stream->connection, iov, moved);
+}
+
+void link_stream_arm(const struct link_stream *stream)
+{
+    uint8_t byte;
+    CHECK(stream->connection != NULL && !stream->in.pending.is_under_way);
+    direction_attempt(&stream->in, stream->connection, (nng_iov){.iov_buf = &byte, .iov_len = 1});
 }
 
 /* ---- begin and end ---- */

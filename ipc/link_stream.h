@@ -66,6 +66,12 @@ bool link_stream_is_open(const struct link_stream *stream);
 int link_stream_send(struct link_stream *stream, struct slice bytes, size_t *moved);
 int link_stream_receive(struct link_stream *stream, void *bytes, size_t len, size_t *moved);
 
+/* Call this once for each connection, while the peer must be silent; it drops a byte otherwise.
+ * NNG polls a socket with EPOLLONESHOT only after an operation has had to wait, and it ignores
+ * EPOLLHUP. So without this call its polling thread spins from the end of the peer until
+ * link_stream_end, however long the owner is busy. */
+void link_stream_arm(const struct link_stream *stream);
+
 void link_stream_end(struct link_stream *stream); /* nothing when there is no connection */
 
 #endif

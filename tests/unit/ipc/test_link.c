@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -236,6 +237,26 @@ Test(link, nngs_threads_move_no_bytes_while_the_socket_has_room)
     }
     cr_assert(!raft.link->stream.in.pending.is_under_way);
     cr_assert(!gateway.link->stream.in.pending.is_under_way);
+}
+
+static uint64_t cpu_ms(void)
+{
+    return (uint64_t)clock() / (CLOCKS_PER_SEC / 1000);
+}
+
+/* The dialer finds the listener's hello at once, so none of its operations ever had to wait. */
+Test(link, no_thread_spins_while_the_owner_is_busy_and_the_peer_has_ended)
+{
+    end_open(&raft, PROC_RAFT, 100);
+    end_open(&gateway, PROC_GATEWAY, 200);
+    while (!end_is_connected(&raft))
+        link_drain(raft.link);
+    WAIT_FOR(both_are_up());
+    end_close(&raft);
+    uint64_t before_ms = cpu_ms();
+    usleep(500 * 1000);
+    cr_assert_lt(cpu_ms() - before_ms, 20);
+    WAIT_FOR(gateway.downs == 1);
 }
 
 Test(link, what_was_sent_before_an_end_arrives_even_if_the_answers_were_not_read)
