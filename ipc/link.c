@@ -168,9 +168,10 @@ static void link_say_hello(struct link *link, uint64_t number)
     buf_fini(&message);
     bytes_put_big_u32(bytes.data, (uint32_t)(bytes.len - LINK_BATCH_HEAD_BYTES));
     link_stream_arm(&link->stream); /* the peer waits for this hello */
-    /* It fits the empty socket of a new connection. If the peer has gone, receiving reports it. */
-    int error = link_stream_send(&link->stream, buf_slice(&bytes), &sent);
-    CHECK(error != 0 || sent == bytes.len);
+    /* It fits the empty socket of a new connection, so NNG sends it or fails within this call. If
+     * the peer has ended, receiving reports it. */
+    (void)link_stream_send(&link->stream, buf_slice(&bytes), &sent);
+    CHECK(sent == bytes.len || sent == 0);
     buf_fini(&bytes);
 }
 

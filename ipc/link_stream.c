@@ -161,7 +161,7 @@ static void direction_fini(const struct link_direction *direction)
 static int direction_result(nng_aio *aio, size_t *moved)
 {
     *moved = nng_aio_count(aio);
-    return nng_aio_result(aio) == 0 ? 0 : E_PEER_DOWN;
+    return *moved > 0 ? 0 : E_PEER_DOWN;
 }
 
 /* NNG has no transfer that fails instead of waiting, but this is one: cancelling cannot undo an
@@ -185,7 +185,10 @@ static int direction_move(struct link_direction *direction, nng_stream *connecti
         return operation_take_end(pending) ? direction_result(pending->aio, moved) : 0;
 
     direction_attempt(direction, connection, iov);
-    if (nng_aio_result(direction->attempt) != NNG_ECANCELED)
+    /* NNG 1.12 also marks an operation that has ended as cancelled, but keeps its count. If it had
+     * failed, the pending one fails again. */
+    if (nng_aio_count(direction->attempt) > 0 ||
+        nng_aio_result(direction->attempt) != NNG_ECANCELED)
         return direction_result(direction->attempt, moved);
 
     CHECK(nng_aio_set_iov(pending->aio, 1, &iov) == 0);
