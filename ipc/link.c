@@ -18,9 +18,11 @@
 #include "base/log.h"
 #include "ipc/hello.h"
 
-#define LINK_DIAL_MIN_MS 10 /* between two attempts: an eighth of the time apart, within bounds */
+/* A link without a peer waits an eighth of the time that it has been down, within these bounds:
+ * a dialer between two attempts, and a listener between two checks of its socket file. */
+#define LINK_DIAL_MIN_MS 10
 #define LINK_DIAL_MAX_MS 250
-#define LINK_LISTEN_MIN_MS 250 /* likewise, between two looks at the socket file */
+#define LINK_LISTEN_MIN_MS 250
 #define LINK_LISTEN_MAX_MS 2000
 #define LINK_HELLO_MS 5000          /* a dialer that says nothing keeps others waiting */
 #define LINK_REFUSED_MS 1000        /* from refusing a peer to the next connection */
@@ -41,7 +43,7 @@ static void link_unwatch(const struct link *link, int fd)
         (void)epoll_ctl(link->watch_fd, EPOLL_CTL_DEL, fd, NULL); /* it may not be watched yet */
 }
 
-/* ms from now, instead of before; 0: never. */
+/* Replaces the time that was set before. 0 stops the timer. */
 static void link_set_timer(struct link *link, uint64_t wait_ms)
 {
     const struct itimerspec when = {.it_value = {.tv_sec = (time_t)(wait_ms / 1000),
@@ -50,7 +52,7 @@ static void link_set_timer(struct link *link, uint64_t wait_ms)
     link->is_timed = wait_ms != 0;
 }
 
-/* Whether the eventfd or the timer has something to report; then it no longer has. */
+/* Resets the count of an eventfd or timer. Returns whether it was above zero. */
 static bool link_take_count(int fd)
 {
     uint64_t count;
@@ -128,8 +130,8 @@ static void link_shun(struct link *link)
     link_set_timer(link, LINK_REFUSED_MS);
 }
 
-/* What is lost with it is unknown, and a conversation must not go on with a hole in it: both sides
- * begin anew and ask again. */
+/* A conversation must not continue with a message missing, so both sides reconnect and ask
+ * again. */
 static void link_malformed(struct link *link, uint64_t type, const char *why)
 {
     LOG_ERROR("message_malformed", LOG_STR("peer", proc_name(link->options.peer)),
@@ -297,8 +299,8 @@ static void link_receive_hello(struct link *link)
             }
         }
         size_t missing = wanted - received->len;
-        if (link_stream_receive(&link->stream, buf_reserve(received, missing), missing, &got) !=
-            0) {
+        uint8_t *at = buf_reserve(received, missing);
+        if (link_stream_receive(&link->stream, at, missing, &got) != 0) {
             link_lose(link);
             return;
         }
@@ -449,7 +451,7 @@ int link_open(struct link **out, const struct link_options *options)
     link->options.node = link->node;
     link->options.run_dir = NULL; /* the caller's string need not outlive this call */
 
-    /* In proc.h's order whoever comes first listens. */
+    /* The process that comes first in proc.h listens. */
     bool listens = options->self < options->peer;
     int error = proc_link_url(link->url, options->run_dir, listens ? options->self : options->peer,
                               listens ? options->peer : options->self,

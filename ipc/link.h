@@ -5,13 +5,13 @@
  * stream over ipc://. A doorbell announces them, so a hop wakes the receiver's loop and no other
  * thread.
  *
- * A link notices at once when its peer ends, and reconnects by itself (within 10 ms of the peer's
- * being there, and an eighth of the time that it was away, at most 250 ms); both sides then say
- * hello again (protocol version, process, index, node, start id), and only after a good hello is
- * the link up. If a hello does not fit, both sides log it once, and the connection is closed. What
- * was in flight when a peer dies is lost, always a tail, never something in the middle: users ask
- * again in on_up. For the same reason a message that does not decode ends the connection (a new one
- * is tried after a second).
+ * A link notices at once when its peer ends, and dials again every 10 to 250 ms. Both sides then
+ * send a hello (protocol version, process, index, node, start id), and a valid hello brings the
+ * link up. If a hello does not match, both sides log it once and close the connection.
+ *
+ * Messages in flight are lost when a peer dies: always the last ones, never some in the middle.
+ * Users ask again in on_up. To keep that true, a message that does not decode ends the connection
+ * for a second.
  *
  * Every callback below runs in the owner's loop, from link_drain. A link has one peer: an extra
  * dialer waits until that one is gone. Bounds: LINK_QUEUE_BYTES not yet sent, then link_begin
@@ -72,7 +72,7 @@ int link_fd(const struct link *link); /* readable when link_drain has something 
 void link_drain(struct link *link);
 
 bool link_is_up(const struct link *link);
-/* Not yet handed to the kernel. Nothing reports that it has become less. */
+/* Bytes that the kernel has not taken yet. No handler reports that they have become fewer. */
 size_t link_queued_bytes(const struct link *link);
 
 /* link_begin starts one message. Write its elements to the pack, then call link_end. link_begin

@@ -1,5 +1,4 @@
-/* link_private.h - what link.c (connections, receiving) and link_send.c (batches, sending) share.
- */
+/* link_private.h - the state that link.c (connecting, receiving) and link_send.c share. */
 #ifndef INSI_IPC_LINK_PRIVATE_H
 #define INSI_IPC_LINK_PRIVATE_H
 
@@ -12,7 +11,7 @@
 #define LINK_READY_BATCHES 48
 #define LINK_HELLO_BYTES 512        /* with its head, which is that of a batch */
 #define LINK_BATCH_HEAD_BYTES 4     /* the length of what follows, the highest byte first */
-#define LINK_KEEP_BYTES (64u << 10) /* of a buffer, while it is empty */
+#define LINK_KEEP_BYTES (64u << 10) /* the memory that an empty buffer may keep */
 
 struct link {
     struct link_options options;
@@ -23,7 +22,7 @@ struct link {
     /* The host watches one descriptor, which stands for all that may have something to do. */
     int watch_fd; /* an epoll instance */
     int wake_fd;  /* an eventfd: link_stream.h has something new */
-    int timer_fd; /* to the next look for a peer, or to the end of one that is not up */
+    int timer_fd; /* until the next attempt to connect, or the time limit of a hello */
     bool is_timed;
 
     /* the connection */

@@ -78,7 +78,7 @@ void link_forget_unsent(struct link *link)
 void link_flush(struct link *link)
 {
     CHECK(!link->in_message);
-    if (link_send_ready(link) && link->batch.len > 0) { /* else it goes on growing */
+    if (link_send_ready(link) && link->batch.len > 0) { /* otherwise it keeps growing */
         link_close_batch(link);
         link_send_ready(link);
     }
@@ -117,7 +117,7 @@ int link_begin(struct link *link, enum msg type, struct pack **pack)
     return 0;
 }
 
-/* The message that does not fit; a batch is never left with its head alone. */
+/* Removes a message that does not fit, and also the head if the batch is empty then. */
 static int link_take_back(struct link *link)
 {
     int error = pack_result(&link->pack);
