@@ -29,7 +29,7 @@ from system.harness.timing import TOO_SLOW
 
 TESTS = Path(os.path.relpath(Path(__file__).parent))
 PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider"]
-PYTEST_VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
+VARIABLES = re.compile(r"INSI_(BUILD|RELEASES|TEST_\w+)")
 SHOWN_LINES = 120  # of one failure; the log has the rest
 
 # Criterion only warns of a crash outside a test's body, and a child of a test may have a finding
@@ -105,9 +105,6 @@ def run_pytest(command: list[str], log: Path) -> Result:
     status, output = execute(
         [*command, f"--junitxml={report}", *(f"-o{option}" for option in options)], log
     )
-    variables = [
-        f"{name}={os.environ[name]}" for name in filter(PYTEST_VARIABLES.match, os.environ)
-    ]
 
     # A test that fails in its teardown, too, has two elements.
     tests: dict[str, list[ElementTree.Element]] = {}
@@ -122,15 +119,14 @@ def run_pytest(command: list[str], log: Path) -> Result:
         if problems:
             is_duration = all(part.get("message", "").startswith(TOO_SLOW) for part in problems)
             text = "\n".join(part.text or "" for part in reversed(parts))
-            replay = ["env", *variables, *PYTEST, test]
+            replay = [*PYTEST, *(word for word in command if word.startswith("--timeout=")), test]
             result.failures.append(Failure(test, text, replay, is_duration))
         elif skips:
             result.skipped[test] = skips[0]
         else:
             result.passed += 1
     if status not in (0, 1) or (status == 1 and not result.failures):
-        replay = ["env", *variables, *command]
-        result.failures.append(Failure(f"exit status {status}", output, replay))
+        result.failures.append(Failure(f"exit status {status}", output, command))
     return result
 
 
@@ -181,11 +177,12 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
     log.with_suffix(".json").write_text(json.dumps(counts))
+    variables = [f"{name}={os.environ[name]}" for name in filter(VARIABLES.match, os.environ)]
     lines = []
     for failure in result.failures:
         shown = failure.text.strip().splitlines()[-SHOWN_LINES:]
         lines += [f"---- {name}: {failure.test}", *shown]
-        lines += [f"replay: {shlex.join(failure.replay)}", f"log: {log}", ""]
+        lines += [f"replay: {shlex.join(['env', *variables, *failure.replay])}", f"log: {log}", ""]
     verdict = "FAILED" if result.failures else "ok"
     seconds = time.monotonic() - begun
     lines.append(f"{verdict:<7}{name:<22}{seconds:5.0f} s  {describe_counts(*counts)}")

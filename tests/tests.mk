@@ -16,20 +16,21 @@ RESULTS ?= $(BUILD)/results
 SUITE    = INSI_BUILD=$(abspath $(BUILD)) $(if $(SEED),INSI_TEST_SEED=$(SEED)) \
 	/usr/bin/python3 tests/suite.py $(RESULTS)
 # suites(targets): runs them one after the other, also after a failure, and prints the total.
-suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; status=0; \
-	for target in $(1); do $(submake) RESULTS=$$results $$target || status=1; done; \
-	/usr/bin/python3 tests/suite.py $$results total && exit $$status
+suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; failed=; \
+	for target in $(1); do $(submake) RESULTS=$$results $$target || failed="$$failed $$target"; done; \
+	/usr/bin/python3 tests/suite.py $$results total && [ -z "$$failed" ] || \
+	{ echo "FAILED:$$failed"; exit 1; }
 
 ## make test          dependencies, build, and the quick tests: units, short simulation and fuzzing,
 ##                    the API on a shared node, and failover and restarts on three nodes
 test: deps
 	+$(Q)$(submake) test-programs
-	$(call suites,unit fuzz-short sim-short system-quick)
+	$(call suites,unit 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
 
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
 # AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
 test-more: deps-more
-	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups sim check \
+	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups fuzz-short sim check \
 	    debian13-start)
 wait-ahead:
 	$(Q)tail --pid=$(AHEAD) -f /dev/null
@@ -222,14 +223,15 @@ $(BUILD)/debian13.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES) $(wildcard pac
 ## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
 MINUTES ?= 10
 nemesis: all
-	$(Q)INSI_TEST_NEMESIS_SECONDS=$$(($(MINUTES) * 20)) $(SUITE) pytest $@ -s -o timeout=0 \
+	$(Q)INSI_TEST_NEMESIS_SECONDS=$$(($(MINUTES) * 20)) $(SUITE) pytest $@ -s --timeout=0 \
 	    tests/system/cluster/test_nemesis.py tests/system/cluster/test_mirrors.py
 
 ## make soak          fills, deletes, expires and snapshots, and watches the room it takes (MINUTES=30,
 ##                    SOAK_ARGS='--nodes 3'; SOAK_ARGS=--help lists all)
 soak: MINUTES = 30
 soak: all
-	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) $(SOAK_ARGS)
+	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) \
+	    --seed $(or $(SEED),$$(date +%s)) $(SOAK_ARGS)
 
 ## make check         formats, linters, documents, and unit tests and fuzzing under sanitizers
 LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check

@@ -149,8 +149,8 @@ def measure(count, choose, options):
             one.connection.close()
         return measurements
     finally:
-        for problem in cluster.finish():
-            print(problem, file=sys.stderr)
+        problems = cluster.finish()
+        assert not problems, "\n".join(problems)
 
 
 def single(cluster):

@@ -52,15 +52,15 @@ def pytest_report_header():
 @pytest.hookimpl(tryfirst=True)  # before the fixtures
 def pytest_runtest_setup(item):
     seeds.begin(f"{item.path.name}::{item.name}")
-    timing.missed.clear()
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item, call):
     report = (yield).get_result()
-    if call.when == "call" and report.passed and timing.missed:
+    if report.passed and timing.missed:
         begin = timing.TOO_SLOW if item.get_closest_marker("timing") else "lacks the mark timing:"
         report.outcome, report.longrepr = "failed", f"{begin} {'; '.join(timing.missed)}"
+    timing.missed.clear()
     if report.failed:
         item.stash[FAILED] = True
 

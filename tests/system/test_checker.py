@@ -1,6 +1,8 @@
 """The checker of writers.py, fed with true histories and with forged ones: what it never finds, the
 tests of restarts would not find either."""
 
+import signal
+
 import pytest
 
 from harness.writers import Operation, Writers
@@ -151,3 +153,11 @@ def test_a_history_without_one_acknowledged_write_proves_nothing():
     group.writers[0].operations.append(Operation("set", "w0/0", "v"))
     group.writers[0].operations[0].outcome = "unknown"
     refused(store, group)
+
+
+@pytest.mark.parametrize("number", [signal.SIGSEGV, signal.SIGABRT], ids=lambda one: one.name)
+def test_a_crashed_worker_fails_its_test(cluster, node, number):
+    cluster.allow("child=storage")
+    node.restart_worker("storage", number)
+    assert [problem for problem in cluster.log_problems() if "child_exited" in problem]
+    cluster.allow(f"child=storage .*signal={number:d}")

@@ -76,6 +76,7 @@ def make_a_branch_without_children(page):
 )
 def test_a_gateway_that_finds_damage_has_the_map_rebuilt(cluster, node, damage, reason):
     cluster.allow("event=map_(corrupt|damaged)", "Assertion .* failed", "event=child_.*gateway")
+    cluster.allow("child=gateway.* signal=6")
     client = cluster.tenant("tenant")
     wanted = store(client, "only")
     damage_leaves(node, b"only value 500 ", damage)

@@ -28,7 +28,7 @@ def check_quiet(cluster, before):
     """Nobody stood for election and no process was restarted since."""
     assert terms(cluster) == before
     for node in cluster.nodes:
-        for event in ("child_hung", "child_killed", "child_ended", "peer_down", "worker_stalled"):
+        for event in ("child_hung", "child_killed", "child_exited", "peer_down", "worker_stalled"):
             assert not node.log.find(event), (node.id, node.log.find(event))
 
 

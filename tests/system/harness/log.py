@@ -4,6 +4,7 @@ import functools
 import os
 import re
 import shlex
+import signal
 
 from .wait import until
 
@@ -13,6 +14,7 @@ ALARMS = re.compile(
     r"|event=check_failed|Assertion .* failed|panic:|Segmentation fault"
     r"|event=verdicts_differ"
 )
+CRASH_SIGNALS = (signal.SIGILL, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGSEGV)
 
 
 class Line:
@@ -71,11 +73,20 @@ class Log:
         )[0]
 
     def problems(self, allowed=(), since=0):
-        """Errors and alarms that no pattern of the test allows."""
-        found = []
+        """Errors, alarms and crashes that no pattern of the test allows. A pattern allows an alarm
+        or a crash only if it matches the words that report it, such as "signal=7"."""
+        found, hung = [], set()
         for line in self.lines(since):
-            if line.level == "error" or ALARMS.search(line.text):
-                if not any(re.search(pattern, line.text) for pattern in allowed):
+            grave = ALARMS.search(line.text)
+            if ended := re.search(r"event=child_(hung|exited) .*child_pid=(\d+)", line.text):
+                if ended[1] == "hung":
+                    hung.add(ended[2])  # insid ends it with SIGABRT
+                elif ended[2] not in hung and int(line.fields.get("signal", 0)) in CRASH_SIGNALS:
+                    grave = re.search(r"signal=\d+", line.text)
+            if line.level == "error" or grave:
+                named = grave[0].removeprefix("event=") if grave else ""
+                matches = (re.search(pattern, line.text) for pattern in allowed)
+                if not any(match and named in match[0] for match in matches):
                     found.append(line.text)
         return found
 

@@ -7,7 +7,7 @@ import time
 
 from . import binaries, processes
 from .client import Client, Dropped
-from .log import Log
+from .log import CRASH_SIGNALS, Log
 from .processes import Process
 from .wait import Timeout, until
 
@@ -36,7 +36,7 @@ class Node:
         """Starts insid and waits until the node is ready. setpriv ends it with the test process,
         whatever ends that. found: a new cluster begins although some nodes of the file do not
         run. options: more of insid."""
-        assert not self.is_running()
+        assert not self.is_running() and not self.has_crashed()
         command = ["setpriv", "--pdeathsig", "KILL", *self.prefix, self.insid]
         command += arguments or ["--as", self.id, "--config", self.config_path]
         command += ["--found", *options] if found else options
@@ -56,6 +56,9 @@ class Node:
 
     def is_running(self):
         return self.process is not None and self.process.poll() is None
+
+    def has_crashed(self):
+        return self.process is not None and -(self.process.poll() or 0) in CRASH_SIGNALS
 
     def is_ready(self):
         if not self.is_running():
@@ -112,7 +115,7 @@ class Node:
         """For the end of a test: nothing of the node is left running. True: it ended in order (or
         had ended before)."""
         if not self.is_running():
-            return True
+            return not self.has_crashed()
         handles = self.all_processes()
         self.process.send_signal(signal.SIGTERM)
         try:
