@@ -111,8 +111,8 @@ static int request_decide(struct request *request)
     return error;
 }
 
-/* A client gives up after a 401. So even a stale read gets one unconfirmed only from a node that
- * has caught up since its start, and has no leader to ask. */
+/* A client gives up after a 401, so the leader must confirm that a key is unknown. The exception is
+ * a stale read at a node that has caught up since its start and now has no leader. */
 static bool request_may_miss_key(const struct request *request)
 {
     const struct request_shared *shared = request->shared;

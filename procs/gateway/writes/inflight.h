@@ -23,9 +23,8 @@
  *
  * Commands that are too new. If a command does not exist at the cluster's level yet, its proposal
  * ends with E_UPGRADE_PENDING when it would first be sent. While the node does not know the level,
- * the proposal waits, as it does for a leader. A gateway that
- * has seen a level may send its commands: the raise is committed, so every later leader has it, and
- * appends this entry after it.
+ * the proposal waits, as it does for a leader. A gateway that has seen a level may send its
+ * commands: the raise is committed, so every later leader has it, and appends this entry after it.
  *
  * The session. It is opened through the log, by a command with a part for each worker. The gateway
  * proposes nothing else to a worker that has not confirmed the session. Otherwise raft could refuse

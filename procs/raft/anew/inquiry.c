@@ -154,9 +154,8 @@ const char *inquiry_objection(const struct inquiry *inquiry)
     switch (inquiry->finding) {
     case INQUIRY_LEADER:
         return "the cluster has a leader, so nothing was changed. Start this node without "
-               "--restore "
-               "and --found-anew: it gets all data from the others. To replace the running cluster "
-               "and give up its newer writes, add --replace-cluster";
+               "--restore and --found-anew: it gets all data from the others. To replace the "
+               "running cluster and give up its newer writes, add --replace-cluster";
     case INQUIRY_NO_ANSWER:
         return "the peer belongs to a cluster that may have a leader, so nothing was changed. Its "
                "answer did not arrive: check that it can reach this node's raftBinding. To replace "
