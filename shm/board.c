@@ -37,6 +37,7 @@ struct board_slot {
     board_word is_rebuilt; /* the map was begun from nothing since the node started */
     board_word lost_index; /* shown_index when that happened last */
     board_word map_token;
+    board_word repairs;
 };
 
 struct board_passed { /* raft writes it */
@@ -330,6 +331,17 @@ void board_lose_map(struct board *board, enum proc worker)
     board_put(&slot->lost_index, board_get(&slot->shown_index));
     atomic_store_explicit(&slot->is_rebuilt, 1, memory_order_release);
     board_write_applied(board, worker, 0);
+}
+
+void board_count_repair(struct board *board, enum proc worker)
+{
+    CHECK(board->writable);
+    atomic_fetch_add(&board_slot(board, worker)->repairs, 1);
+}
+
+bool board_may_repair(const struct board *board, enum proc worker)
+{
+    return board_get(&board_slot(board, worker)->repairs) < BOARD_REPAIRS;
 }
 
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token)

@@ -30,6 +30,7 @@
 #include "base/proc.h"
 
 #define BOARD_VERSION 7
+#define BOARD_REPAIRS 3
 #define BOARD_INDEX_UNKNOWN UINT64_MAX /* no map reaches it */
 #define BOARD_LEASE_FOREVER UINT64_MAX /* a group with one voter: no other node can ever lead */
 
@@ -115,7 +116,7 @@ void board_raise_level(struct board *board, uint32_t level); /* a lower one chan
 /* The commit index at which this node first had all that a leader had committed. The level at that
  * index must be on the board. */
 void board_write_caught_up(struct board *board, uint64_t index);
-/* The node has no log, so the level and that index are unknown again. */
+/* The node has no log, so the level and board_caught_up are unknown again. */
 void board_forget_log(struct board *board);
 /* The wall time since which the standing is MINORITY. */
 void board_write_minority_since(struct board *board, uint64_t wall_ms);
@@ -136,6 +137,8 @@ void board_write_applied(struct board *board, enum proc worker, uint64_t index);
 void board_raise_applied(struct board *board, enum proc worker, uint64_t index);
 /* The worker is about to remove its map, or to begin an empty one. Resets the applied index. */
 void board_lose_map(struct board *board, enum proc worker);
+/* The worker rebuilds its map because readers found damage: see board_may_repair. */
+void board_count_repair(struct board *board, enum proc worker);
 /* A number that the worker also writes into its map's mark (procs/worker/store.h). 0: none. */
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token);
 uint64_t board_read_map_token(const struct board *board, enum proc worker);
@@ -166,6 +169,9 @@ uint64_t board_read_shown(const struct board *board, enum proc worker);
  * is 0 for a map that the node has kept from its last run. A map that is being rebuilt must reach
  * all that its predecessor has shown, and board_caught_up. */
 uint64_t board_read_floor(const struct board *board, enum proc worker);
+/* Whether damage that readers find leads to a rebuild. A snapshot may bring the damage back, or the
+ * cause may be a bug, so that happens only BOARD_REPAIRS times until insid is started again. */
+bool board_may_repair(const struct board *board, enum proc worker);
 /* Returns the index of board_write_caught_up, or BOARD_INDEX_UNKNOWN. */
 uint64_t board_caught_up(const struct board *board);
 /* Returns the last transaction with a part for this worker that another worker may have shown.
@@ -185,7 +191,7 @@ bool board_knows_level(const struct board *board);
 bool board_has_cluster_time(const struct board *board);
 int64_t board_clock_offset_ms(const struct board *board);
 uint64_t board_read_data(const struct board *board, enum proc worker); /* 0: unknown yet */
-/* These two only make a request fail sooner. Until they are set, it waits for the worker. */
+/* The next two only make a request fail sooner. Until they are set, it waits for the worker. */
 uint32_t board_broken(const struct board *board);
 enum board_lack board_read_lack(const struct board *board, enum proc worker);
 /* What the worker copies for entries after applied_index. */

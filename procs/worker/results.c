@@ -194,6 +194,12 @@ static void results_on_up(void *arg, const struct link_peer *peer)
         worker->kind->gateway_up(worker->kind->arg, worker, gateway_index(gateway));
 }
 
+static void results_repair_map(struct worker *worker, const char *reason)
+{
+    board_count_repair(worker->board, worker->kind->proc);
+    worker_begin_anew(worker, reason);
+}
+
 static void results_on_down(void *arg)
 {
     struct worker_gateway *gateway = arg;
@@ -203,8 +209,8 @@ static void results_on_down(void *arg)
     if (worker->kind->gateway_down != NULL)
         worker->kind->gateway_down(worker->kind->arg, worker, gateway_index(gateway));
     worker_sweep(worker); /* it may have died during a read */
-    if (map_crashes_readers(worker->folder))
-        worker_begin_anew(worker, "gateways crashed repeatedly while they read this map");
+    if (board_may_repair(worker->board, worker->kind->proc) && map_crashes_readers(worker->folder))
+        results_repair_map(worker, "gateways crashed repeatedly while they read this map");
 }
 
 static void results_on_other(struct worker_gateway *gateway, enum msg type, struct unpack *body)
@@ -277,7 +283,7 @@ static void results_on_map_damaged(struct worker_gateway *gateway, struct unpack
 
     if (msg_map_damaged_decode(&msg, body) == 0 &&
         msg.generation == board_read_generation(worker->board, worker->kind->proc))
-        worker_begin_anew(worker, "a gateway found the map corrupt");
+        results_repair_map(worker, "a gateway found the map corrupt");
 }
 
 static void results_on_message(void *arg, enum msg type, struct unpack *body)

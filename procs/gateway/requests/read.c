@@ -34,7 +34,6 @@ struct reads {
     uint64_t generation;
     int open_error;                      /* of the last attempt, so that it is logged once */
     bool is_damaged, is_damage_reported; /* of this generation */
-    uint64_t patient_until_ns;           /* until then, damage leads to no rebuild */
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];
@@ -59,12 +58,11 @@ struct reads {
 /* Returns the error for the caller: E_BUSY if the map is going to be rebuilt. */
 static int reads_judge(struct reads *reads, int error)
 {
-    if (error != E_CORRUPT || reads->wire.now_ns(reads->wire.arg) < reads->patient_until_ns)
+    if (error != E_CORRUPT || !board_may_repair(reads->board, reads->worker))
         return error;
     LOG_ERROR("map_damaged", LOG_STR("folder", reads->folder));
     reads->is_damaged = true;
     reads->is_damage_reported = false;
-    reads->patient_until_ns = READ_NEVER; /* until the new map can be read */
     return E_BUSY;
 }
 
@@ -104,7 +102,8 @@ static bool reads_open_at(struct reads *reads, uint64_t *applied_index)
 
 static uint64_t reads_floor(const struct reads *reads)
 {
-    return reads->worker == PROC_EVENTS ? 0 : board_read_floor(reads->board, reads->worker);
+    uint64_t floor = board_read_floor(reads->board, reads->worker);
+    return reads->worker == PROC_EVENTS && floor == BOARD_INDEX_UNKNOWN ? 0 : floor;
 }
 
 bool reads_are_rebuilding(const struct reads *reads)
@@ -123,8 +122,6 @@ static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, 
         return E_BUSY;
     if (mode == READ_STALE && applied_index < reads_floor(reads))
         return E_BUSY;
-    if (reads->patient_until_ns == READ_NEVER && !reads_are_rebuilding(reads))
-        reads->patient_until_ns = reads->wire.now_ns(reads->wire.arg) + READ_REBUILT_S * NS_PER_S;
     map_crashes_set_reading(reads->folder);
     int error = map_read_begin(reads->map, &txn);
     if (error == 0) {

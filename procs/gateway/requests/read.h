@@ -36,11 +36,12 @@
  *
  * A stale read (?consistency=stale) consists of steps 2 and 4. A must have reached
  * board_read_floor: a map that is being rebuilt lacks keys that exist, and has revoked API keys.
- * The map of events is exempt, because a subscriber needs no past events.
+ * The map of events is exempt while that index is unknown: every reboot loses this map, and a node
+ * without a leader still accepts stale subscribers.
  *
  * Damage. If a read finds the map corrupt, the worker is told to rebuild it, and all reads wait for
- * the next generation. A rebuild may bring the same damage back. So for READ_REBUILT_S after it,
- * reads end with E_CORRUPT instead.
+ * the next generation. When board_may_repair allows no more rebuilds, only that read ends, with
+ * E_CORRUPT.
  *
  * Transactions. Workers commit their parts one after the other, and nobody who has seen one part
  * may miss another. So a request for a client's data loads board_read_shared when it arrives, and
@@ -69,7 +70,6 @@
 #include "shm/map.h"
 
 #define READ_WAITS_MAX 16384
-#define READ_REBUILT_S 60
 #define READ_RETRY_MS 25 /* after a refused question, or if the map could not be opened */
 
 enum read_mode {

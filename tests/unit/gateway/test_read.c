@@ -347,18 +347,38 @@ Test(read, a_corrupt_map_is_reported_once_and_not_read_again)
     cr_assert_eq(reading.damage_count, 2);
 }
 
-Test(read, damage_that_a_rebuild_brings_back_is_an_error_for_a_while)
+Test(read, damage_that_rebuilds_bring_back_is_an_error_in_the_end)
 {
     struct look good = {0}, bad = {.finds_damage = true};
     board_write_caught_up(reading.board, 1);
     reading_make_map();
     reading_apply(5);
-    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
-    lose_map();
-    reading.now_ns += 10 * NS_PER_S * READ_REBUILT_S; /* however long the rebuild takes */
-    reading_apply(5);
+    for (unsigned i = 0; i < BOARD_REPAIRS; i++) {
+        cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
+        board_count_repair(reading.board, PROC_STORAGE);
+        lose_map();
+        reading_apply(5);
+    }
     cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_CORRUPT);
     cr_assert_eq(reading_try_read(READ_STALE, 0, &good), 0);
-    reading.now_ns += READ_REBUILT_S * NS_PER_S;
-    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_BUSY);
+    reading.now_ns += 86400 * NS_PER_S;
+    cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_CORRUPT);
+}
+
+/* A subscriber that began earlier would get old events as new ones. */
+Test(read, a_lost_map_of_events_is_waited_for_if_the_node_knows_how_far_it_must_get)
+{
+    struct reads *events =
+        reads_new(reading.board, reading.folder, MAP_EVENTS, PROC_EVENTS, &(struct read_wire){0});
+    board_lose_map(reading.board, PROC_EVENTS);
+    board_write_applied(reading.board, PROC_EVENTS, 2);
+    cr_assert_not(reads_are_rebuilding(events), "stale subscribers need no leader");
+    board_write_caught_up(reading.board, 3);
+    board_write_applied(reading.board, PROC_EVENTS, 20);
+    board_lose_map(reading.board, PROC_EVENTS);
+    board_write_applied(reading.board, PROC_EVENTS, 19);
+    cr_assert(reads_are_rebuilding(events));
+    board_write_applied(reading.board, PROC_EVENTS, 20);
+    cr_assert_not(reads_are_rebuilding(events));
+    reads_free(&events);
 }

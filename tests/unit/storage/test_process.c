@@ -6,6 +6,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/file.h"
 #include "procs/storage/purger.h"
 #include "procs/worker/deleted_scopes.h"
 #include "rig.h"
@@ -441,6 +442,35 @@ Test(process, a_map_that_a_gateway_found_corrupt_is_rebuilt)
     cr_assert_eq(rig.resume.applied_index, 0);
     wait_until_all_is_applied();
     expect_value("key", 101);
+}
+
+static void crash_two_gateways_in_reads(void)
+{
+    char path[PATH_BYTES + 32];
+    snprintf(path, sizeof(path), "%s/reader-crashes", rig.paths.values);
+    RIG_WAIT_FOR(link_is_up(rig.gateway));
+    cr_assert_eq(file_replace(path, slice_text("xx")), 0);
+    rig_close_gateway();
+    rig_open_gateway();
+}
+
+Test(process, a_request_that_crashes_gateways_does_not_cause_rebuilds_for_ever)
+{
+    apply_some(10);
+    for (unsigned i = 0; i < BOARD_REPAIRS; i++) {
+        crash_two_gateways_in_reads();
+        stop_and_expect_status(1);
+        rig_start();
+        RIG_WAIT_FOR(rig.resumes == i + 2);
+        wait_until_all_is_applied();
+    }
+    crash_two_gateways_in_reads();
+    RIG_WAIT_FOR(link_is_up(rig.gateway));
+    rig_bump("key");
+    wait_until_all_is_applied();
+    kill(rig.pid, SIGTERM);
+    stop_and_expect_status(0);
+    cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 1 + BOARD_REPAIRS);
 }
 
 Test(process, after_a_crash_of_the_system_its_map_is_made_anew_from_the_log)
