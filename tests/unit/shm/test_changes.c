@@ -305,10 +305,10 @@ Test(changes, end_where_somebody_else_removed_them)
 
 Test(changes, are_missing_until_the_worker_has_opened_an_older_map)
 {
-    map_close(&reader);
     begin();
     cr_assert_eq(mdb_drop(txn, map_database(map, MAP_CHANGES), 1), 0);
     cr_assert_eq(map_write_commit(map, 7), 0);
+    map_close(&reader); /* not earlier: LMDB 0.9.31 then destroys this process's lock for writing */
     map_close(&map);
     cr_assert_eq(map_open_reader(&reader, folder, MAP_VALUES), E_NOT_FOUND);
     open_map(MAP_VALUES);
