@@ -24,10 +24,13 @@ fi
 [ $$ = 1 ] || exit 2
 trap 'exit 1' HUP INT TERM
 
-# Runs a line of shell in the copy of the sources, as root in a new terminal would.
+# Runs a line of shell in the copy of the sources, as root in a new terminal would. After a
+# mere chroot, tests that make mount namespaces would find wrong paths in /proc/self/exe.
+# shellcheck disable=SC2016 # the inner shell expands the arguments
 inside() {
     echo "+ $1"
-    ${launcher:-} chroot "$tree" env -i -C /root/insi HOME=/root LANG=C.UTF-8 WERROR="${WERROR:-}" \
+    ${launcher:-} unshare --mount sh -ec 'cd "$0"; pivot_root . mnt; umount -l /mnt; exec "$@"' \
+        "$tree" env -i -C /root/insi HOME=/root LANG=C.UTF-8 WERROR="${WERROR:-}" \
         PATH=/usr/sbin:/usr/bin DEBIAN_FRONTEND=noninteractive http_proxy="${http_proxy:-}" \
         https_proxy="${https_proxy:-}" no_proxy="${no_proxy:-}" sh -ec "$1" </dev/null
 }
@@ -36,7 +39,7 @@ make_tree() {
     eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::https::Proxy)"
     export http_proxy https_proxy
     mirror=$(packaging/deps.sh mirrors | head -n 1)
-    mount --bind "$tree" "$tree" # tests that make namespaces need a root that is a mount
+    mount --bind "$tree" "$tree" # pivot_root needs a mount
     mkdir -p "$tree/etc/dpkg/dpkg.cfg.d"
     echo force-unsafe-io >"$tree/etc/dpkg/dpkg.cfg.d/unsafe-io"
     debootstrap --variant=minbase trixie "$tree" "${mirror:?apt has no mirror}" >"$tree/log" 2>&1 ||
@@ -47,7 +50,8 @@ make_tree() {
     mount -t tmpfs tmpfs "$tree/dev/shm"
     cp /etc/hosts "$tree/etc"
     mkdir "$tree/root/insi"
-    tar -c --anchored --exclude=./.git --exclude='./build*' . | tar -x -C "$tree/root/insi"
+    tar -c --sparse --anchored --exclude=./.git --exclude='./build*' --exclude=./insi-data . |
+        tar -x -C "$tree/root/insi"
     inside 'apt-get install -qq -y make >/dev/null'
 }
 
