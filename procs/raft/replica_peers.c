@@ -154,7 +154,7 @@ static void replica_tell_core(struct replica *replica, const struct peer *peer, 
 void replica_publish_absent(struct replica *replica)
 {
     char list[MISSING_LIST_BYTES];
-    (void)absent_list_voters(list, &replica->group, replica->peers);
+    (void)joining_list_absent(&replica->joining, list);
     board_write_absent(replica->board, list);
 }
 

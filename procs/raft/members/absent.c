@@ -48,9 +48,9 @@ static int absent_compare(const void *left, const void *right)
     return strcmp(*(const char *const *)left, *(const char *const *)right);
 }
 
-/* A connection to a frozen node stays up. Only the leader notices that nothing comes back. */
+/* A connection to a frozen node stays up. Only a node that expects answers notices its silence. */
 bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
-                        struct peers *peers)
+                        struct peers *peers, uint64_t due_ns)
 {
     const char *names[RAFT_MEMBERS_MAX];
     unsigned voters = 0, count = 0;
@@ -60,7 +60,7 @@ bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
         voters += member->voter;
         if (!member->voter || member->id == group->raft_id)
             continue;
-        if (!peer || !peer_info(peer)->is_up ||
+        if (!peer || !peer_info(peer)->is_up || peer_info(peer)->heard_ns < due_ns ||
             (group_leads(group) && !group_is_active(group, member->id)))
             names[count++] = member->name;
     }

@@ -1,7 +1,7 @@
 /* absent.h - finds the members that do not answer, and lets the leader log them.
  *
- * Without that log, only the log of the lost node itself would show that it is gone. A restart takes
- * less than ABSENT_NS, so the leader does not log planned ones.
+ * Otherwise only the log of the lost node itself would show the loss. A restart takes less than
+ * ABSENT_NS, so the leader does not log planned ones.
  */
 #ifndef INSI_RAFT_ABSENT_H
 #define INSI_RAFT_ABSENT_H
@@ -23,9 +23,9 @@ struct absent {
 /* Call this once a second. now_ns: boot time. */
 void absent_look(struct absent *absent, const struct group *group, uint64_t now_ns);
 
-/* Lists the voters that this node cannot reach, by name. Returns whether the others are a majority.
- */
+/* Lists the voters that this node cannot reach, by name, and those that have sent nothing since
+ * due_ns (boot time; 0: no answer is due). Returns whether the others are a majority. */
 bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
-                        struct peers *peers);
+                        struct peers *peers, uint64_t due_ns);
 
 #endif

@@ -8,12 +8,12 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/missing.h"
 #include "procs/raft/members/absent.h"
 #include "procs/raft/members/anew_id.h"
 
 #define JOINING_ASK_NEW_NS (NS_PER_S / 4)
 #define JOINING_ASK_NS NS_PER_S
+#define JOINING_SILENCE_NS (3 * JOINING_ASK_NS)
 #define JOINING_TELL_NS (60 * NS_PER_S) /* between two equal log lines */
 /* Before a log line about missing nodes: most starts need none. */
 #define JOINING_WAIT_NS (3 * NS_PER_S)
@@ -34,6 +34,15 @@ static uint64_t joining_missing(const struct joining *joining)
     if (!joining_is_new(joining) || founding_member(&joining->founding))
         return 0;
     return founding_missing(&joining->founding, loop_now_ns(joining->options.loop));
+}
+
+/* Every running peer answers the questions of a node without a leader. A frozen one does not. */
+bool joining_list_absent(const struct joining *joining, char out[MISSING_LIST_BYTES])
+{
+    uint64_t now_ns = loop_now_ns(joining->options.loop), since_ns = joining->asks_since_ns;
+    bool is_due = since_ns != 0 && now_ns - since_ns >= JOINING_SILENCE_NS;
+    return absent_list_voters(out, joining->options.group, joining->options.peers,
+                              is_due ? now_ns - JOINING_SILENCE_NS : 0);
 }
 
 /* absent: NULL if there is a majority. */
@@ -73,7 +82,7 @@ static void joining_stand(struct joining *joining)
         standing = BOARD_STANDING_FOREIGN;
     else if (!group_is_member(joining->options.group))
         standing = BOARD_STANDING_WAITING;
-    else if (!absent_list_voters(absent, joining->options.group, joining->options.peers))
+    else if (!joining_list_absent(joining, absent))
         standing = BOARD_STANDING_MINORITY;
     if (standing == BOARD_STANDING_WAITING)
         missing = joining_missing(joining);
@@ -266,6 +275,8 @@ static void joining_on_timer(void *arg)
         return;
     joining_log_missing(joining);
     joining->seeks = true;
+    if (joining->asks_since_ns == 0)
+        joining->asks_since_ns = loop_now_ns(joining->options.loop);
     for (struct peer *peer = NULL; (peer = peers_next(joining->options.peers, peer));)
         joining_ask(joining, peer);
     joining_stand(joining);
@@ -277,6 +288,7 @@ void joining_on_leader(struct joining *joining)
     uint64_t timeout_ns = joining->options.config->raft.election_timeout_ms * NS_PER_MS;
     if (joining->options.group->leader != RAFT_NONE) {
         joining->seeks = false;
+        joining->asks_since_ns = 0;
         joining->said = PEER_VERDICT_NO_CLUSTER;
         loop_timer_clear(joining->options.loop, &joining->timer);
     } else if (joining->timer.due_ns == 0) { /* a failed election must not postpone the question */

@@ -21,6 +21,7 @@
 #define INSI_RAFT_JOINING_H
 
 #include "base/config.h"
+#include "base/missing.h"
 #include "base/pace.h"
 #include "ipc/loop.h"
 #include "procs/raft/members/founding.h"
@@ -68,6 +69,7 @@ struct joining {
     bool is_replaced;               /* rule 5 */
     bool seeks;                     /* the replica should connect to all configured nodes */
     struct founding founding;       /* for nodes that belong to no cluster */
+    uint64_t asks_since_ns;         /* it asks all peers while it has no leader; 0: not yet */
     bool knows_cluster;             /* it has logged that a cluster exists */
     uint64_t told_missing, told_ns; /* of the last log line about missing nodes */
     bool was_member;                /* a config with this node was committed, or may have been */
@@ -86,6 +88,8 @@ void joining_on_leader(struct joining *joining);
 void joining_note_member(struct joining *joining);
 /* Whether this node knows that it was removed, or that its cluster was replaced. */
 bool joining_is_left_out(const struct joining *joining);
+/* Lists the voters that do not answer, as absent_list_voters does (absent.h). */
+bool joining_list_absent(const struct joining *joining, char out[MISSING_LIST_BYTES]);
 
 /* There is a connection to this peer; there is one from it. */
 void joining_on_up(struct joining *joining, struct peer *peer);
