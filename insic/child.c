@@ -51,8 +51,8 @@ static bool child_reap(pid_t pid, int *status)
     return ended == pid;
 }
 
-/* The children of a killed child become ours, so nobody is left in the end. A signal handler of
- * the keeper may call this. */
+/* The children of a killed child become ours, so this kills all descendants. A signal handler of
+ * the keeper may call it. */
 static void child_kill_all(void)
 {
     while (waitpid(-1, NULL, WNOHANG) >= 0) {

@@ -1,4 +1,4 @@
-/* items.c - see items.h. jansson parses each item, and this file what stands between them. */
+/* items.c - see items.h. jansson parses each item; this file parses the text between items. */
 #include "insic/items.h"
 
 #include <inttypes.h>
@@ -124,8 +124,8 @@ static int items_check_value(const char *place, json_t *item)
     return E_INVALID;
 }
 
-/* line: where the item begins. A first item that has nothing of an item is a file of another
- * form. */
+/* line: where the item begins. If the first item does not resemble one, the error names the forms
+ * that a file may have. */
 static int items_check(const struct items *items, json_t *item, uint64_t line)
 {
     char *place = NULL;

@@ -11,8 +11,8 @@
 
 #define HTTP_DISCARD_BYTES 4096
 
-/* Behind an answer that lasts nothing is answered any more. What comes is thrown away, or it would
- * hide the client's end. */
+/* No request is answered after a lasting answer. Further input is discarded, because it would hide
+ * that the client has closed the connection. */
 static bool http_has_discarded(h2o_socket_t *socket)
 {
     char bytes[HTTP_DISCARD_BYTES];
@@ -20,7 +20,7 @@ static bool http_has_discarded(h2o_socket_t *socket)
     return count > 0 || (count < 0 && (errno == EAGAIN || errno == EINTR));
 }
 
-/* Also behind what it has sent before. */
+/* Reports the event even if unread input precedes it. */
 static bool http_socket_has(h2o_socket_t *socket, short event)
 {
     struct pollfd client = {.fd = h2o_socket_get_fd(socket), .events = event};
@@ -32,8 +32,7 @@ static bool http_socket_has_ended(h2o_socket_t *socket)
     return http_socket_has(socket, POLLRDHUP);
 }
 
-/* Something came, or the client left: nothing that the waiting request could use, but a pop must
- * not take an item for somebody who is gone. */
+/* Input has arrived, or the client has left. A pop must not take an item for a client that left. */
 static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error)
 {
     struct http_connection *connection = socket->on_close.data;
