@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import binaries, http2
+from harness import binaries, http2, metrics
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.cluster import Cluster
@@ -55,12 +55,12 @@ def head_frames(stream, block, flags=END_STREAM):
 class Peer:
     """A connection as a proxy has it. Stream 1 is a bystander that subscribes to events."""
 
-    def __init__(self, node, token, window=1 << 20):
+    def __init__(self, node, token, window=1 << 20, connection_window=1 << 28):
         self.node, self.token, self.seen = node, token, []
         self.socket = http2.connect(node, struct.pack(">HI", http2.INITIAL_WINDOW_SIZE, window))
         self.socket.settimeout(30)
         self.request(1, "GET", "/events/stream?topic=bystander")
-        self.send(window_update(0, 1 << 28), window_update(1, 1 << 20))
+        self.send(window_update(0, connection_window), window_update(1, 1 << 20))
         self.wait(DATA, 1)
 
     def close(self):
@@ -284,18 +284,29 @@ def test_streams_that_stall_end_alone(secure_cluster, peer, client):
     assert client.blob("GET", "k").status == 404
 
 
-def test_a_subscriber_is_too_slow_although_its_connection_is_busy(peer, client):
-    position = len(peer.node.log.text())
+def expect_too_slow(peer, client, keep_busy):
+    """Subscribes on stream 3, and takes no more than the windows allow."""
     peer.request(3, "GET", "/events/stream?topic=t")
     peer.wait(DATA, 3)
-    for _ in range(3):
-        expect(client.publish("t", "x" * 900_000), 200)
+    with closing(peer.node.root()) as root:
 
-    def is_closed():
-        peer.expect_unharmed()
-        return "subscribers_too_slow" in peer.node.log.text()[position:]
+        def closed():
+            keep_busy()
+            return metrics.read(root).get("subscribers_closed_slow_total")
 
-    until(is_closed, "it is too slow", 30, 0.05)
+        before = closed()
+        for _ in range(3):
+            expect(client.publish("t", "x" * 900_000), 200)
+        until(lambda: closed() > before, "it is too slow", 30, 0.05)
+
+
+def test_a_subscriber_is_too_slow_although_its_connection_is_busy(peer, client):
+    expect_too_slow(peer, client, peer.expect_unharmed)
+
+
+def test_pings_do_not_hide_a_subscriber_whose_connection_window_is_closed(peer, client):
+    with closing(Peer(peer.node, peer.token, window=1 << 28, connection_window=1)) as closed:
+        expect_too_slow(closed, client, closed.catch_up)
 
 
 @pytest.mark.long

@@ -156,13 +156,15 @@ void http2_abort(h2o_req_t *request)
     http2_stream_reset(http2_stream_of(request), NGHTTP2_CANCEL);
 }
 
-/* While the client keeps this stream's window closed, it acknowledges the bytes of others. */
+/* While a closed window holds this stream up, the client may still acknowledge other frames. */
 uint64_t http2_taken(h2o_req_t *request)
 {
     struct http2_stream *stream = http2_stream_of(request);
     const struct http2_session *session = stream->session;
+    nghttp2_session *framing = session->framing;
     bool is_held = stream->unsent > 0 && request->bytes_sent == stream->taken_at_bytes &&
-                   nghttp2_session_get_stream_remote_window_size(session->framing, stream->id) <= 0;
+                   (nghttp2_session_get_stream_remote_window_size(framing, stream->id) <= 0 ||
+                    nghttp2_session_get_remote_window_size(framing) <= 0);
     if (!is_held)
         stream->taken = tcp_acknowledged(h2o_socket_get_fd(session->socket));
     stream->taken_at_bytes = request->bytes_sent;
