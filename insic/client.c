@@ -198,6 +198,8 @@ static int client_report_refusal(const struct call *call, const struct target *t
         print_error("Error", "%s", call->missing);
     else if (is_conflict && what)
         print_error("Conflict", "%s %s", call->subject, what);
+    else if (answer->status == 412 && call->conflict)
+        print_error("Conflict", "%s (%s)", call->conflict, type);
     else if (is_conflict) /* call->conflict knows nothing of conditions */
         print_error("Conflict", "%s%s", place,
                     call->conflict && !call->conditions ? call->conflict : message);

@@ -49,7 +49,7 @@ struct call {
     struct http_upload *upload; /* of a PUT; --timeout then limits each pause */
     const char *token;          /* NULL: the client's */
     const char *missing;        /* what 404 NOT_FOUND means; NULL: the server's message */
-    const char *conflict;       /* what 409 CONFLICT means; NULL: the server's message */
+    const char *conflict;       /* what 409 CONFLICT or 412 means; NULL: the server's message */
     const char *subject; /* "key 'a'", for a CONFLICT that names its reason; NULL: see conflict */
     uint64_t timeout_ms; /* instead of --timeout; 0: --timeout */
     json_t **refusal;    /* takes a refusal, and errors are not reported; NULL: they are */

@@ -17,6 +17,7 @@
 
 #define BLOB_PATH "/blobs/"
 #define BLOB_URL_BYTES_MAX (1u << 20)
+#define BLOB_IF_ABSENT "If-None-Match: *"
 #define BLOB_HEADER_BYTES 64
 #define BLOB_AHEAD_BYTES (4u << 20) /* enough to earn the longest pause that a node allows */
 
@@ -70,7 +71,7 @@ static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER
         snprintf(out, BLOB_HEADER_BYTES, "If-Match: \"%" JSON_INTEGER_FORMAT "\"",
                  json_integer_value(index));
     else
-        snprintf(out, BLOB_HEADER_BYTES, "%s", conditions ? "If-None-Match: *" : "");
+        snprintf(out, BLOB_HEADER_BYTES, "%s", conditions ? BLOB_IF_ABSENT : "");
     json_decref(conditions);
     return error;
 }
@@ -79,6 +80,10 @@ static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER
 static int blob_send(struct client *client, const char *key, struct call call)
 {
     struct buf text;
+    if (call.header)
+        call.conflict = strcmp(call.header, BLOB_IF_ABSENT) == 0
+                            ? "the blob already exists"
+                            : "the blob does not exist, or was last written at another index";
     call.path = BLOB_PATH;
     call.query = blob_encode_key(&text, key);
     int error = client_call_ok(client, &call);

@@ -103,8 +103,13 @@ def test_exact_bumps_reasons_and_blobs(run):
     check_conflict(run("cas n 2 3"), "key 'n' has another value")
     check_conflict(run("cas none 2 3"), "key 'none' does not exist")
     index = json.loads(run("-o json blob put b - --if-absent", stdin=b"1").out)["index"]
-    for write in "put b - --if-absent", "put b - --if-index 1", "delete b --if-index 1":
-        assert run(f"blob {write}", stdin=b"2").status == 3
+    other = "the blob does not exist, or was last written at another index"
+    for write, reason in (
+        ("put b - --if-absent", "the blob already exists"),
+        ("put b - --if-index 1", other),
+        ("delete b --if-index 1", other),
+    ):
+        check_conflict(run(f"blob {write}", stdin=b"2"), f"{reason} (PRECONDITION_FAILED)")
     assert run("blob get b").out == b"1"
     assert run(f"blob delete b --if-index {index}").text == "OK\n"
     assert run("blob get b").status == 3
