@@ -239,8 +239,6 @@ static struct log_stream {
     FILE *file; /* NULL: not taken */
 } log_streams[] = {{STDOUT_FILENO, LOG_LEVEL_INFO, NULL}, {STDERR_FILENO, LOG_LEVEL_WARN, NULL}};
 
-static const char *log_ignored;
-
 /* The stream is line-buffered: a piece without a newline at its end is a line that is too long. */
 static ssize_t log_on_text(void *cookie, const char *bytes, size_t len)
 {
@@ -251,16 +249,15 @@ static ssize_t log_on_text(void *cookie, const char *bytes, size_t len)
         size_t count = end ? (size_t)(end - bytes) - at : len - at;
         snprintf(text, sizeof(text), "%.*s", (int)count, bytes + at);
         const struct log_field field = LOG_STR("text", text);
-        if (*text && !(log_ignored && strncmp(text, log_ignored, strlen(log_ignored)) == 0))
+        if (*text)
             log_write_to(stream->fd, stream->level, "text_printed", &field, 1);
         at += count + 1;
     }
     return (ssize_t)len;
 }
 
-void log_take_streams(const char *ignored)
+void log_take_streams(void)
 {
-    log_ignored = ignored;
     for (unsigned i = 0; i < 2; i++) {
         struct log_stream *stream = &log_streams[i];
         if (stream->file)

@@ -56,9 +56,8 @@ void log_write(enum log_level level, const char *event, const struct log_field *
 
 /* From now on, lines that this process prints to stdout or stderr by other means are events, too:
  * `text_printed`, with the line as `text`. They come from libraries, and from insid for people.
- * What the C library writes when it aborts stays as it is. ignored: the beginning of lines to drop,
- * or NULL. */
-void log_take_streams(const char *ignored);
+ * What the C library writes when it aborts stays as it is. */
+void log_take_streams(void);
 
 /* The first line of level error that this process wrote, as "event key=value ...", without time and
  * names. "" if there is none. */

@@ -170,7 +170,7 @@ static void main_begin_log(const char *process, const char *node, const struct c
 {
     log_init(process, node, config->logging.level, config->logging.format);
     if (config->logging.format == LOG_FORMAT_JSON)
-        log_take_streams(NULL);
+        log_take_streams();
 }
 
 static int main_run_node(struct insid_options *options)

@@ -218,7 +218,7 @@ static void process_init_log(const struct process *process, enum log_level level
         snprintf(name, sizeof(name), "%s", proc_name(process->proc));
     log_init(name, process->node, level, format);
     if (format == LOG_FORMAT_JSON)
-        log_take_streams(NULL);
+        log_take_streams();
 }
 
 static void process_load_config(struct process *process)

@@ -328,7 +328,7 @@ void http_open(struct http *http)
     h2o_linklist_init_anchor(&http->answered);
     h2o_linklist_init_anchor(&http->sessions);
     http_count_descriptors(http);
-    log_take_streams(NULL); /* h2o prints its complaints */
+    log_take_streams(); /* h2o prints its complaints */
     http_configure(http);
     http_listen(http, &http->public, PROC_FD_HTTP, ssl);
     if (http->process->index == 0 && http->process->self->admin.host != NULL)

@@ -98,14 +98,14 @@ Test(log, levels_below_the_limit_cost_no_line)
 Test(log, what_is_printed_by_other_means_is_an_event)
 {
     start(LOG_FORMAT_JSON);
-    log_take_streams("boring");
+    log_take_streams();
     fprintf(stderr, "insid: %s\n", "no \"such\" file");
     cr_assert_eq(lines, 1);
     cr_assert_not_null(strstr(line, "\"level\":\"warn\""), "%s", line);
     cr_assert_not_null(
         strstr(line, "\"event\":\"text_printed\",\"text\":\"insid: no \\\"such\\\" file\""), "%s",
         line);
-    fprintf(stderr, "boring thing\none\n");
+    fprintf(stderr, "\none\n");
     fputs("two\n", stderr);
     cr_assert_eq(lines, 3);
     printf("node0 ready\n");
