@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/log.h"
 #include "base/token.h"
 #include "base/version.h"
 #include "procs/raft/anew/survivors.h"
@@ -95,6 +96,10 @@ static void inquiry_sum_up(const struct inquirer *inquirer)
         bool has_answered = inquirer->answered & inquiry_bit(inquirer, info);
         if (group_is_cluster(info->cluster))
             inquiry_note(inquirer->out, has_answered ? INQUIRY_NO_LEADER : INQUIRY_NO_ANSWER, info);
+        else if (!info->is_up)
+            LOG_WARN("peer_not_asked", LOG_STR("peer", info->name),
+                     LOG_STR("reason", "cannot reach this node; if it still runs, a new cluster "
+                                       "replaces its cluster as soon as they meet"));
     }
     if (!peers_are_listening(inquirer->peers))
         inquirer->out->finding = INQUIRY_NOT_ASKED;

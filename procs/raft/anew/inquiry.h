@@ -6,8 +6,8 @@
  * answers no requests itself, so no cluster is founded on its word.
  *
  * The inquiry ends with the first leader. A node that cannot be reached is waited for
- * INQUIRY_REACH_NS. A node that has a cluster but no leader may be in an election, and is waited
- * for as long as survivors.h waits.
+ * INQUIRY_REACH_NS, and then named in a warning. A node that has a cluster but no leader may be in
+ * an election, and is waited for as long as survivors.h waits.
  */
 #ifndef INSI_RAFT_INQUIRY_H
 #define INSI_RAFT_INQUIRY_H

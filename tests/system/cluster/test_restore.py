@@ -107,7 +107,7 @@ def test_an_init_container_may_run_at_every_start(make_three):
     for node in three.nodes:
         node.kill()
         wipe(node)
-    restore(first, backup)
+    assert restore(first, backup).count(b"event=peer_not_asked") >= 2
     for node in three.nodes:
         node.start()
     three.wait_voters()
