@@ -220,8 +220,10 @@ void replica_on_tick_timer(void *arg)
 
 void replica_update_peers(struct replica *replica)
 {
-    if (replica->members_are_new)
+    if (replica->members_are_new) {
         peers_set_members(replica->peers, &replica->group.members);
+        replica_publish_absent(replica);
+    }
     replica->members_are_new = false;
     peers_set_leading(replica->peers,
                       group_leads(&replica->group) && replica->group.config_committed);

@@ -52,7 +52,7 @@ static int absent_compare(const void *left, const void *right)
 bool absent_list_voters(char out[MISSING_LIST_BYTES], const struct group *group,
                         struct peers *peers, uint64_t due_ns)
 {
-    const char *names[RAFT_MEMBERS_MAX];
+    const char *names[RAFT_MEMBERS_MAX] = {0};
     unsigned voters = 0, count = 0;
     for (uint32_t i = 0; i < group->members.count; i++) {
         const struct member *member = &group->members.list[i];
