@@ -28,7 +28,7 @@ def settings(chance):
         },
         "watch": {"retention": chance.choice(["64KiB", "512KiB", "64MiB"])},
         "sessions": {
-            "pingInterval": "500ms",
+            "pingInterval": "10s",  # the time to answer; mirrors ask for more pings
             "sendBuffer": chance.choice(["1KiB", "16KiB", "256KiB"]),
         },
     }

@@ -128,7 +128,7 @@ class Mirror(threading.Thread):
 
     def _visit(self, after):
         node = self.chance.choice(self.group.nodes)
-        topic = self.wish | {"of": self.of} | ({} if self.with_values else {"values": "false"})
+        topic = self.wish | {"of": self.of, "ping": 1} | ({} if self.with_values else {"values": "false"})
         try:
             source = self.kind(node, self.group.token, topic, after)
         except UNREACHABLE as error:
@@ -236,7 +236,8 @@ def open_streams(node, token, **more):
 def expect_sent_away(streams, timeout=30):
     """The node ends them in order: WebSockets with 1012, streams by their end."""
     for stream in streams:
-        assert stream.wait_closed(timeout) == (1012 if isinstance(stream, Subscriber) else 0)
+        code = stream.wait_closed(timeout)
+        assert code == (1012 if isinstance(stream, Subscriber) else 0), (stream, code)
 
 
 @contextlib.contextmanager

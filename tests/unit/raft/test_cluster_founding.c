@@ -14,9 +14,9 @@ Test(founding, a_new_default_leader_asks_the_others_first)
     cluster_start("# node1\n");
     friend_open(0);
     cluster_answer_joins(PEER_VERDICT_NO_CLUSTER, 0);
+    FRIEND_WAIT(friend_node.joins > 0);
+    cr_assert_not(friend_node.has_log); /* it has one when it asks again after founding */
     FRIEND_WAIT(rig_logged("event=cluster_founded") == 1);
-    cr_assert_gt(friend_node.joins, 0);
-    cr_assert_not(friend_node.has_log);
     FRIEND_WAIT(cluster_board().role == BOARD_ROLE_LEADER);
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING);
 }
