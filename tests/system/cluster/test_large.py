@@ -32,13 +32,20 @@ def check_quiet(cluster, before):
             assert not node.log.find(event), (node.id, node.log.find(event))
 
 
+def patient_tenant(cluster, node):
+    """Pieces give way to small writes, so on a busy machine a large write takes as long as a
+    round trip for each 256 KiB."""
+    return node.client(cluster.create_key("large"), timeout=120)
+
+
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_large_values_of_all_kinds_beside_small_writes(make_three):
     cluster = make_three(limits=LIMITS, **ROOM)
     cluster.wait_voters()
     before = terms(cluster)
     follower = cluster.followers(cluster.wait_leader())[0]
-    client = cluster.tenant("large", cluster.number(follower))
+    client = patient_tenant(cluster, follower)
     a, b = text(40 * MB, "a"), text(40 * MB, "b")
     with Writers(cluster.nodes, cluster.create_key("small")) as writers:
         expect(client.set("k", a), 200)
@@ -64,9 +71,10 @@ def test_large_values_of_all_kinds_beside_small_writes(make_three):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_two_values_at_the_full_limit_in_one_cas(make_cluster):
     cluster = make_cluster(limits={"maxBody": "64MiB", "maxValue": "64MiB"}).start()
-    client = cluster.tenant("large")
+    client = patient_tenant(cluster, cluster.nodes[0])
     room = 64 * 1024 * 1024 - 100  # for the names around a value
     a, b = text(room, "a"), text(room, "b")
     expect(client.set("k", a), 200)
@@ -83,7 +91,7 @@ def test_large_writes_on_a_slow_network(make_three):
     cluster.wait_voters()
     cluster.proxies.set(rate=10 * MB)
     before = terms(cluster)
-    client = cluster.tenant("large", cluster.number(cluster.wait_leader()))
+    client = patient_tenant(cluster, cluster.wait_leader())
     with Writers(cluster.nodes, cluster.create_key("small"), count=3) as writers:
         begun = time.monotonic()
         expect(client.set("k", text(60 * MB, "a")), 200)
