@@ -198,7 +198,7 @@ $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
 	$(call say,BUILD,$(*F))
 	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
-	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS=-g0 PREFIX= \
+	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS='-O1 -g0 -w' PREFIX= \
 	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
 	$(Q)rm -rf $*/source
 releases: $(RELEASE_BUILDS:%=%/bin/insid)
@@ -242,7 +242,7 @@ check: deps-check
 	    $(submake) san && exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-check-ahead: $(BUILD)/debian13.ok releases tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
+check-ahead: releases $(BUILD)/debian13.ok tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:

@@ -69,7 +69,7 @@ def machines(make_cluster, request):
     return cluster, made
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 2, 3])
 def test_power_cuts_lose_nothing_that_was_acknowledged(machines, count):
     cluster, all_machines = machines
