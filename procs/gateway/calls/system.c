@@ -42,8 +42,8 @@ void call_system_ping(struct request *request)
     request_reply(request);
 }
 
-/* Names this node and the voters that it cannot reach, for `insic ready`. These are headers, because
- * health checks may compare the whole body. */
+/* Names this node and the voters that it cannot reach, for `insic ready`. These are headers,
+ * because health checks may compare the whole body. */
 static void system_reply_with_names(struct request *request)
 {
     struct {

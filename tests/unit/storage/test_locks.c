@@ -274,7 +274,8 @@ Test(locks, an_entry_gives_a_fence_to_one_holder)
     cr_assert_gt(storage.lock_wake_ms, now_ms + 900);
 }
 
-/* Renews for 5 s in the entry that gives a free place to a waiter. Returns the ttl of the result. */
+/* Renews for 5 s in the entry that gives a free place to a waiter. Returns the ttl of the
+ * result. */
 static uint64_t renew_beside_a_waiter(void)
 {
     uint64_t fence = acquire("s", 60000, 2, "");
