@@ -33,13 +33,14 @@ struct slice feeding_key(unsigned key)
 /* Some are too long to be in a change, and some are not UTF-8. Each has a U+2028 to escape. */
 struct slice feeding_value(uint32_t version)
 {
+    static const uint8_t line_ends[] = {'\n', 0xe2, 0x80, 0xa8};
     static char text[VALUE_BYTES];
     size_t len = version % 7 == 0 ? VALUE_BYTES - version % 100 : 20 + version % 80;
     if (version % 31 == 0)
         len = CHANGE_VALUE_BYTES + version % 2;
     memset(text, version % 5 == 0 ? '\xff' : 'x', len);
     int head = snprintf(text, sizeof(text), "%u", version);
-    memcpy(text + head, "\n\xe2\x80\xa8", 4);
+    memcpy(text + head, line_ends, sizeof(line_ends));
     return slice_of(text, len);
 }
 
