@@ -1,15 +1,15 @@
 # tests.mk - what `make test`, `make check` and `make bench` do (included by the top Makefile).
 
-.PHONY: test test-more test-long test-programs unit units sim sim-short core-pure system system-quick \
-	system-more system-long system-san test-upgrade releases wakeups nemesis soak check check-ahead \
-	docs-check format format-check tidy cppcheck ruff shellcheck san san-programs fakes \
-	failures-are-found bench bench-apply bench-cacheq bench-publish bench-blobs bench-cluster bench-events \
-	wait-ahead bench-large bench-transactions bench-wakeups bench-watch
+.PHONY: test test-more test-long test-programs wait-ahead unit units fakes sim sim-short core-pure \
+	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
+	soak check check-ahead lint docs-check format format-check tidy cppcheck ruff shellcheck san \
+	san-programs failures-are-found bench bench-apply bench-cacheq bench-publish bench-blobs \
+	bench-cluster bench-events bench-large bench-transactions bench-wakeups bench-watch
 
 C_FILES := $(sort $(shell git ls-files '*.c' '*.h' 2>/dev/null || \
 	find . -name '*.[ch]' -not -path './build*'))
 without_main = $(filter-out %_main.c %/main.c,$(1))
-submake := $(MAKE) --no-print-directory
+submake := $(MAKE) --no-print-directory $(if $(V),,--silent)
 
 # suite.py runs a suite, prints one line for it, and keeps its output and result in this folder.
 RESULTS ?= $(BUILD)/results
@@ -30,8 +30,8 @@ test: deps
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
 # AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
 test-more: deps-more
-	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups fuzz-short sim check \
-	    debian13-start)
+	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups fuzz-short sim lint \
+	    san debian13-start)
 wait-ahead:
 	$(Q)tail --pid=$(AHEAD) -f /dev/null
 
@@ -233,13 +233,14 @@ soak: all
 	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) \
 	    --seed $(or $(SEED),$$(date +%s)) $(SOAK_ARGS)
 
-## make check         formats, linters, documents, and unit tests and fuzzing under sanitizers
+## make check         make lint (formats, linters, documents), and make san
 LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check
 SAN_BUILD := $(BUILD)$(if $(SAN),,-san)
-check: deps-check
+check:
+	$(call suites,lint san)
+lint: deps-check
 	+$(Q)status=0; for linter in $(LINTERS); do \
-	    $(SUITE) command $$linter $(submake) -j $$(nproc) $$linter || status=1; done; \
-	    $(submake) san && exit $$status
+	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
 check-ahead: releases $(BUILD)/debian13.ok tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
@@ -298,8 +299,9 @@ docs-check:
 	$(Q)/usr/bin/python3 tests/docs/check.py
 ## make san           unit tests under AddressSanitizer and UBSan, in build-san
 san: san-programs
-	+$(Q)$(submake) -j1 -k SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 \
-	    failures-are-found unit fuzz-short
+	+$(Q)status=0; for target in failures-are-found unit fuzz-short; do \
+	    $(submake) SAN=1 BUILD=$(SAN_BUILD) RESULTS=$(RESULTS) FUZZ_INPUTS=20000 $$target || status=1; \
+	    done; exit $$status
 san-programs:
 	+$(Q)$(submake) SAN=1 BUILD=$(SAN_BUILD) units fuzzers $(SAN_BUILD)/tests/planted
 
