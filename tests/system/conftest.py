@@ -51,6 +51,8 @@ def pytest_report_header():
 
 @pytest.hookimpl(tryfirst=True)  # before the fixtures
 def pytest_runtest_setup(item):
+    if item.get_closest_marker("root") and os.geteuid() != 0:
+        pytest.skip("only root can look into a worker")
     seeds.begin(f"{item.path.name}::{item.name}")
 
 

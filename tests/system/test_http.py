@@ -275,6 +275,7 @@ def test_a_client_that_never_reads_holds_up_nobody(shared, token, api):
 # ---- clients that go away
 
 
+@pytest.mark.root
 def test_clients_that_leave_in_the_middle_free_what_they_held(shared, token, api):
     until(lambda: True, "")
     still_serves(api)
@@ -291,6 +292,7 @@ def test_clients_that_leave_in_the_middle_free_what_they_held(shared, token, api
     until(lambda: gateway_files(shared) <= before + 1, "connections are freed", 15)
 
 
+@pytest.mark.root
 def test_clients_that_leave_before_their_answer_free_what_they_held(shared, token, api):
     still_serves(api)
     before = gateway_files(shared)
@@ -340,6 +342,7 @@ def test_a_thousand_connections_are_served_at_once(shared, token, api):
     assert len(api.iterate_all("c")) == count
 
 
+@pytest.mark.root
 def test_connections_that_come_and_go_leave_no_descriptors(shared, token, api):
     still_serves(api)
     before = gateway_files(shared)

@@ -230,6 +230,8 @@ static uint64_t ending_private_kib(void)
 
 Test(ending, an_idle_process_does_not_wake_up_and_gives_memory_back)
 {
+    if (geteuid() != 0)
+        cr_skip_test("only root can look into a worker");
     rig_start_all();
     for (unsigned i = 0; i < 20; i++)
         rig_propose(PROC_STORAGE, 1 << 20);

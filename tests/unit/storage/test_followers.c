@@ -87,7 +87,7 @@ static int fill_tmpfs(const char *where, off_t leave)
     do {                                                                                           \
         if (!(condition)) {                                                                        \
             rig_init(PROC_CACHEQ);                                                                 \
-            cr_skip_test("mounting a tmpfs needs root: %s", strerror(errno));                      \
+            cr_skip_test("needs root and mount namespaces");                                       \
         }                                                                                          \
     } while (0)
 

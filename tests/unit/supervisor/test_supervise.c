@@ -181,6 +181,12 @@ Test(supervise, a_worker_that_does_not_stop_is_killed_and_the_rest_still_stops)
     cr_assert_eq(fakes_traced("raft", "end"), 1);
 }
 
+static void require_root(void)
+{
+    if (geteuid() != 0)
+        cr_skip_test("only root can trace a worker");
+}
+
 /* As one that waits for its disk: SIGKILL does not end it, as far as insid can see, before the test
  * lets go of it. */
 static void hold_fast(const char *name)
@@ -195,6 +201,7 @@ static void let_go(const char *name)
 
 Test(supervise, a_killed_worker_that_takes_its_time_to_end_holds_up_nobody_and_is_waited_for)
 {
+    require_root();
     fakes_limits.stop_ms = 1000;
     fakes_limits.end_ms = 300;
     fakes_tell("storage", "hold");
@@ -213,6 +220,7 @@ Test(supervise, a_killed_worker_that_takes_its_time_to_end_holds_up_nobody_and_i
 
 Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_took_all_its_time)
 {
+    require_root();
     fakes_limits.stop_ms = 600;
     fakes_limits.end_ms = 300;
     fakes_limits.stop_total_ms = 2500;
