@@ -142,4 +142,8 @@ void clock_memory_close(struct clock_memory *memory)
 {
     if (memory->helper)
         helper_free(&memory->helper);
+    if (memory->is_storing) { /* the helper may not have begun the job */
+        clock_memory_run(&memory->job.job);
+        clock_memory_done(&memory->job.job);
+    }
 }

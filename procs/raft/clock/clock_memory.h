@@ -49,7 +49,7 @@ struct clock_memory {
 
 /* folder: the log's. */
 void clock_memory_open(struct clock_memory *memory, const char *folder, struct loop *loop);
-void clock_memory_close(struct clock_memory *memory);
+void clock_memory_close(struct clock_memory *memory); /* blocks until the last record is stored */
 
 struct clock_report clock_memory_report(const struct clock_memory *memory);
 
