@@ -75,3 +75,13 @@ Test(clock_file, what_could_not_be_stored_is_tried_again_after_a_while)
     memory.stored_ms -= CLOCK_MEMORY_PAUSE_MS;
     cr_assert_not(keep(1000000));
 }
+
+Test(clock_file, is_stored_even_if_the_process_stops_at_once)
+{
+    for (int64_t step = 1; step <= 20; step++) {
+        clock_memory_keep(&memory, 2 * step * CLOCK_MEMORY_STEP_MS);
+        clock_memory_close(&memory);
+        cr_assert_eq(stored_ms(), 2 * step * CLOCK_MEMORY_STEP_MS);
+        clock_memory_open(&memory, folder, loop);
+    }
+}
