@@ -86,6 +86,8 @@ def test_sigterm_to_the_leaders_raft_hands_over(three, record_property):
 
 @pytest.mark.timing
 def test_transfers_under_load_are_unseen(three):
+    """A write waits for five syncs in a row, so other tests that keep the disk busy can delay it
+    for as long as an election."""
     with Workload(three) as work:
         for turn in range(6):
             leader, begun = three.wait_leader(), time.monotonic()
