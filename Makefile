@@ -80,7 +80,7 @@ CFLAGS_ALL   := $(OPT) $(HARD) $(WARN) $(SANF) $(CFLAGS)
 LDFLAGS_ALL  := -pie -Wl,-z,relro,-z,now -Wl,--as-needed $(SANF) $(LDFLAGS)
 
 # ---- sources ----------------------------------------------------------------------------------
-src       = $(sort $(wildcard $(1)/*.c))
+src       = $(sort $(wildcard $(1)/*.c $(1)/*/*.c $(1)/*/*/*.c))
 obj       = $(patsubst %.c,$(BUILD)/obj/%.o,$(1))
 
 BASE_SRC    := $(call src,base)
@@ -88,15 +88,11 @@ IPC_SRC     := $(call src,ipc)
 SHM_SRC     := $(call src,shm)
 PROCESS_SRC := $(call src,procs/process)
 CORE_SRC    := $(call src,procs/raft/core)
-RAFT_SRC    := $(call src,procs/raft) \
-	$(foreach part,admin anew clock gateways members peers snapshots space wal workers,\
-	$(call src,procs/raft/$(part)))
+RAFT_SRC    := $(filter-out $(CORE_SRC),$(call src,procs/raft))
 STORAGE_SRC := $(call src,procs/storage)
 CACHEQ_SRC  := $(call src,procs/cacheq)
 EVENTS_SRC  := $(call src,procs/events)
-GATEWAY_SRC := $(call src,procs/gateway) \
-	$(foreach part,http http/h2o writes subscribers requests watch calls,\
-	$(call src,procs/gateway/$(part)))
+GATEWAY_SRC := $(call src,procs/gateway)
 INSID_SRC   := $(call src,insid-supervisor)
 INSIC_SRC   := $(call src,insic)
 WORKER_SRC  := $(call src,procs/worker)
@@ -173,8 +169,7 @@ deps-bench:
 # ---- compile and link -------------------------------------------------------------------------
 # A stamp is written anew when what it holds has changed, and only then: objects depend on the
 # flags, libraries and programs on the list of sources, so that a source that was deleted goes.
-SOURCES  := $(sort $(wildcard $(addsuffix /*.c,base ipc shm procs/* procs/*/* procs/*/*/* \
-	insid-supervisor insic tests/* tests/*/*)))
+SOURCES  := $(foreach folder,base ipc shm procs/* insid-supervisor insic tests,$(call src,$(folder)))
 RECIPES  := Makefile tests/tests.mk
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
@@ -188,7 +183,7 @@ $(BUILD)/sources: FORCE
 
 # The compiler does not report the files that the assembler includes.
 CONSOLE_FILES := $(wildcard procs/gateway/console/*)
-$(BUILD)/obj/procs/gateway/calls/console.o: $(CONSOLE_FILES)
+$(BUILD)/obj/procs/gateway/api/console.o: $(CONSOLE_FILES)
 
 $(BUILD)/obj/%.o: %.c $(BUILD)/flags $(H2O_READY)
 	@mkdir -p $(@D)

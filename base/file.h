@@ -27,7 +27,7 @@ int file_write(int fd, struct slice bytes);
  * path has either the old or the new content. Returns E_IO with errno. */
 int file_replace(const char *path, struct slice bytes);
 /* Like file_replace, for files that a node cannot do without: on a full disk the node's ballast
- * makes room (ballast.h). */
+ * makes room (disk_reserve.h). */
 int file_replace_surely(const char *path, struct slice bytes);
 
 #endif

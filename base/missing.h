@@ -3,7 +3,7 @@
 #ifndef INSI_BASE_MISSING_H
 #define INSI_BASE_MISSING_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 #define MISSING_TEXT_BYTES 1024
 #define MISSING_LIST_BYTES 576

@@ -46,7 +46,7 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     error = error ? error : path_join(out->log, out->data, "log");
     error = error ? error : path_join(out->values, out->data, "values");
     error = error ? error : path_join(out->snapshots, out->data, "snapshots");
-    error = error ? error : path_join(out->ballast, out->data, "ballast");
+    error = error ? error : path_join(out->disk_reserve, out->data, "ballast");
     error = error ? error : path_join(out->restoring, out->data, "restoring");
     error = error ? error : path_join(out->backup, out->data, "backup");
     if (!error && config->run_dir[0]) {

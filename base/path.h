@@ -2,7 +2,7 @@
  *
  *   <dataDir>/<node>/            lock, lock.workers             (insid)
  *   <dataDir>/<node>/variables   exists if insid replaces variables (below)
- *   <dataDir>/<node>/ballast     space for a full disk          (base/ballast.h)
+ *   <dataDir>/<node>/ballast     space for a full disk          (base/disk_reserve.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
  *   <dataDir>/<node>/values/     values.mdb, mark   (storage; docs/internals/storage.md)
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
@@ -18,7 +18,7 @@
 
 #include <stdint.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 #define PATH_BYTES 1024
 /* An empty file in a node's folder. It means that insid replaces variables in the node's secrets
@@ -31,7 +31,7 @@ struct node_paths {
     char log[PATH_BYTES];
     char values[PATH_BYTES];
     char snapshots[PATH_BYTES];
-    char ballast[PATH_BYTES];
+    char disk_reserve[PATH_BYTES];
     char restoring[PATH_BYTES]; /* a mark: insid --restore has begun, and has not ended */
     char backup[PATH_BYTES];    /* an empty file; its time is that of the last complete backup */
     char run[PATH_BYTES];
@@ -39,7 +39,7 @@ struct node_paths {
     char board[PATH_BYTES];
     char metrics[PATH_BYTES]; /* shm/metrics.h */
     char rate[PATH_BYTES];    /* shm/rate.h */
-    char seats[PATH_BYTES];   /* shm/seats.h */
+    char seats[PATH_BYTES];   /* shm/subscriber_count.h */
     char traffic[PATH_BYTES]; /* shm/traffic.h */
     char volatile_map[PATH_BYTES];
     char events_map[PATH_BYTES];

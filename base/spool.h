@@ -6,9 +6,9 @@
  * SPOOL_STEP_BYTES * 2 are in progress. The data does not stay in the page cache unless
  * stays_cached is set.
  *
- * A file that is not urgent is written with rests (base/rest.h), in steps of SPOOL_REST_BYTES: a
- * sync of the log waits for the step that the disk is writing. The caller's own work counts as a
- * part of the step.
+ * A file that is not urgent is written with rests (base/duty_cycle.h), in steps of
+ * SPOOL_REST_BYTES: a sync of the log waits for the step that the disk is writing. The caller's own
+ * work counts as a part of the step.
  *
  * The functions block and are meant for helper threads. They return E_STORAGE_FULL or E_IO, with
  * errno; then the caller must abandon the spool.
@@ -20,7 +20,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/rest.h"
+#include "base/duty_cycle.h"
 
 #define SPOOL_STEP_BYTES (1u << 20)
 #define SPOOL_LOOK_BYTES (16u << 20) /* between two checks of the free space */

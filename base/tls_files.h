@@ -9,7 +9,7 @@
 
 #include <openssl/ssl.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 struct tls_files {
     const char *section; /* "tls" or "tls.peers", for messages */

@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "insic/http.h"
 #include "insic/options.h"
 #include "insic/target.h"

@@ -72,18 +72,18 @@ int command_backup(struct client *client, struct arguments *arguments)
     uint64_t bytes;
     if (arguments_flag(arguments, "--verify"))
         return backup_verify(file);
-    const struct download_wish wish = {.path = "/admin/backup",
-                                       .query = "",
-                                       .type = "application/octet-stream",
-                                       .file = file,
-                                       .mode = 0600,
-                                       .begin_ms = BACKUP_BEGIN_MS,
-                                       .silence_ms = BACKUP_SILENCE_MS,
-                                       .check_bytes = backup_on_bytes,
-                                       .check_end = backup_on_end,
-                                       .arg = &check};
+    const struct download_params params = {.path = "/admin/backup",
+                                           .query = "",
+                                           .type = "application/octet-stream",
+                                           .file = file,
+                                           .mode = 0600,
+                                           .begin_ms = BACKUP_BEGIN_MS,
+                                           .silence_ms = BACKUP_SILENCE_MS,
+                                           .check_bytes = backup_on_bytes,
+                                           .check_end = backup_on_end,
+                                           .arg = &check};
     backup_check_begin(&check);
-    int error = download_save(client, &wish, &bytes);
+    int error = download_save(client, &params, &bytes);
     hash_sum_end(&check.sum, NULL); /* if the check has not come to its end */
     if (!error)
         backup_print(output_is_stdout(file) ? stderr : stdout, file, &check);

@@ -120,16 +120,16 @@ int command_blob_get(struct client *client, struct arguments *arguments)
 {
     struct buf text;
     uint64_t bytes;
-    const struct download_wish wish = {.path = BLOB_PATH,
-                                       .query = blob_encode_key(&text, arguments->list[0]),
-                                       .type = "",
-                                       .file = arguments->count > 1 ? arguments->list[1] : "-",
-                                       .mode = 0666,
-                                       .begin_ms = client->options->timeout_ms,
-                                       .silence_ms = client->options->timeout_ms};
-    int error = download_save(client, &wish, &bytes);
+    const struct download_params params = {.path = BLOB_PATH,
+                                           .query = blob_encode_key(&text, arguments->list[0]),
+                                           .type = "",
+                                           .file = arguments->count > 1 ? arguments->list[1] : "-",
+                                           .mode = 0666,
+                                           .begin_ms = client->options->timeout_ms,
+                                           .silence_ms = client->options->timeout_ms};
+    int error = download_save(client, &params, &bytes);
     buf_fini(&text);
-    if (error || output_is_stdout(wish.file))
+    if (error || output_is_stdout(params.file))
         return error;
     if (client->options->json)
         printf("{\"bytes\":%" PRIu64 "}\n", bytes);

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/condition.h"

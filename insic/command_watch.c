@@ -19,7 +19,7 @@
 
 #define WATCH_QUERY_BYTES_MAX (1u << 20)
 #define WATCH_VARIABLE_BYTES_MAX (100u << 10) /* the system allows 128 KiB */
-#define WATCH_PATIENCE_MS 2000 /* a short command is not stopped in the middle of its work */
+#define WATCH_TIMEOUT_MS 2000 /* a short command is not stopped in the middle of its work */
 
 /* After a reset, the server sends the whole state again. insic remembers what it has reported, so
  * it reports only the difference. */
@@ -61,7 +61,7 @@ static int watch_run(struct watch *watch, const char *kind, const char *key, str
 {
     struct child child = {.words = watch->words,
                           .input = watch_open_value(value),
-                          .patience_ms = WATCH_PATIENCE_MS,
+                          .patience_ms = WATCH_TIMEOUT_MS,
                           .leaves_rest = true};
     watch_set_variables(kind, key, value);
     watch->status = child_start(&child);

@@ -14,7 +14,7 @@
 
 struct download {
     struct client *client;
-    const struct download_wish *wish;
+    const struct download_params *params;
     const struct client_attempt *attempt; /* the present one */
     bool has_begun;                       /* the content; output is valid */
     struct output output;
@@ -25,15 +25,15 @@ struct download {
 static int download_on_bytes(void *arg, struct slice bytes)
 {
     struct download *download = arg;
-    const struct download_wish *wish = download->wish;
+    const struct download_params *params = download->params;
     struct output *output = &download->output;
     if (!download->has_begun)
-        download->error = output_open(output, wish->file, wish->mode);
+        download->error = output_open(output, params->file, params->mode);
     download->has_begun = true;
     if (!download->error && file_write(output->fd, bytes) != 0)
         download->error = print_file_error("write", output->name);
-    if (!download->error && wish->check_bytes)
-        download->error = wish->check_bytes(wish->arg, download->attempt->target, bytes);
+    if (!download->error && params->check_bytes)
+        download->error = params->check_bytes(params->arg, download->attempt->target, bytes);
     download->bytes += bytes.len;
     if (output->is_pending || !isatty(output->fd))
         print_progress_bytes(download->bytes, download->attempt->answer.length);
@@ -43,12 +43,12 @@ static int download_on_bytes(void *arg, struct slice bytes)
 /* Reports why the file is not complete. 0: it is. */
 static int download_judge(const struct download *download, const struct client_attempt *attempt)
 {
-    const struct download_wish *wish = download->wish;
+    const struct download_params *params = download->params;
     if (download->error)
         return download->error;
     int error = attempt->answer.status == 200 ? 0 : E_TRUNCATED;
-    if (wish->check_end)
-        error = wish->check_end(wish->arg);
+    if (params->check_end)
+        error = params->check_end(params->arg);
     if (error != E_TRUNCATED)
         return error;
     print_error("Error", "%s stopped sending before the end: %s%s", attempt->target->name,
@@ -59,20 +59,20 @@ static int download_judge(const struct download *download, const struct client_a
 static void download_try(struct download *download, struct client_attempt *attempt)
 {
     const struct client *client = download->client;
-    const struct download_wish *wish = download->wish;
+    const struct download_params *params = download->params;
     uint64_t share_ms = client->options->timeout_ms / client->targets.count;
     char path[CLIENT_PATH_BYTES];
-    CHECK((size_t)snprintf(path, sizeof(path), CLIENT_API "%s", wish->path) < sizeof(path));
+    CHECK((size_t)snprintf(path, sizeof(path), CLIENT_API "%s", params->path) < sizeof(path));
     const struct http_request request = {.target = attempt->target,
                                          .path = path,
-                                         .query = wish->query,
+                                         .query = params->query,
                                          .token = client->token,
-                                         .timeout_ms = wish->begin_ms,
+                                         .timeout_ms = params->begin_ms,
                                          .connect_ms = share_ms > 0 ? share_ms : 1};
-    const struct http_stream stream = {.type = wish->type,
+    const struct http_stream stream = {.type = params->type,
                                        .on_bytes = download_on_bytes,
                                        .arg = download,
-                                       .silence_ms = wish->silence_ms};
+                                       .silence_ms = params->silence_ms};
     download->attempt = attempt;
     attempt->error = http_stream(client->http, &request, &stream, &attempt->answer);
     download->attempt = NULL;
@@ -108,7 +108,7 @@ static int download_run(struct download *download)
     if (download->has_begun || download->error)
         error = download_judge(download, &attempts[made - 1]);
     else if (refused < count)
-        error = client_report_answer(client, &attempts[refused], download->wish->path);
+        error = client_report_answer(client, &attempts[refused], download->params->path);
     else
         error = client_report_unreachable(client, attempts, made);
     while (made > 0)
@@ -116,9 +116,9 @@ static int download_run(struct download *download)
     return error;
 }
 
-int download_save(struct client *client, const struct download_wish *wish, uint64_t *bytes)
+int download_save(struct client *client, const struct download_params *params, uint64_t *bytes)
 {
-    struct download download = {.client = client, .wish = wish};
+    struct download download = {.client = client, .params = params};
     int error = download_run(&download);
     error = error ? error : output_keep(&download.output);
     if (download.has_begun)

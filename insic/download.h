@@ -7,7 +7,7 @@
 
 #include "insic/client.h"
 
-struct download_wish {
+struct download_params {
     const char *path, *query; /* "/blob/get", and "?key=a" or "" */
     const char *type;         /* the Content-Type of a good response; "": any */
     const char *file;         /* "-": stdout */
@@ -22,6 +22,6 @@ struct download_wish {
 
 /* Asks one server after the other, until one sends the content or refuses for good. Returns 0 with
  * the size in *bytes, or an error like client_call after reporting it. */
-int download_save(struct client *client, const struct download_wish *wish, uint64_t *bytes);
+int download_save(struct client *client, const struct download_params *params, uint64_t *bytes);
 
 #endif

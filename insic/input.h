@@ -5,7 +5,7 @@
 #include <jansson.h>
 
 #include "base/buf.h"
-#include "base/config.h"
+#include "base/config/config.h"
 #include "insic/options.h"
 
 /* Appends the content of a file, or of stdin for "-", up to the maximum of the buffer. Returns E_IO

@@ -2,7 +2,7 @@
 #ifndef INSI_INSIC_TARGET_H
 #define INSI_INSIC_TARGET_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "insic/options.h"
 
 #define TARGET_TOKEN_BYTES 1024 /* of the longest token, with its NUL */

@@ -4,7 +4,7 @@
 #define INSI_SUPERVISOR_CERTIFICATES_H
 
 #include "base/clock.h"
-#include "base/config.h"
+#include "base/config/config.h"
 
 /* When the first certificate expires, of those that the files name and those that signed them. An
  * operator should know some time before: two weeks, or the last quarter of its life if that is

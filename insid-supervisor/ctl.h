@@ -2,7 +2,7 @@
 #ifndef INSI_SUPERVISOR_CTL_H
 #define INSI_SUPERVISOR_CTL_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 struct ctl_request {
     const struct config *config;

@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 #define DEV_FOLDER "./insi-data"
 #define DEV_CONFIG DEV_FOLDER "/cluster.yaml"

@@ -3,7 +3,7 @@
 #ifndef INSI_SUPERVISOR_FIT_H
 #define INSI_SUPERVISOR_FIT_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/room.h"
 
 #define FIT_BODY_COPIES 8 /* copies of a large request body in all processes that handle it */

@@ -2,7 +2,7 @@
 #ifndef INSI_SUPERVISOR_LISTEN_H
 #define INSI_SUPERVISOR_LISTEN_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 /* Opens count listening sockets that share a binding (SO_REUSEPORT). Fails if any other process
  * listens on it, although the kernel would allow sharing. Returns E_IO after printing the error to

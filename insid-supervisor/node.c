@@ -13,9 +13,9 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-#include "base/ballast.h"
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/disk_reserve.h"
 #include "base/error.h"
 #include "base/memory.h"
 #include "base/proc.h"
@@ -263,7 +263,7 @@ static int node_write_pid(const struct node *node)
     node_pid_path(node, path);
     while (!node_try_pid(path)) {
         bool is_full = errno == ENOSPC || errno == EDQUOT;
-        if (ballast_helps(path))
+        if (disk_reserve_helps(path))
             continue;
         (void)node_refuse("cannot write", path);
         return is_full ? 0 : E_IO;
@@ -277,8 +277,9 @@ void node_make_room(const struct node *node)
     uint64_t free_bytes;
     node_pid_path(node, path); /* any file in the folder of the sockets would do */
     errno = ENOSPC;
-    if (path_space(node->paths.run, &free_bytes, NULL) == 0 && free_bytes < BALLAST_CRUMB_BYTES)
-        (void)ballast_helps(path);
+    if (path_space(node->paths.run, &free_bytes, NULL) == 0 &&
+        free_bytes < DISK_RESERVE_CRUMB_BYTES)
+        (void)disk_reserve_helps(path);
 }
 
 /* Raises the soft limit to the hard one, and returns that. */
@@ -362,7 +363,7 @@ int node_prepare_folder(const struct node *node)
 
 int node_prepare(struct node *node)
 {
-    ballast_use(node->paths.ballast);
+    disk_reserve_use(node->paths.disk_reserve);
     int error = node_prepare_folder(node);
     error = error ? error : node_lock_shm(node);
     error = error ? error : node_make_folders(node);

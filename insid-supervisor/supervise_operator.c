@@ -41,7 +41,7 @@ int supervise_reload(struct supervisor *supervisor, struct buf *errors)
     int error = reload_file(supervisor->options.file, supervisor->options.node->self->id, errors);
     if (error)
         return error;
-    supervisor->certificates = (struct pace){0};
+    supervisor->certificates = (struct log_limit){0};
     int fd = config_file_share(supervisor->options.file);
     for (unsigned i = 0; i < supervisor->child_count; i++) {
         struct child *child = &supervisor->children[i];
@@ -57,7 +57,7 @@ void supervise_check_certificates(struct supervisor *supervisor)
 {
     char expires[CLOCK_RFC3339_BYTES];
     if (certificates_expire(&supervisor->options.file->certificates, expires) &&
-        pace_allows(&supervisor->certificates, clock_boot_ns(), SUPERVISE_REMIND_NS))
+        log_limit_allows(&supervisor->certificates, clock_boot_ns(), SUPERVISE_REMIND_NS))
         LOG_WARN("certificate_expires", LOG_STR("expires", expires),
                  LOG_STR("reason", "clients and other nodes will refuse it; renew it, and run "
                                    "insid ctl reload"));

@@ -8,7 +8,7 @@
 #ifndef INSI_SUPERVISOR_SUPERVISE_PRIVATE_H
 #define INSI_SUPERVISOR_SUPERVISE_PRIVATE_H
 
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "insid-supervisor/child.h"
 #include "insid-supervisor/control.h"
 #include "insid-supervisor/supervise.h"
@@ -20,11 +20,11 @@ struct supervisor {
     struct child children[SUPERVISE_CHILDREN_MAX]; /* raft first */
     unsigned child_count;
     int epoll_fd, signal_fd;
-    struct control *control;  /* NULL if it could not be opened */
-    uint64_t beat_ms;         /* next heartbeat, shared by all workers to save wake-ups */
-    uint64_t expected_ms;     /* the last reading of the clock, or the planned end of a wait */
-    uint32_t broken;          /* as on the board */
-    struct pace certificates; /* of log lines about a certificate that expires */
+    struct control *control;       /* NULL if it could not be opened */
+    uint64_t beat_ms;              /* next heartbeat, shared by all workers to save wake-ups */
+    uint64_t expected_ms;          /* the last reading of the clock, or the planned end of a wait */
+    uint32_t broken;               /* as on the board */
+    struct log_limit certificates; /* of log lines about a certificate that expires */
     bool stopping, announced, failed;
     bool is_asked_to_stop; /* by a signal or by insid ctl */
     /* State of the stop. */

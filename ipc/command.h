@@ -41,8 +41,9 @@
  * between them in the log (procs/worker/pieces.h): PIECE_PUT for each, in any order, and when all
  * are applied PIECE_RUN, whose result is that of the command.
  *
- * KEYED is a command whose client has sent an idempotency key (procs/worker/keyed.h). The command
- * itself follows as the last element. Its result is that of KEYED, unless it is one of these:
+ * KEYED is a command whose client has sent an idempotency key (procs/worker/idempotency.h). The
+ * command itself follows as the last element. Its result is that of KEYED, unless it is one of
+ * these:
  *   - E_REPLAYED: it was applied before, and the detail has its first result (struct replay);
  *   - E_KEY_REUSED: the key came with another body, and E_KEYS_FULL: there is no room for the key.
  *     Nothing was applied.
@@ -172,7 +173,7 @@
     X(LOCK_ACQUIRE_ONCE, 96, 1, "ktwmOHB", NULL, GROWS) /* a LOCK_ACQUIRE that may be repeated */  \
     X(LOCK_CHECK, 97, 2, "kF", NULL, KEEPS)                                                        \
     X(QUOTA_SET, 100, 2, "L", NULL, KEEPS)       /* in a TRANSACTION of all workers */             \
-    X(QUOTA_COUNT, 101, 2, "", NULL, KEEPS)      /* no scope: procs/worker/ledger.h */             \
+    X(QUOTA_COUNT, 101, 2, "", NULL, KEEPS)      /* no scope: procs/worker/usage.h */              \
     X(BLOB_BEGIN, 110, 2, "kVWRSt", NULL, GROWS) /* see procs/storage/blobs.c */                   \
     X(BLOB_PIECE, 111, 2, "pSPt", NULL, GROWS)                                                     \
     X(BLOB_PUT, 112, 2, "kVWRpSP", NULL, GROWS) /* pieces 0: this is the only one */               \
@@ -186,7 +187,7 @@
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: likewise */
-#define KEYED_HASH_BYTES 16
+#define IDEMPOTENCY_HASH_BYTES 16
 #define CACHE_TTL_MAX_MS (1ull << 53) /* a bound that adding to a stamp does not overflow */
 
 enum command_operation {

@@ -42,9 +42,9 @@ void pack_init(struct pack *pack, struct buf *out)
     *pack = (struct pack){.out = out};
 }
 
-void pack_init_loans(struct pack *pack, struct loans *loans)
+void pack_init_gather(struct pack *pack, struct gather_buf *gather_buf)
 {
-    *pack = (struct pack){.out = &loans->own, .loans = loans};
+    *pack = (struct pack){.out = &gather_buf->own, .gather_buf = gather_buf};
 }
 
 void pack_array(struct pack *pack, uint32_t count)
@@ -99,19 +99,19 @@ void pack_bytes(struct pack *pack, struct slice value)
         return;
     msgpack_packer packer = pack_packer(pack);
     msgpack_pack_bin(&packer, value.len);
-    if (pack->loans != NULL && value.len >= LOANS_FROM_BYTES)
-        loans_lend(pack->loans, value);
+    if (pack->gather_buf != NULL && value.len >= GATHER_BUF_FROM_BYTES)
+        gather_buf_lend(pack->gather_buf, value);
     else if (value.len > 0)
         msgpack_pack_bin_body(&packer, value.data, value.len);
 }
 
-void pack_loans(struct pack *pack, const struct loans *value)
+void pack_gather(struct pack *pack, const struct gather_buf *value)
 {
-    if (!pack_fits(pack, loans_len(value)))
+    if (!pack_fits(pack, gather_buf_len(value)))
         return;
     msgpack_packer packer = pack_packer(pack);
-    msgpack_pack_bin(&packer, loans_len(value));
-    if (loans_append(pack->loans, value) != 0)
+    msgpack_pack_bin(&packer, gather_buf_len(value));
+    if (gather_buf_append(pack->gather_buf, value) != 0)
         pack_refuse(pack);
 }
 

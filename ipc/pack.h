@@ -14,24 +14,26 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "ipc/loans.h"
+#include "ipc/gather_buf.h"
 
 struct pack {
     struct buf *out;
-    struct loans *loans; /* NULL: everything is copied */
-    int error;           /* first error, sticky */
+    struct gather_buf *gather_buf; /* NULL: everything is copied */
+    int error;                     /* first error, sticky */
 };
 
 void pack_init(struct pack *pack, struct buf *out);
-void pack_init_loans(struct pack *pack, struct loans *loans); /* long strings are not copied */
+void pack_init_gather(struct pack *pack,
+                      struct gather_buf *gather_buf); /* long strings are not copied */
 void pack_array(struct pack *pack, uint32_t count);
 void pack_u64(struct pack *pack, uint64_t value);
 void pack_u64_fixed(struct pack *pack, uint64_t value); /* always 9 bytes, so it can be patched */
 void pack_i64(struct pack *pack, int64_t value);
 void pack_bool(struct pack *pack, bool value);
-void pack_bytes(struct pack *pack, struct slice value);        /* msgpack bin */
-void pack_text(struct pack *pack, struct slice value);         /* msgpack str */
-void pack_loans(struct pack *pack, const struct loans *value); /* bin; after pack_init_loans */
+void pack_bytes(struct pack *pack, struct slice value); /* msgpack bin */
+void pack_text(struct pack *pack, struct slice value);  /* msgpack str */
+void pack_gather(struct pack *pack,
+                 const struct gather_buf *value); /* bin; after pack_init_gather */
 void pack_nil(struct pack *pack);
 void pack_refuse(struct pack *pack); /* the caller found a value too large: E_TOO_LARGE */
 int pack_result(const struct pack *pack);

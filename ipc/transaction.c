@@ -81,13 +81,13 @@ unsigned transaction_workers(const struct entry *entry)
 }
 
 void transaction_pack(struct pack *pack, const struct scope *scope, uint64_t limit_bytes,
-                      const struct loans *calls)
+                      const struct gather_buf *calls)
 {
     pack_array(pack, 4);
     pack_u64(pack, COMMAND_TRANSACTION);
     pack_bytes(pack, slice_of(scope->id, SCOPE_BYTES));
     pack_u64(pack, limit_bytes);
-    pack_loans(pack, calls);
+    pack_gather(pack, calls);
 }
 
 bool transaction_next(struct slice *list, struct slice *element)

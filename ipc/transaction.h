@@ -69,9 +69,9 @@ bool transaction_is_possible(struct slice command);
 /* The workers that share an entry, as PROC_WORKER_BIT. 0: it is not shared. */
 unsigned transaction_workers(const struct entry *entry);
 
-/* Packs a part without copying the long strings in its list of calls (pack_init_loans). */
+/* Packs a part without copying the long strings in its list of calls (pack_init_gather). */
 void transaction_pack(struct pack *pack, const struct scope *scope, uint64_t limit_bytes,
-                      const struct loans *calls);
+                      const struct gather_buf *calls);
 
 /* Takes the first element off a list. False: there is none; if the list is not empty then, it is
  * malformed. */

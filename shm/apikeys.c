@@ -6,8 +6,8 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define APIKEY_HAS_MORE (1ull << 63)
 

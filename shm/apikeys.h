@@ -16,7 +16,7 @@
 #ifndef INSI_SHM_APIKEYS_H
 #define INSI_SHM_APIKEYS_H
 
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define APIKEY_ORDER_BYTES (8 + SCOPE_BYTES + TOKEN_ID_BYTES)
 #define APIKEY_RECORD_BYTES (76 + LIMIT_KEY_BYTES + LIMIT_APIKEY_NAME_BYTES)

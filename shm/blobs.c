@@ -6,7 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define BLOB_HEAD_BYTES 16
 #define BLOB_PIECE_KEY_BYTES (BLOB_CONTENT_KEY_BYTES + 8)

@@ -12,7 +12,7 @@
 #ifndef INSI_SHM_BLOBS_H
 #define INSI_SHM_BLOBS_H
 
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define BLOB_CONTENT_KEY_BYTES (SCOPE_BYTES + 8)
 #define BLOB_READ_BYTES (64u << 10) /* a download copies this much in one transaction */

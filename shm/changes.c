@@ -6,9 +6,9 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_private.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_private.h"
+#include "shm/map/map_write.h"
 
 #define CHANGES_KEY_BYTES 12
 #define CHANGES_TAIL_KEY 24 /* where the key of the record begins in "meta" */

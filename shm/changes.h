@@ -28,7 +28,7 @@
 #define INSI_SHM_CHANGES_H
 
 #include "base/buf.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define CHANGE_VALUE_BYTES 4096
 

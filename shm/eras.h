@@ -1,5 +1,5 @@
 /* eras.h - the restores that the queues of volatile.mdb have been through, so that no id of a lease
- * is handed out twice. An era begins with each --restore and --found-anew (procs/raft/anew/).
+ * is handed out twice. An era begins with each --restore and --found-anew (procs/raft/recovery/).
  *
  * The id of a lease has the number of its item and a `hand` (ipc/popped.h). Both count on from
  * where the restored data stood, and the lost cluster has already used these values. So the
@@ -15,7 +15,7 @@
 #ifndef INSI_SHM_ERAS_H
 #define INSI_SHM_ERAS_H
 
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define ERAS_KEPT 64 /* a lease that outlasts this many restores is lost */
 #define ERAS_LEVEL 3 /* earlier releases ignore the record */

@@ -10,8 +10,8 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define KEYS_INDEX_BYTES 8
 #define KEYS_NUMBER_BYTES 8

@@ -6,7 +6,7 @@
  *     meta      text name                   -> see map.h and procs/worker/applier.h
  *     sessions  see procs/worker/sessions.h (only for the writer)
  *     pieces    see procs/worker/pieces.h (only for the writer)
- *     keyed     see procs/worker/keyed.h (only for the writer)
+ *     keyed     see procs/worker/idempotency.h (only for the writer)
  *     refusals  see procs/worker/outcomes.h (only for the writer)
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
  *     apikeys   and their indexes, see shm/apikeys.h
@@ -70,7 +70,7 @@ enum map_database {
     MAP_QUOTAS,
     MAP_OWNERS,
     MAP_CHANGES, /* not part of the state: shm/changes.h */
-    MAP_BEFORE,  /* not part of the state: shm/map_copy.h */
+    MAP_BEFORE,  /* not part of the state: shm/map/map_copy.h */
     MAP_DATABASE_COUNT
 };
 

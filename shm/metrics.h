@@ -9,7 +9,7 @@
  *     metric_time(&metrics->log_fsync_duration_seconds, clock_boot_ns() - before_ns);
  *
  * To add a metric, add a line to METRICS_LIST, count somewhere, and add a row to
- * docs/reference/metrics.md. GET /metrics (procs/gateway/calls/metrics.c) prints every line of the
+ * docs/reference/metrics.md. GET /metrics (procs/gateway/api/metrics.c) prints every line of the
  * list.
  *
  * Each member of a part has one writer, which is one thread. Before metrics_join, and if the file

@@ -5,13 +5,13 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define QUOTA_PAIR_BYTES 16
 #define QUOTA_RECORD_BYTES (QUOTA_KINDS * QUOTA_PAIR_BYTES + 8)
 
-static const char quota_meta_census[] = "census";
+static const char quota_meta_backfill[] = "census";
 
 const char *quota_name(enum quota_kind kind)
 {
@@ -105,14 +105,14 @@ int quota_scan(const struct map *map, MDB_txn *txn, quota_visit_fn *visit, void 
     return error;
 }
 
-int quota_census_get(const struct map *map, MDB_txn *txn, struct quota_census *out)
+int quota_backfill_get(const struct map *map, MDB_txn *txn, struct quota_backfill *out)
 {
-    int error = map_meta_get_bytes(map, txn, quota_meta_census, out, sizeof(*out));
+    int error = map_meta_get_bytes(map, txn, quota_meta_backfill, out, sizeof(*out));
 
     return error == 0 && bytes_get_u32(out->key_len) > sizeof(out->key) ? E_CORRUPT : error;
 }
 
-int quota_census_put(const struct map *map, MDB_txn *txn, const struct quota_census *census)
+int quota_backfill_put(const struct map *map, MDB_txn *txn, const struct quota_backfill *backfill)
 {
-    return map_meta_put_bytes(map, txn, quota_meta_census, census, sizeof(*census));
+    return map_meta_put_bytes(map, txn, quota_meta_backfill, backfill, sizeof(*backfill));
 }

@@ -2,7 +2,7 @@
  *
  *   quotas  scope(16) -> limit(8) used(8) for each quota_kind, and dropped_index(8)
  *   owners  id(8)     -> scope(16)    the scope of a queue; only in volatile.mdb
- *   meta    "census"  how much of older data is counted (procs/worker/ledger.h)
+ *   meta    "census"  how much of older data is counted (procs/worker/usage.h)
  *
  * Each map has all limits of a scope, but only the use of its own data. A scope without limits and
  * data has no record. Functions return 0, E_IO or E_CORRUPT.
@@ -10,7 +10,7 @@
 #ifndef INSI_SHM_QUOTA_H
 #define INSI_SHM_QUOTA_H
 
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 enum quota_kind {               /* the order is that of maps and of the log */
                   QUOTA_VALUES, /* also counters and locks */
@@ -42,14 +42,14 @@ int quota_put(const struct map *map, MDB_txn *txn, const struct scope *scope,
 typedef bool quota_visit_fn(const struct scope *scope, const struct quota *quota, void *arg);
 int quota_scan(const struct map *map, MDB_txn *txn, quota_visit_fn *visit, void *arg);
 
-#define QUOTA_CENSUS_DONE UINT8_MAX
+#define QUOTA_BACKFILL_DONE UINT8_MAX
 
-struct quota_census { /* stored as it is; all zeros: nothing is counted */
-    uint8_t stage;    /* how many databases are counted, or QUOTA_CENSUS_DONE */
+struct quota_backfill { /* stored as it is; all zeros: nothing is counted */
+    uint8_t stage;      /* how many databases are counted, or QUOTA_BACKFILL_DONE */
     uint8_t key_len[4];
     uint8_t key[KEY_SCOPED_BYTES]; /* the next database is counted up to, but without, this key */
 };
-int quota_census_get(const struct map *map, MDB_txn *txn, struct quota_census *out);
-int quota_census_put(const struct map *map, MDB_txn *txn, const struct quota_census *census);
+int quota_backfill_get(const struct map *map, MDB_txn *txn, struct quota_backfill *out);
+int quota_backfill_put(const struct map *map, MDB_txn *txn, const struct quota_backfill *backfill);
 
 #endif

@@ -19,7 +19,7 @@
 
 #include "base/position.h"
 #include "shm/event_dates.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define RING_EVENT_BYTES 64
 #define RING_HEAD_BYTES (8 + SCOPE_BYTES + 8) /* of a record */
@@ -86,10 +86,10 @@ int ring_scan(const struct ring *ring, MDB_txn *txn, struct position after, ring
 int ring_drop(struct ring *ring, MDB_txn *txn, uint64_t limit_bytes, uint64_t last_index,
               unsigned limit_events, ring_visit_fn *visit, void *arg);
 
-/* Gives the events higher indexes, so that they continue another log (procs/raft/anew/). Whoever
- * has an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries keep their
- * distance from the end of the log. Older ones move closer together, because the indexes further
- * back may belong to a cluster that was restored from the same backup a moment ago. */
+/* Gives the events higher indexes, so that they continue another log (procs/raft/recovery/).
+ * Whoever has an earlier position then gets a gap. Events of the last RING_SHIFT_SPAN entries keep
+ * their distance from the end of the log. Older ones move closer together, because the indexes
+ * further back may belong to a cluster that was restored from the same backup a moment ago. */
 #define RING_SHIFT_SPAN (1u << 16)
 struct ring_shift {
     /* The end of the old log, and the index that stands for it in the new one. They differ by at

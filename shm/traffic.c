@@ -33,7 +33,7 @@ struct traffic_file { /* sparse: each gateway allocates its own table */
 
 struct traffic {
     struct traffic_file *file;
-    const struct seats *seats;
+    const struct subscriber_count *seats;
     unsigned index;
 };
 
@@ -69,7 +69,8 @@ static struct traffic_file *traffic_map(int fd, unsigned index)
     return file != MAP_FAILED ? file : NULL;
 }
 
-int traffic_open(struct traffic **out, const char *path, const struct seats *seats, unsigned index)
+int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *seats,
+                 unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
     *out = NULL;
@@ -162,7 +163,7 @@ uint64_t traffic_seats_taken(const struct traffic *traffic, const struct scope *
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (!seats_are_in_use(traffic->seats, i))
+        if (!subscriber_count_are_in_use(traffic->seats, i))
             continue;
         struct traffic_seat *seat = traffic_find_seat(traffic->file->seats[i], scope);
         sum += seat != NULL ? atomic_load(&seat->word) & TRAFFIC_COUNT_MASK : 0;

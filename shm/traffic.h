@@ -7,14 +7,14 @@
  * scope has been quiet for a second. A scope that finds no free cell shares one.
  *
  * Subscribers: each gateway writes a table of its own, which counts as long as its seats do
- * (seats.h). Scopes without a limit count, too, because they may get one. They take only every
- * second cell, so that they cannot keep the others out, and go uncounted if those are taken.
+ * (subscriber_count.h). Scopes without a limit count, too, because they may get one. They take only
+ * every second cell, so that they cannot keep the others out, and go uncounted if those are taken.
  */
 #ifndef INSI_SHM_TRAFFIC_H
 #define INSI_SHM_TRAFFIC_H
 
 #include "base/token.h"
-#include "shm/seats.h"
+#include "shm/subscriber_count.h"
 
 #define TRAFFIC_PROBES 64
 
@@ -23,14 +23,16 @@ struct traffic_seat;
 
 /* Creates the file (mode 0600) if it does not exist. seats: those of the gateway with this index,
  * borrowed, and none of them taken yet. Returns E_IO with errno. */
-int traffic_open(struct traffic **out, const char *path, const struct seats *seats, unsigned index);
+int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *seats,
+                 unsigned index);
 void traffic_close(struct traffic **traffic);
 
 /* As rate_allow, with a burst of one second. */
 bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t per_second,
                    unsigned count, uint64_t now_ns, uint64_t *wait_ns);
 
-/* As seats_take, which must come first. most: UINT64_MAX for no limit; then *out may be NULL. */
+/* As subscriber_count_take, which must come first. most: UINT64_MAX for no limit; then *out may be
+ * NULL. */
 bool traffic_take_seat(struct traffic *traffic, const struct scope *scope, uint64_t most,
                        struct traffic_seat **out);
 void traffic_give_back(struct traffic_seat *seat); /* accepts NULL */

@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_error.h"
+#include "shm/map/map_error.h"
 
 #define QUEUE_LONG_BYTES (QUEUE_HEAD_BYTES + 40) /* of a record without `dead` */
 

@@ -7,8 +7,8 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define ACKED_ITEMS 32 /* per block */
 #define ACKED_HEAD_BYTES 8
@@ -82,7 +82,8 @@ int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queu
     error = map_put(turn->txn, cacheq->acked, &key, &stored, 0);
     if (error != 0 || !is_new)
         return error;
-    return later_put(cacheq, turn->txn, queue, until_ms, ACKED_NUMBER | block, LATER_FORGET, NULL);
+    return queue_timers_put(cacheq, turn->txn, queue, until_ms, ACKED_NUMBER | block,
+                            QUEUE_TIMER_FORGET, NULL);
 }
 
 int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
@@ -120,7 +121,8 @@ int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct q
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     uint64_t until_ms = bytes_get_u64(stored.mv_data);
     if (until_ms > turn->stamp_ms)
-        return later_put(cacheq, turn->txn, queue, until_ms, number, LATER_FORGET, NULL);
+        return queue_timers_put(cacheq, turn->txn, queue, until_ms, number, QUEUE_TIMER_FORGET,
+                                NULL);
     error = cacheq_give_back(cacheq, acked_cost(stored.mv_size));
     return error != 0 ? error : map_delete(turn->txn, cacheq->acked, &key);
 }

@@ -4,8 +4,8 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 /* ---- sizes ---- */
 

@@ -65,7 +65,7 @@ static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = deleted_scopes_add(&cacheq->deleted_scopes, turn->txn, &command->scope, turn->index,
                                    turn->stamp_ms);
     if (error == 0)
-        error = ledger_remove_limits(turn, &command->scope);
+        error = usage_remove_limits(turn, &command->scope);
     if (error == 0)
         error = deleted_scopes_purge(&cacheq->deleted_scopes, turn->txn, &command->scope,
                                      command->step, &removed);
@@ -109,7 +109,7 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
     if (error == 0)
         error = queues_load(cacheq, map, txn);
     if (error == 0)
-        error = later_load(cacheq, txn);
+        error = queue_timers_load(cacheq, txn);
     if (error == 0)
         error = waiting_load(&cacheq->waiting, map, txn);
     cacheq_show(cacheq, txn);
@@ -195,7 +195,7 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
         cache_commands,  expiry_commands,       queues_commands,
-        leases_commands, waiters_commands,      later_commands,
+        leases_commands, waiters_commands,      queue_timers_commands,
         cacheq_commands, cacheq_reads_commands, cacheq_limits_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {

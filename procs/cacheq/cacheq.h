@@ -12,8 +12,8 @@
 #include "base/buf.h"
 #include "ipc/popped.h"
 #include "procs/worker/deleted_scopes.h"
-#include "procs/worker/ledger.h"
 #include "procs/worker/number.h"
+#include "procs/worker/usage.h"
 #include "procs/worker/waiting.h"
 #include "procs/worker/worker.h"
 #include "shm/eras.h"
@@ -89,7 +89,7 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], expiry_commands[], queues_commands[],
-    waiters_commands[], later_commands[], leases_commands[], cacheq_reads_commands[],
+    waiters_commands[], queue_timers_commands[], leases_commands[], cacheq_reads_commands[],
     cacheq_limits_commands[];
 
 /* Hooks of struct worker_kind; arg is a struct cacheq. */
@@ -188,7 +188,7 @@ struct held_item {
     uint64_t until_ms;
     bool is_delayed; /* by a nack; otherwise it is leased */
     bool is_once;    /* by a pop with this idempotency key: repeats.c */
-    uint8_t once[KEYED_HASH_BYTES];
+    uint8_t once[IDEMPOTENCY_HASH_BYTES];
 };
 /* Keeps an item until a time. Then it comes back. */
 int held_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -208,52 +208,59 @@ int held_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queu
 /* Removes the next part of a deleted queue. Returns E_NOT_FOUND if nothing is left. */
 int items_purge(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t *bytes);
 
-/* later.c */
-enum later_kind { LATER_RETURN, LATER_ITEM, LATER_FORGET }; /* as in shm/volatile.h */
-int later_load(struct cacheq *cacheq, MDB_txn *txn);
-/* item: only of LATER_ITEM; otherwise NULL. */
-int later_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue, uint64_t time_ms,
-              uint64_t number, enum later_kind kind, const struct queue_item *item);
-int later_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-               uint64_t time_ms, uint64_t number);
-uint64_t later_cost(const MDB_val *stored); /* as a part of used_bytes */
-uint64_t later_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
-static inline bool later_is_due(const struct queue_view *queue, const struct worker_turn *turn)
+/* queue_timers.c */
+enum queue_timers_kind {
+    QUEUE_TIMER_RETURN,
+    QUEUE_TIMER_ITEM,
+    QUEUE_TIMER_FORGET
+}; /* as in shm/volatile.h */
+int queue_timers_load(struct cacheq *cacheq, MDB_txn *txn);
+/* item: only of QUEUE_TIMER_ITEM; otherwise NULL. */
+int queue_timers_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                     uint64_t time_ms, uint64_t number, enum queue_timers_kind kind,
+                     const struct queue_item *item);
+int queue_timers_drop(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                      uint64_t time_ms, uint64_t number);
+uint64_t queue_timers_cost(const MDB_val *stored); /* as a part of used_bytes */
+uint64_t queue_timers_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
+static inline bool queue_timers_is_due(const struct queue_view *queue,
+                                       const struct worker_turn *turn)
 {
     return queue->next_ms != 0 && queue->next_ms <= turn->stamp_ms;
 }
-struct later_step {
+struct queue_timers_step {
     unsigned parts; /* left to do */
     uint64_t bytes; /* of items; the last one may exceed it */
 };
 /* Does what is due in a queue until the step is over: delayed items first, and acks last. */
-int later_run(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-              struct queue_view *queue, struct later_step *step);
+int queue_timers_run(struct cacheq *cacheq, const struct worker_turn *turn,
+                     const struct scope *scope, struct queue_view *queue,
+                     struct queue_timers_step *step);
 /* The same for a push or pop, which may only see what is due by then. */
-int later_catch_up(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-                   struct queue_view *queue);
+int queue_timers_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
+                          const struct scope *scope, struct queue_view *queue);
 /* Whether a delayed item is due that they have not reached yet. */
-int later_find_item(const struct cacheq *cacheq, const struct worker_turn *turn,
-                    const struct queue_view *queue, bool *is_due);
+int queue_timers_find_item(const struct cacheq *cacheq, const struct worker_turn *turn,
+                           const struct queue_view *queue, bool *is_due);
 /* Call when the queue's record is written, or deleted (next_ms 0). */
-int later_wake(struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
-               const MDB_val *key);
+int queue_timers_wake(struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
+                      const MDB_val *key);
 
 /* leases.c */
-struct take_wish {     /* what a QUEUE_TAKE asks for, as a waiter keeps it */
+struct take_params {   /* what a QUEUE_TAKE asks for, as a waiter keeps it */
     uint64_t lease_ms; /* as the command has it */
     bool is_once;      /* with an idempotency key */
-    uint8_t once[KEYED_HASH_BYTES];
+    uint8_t once[IDEMPOTENCY_HASH_BYTES];
     uint64_t body_hash;
 };
-struct take_wish leases_wish(const struct command *command);
+struct take_params leases_params(const struct command *command);
 /* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
 struct lease_id leases_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
                           uint32_t hand);
 /* Hands out an item that is in no database, and holds it if there is a lease. cacheq->popped gets
  * the result. */
 int leases_hand_out(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                    const struct queue_item *item, const struct take_wish *wish);
+                    const struct queue_item *item, const struct take_params *params);
 
 /* Implements the hook recall: the leases of a QUEUE_TAKE that last, with their items. */
 int leases_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result);
@@ -261,9 +268,9 @@ int leases_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_res
 /* repeats.c - pops with an idempotency key */
 /* Remembers and forgets that the item is leased by the pop with this key. */
 int repeats_add(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
-                uint64_t number, const struct take_wish *wish);
+                uint64_t number, const struct take_params *params);
 int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
-                 const uint8_t once[KEYED_HASH_BYTES]);
+                 const uint8_t once[IDEMPOTENCY_HASH_BYTES]);
 /* Whether a repeated pop got this item, too. */
 int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                  const struct held_item *held, bool *is_repeated);
@@ -277,14 +284,14 @@ int repeats_answer(struct cacheq *cacheq, const struct worker_turn *turn,
 int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
                  const struct command *command, struct queue_view *queue, uint64_t *number);
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                     const struct take_wish *wish);
+                     const struct take_params *params);
 
 /* acked.c - acks of the last ten minutes, so that a client may repeat one. */
 int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
               const struct lease_id *lease);
 int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
                const struct lease_id *lease, uint64_t *index); /* E_NOT_FOUND */
-/* The time of LATER_FORGET has come: forgets the block, unless a later ack is in it. */
+/* The time of QUEUE_TIMER_FORGET has come: forgets the block, unless a later ack is in it. */
 int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
                  uint64_t number);
 uint64_t acked_cost(size_t record_len);

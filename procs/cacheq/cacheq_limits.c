@@ -52,8 +52,7 @@ static int limits_judge(const struct worker_turn *turn, const struct command *co
                         struct worker_result *result)
 {
     *result = (struct worker_result){0};
-    return ledger_admit_put(turn, MAP_CACHE, command, CACHE_HEAD_BYTES + command->value.len,
-                            result);
+    return usage_admit_put(turn, MAP_CACHE, command, CACHE_HEAD_BYTES + command->value.len, result);
 }
 
 /* Removes entries in the order of their deadlines until the write fits. Other scopes may have
@@ -92,7 +91,7 @@ static int limits_set(struct cacheq *cacheq, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
     (void)cacheq;
-    return ledger_set_limits(turn, command, result);
+    return usage_set_limits(turn, command, result);
 }
 
 const struct cacheq_command cacheq_limits_commands[] = {

@@ -23,9 +23,9 @@ static int cacheq_reads_open_queue(struct cacheq *cacheq, const struct worker_tu
                                    const struct command *command, struct queue_view *queue)
 {
     int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->key, queue);
-    if (error != 0 || !later_is_due(queue, turn))
+    if (error != 0 || !queue_timers_is_due(queue, turn))
         return error;
-    error = later_catch_up(cacheq, turn, &command->scope, queue);
+    error = queue_timers_catch_up(cacheq, turn, &command->scope, queue);
     return error != 0 ? error : queues_put(cacheq, turn->txn, &command->scope, command->key, queue);
 }
 

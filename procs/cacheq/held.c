@@ -3,8 +3,8 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define HELD_HEAD_BYTES 25
 
@@ -26,7 +26,7 @@ static int held_write(struct cacheq *cacheq, const struct worker_turn *turn,
                       struct queue_view *queue, const struct held_item *held)
 {
     const struct queue_item *item = &held->item;
-    size_t head_len = HELD_HEAD_BYTES + (held->is_once ? KEYED_HASH_BYTES : 0);
+    size_t head_len = HELD_HEAD_BYTES + (held->is_once ? IDEMPOTENCY_HASH_BYTES : 0);
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, item->number);
     MDB_val stored = {head_len + item->data.len, NULL};
@@ -41,10 +41,11 @@ static int held_write(struct cacheq *cacheq, const struct worker_turn *turn,
     record[16] = held->is_once ? HELD_ONCE : held->is_delayed ? HELD_DELAYED : HELD_LEASED;
     bytes_put_u64(record + 17, item->index);
     if (held->is_once)
-        memcpy(record + HELD_HEAD_BYTES, held->once, KEYED_HASH_BYTES);
+        memcpy(record + HELD_HEAD_BYTES, held->once, IDEMPOTENCY_HASH_BYTES);
     if (item->data.len > 0)
         memcpy(record + head_len, item->data.data, item->data.len);
-    return later_put(cacheq, turn->txn, queue, held->until_ms, item->number, LATER_RETURN, NULL);
+    return queue_timers_put(cacheq, turn->txn, queue, held->until_ms, item->number,
+                            QUEUE_TIMER_RETURN, NULL);
 }
 
 int held_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -71,10 +72,10 @@ static int held_read(uint64_t number, const MDB_val *stored, struct held_item *o
                               .is_delayed = record[16] == HELD_DELAYED,
                               .is_once = record[16] == HELD_ONCE};
     if (out->is_once) {
-        head_len += KEYED_HASH_BYTES;
+        head_len += IDEMPOTENCY_HASH_BYTES;
         if (stored->mv_size < head_len)
             return E_CORRUPT;
-        memcpy(out->once, record + HELD_HEAD_BYTES, KEYED_HASH_BYTES);
+        memcpy(out->once, record + HELD_HEAD_BYTES, IDEMPOTENCY_HASH_BYTES);
     }
     out->item.data = slice_of(record + head_len, stored->mv_size - head_len);
     return 0;
@@ -117,7 +118,8 @@ int held_drop(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
     int error = held_forget(cacheq, txn, queue->id, held);
     if (error == 0)
         error = map_delete(txn, cacheq->held, &key);
-    return error != 0 ? error : later_drop(cacheq, txn, queue, held->until_ms, held->item.number);
+    return error != 0 ? error
+                      : queue_timers_drop(cacheq, txn, queue, held->until_ms, held->item.number);
 }
 
 int held_purge(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const MDB_val *stored)
@@ -140,7 +142,7 @@ int held_extend(struct cacheq *cacheq, const struct worker_turn *turn, struct qu
                 struct held_item *held, uint64_t until_ms)
 {
     items_keep(cacheq, turn, &held->item.data);
-    int error = later_drop(cacheq, turn->txn, queue, held->until_ms, held->item.number);
+    int error = queue_timers_drop(cacheq, turn->txn, queue, held->until_ms, held->item.number);
     held->until_ms = until_ms;
     return error != 0 ? error : held_write(cacheq, turn, queue, held);
 }

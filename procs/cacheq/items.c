@@ -4,8 +4,8 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define ITEMS_HEAD_BYTES 8
 #define ITEMS_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
@@ -17,7 +17,7 @@ uint64_t items_cost(size_t item_len)
 
 uint64_t items_quota_cost(size_t item_len)
 {
-    return ledger_cost(MAP_ITEMS, QUEUE_PART_BYTES, ITEMS_HEAD_BYTES + item_len);
+    return usage_cost(MAP_ITEMS, QUEUE_PART_BYTES, ITEMS_HEAD_BYTES + item_len);
 }
 
 uint64_t items_number(struct queue_view *queue)
@@ -143,7 +143,7 @@ static uint64_t items_purged_cost(const struct cacheq *cacheq, MDB_dbi database,
         return items_cost(stored->mv_size - ITEMS_HEAD_BYTES);
     if (database == cacheq->acked)
         return acked_cost(stored->mv_size);
-    return later_cost(stored);
+    return queue_timers_cost(stored);
 }
 
 /* Returns E_NOT_FOUND if the database has nothing of the queue. */

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define LEASES_KEEP_BYTES (64u << 10) /* result memory that is kept for reuse */
 #define LEASES_LATE_NACK_LEVEL 3 /* from which a nack delays an item that is no longer leased */
@@ -38,26 +38,26 @@ static void leases_begin_result(struct cacheq *cacheq)
     buf_shrink(&cacheq->popped, LEASES_KEEP_BYTES);
 }
 
-struct take_wish leases_wish(const struct command *command)
+struct take_params leases_params(const struct command *command)
 {
-    struct take_wish wish = {.lease_ms = command->lease_ms,
-                             .is_once = command->operation == COMMAND_QUEUE_TAKE_ONCE,
-                             .body_hash = command->body_hash};
+    struct take_params params = {.lease_ms = command->lease_ms,
+                                 .is_once = command->operation == COMMAND_QUEUE_TAKE_ONCE,
+                                 .body_hash = command->body_hash};
 
-    if (wish.is_once)
-        memcpy(wish.once, command->once.data, KEYED_HASH_BYTES);
-    return wish;
+    if (params.is_once)
+        memcpy(params.once, command->once.data, IDEMPOTENCY_HASH_BYTES);
+    return params;
 }
 
 /* The record of the item begins at this place in cacheq->popped, and its data are there. */
 static int leases_complete(struct cacheq *cacheq, const struct worker_turn *turn,
                            struct queue_view *queue, const struct queue_item *item,
-                           const struct take_wish *wish, size_t place)
+                           const struct take_params *params, size_t place)
 {
-    struct popped popped = {.lease_ms = wish->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
-                                                                           : wish->lease_ms};
+    struct popped popped = {.lease_ms = params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
+                                                                             : params->lease_ms};
     struct held_item held = {
-        .item = *item, .until_ms = turn->stamp_ms + popped.lease_ms, .is_once = wish->is_once};
+        .item = *item, .until_ms = turn->stamp_ms + popped.lease_ms, .is_once = params->is_once};
 
     held.item.hand =
         turn->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
@@ -69,35 +69,36 @@ static int leases_complete(struct cacheq *cacheq, const struct worker_turn *turn
         return 0;
     CHECK(popped_begin(&cacheq->brief, &place) == 0);
     popped_end(&cacheq->brief, place, &popped);
-    memcpy(held.once, wish->once, KEYED_HASH_BYTES);
+    memcpy(held.once, params->once, IDEMPOTENCY_HASH_BYTES);
     int error = held_put(cacheq, turn, queue, &held);
-    return error != 0 || !wish->is_once ? error
-                                        : repeats_add(cacheq, turn, queue->id, item->number, wish);
+    return error != 0 || !params->is_once
+               ? error
+               : repeats_add(cacheq, turn, queue->id, item->number, params);
 }
 
 int leases_hand_out(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                    const struct queue_item *item, const struct take_wish *wish)
+                    const struct queue_item *item, const struct take_params *params)
 {
     size_t place;
 
     leases_begin_result(cacheq);
     CHECK(popped_begin(&cacheq->popped, &place) == 0);
     CHECK(buf_append(&cacheq->popped, item->data.data, item->data.len) == 0);
-    return leases_complete(cacheq, turn, queue, item, wish, place);
+    return leases_complete(cacheq, turn, queue, item, params, place);
 }
 
 static int leases_take(struct cacheq *cacheq, const struct worker_turn *turn,
                        struct command *command, struct worker_result *result)
 {
-    const struct take_wish wish = leases_wish(command);
+    const struct take_params params = leases_params(command);
     struct queue_view queue;
     bool found, is_done = false;
 
     int error = queues_open(cacheq, turn, command, &queue, result, &found);
     if (!found)
         return error;
-    error = later_catch_up(cacheq, turn, &command->scope, &queue);
-    if (error == 0 && wish.is_once)
+    error = queue_timers_catch_up(cacheq, turn, &command->scope, &queue);
+    if (error == 0 && params.is_once)
         error = repeats_answer(cacheq, turn, command, &queue, result, &is_done);
     if (error == 0 && is_done)
         return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
@@ -114,7 +115,7 @@ static int leases_take(struct cacheq *cacheq, const struct worker_turn *turn,
         CHECK(popped_begin(&cacheq->popped, &place) == 0);
         error = items_take(cacheq, turn, &queue, NULL, &cacheq->popped, &item);
         if (error == 0)
-            error = leases_complete(cacheq, turn, &queue, &item, &wish, place);
+            error = leases_complete(cacheq, turn, &queue, &item, &params, place);
     }
     result->detail = buf_slice(&cacheq->popped);
     result->brief = buf_slice(&cacheq->brief);

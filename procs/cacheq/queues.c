@@ -4,8 +4,8 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define QUEUES_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
 
@@ -21,7 +21,7 @@ int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, s
     MDB_val stored = {queue_record(bytes, queue), bytes};
 
     CHECK(queue->head <= queue->tail);
-    int error = later_wake(cacheq, txn, queue, &where);
+    int error = queue_timers_wake(cacheq, txn, queue, &where);
     return error != 0 ? error : map_put(txn, cacheq->queues, &where, &stored, 0);
 }
 
@@ -92,7 +92,7 @@ static uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue
 {
     uint8_t bytes[QUEUE_RECORD_BYTES];
 
-    return ledger_cost(MAP_QUEUES, SCOPE_BYTES + key_len, queue_record(bytes, queue));
+    return usage_cost(MAP_QUEUES, SCOPE_BYTES + key_len, queue_record(bytes, queue));
 }
 
 static int queues_create(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -101,7 +101,7 @@ static int queues_create(struct cacheq *cacheq, const struct worker_turn *turn,
     *queue = (struct queue_view){0};
     cacheq->used_bytes += queues_cost(key_len, queue);
     int error = queues_new_id(cacheq, turn, &queue->id);
-    return error != 0 ? error : ledger_add_queue(turn, queue->id, scope);
+    return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
 }
 
 /* ---- items that arrive ---- */
@@ -158,7 +158,7 @@ static int queues_new(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = queues_find(cacheq, turn, command, &queue);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    error = ledger_admit_put(turn, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
+    error = usage_admit_put(turn, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
     if (error != 0 || result->error != 0)
         return error;
     uint64_t bytes = queues_cost(command->key.len, &queue);
@@ -236,8 +236,8 @@ static int queues_admit_set(const struct cacheq *cacheq, const struct worker_tur
         bytes += queues_quota_cost(command->dead.len, &dead);
     else if (error != 0)
         return error;
-    return ledger_admit(turn, &command->scope, QUOTA_QUEUES,
-                        bytes > old_bytes ? bytes - old_bytes : 0, result);
+    return usage_admit(turn, &command->scope, QUOTA_QUEUES,
+                       bytes > old_bytes ? bytes - old_bytes : 0, result);
 }
 
 static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -286,10 +286,10 @@ static int queues_admit_item(const struct worker_turn *turn, const struct comman
     if (is_later) {
         struct queue_view changed = *queue;
         changed.delayed++;
-        bytes = later_quota_cost(command->value.len) + queues_quota_cost(0, &changed) -
+        bytes = queue_timers_quota_cost(command->value.len) + queues_quota_cost(0, &changed) -
                 queues_quota_cost(0, queue);
     }
-    return ledger_admit(turn, &command->scope, QUOTA_QUEUES, bytes, result);
+    return usage_admit(turn, &command->scope, QUOTA_QUEUES, bytes, result);
 }
 
 /* If delayed items are still due, more than this command could move, the item gets in line after
@@ -299,7 +299,7 @@ static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *tur
                             struct worker_result *result)
 {
     bool is_later = command->delay_ms > 0, is_fed = false, fits;
-    int error = is_later ? 0 : later_find_item(cacheq, turn, queue, &is_later);
+    int error = is_later ? 0 : queue_timers_find_item(cacheq, turn, queue, &is_later);
 
     if (error == 0)
         error = queues_admit_item(turn, command, queue, is_later, result);
@@ -322,8 +322,8 @@ static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *tur
         result->error = E_STORAGE_FULL;
         return 0;
     }
-    return is_later ? later_put(cacheq, turn->txn, queue, turn->stamp_ms + command->delay_ms,
-                                item.number, LATER_ITEM, &item)
+    return is_later ? queue_timers_put(cacheq, turn->txn, queue, turn->stamp_ms + command->delay_ms,
+                                       item.number, QUEUE_TIMER_ITEM, &item)
                     : items_put(cacheq, turn, queue, &item);
 }
 
@@ -336,7 +336,7 @@ static int queues_push(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = queues_open(cacheq, turn, command, &queue, result, &found);
     if (!found)
         return error;
-    error = later_catch_up(cacheq, turn, &command->scope, &queue);
+    error = queue_timers_catch_up(cacheq, turn, &command->scope, &queue);
     if (error == 0)
         error = queues_push_item(cacheq, turn, command, &queue, result);
     if (result->error == 0)
@@ -378,7 +378,7 @@ static int queues_pop(struct cacheq *cacheq, const struct worker_turn *turn,
         result->error = E_LEASES_ONLY;
         return 0;
     }
-    error = later_catch_up(cacheq, turn, &command->scope, &queue);
+    error = queue_timers_catch_up(cacheq, turn, &command->scope, &queue);
     if (error != 0)
         return error;
     if (queue.head == queue.tail)
@@ -411,7 +411,7 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
         return error;
     cacheq->deleted_count++;
     queue.next_ms = 0;
-    error = later_wake(cacheq, txn, &queue, key);
+    error = queue_timers_wake(cacheq, txn, &queue, key);
     if (error == 0)
         error = cacheq_give_back(cacheq, queues_cost(where.mv_size - SCOPE_BYTES, &queue));
     return error != 0 ? error : map_delete(txn, cacheq->queues, &where);
@@ -436,7 +436,7 @@ static int queues_remove_part(struct cacheq *cacheq, const struct worker_turn *t
         return error;
     bytes_put_key_u64(id_bytes, id);
     cacheq->deleted_count--;
-    error = ledger_remove_queue(turn, id);
+    error = usage_remove_queue(turn, id);
     return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
 }
 

@@ -8,22 +8,23 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
-#define REPEATS_KEY_BYTES (KEYED_HASH_BYTES + 16)
+#define REPEATS_KEY_BYTES (IDEMPOTENCY_HASH_BYTES + 16)
 #define REPEATS_ITEM_BYTES 16
 #define REPEATS_WAITER_BYTES 32
 #define REPEATS_WAITER UINT64_MAX  /* in place of the number of an item */
 #define REPEATS_AGAIN (1ull << 63) /* in the index of an item that a repeated pop got, too */
 #define REPEATS_KEEP_BYTES (64u << 10)
 
-static MDB_val repeats_key(uint8_t bytes[REPEATS_KEY_BYTES], const uint8_t once[KEYED_HASH_BYTES],
-                           uint64_t queue_id, uint64_t number)
+static MDB_val repeats_key(uint8_t bytes[REPEATS_KEY_BYTES],
+                           const uint8_t once[IDEMPOTENCY_HASH_BYTES], uint64_t queue_id,
+                           uint64_t number)
 {
-    memcpy(bytes, once, KEYED_HASH_BYTES);
-    bytes_put_key_u64(bytes + KEYED_HASH_BYTES, queue_id);
-    bytes_put_key_u64(bytes + KEYED_HASH_BYTES + 8, number);
+    memcpy(bytes, once, IDEMPOTENCY_HASH_BYTES);
+    bytes_put_key_u64(bytes + IDEMPOTENCY_HASH_BYTES, queue_id);
+    bytes_put_key_u64(bytes + IDEMPOTENCY_HASH_BYTES + 8, number);
     return (MDB_val){REPEATS_KEY_BYTES, bytes};
 }
 
@@ -39,12 +40,12 @@ static int repeats_put(const struct cacheq *cacheq, MDB_txn *txn, MDB_val *key, 
 }
 
 int repeats_add(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
-                uint64_t number, const struct take_wish *wish)
+                uint64_t number, const struct take_params *params)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
-    MDB_val key = repeats_key(bytes, wish->once, queue_id, number);
+    MDB_val key = repeats_key(bytes, params->once, queue_id, number);
 
-    return repeats_put(cacheq, turn->txn, &key, turn->index, wish->body_hash);
+    return repeats_put(cacheq, turn->txn, &key, turn->index, params->body_hash);
 }
 
 int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
@@ -62,7 +63,7 @@ int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 }
 
 int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
-                 const uint8_t once[KEYED_HASH_BYTES])
+                 const uint8_t once[IDEMPOTENCY_HASH_BYTES])
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
     MDB_val key = repeats_key(bytes, once, queue_id, number);
@@ -104,14 +105,14 @@ static int repeats_collect(struct cacheq *cacheq, const struct worker_turn *turn
     int error = 0;
 
     int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
-    while (found == 0 && error == 0 && memcmp(key.mv_data, bytes, KEYED_HASH_BYTES) == 0) {
+    while (found == 0 && error == 0 && memcmp(key.mv_data, bytes, IDEMPOTENCY_HASH_BYTES) == 0) {
         const uint8_t *record = stored.mv_data, *place = key.mv_data;
         bool is_item = stored.mv_size == REPEATS_ITEM_BYTES;
         if (!is_item && stored.mv_size != REPEATS_WAITER_BYTES)
             return E_CORRUPT;
         if (bytes_get_u64(record + stored.mv_size - 8) != command->body_hash)
             return E_KEY_REUSED;
-        if (is_item && bytes_get_key_u64(place + KEYED_HASH_BYTES) == queue->id) {
+        if (is_item && bytes_get_key_u64(place + IDEMPOTENCY_HASH_BYTES) == queue->id) {
             uint8_t item_bytes[REPEATS_KEY_BYTES];
             MDB_val item = {sizeof(item_bytes), memcpy(item_bytes, key.mv_data, key.mv_size)};
             *first_index = bytes_get_u64(record) & ~REPEATS_AGAIN;
@@ -205,7 +206,7 @@ int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                     const struct take_wish *wish)
+                     const struct take_params *params)
 {
-    return wish->is_once ? repeats_drop(cacheq, txn, queue_id, REPEATS_WAITER, wish->once) : 0;
+    return params->is_once ? repeats_drop(cacheq, txn, queue_id, REPEATS_WAITER, params->once) : 0;
 }

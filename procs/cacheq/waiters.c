@@ -7,37 +7,37 @@
 #include "procs/cacheq/cacheq.h"
 
 #define WAITERS_TAKE_BYTES 8
-#define WAITERS_ONCE_BYTES (WAITERS_TAKE_BYTES + KEYED_HASH_BYTES + 8)
+#define WAITERS_ONCE_BYTES (WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES + 8)
 
-static struct slice waiters_write_wish(uint8_t out[WAITERS_ONCE_BYTES],
-                                       const struct command *command)
+static struct slice waiters_write_params(uint8_t out[WAITERS_ONCE_BYTES],
+                                         const struct command *command)
 {
-    const struct take_wish wish = leases_wish(command);
+    const struct take_params params = leases_params(command);
 
-    bytes_put_u64(out, wish.lease_ms);
-    memcpy(out + WAITERS_TAKE_BYTES, wish.once, KEYED_HASH_BYTES);
-    bytes_put_u64(out + WAITERS_TAKE_BYTES + KEYED_HASH_BYTES, wish.body_hash);
+    bytes_put_u64(out, params.lease_ms);
+    memcpy(out + WAITERS_TAKE_BYTES, params.once, IDEMPOTENCY_HASH_BYTES);
+    bytes_put_u64(out + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES, params.body_hash);
     return slice_of(out, command->operation == COMMAND_QUEUE_POP ? 0
-                         : wish.is_once                          ? WAITERS_ONCE_BYTES
+                         : params.is_once                        ? WAITERS_ONCE_BYTES
                                                                  : WAITERS_TAKE_BYTES);
 }
 
-static struct take_wish waiters_read_wish(const uint8_t *bytes, size_t len)
+static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
 {
-    struct take_wish wish = {.is_once = len == WAITERS_ONCE_BYTES};
+    struct take_params params = {.is_once = len == WAITERS_ONCE_BYTES};
 
-    wish.lease_ms = len > 0 ? bytes_get_u64(bytes) : 0;
-    if (wish.is_once) {
-        memcpy(wish.once, bytes + WAITERS_TAKE_BYTES, KEYED_HASH_BYTES);
-        wish.body_hash = bytes_get_u64(bytes + WAITERS_TAKE_BYTES + KEYED_HASH_BYTES);
+    params.lease_ms = len > 0 ? bytes_get_u64(bytes) : 0;
+    if (params.is_once) {
+        memcpy(params.once, bytes + WAITERS_TAKE_BYTES, IDEMPOTENCY_HASH_BYTES);
+        params.body_hash = bytes_get_u64(bytes + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES);
     }
-    return wish;
+    return params;
 }
 
 int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
                 const struct command *command, struct queue_view *queue)
 {
-    uint8_t wish[WAITERS_ONCE_BYTES];
+    uint8_t params[WAITERS_ONCE_BYTES];
     uint64_t number = queue->next_waiter;
     int error = 0;
 
@@ -48,7 +48,7 @@ int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
     queue->waiters++;
     queue->next_waiter += number == queue->next_waiter;
     return waiting_add(&cacheq->waiting, turn, command, queue->id, number,
-                       waiters_write_wish(wish, command));
+                       waiters_write_params(params, command));
 }
 
 /* Sets the final result of a waiter. Returns false if nobody waits for it any more. */
@@ -64,8 +64,8 @@ static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
                         struct queue_view *queue, const struct waiter *waiter,
                         const struct queue_item *item, bool *is_fed)
 {
-    const struct take_wish wish = waiters_read_wish(waiter->wish, waiter->wish_len);
-    bool takes = waiter->wish_len > 0;
+    const struct take_params params = waiters_read_params(waiter->params, waiter->params_len);
+    bool takes = waiter->params_len > 0;
 
     if (!takes && queue->lease_ms != 0) {
         (void)waiters_finish(turn, waiter, E_QUEUE_EMPTY, slice_of(NULL, 0));
@@ -76,7 +76,7 @@ static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
         CHECK(waiters_finish(turn, waiter, 0, item->data));
         return 0;
     }
-    int error = leases_hand_out(cacheq, turn, queue, item, &wish);
+    int error = leases_hand_out(cacheq, turn, queue, item, &params);
     CHECK(worker_turn_finish_brief(turn, waiter->session, waiter->sequence,
                                    buf_slice(&cacheq->popped), buf_slice(&cacheq->brief)) == 0);
     return error;
@@ -85,10 +85,10 @@ static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
 static int waiters_remove(struct cacheq *cacheq, const struct worker_turn *turn,
                           const struct waiter *waiter)
 {
-    const struct take_wish wish = waiters_read_wish(waiter->wish, waiter->wish_len);
+    const struct take_params params = waiters_read_params(waiter->params, waiter->params_len);
 
     int error = waiting_remove(&cacheq->waiting, turn->txn, waiter);
-    return error != 0 ? error : repeats_end_wait(cacheq, turn->txn, waiter->line, &wish);
+    return error != 0 ? error : repeats_end_wait(cacheq, turn->txn, waiter->line, &params);
 }
 
 int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -139,12 +139,12 @@ static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct waiting_place *place)
 {
     const struct slice key = slice_of(place->key, place->key_len);
-    const struct take_wish wish = waiters_read_wish(place->wish, place->wish_len);
+    const struct take_params params = waiters_read_params(place->params, place->params_len);
     struct queue_view queue;
 
     (void)worker_turn_finish(turn, place->session, place->sequence, E_QUEUE_EMPTY,
                              slice_of(NULL, 0));
-    int error = repeats_end_wait(cacheq, turn->txn, place->line, &wish);
+    int error = repeats_end_wait(cacheq, turn->txn, place->line, &params);
     if (error == 0)
         error = queue_get(turn->txn, cacheq->queues, &place->scope, key, &queue);
     if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.id != place->line))

@@ -3,7 +3,7 @@
 
 #include "base/error.h"
 #include "procs/events/fanout.h"
-#include "procs/worker/ledger.h"
+#include "procs/worker/usage.h"
 
 void events_init(struct events *events)
 {
@@ -14,7 +14,7 @@ void events_init(struct events *events)
 
 void events_free(struct events *events)
 {
-    shares_free(&events->shares);
+    event_quota_free(&events->shares);
     deleted_scopes_free(&events->deleted_scopes);
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         feed_end(&events->feeds[i]);
@@ -40,7 +40,7 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
     if (error == 0)
         error = ring_load(&events->ring, map, txn);
     if (error == 0)
-        error = shares_load(&events->shares, map, txn, &events->ring);
+        error = event_quota_load(&events->shares, map, txn, &events->ring);
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
     for (unsigned i = 0; error == 0 && i < LIMIT_GATEWAYS; i++)
         feed_on_other_ring(&events->feeds[i], &events->shares);
@@ -67,7 +67,7 @@ static int events_on_drop(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;
 
-    shares_on_remove(&events->shares, event);
+    event_quota_on_remove(&events->shares, event);
     return events_tell_feeds(event, events);
 }
 
@@ -100,27 +100,27 @@ static int events_purge(struct events *events, MDB_txn *txn)
     if (error != 0 || !is_done)
         return error;
     events->purge_after = position_at(0);
-    return shares_forget(&events->shares, txn, &first.scope);
+    return event_quota_forget(&events->shares, txn, &first.scope);
 }
 
 int events_store(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct events *events = arg;
 
-    int error = shares_trim(&events->shares, txn, events_tell_feeds, events);
+    int error = event_quota_trim(&events->shares, txn, events_tell_feeds, events);
     if (error == 0)
         error = events_drop(events, map, txn);
     if (error == 0)
         error = events_purge(events, txn);
     if (error == 0)
-        error = shares_store(&events->shares, txn);
+        error = event_quota_store(&events->shares, txn);
     return error != 0 ? error : ring_store(&events->ring, map, txn);
 }
 
 bool events_have_housework(const struct events *events)
 {
     return events->deleted_scopes.pending_count > 0 || events->is_shrinking ||
-           shares_have_work(&events->shares);
+           event_quota_have_work(&events->shares);
 }
 
 /* ---- applying ---- */
@@ -156,8 +156,8 @@ int events_apply(void *arg, const struct worker_turn *turn, struct command *comm
     case COMMAND_EVENT_PUBLISH_AT:
         return events_publish(events, turn, command, result);
     case COMMAND_QUOTA_SET: /* storage refuses the transaction if the scope is deleted */
-        shares_on_limit(&events->shares, &command->scope);
-        return ledger_set_limits(turn, command, result);
+        event_quota_on_limit(&events->shares, &command->scope);
+        return usage_set_limits(turn, command, result);
     case COMMAND_SCOPE_PURGE: /* the first step marks the scope as deleted */
         return deleted_scopes_add(&events->deleted_scopes, turn->txn, &command->scope, turn->index,
                                   turn->stamp_ms);

@@ -21,7 +21,7 @@
 
 struct events {
     struct ring ring;
-    struct shares shares;
+    struct event_quota shares;
     struct deleted_scopes deleted_scopes;
     struct position purge_after; /* up to here, no event of the first pending scope is left */
     uint64_t retention_bytes;    /* as configured */

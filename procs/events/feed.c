@@ -134,10 +134,10 @@ void feed_end(struct feed *feed)
 /* ---- messages of the gateway ---- */
 
 /* Reports a gap if events after the subscriber's position may have been dropped. */
-static void feed_report_gap(struct feed *feed, const struct shares *shares,
+static void feed_report_gap(struct feed *feed, const struct event_quota *shares,
                             struct feed_subscriber *subscriber)
 {
-    const uint64_t dropped_index = shares_dropped_index(shares, &subscriber->scope);
+    const uint64_t dropped_index = event_quota_dropped_index(shares, &subscriber->scope);
 
     if (subscriber->position.index >= dropped_index)
         return;
@@ -148,7 +148,7 @@ static void feed_report_gap(struct feed *feed, const struct shares *shares,
     subscriber->position = position_at(dropped_index);
 }
 
-static void feed_place_after(struct feed *feed, const struct shares *shares,
+static void feed_place_after(struct feed *feed, const struct event_quota *shares,
                              struct feed_subscriber *subscriber)
 {
     feed_report_gap(feed, shares, subscriber);
@@ -160,8 +160,8 @@ static void feed_place_after(struct feed *feed, const struct shares *shares,
         feed_set_state(feed, subscriber, FEED_PARKED);
 }
 
-int feed_subscribe(struct feed *feed, const struct shares *shares, const struct msg_subscribe *msg,
-                   uint64_t applied_index)
+int feed_subscribe(struct feed *feed, const struct event_quota *shares,
+                   const struct msg_subscribe *msg, uint64_t applied_index)
 {
     struct msg_subscribed answer = {.subscriber = msg->subscriber,
                                     .index = msg->from_now ? applied_index : msg->after};
@@ -386,7 +386,7 @@ void feed_on_drop(struct feed *feed, const struct ring_event *event)
 
 struct feed_lost {
     struct feed *feed;
-    const struct shares *shares;
+    const struct event_quota *shares;
 };
 
 static void feed_look_for_lost(struct table_entry *entry, void *arg)
@@ -395,11 +395,11 @@ static void feed_look_for_lost(struct table_entry *entry, void *arg)
     const struct feed_lost *lost = arg;
 
     if (feed_place(lost->feed, subscriber).index <
-        shares_dropped_index(lost->shares, &subscriber->scope))
+        event_quota_dropped_index(lost->shares, &subscriber->scope))
         feed_subscriber_list_push(&lost->feed->found, subscriber);
 }
 
-void feed_on_other_ring(struct feed *feed, const struct shares *shares)
+void feed_on_other_ring(struct feed *feed, const struct event_quota *shares)
 {
     struct feed_lost lost = {feed, shares};
 

@@ -23,8 +23,8 @@
 
 #include "base/buf.h"
 #include "ipc/events_gateway.h"
+#include "procs/events/event_quota.h"
 #include "procs/events/feed_subscribers.h"
-#include "procs/events/shares.h"
 #include "procs/events/topics.h"
 #include "shm/ring.h"
 
@@ -53,8 +53,8 @@ void feed_end(struct feed *feed);
 
 /* These functions handle messages of the gateway. applied_index: of the worker; all events up to it
  * are in the ring or have been dropped. E_INVALID means that the message violates the protocol. */
-int feed_subscribe(struct feed *feed, const struct shares *shares, const struct msg_subscribe *msg,
-                   uint64_t applied_index);
+int feed_subscribe(struct feed *feed, const struct event_quota *shares,
+                   const struct msg_subscribe *msg, uint64_t applied_index);
 void feed_unsubscribe(struct feed *feed, uint64_t number);
 void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes);
 
@@ -76,7 +76,7 @@ bool feed_has_reached(const struct feed *feed);
 /* Call before the ring drops an event. */
 void feed_on_drop(struct feed *feed, const struct ring_event *event);
 /* Call when the ring was replaced; the new one may lack events that subscribers need. */
-void feed_on_other_ring(struct feed *feed, const struct shares *shares);
+void feed_on_other_ring(struct feed *feed, const struct event_quota *shares);
 
 /* For fanout.c: parks a subscriber that has no window for the next event that it must get. */
 void feed_park(struct feed *feed, struct feed_subscriber *subscriber,

@@ -6,7 +6,7 @@
 #include "procs/events/events.h"
 
 struct purge_walk {
-    struct shares *shares;
+    struct event_quota *shares;
     const struct scope *scope;
     struct scope_purge *step;
     struct position reached;                 /* after the last event that was read */
@@ -26,7 +26,7 @@ static int purge_visit(const struct ring_event *event, void *arg)
     walk->reached = ring_after(event);
     if (memcmp(&event->scope, walk->scope, sizeof(event->scope)) != 0)
         return 0;
-    shares_on_remove(walk->shares, event);
+    event_quota_on_remove(walk->shares, event);
     walk->found[walk->count++] = ring_before(event);
     walk->step->removed++;
     walk->step->bytes += event->topic.len + event->data.len;

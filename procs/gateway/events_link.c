@@ -7,7 +7,7 @@
 
 static struct link *events_link_find(void *arg)
 {
-    const struct audience *audience = arg;
+    const struct subscriber_source *audience = arg;
     return links_find(audience->gateway, PROC_EVENTS);
 }
 
@@ -40,13 +40,13 @@ static struct subscribers *events_link_subscribers(const struct gateway *gateway
 void events_link_on_up(struct gateway *gateway)
 {
     subscribers_on_up(events_link_subscribers(gateway));
-    asks_on_up(&gateway->shared.dismissals);
+    admin_rpc_on_up(&gateway->shared.dismissals);
 }
 
 void events_link_on_down(struct gateway *gateway)
 {
     subscribers_on_down(events_link_subscribers(gateway));
-    asks_on_down(&gateway->shared.dismissals);
+    admin_rpc_on_down(&gateway->shared.dismissals);
 }
 
 static void events_link_on_place(struct gateway *gateway, struct unpack *body,
@@ -90,7 +90,7 @@ static void events_link_on_dismiss_answer(struct gateway *gateway, struct unpack
 {
     struct msg_dismiss_answer msg;
     if (msg_dismiss_answer_decode(&msg, body) == 0)
-        asks_on_dismissed(&gateway->shared.dismissals, &msg);
+        admin_rpc_on_dismissed(&gateway->shared.dismissals, &msg);
 }
 
 bool events_link_on_message(struct gateway *gateway, enum msg type, struct unpack *body)

@@ -3,11 +3,11 @@
 #define INSI_GATEWAY_EVENTS_LINK_H
 
 #include "ipc/link.h"
-#include "procs/gateway/subscribers/subscribers.h"
+#include "procs/gateway/streams/subscribers.h"
 
 struct gateway;
 
-/* The part that leads to the worker. Its `arg` is an audience (audiences.h). */
+/* The part that leads to the worker. Its `arg` is an audience (subscriber_sources.h). */
 extern const struct subscribers_wire events_link_wire;
 
 void events_link_on_up(struct gateway *gateway);

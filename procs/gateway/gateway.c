@@ -12,10 +12,10 @@
 #include "base/log.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/worker_gateway.h"
-#include "procs/gateway/calls/polls.h"
-#include "procs/gateway/calls/routes.h"
-#include "procs/gateway/requests/request.h"
-#include "shm/map_crashes.h"
+#include "procs/gateway/api/polls.h"
+#include "procs/gateway/api/routes.h"
+#include "procs/gateway/request/request.h"
+#include "shm/map/map_crashes.h"
 
 /* The size of most answers. JSON may write each byte of a value as six, and a value that grew by
  * /append may have more such bytes than any body could bring. A page of several values ends after
@@ -50,9 +50,9 @@ static void gateway_on_unclaimed(void *arg, const struct command *command,
                                  const struct inflight_outcome *outcome)
 {
     const struct gateway *gateway = arg;
-    const struct returns_place place = {command->scope, command->key,
-                                        command->operation == COMMAND_LOCK_ACQUIRE};
-    returns_give_back_result(&gateway->shared.returns, &place, outcome);
+    const struct undelivered_place place = {command->scope, command->key,
+                                            command->operation == COMMAND_LOCK_ACQUIRE};
+    undelivered_give_back_result(&gateway->shared.returns, &place, outcome);
 }
 
 static int gateway_send_recall(void *arg, enum proc worker, uint64_t session, uint64_t sequence)
@@ -157,11 +157,11 @@ static void gateway_on_reads_timer(void *arg)
         reads_tick(gateway->shared.reads[i]);
 }
 
-static void gateway_on_pops_timer(void *arg)
+static void gateway_on_blocking_timer(void *arg)
 {
     struct gateway *gateway = arg;
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_tick(gateway->shared.pops[i]);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_tick(gateway->shared.pops[i]);
 }
 
 static void gateway_on_polls_timer(void *arg)
@@ -173,8 +173,8 @@ static void gateway_on_polls_timer(void *arg)
 static void gateway_on_asks_timer(void *arg)
 {
     struct gateway *gateway = arg;
-    asks_tick(&gateway->shared.asks);
-    asks_tick(&gateway->shared.dismissals);
+    admin_rpc_tick(&gateway->shared.asks);
+    admin_rpc_tick(&gateway->shared.dismissals);
 }
 
 static void gateway_on_steps_timer(void *arg)
@@ -191,7 +191,7 @@ static void gateway_end_turn(struct gateway *gateway)
     http_end_turn(&gateway->http);
     buf_clear(&gateway->shared.answer);
     buf_shrink(&gateway->shared.answer, GATEWAY_KEEP_BYTES);
-    loans_clear(&gateway->shared.command, GATEWAY_KEEP_BYTES);
+    gather_buf_clear(&gateway->shared.command, GATEWAY_KEEP_BYTES);
     timer_set_by(&gateway->writes_timer, inflight_wants_renewal(gateway->shared.inflight)
                                              ? 0
                                              : inflight_due_ns(gateway->shared.inflight));
@@ -200,12 +200,12 @@ static void gateway_end_turn(struct gateway *gateway)
     timer_set_by(&gateway->uploads_timer, blob_uploads_due_ns(gateway->shared.blob_uploads));
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         timer_set_by(&gateway->reads_timer, reads_due_ns(gateway->shared.reads[i]));
-    timer_set_by(&gateway->asks_timer, asks_due_ns(&gateway->shared.asks));
-    timer_set_by(&gateway->asks_timer, asks_due_ns(&gateway->shared.dismissals));
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        timer_set_by(&gateway->pops_timer, pops_due_ns(gateway->shared.pops[i]));
+    timer_set_by(&gateway->admin_rpc_timer, admin_rpc_due_ns(&gateway->shared.asks));
+    timer_set_by(&gateway->admin_rpc_timer, admin_rpc_due_ns(&gateway->shared.dismissals));
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        timer_set_by(&gateway->blocking_timer, blocking_due_ns(gateway->shared.pops[i]));
     timer_set_by(&gateway->polls_timer, polls_due_ns(gateway->shared.polls));
-    audiences_end_turn(gateway);
+    subscriber_sources_end_turn(gateway);
     timer_set_by(&gateway->steps_timer, steps_due_ns(&gateway->shared.steps));
     timers_arm(gateway->timers);
 }
@@ -225,8 +225,8 @@ static void gateway_on_request(void *arg, h2o_req_t *http, enum http_port port)
 static void gateway_on_sweep(void *arg)
 {
     struct gateway *gateway = arg;
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_end_left(gateway->shared.pops[i], request_client_has_left);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_end_left(gateway->shared.pops[i], request_client_has_left);
     polls_end(gateway->shared.polls, request_client_has_left);
 }
 
@@ -249,10 +249,10 @@ static void gateway_open_http(struct gateway *gateway)
 static void gateway_on_stop(void *arg)
 {
     struct gateway *gateway = arg;
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_stop(gateway->shared.pops[i]);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_stop(gateway->shared.pops[i]);
     polls_stop(gateway->shared.polls);
-    audiences_stop(gateway);
+    subscriber_sources_stop(gateway);
     http_stop(&gateway->http);
 }
 
@@ -332,35 +332,35 @@ static void gateway_open_tables(struct gateway *gateway)
                                          .now_ns = gateway_now,
                                          .level = gateway_level,
                                          .arg = gateway};
-    const struct asks_wire asks = {.ask_cluster = gateway_send_cluster_ask,
-                                   .change = gateway_send_change,
-                                   .ask_backup = gateway_send_backup_ask,
-                                   .dismiss = gateway_send_dismiss,
-                                   .now_ns = gateway_now,
-                                   .arg = gateway};
-    struct pops_wire pops = {.writes = writes,
-                             .begin_session = gateway_begin_session,
-                             .unclaimed = gateway_on_unclaimed,
-                             .arg = gateway};
+    const struct admin_rpc_wire asks = {.ask_cluster = gateway_send_cluster_ask,
+                                        .change = gateway_send_change,
+                                        .ask_backup = gateway_send_backup_ask,
+                                        .dismiss = gateway_send_dismiss,
+                                        .now_ns = gateway_now,
+                                        .arg = gateway};
+    struct blocking_wire pops = {.writes = writes,
+                                 .begin_session = gateway_begin_session,
+                                 .unclaimed = gateway_on_unclaimed,
+                                 .arg = gateway};
     gateway->shared.inflight = inflight_new(gateway->process.start_id, &writes);
     gateway->shared.uploads = uploads_new(gateway->shared.inflight, &writes);
     gateway->shared.blob_uploads = blob_uploads_new(gateway->shared.inflight, &writes);
-    for (pops.kind = 0; pops.kind < POPS_KINDS; pops.kind++)
-        gateway->shared.pops[pops.kind] = pops_new(&pops);
+    for (pops.kind = 0; pops.kind < BLOCKING_KINDS; pops.kind++)
+        gateway->shared.pops[pops.kind] = blocking_new(&pops);
     TAILQ_INIT(&gateway->shared.revocations);
     gateway->shared.key_uses.inflight = gateway->shared.inflight;
     gateway->shared.returns.inflight = gateway->shared.inflight;
     gateway->shared.returns.patience_ms = gateway->process.config.limits.request_timeout_ms;
-    asks_init(&gateway->shared.asks, &asks);
-    asks_init(&gateway->shared.dismissals, &asks);
+    admin_rpc_init(&gateway->shared.asks, &asks);
+    admin_rpc_init(&gateway->shared.dismissals, &asks);
     steps_init(&gateway->shared.steps, clock_boot_ns);
     gateway->shared.polls = polls_new(clock_boot_ns);
     gateway_open_views(gateway);
     timers_add(gateway->timers, &gateway->writes_timer, gateway_on_writes_timer, gateway);
     timers_add(gateway->timers, &gateway->uploads_timer, gateway_on_uploads_timer, gateway);
     timers_add(gateway->timers, &gateway->reads_timer, gateway_on_reads_timer, gateway);
-    timers_add(gateway->timers, &gateway->asks_timer, gateway_on_asks_timer, gateway);
-    timers_add(gateway->timers, &gateway->pops_timer, gateway_on_pops_timer, gateway);
+    timers_add(gateway->timers, &gateway->admin_rpc_timer, gateway_on_asks_timer, gateway);
+    timers_add(gateway->timers, &gateway->blocking_timer, gateway_on_blocking_timer, gateway);
     timers_add(gateway->timers, &gateway->polls_timer, gateway_on_polls_timer, gateway);
     timers_add(gateway->timers, &gateway->steps_timer, gateway_on_steps_timer, gateway);
 }
@@ -376,11 +376,11 @@ static void gateway_start(struct gateway *gateway, int argc, char **argv)
     gateway->loop = h2o_evloop_create();
     gateway->timers = timers_new(gateway->loop);
     buf_init(&gateway->shared.answer, GATEWAY_ANSWER_BYTES);
-    loans_init(&gateway->shared.command, LIMIT_COMMAND_BYTES);
+    gather_buf_init(&gateway->shared.command, LIMIT_COMMAND_BYTES);
     gateway_open_shared(gateway);
     auth_init(&gateway->shared.auth, &gateway->process.config);
     gateway_open_tables(gateway);
-    audiences_open(gateway);
+    subscriber_sources_open(gateway);
     links_open(gateway);
     gateway_open_http(gateway);
     links_watch_supervisor(gateway);

@@ -18,10 +18,10 @@
 #ifndef INSI_GATEWAY_GATEWAY_H
 #define INSI_GATEWAY_GATEWAY_H
 
-#include "procs/gateway/audiences.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/links.h"
-#include "procs/gateway/requests/request_shared.h"
+#include "procs/gateway/request/request_shared.h"
+#include "procs/gateway/subscriber_sources.h"
 
 struct gateway_view { /* reads of one state worker's map: where they send their questions */
     struct gateway *gateway;
@@ -32,12 +32,12 @@ struct gateway {
     struct process process;
     h2o_loop_t *loop;
     struct timers *timers;
-    struct timer writes_timer, uploads_timer, reads_timer, asks_timer, pops_timer, polls_timer,
-        steps_timer;
+    struct timer writes_timer, uploads_timer, reads_timer, admin_rpc_timer, blocking_timer,
+        polls_timer, steps_timer;
     struct request_shared shared;
     struct gateway_view views[PROC_WORKER_COUNT];
-    struct seats *seats;
-    struct audiences audiences;
+    struct subscriber_count *seats;
+    struct subscriber_sources subscriber_sources;
     struct links links;
     struct http http;
 };

@@ -52,7 +52,7 @@ static void links_on_raft_up(void *arg, const struct link_peer *peer)
 {
     struct link_host *host = arg;
     LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
-    asks_on_up(&host->gateway->shared.asks);
+    admin_rpc_on_up(&host->gateway->shared.asks);
     /* Nothing else is sent until raft reports whether there is a leader, which it does on every
      * connect. */
 }
@@ -62,11 +62,11 @@ static void links_on_raft_down(void *arg)
     struct link_host *host = arg;
     LOG_INFO("link_down", LOG_STR("peer", proc_name(host->peer)));
     inflight_on_raft_down(host->gateway->shared.inflight);
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_on_raft_down(host->gateway->shared.pops[i]);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_on_raft_down(host->gateway->shared.pops[i]);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         reads_on_raft_down(host->gateway->shared.reads[i]);
-    asks_on_down(&host->gateway->shared.asks);
+    admin_rpc_on_down(&host->gateway->shared.asks);
 }
 
 static void links_on_leader(struct gateway *gateway, struct unpack *body)
@@ -75,8 +75,8 @@ static void links_on_leader(struct gateway *gateway, struct unpack *body)
     if (msg_leader_decode(&msg, body) != 0)
         return;
     inflight_on_leader(gateway->shared.inflight, msg.is_known);
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_on_leader(gateway->shared.pops[i], msg.is_known);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_on_leader(gateway->shared.pops[i], msg.is_known);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         reads_on_leader(gateway->shared.reads[i], msg.is_known);
 }
@@ -87,8 +87,8 @@ static void links_on_refuse(struct gateway *gateway, struct unpack *body)
     if (msg_refuse_decode(&msg, body) != 0)
         return;
     inflight_on_refuse(gateway->shared.inflight, msg.session, msg.sequence, (int)msg.error);
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_on_refuse(gateway->shared.pops[i], msg.session, msg.sequence, (int)msg.error);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_on_refuse(gateway->shared.pops[i], msg.session, msg.sequence, (int)msg.error);
 }
 
 static void links_on_answer(struct gateway *gateway, struct unpack *body)
@@ -102,21 +102,21 @@ static void links_on_cluster(struct gateway *gateway, struct unpack *body)
 {
     struct msg_cluster_answer msg;
     if (msg_cluster_answer_decode(&msg, body) == 0)
-        asks_on_cluster(&gateway->shared.asks, &msg);
+        admin_rpc_on_cluster(&gateway->shared.asks, &msg);
 }
 
 static void links_on_change(struct gateway *gateway, struct unpack *body)
 {
     struct msg_change_answer msg;
     if (msg_change_answer_decode(&msg, body) == 0)
-        asks_on_change(&gateway->shared.asks, &msg);
+        admin_rpc_on_change(&gateway->shared.asks, &msg);
 }
 
 static void links_on_backup(struct gateway *gateway, struct unpack *body)
 {
     struct msg_backup_answer msg;
     if (msg_backup_answer_decode(&msg, body) == 0)
-        asks_on_backup(&gateway->shared.asks, &msg);
+        admin_rpc_on_backup(&gateway->shared.asks, &msg);
 }
 
 static void links_on_raft_message(void *arg, enum msg type, struct unpack *body)
@@ -146,7 +146,7 @@ static void links_on_raft_message(void *arg, enum msg type, struct unpack *body)
     }
 }
 
-_Static_assert(1 + POPS_KINDS * POPS_SESSIONS < WORKER_GATEWAY_SESSIONS,
+_Static_assert(1 + BLOCKING_KINDS * BLOCKING_SESSIONS < WORKER_GATEWAY_SESSIONS,
                "a worker keeps more than there are");
 
 /* ---- the state workers -----------------------------------------------------------------------
@@ -169,9 +169,9 @@ static void links_tell_session_to(const struct link_host *host, uint64_t session
 static void links_tell_sessions_to(const struct link_host *host)
 {
     links_tell_session_to(host, inflight_session(host->gateway->shared.inflight));
-    for (unsigned kind = 0; kind < POPS_KINDS; kind++) {
-        uint64_t sessions[POPS_SESSIONS];
-        unsigned count = pops_sessions(host->gateway->shared.pops[kind], sessions);
+    for (unsigned kind = 0; kind < BLOCKING_KINDS; kind++) {
+        uint64_t sessions[BLOCKING_SESSIONS];
+        unsigned count = blocking_sessions(host->gateway->shared.pops[kind], sessions);
         for (unsigned i = 0; i < count; i++)
             links_tell_session_to(host, sessions[i]);
     }
@@ -183,10 +183,10 @@ static void links_on_worker_up(void *arg, const struct link_peer *peer)
     LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
     links_tell_sessions_to(host);
     inflight_on_worker_up(host->gateway->shared.inflight, host->peer);
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_on_worker_up(host->gateway->shared.pops[i], host->peer);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_on_worker_up(host->gateway->shared.pops[i], host->peer);
     reads_on_worker_up(links_view(host));
-    audience_on_worker_up(host->gateway, host->peer);
+    subscriber_source_on_worker_up(host->gateway, host->peer);
     if (host->peer == PROC_EVENTS)
         events_link_on_up(host->gateway);
 }
@@ -208,9 +208,9 @@ static void links_on_result(struct link_host *host, struct unpack *body)
     const struct inflight_outcome outcome = {(int)msg.error, msg.index, msg.detail, NULL};
     inflight_on_result(host->gateway->shared.inflight, host->peer, msg.session, msg.sequence,
                        &outcome);
-    for (unsigned i = 0; i < POPS_KINDS; i++)
-        pops_on_result(host->gateway->shared.pops[i], host->peer, msg.session, msg.sequence,
-                       &outcome);
+    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
+        blocking_on_result(host->gateway->shared.pops[i], host->peer, msg.session, msg.sequence,
+                           &outcome);
 }
 
 static void links_on_applied(struct link_host *host, struct unpack *body)
@@ -219,7 +219,7 @@ static void links_on_applied(struct link_host *host, struct unpack *body)
     if (msg_applied_at_decode(&msg, body) != 0)
         return;
     reads_on_applied(links_view(host), msg.index);
-    audience_on_applied(host->gateway, host->peer);
+    subscriber_source_on_applied(host->gateway, host->peer);
 }
 
 static void links_on_worker_message(void *arg, enum msg type, struct unpack *body)
@@ -244,7 +244,7 @@ static void links_on_worker_batch_end(void *arg)
     if (host->peer == PROC_EVENTS)
         events_link_on_batch_end(host->gateway);
     else
-        audience_on_batch_end(host->gateway, host->peer);
+        subscriber_source_on_batch_end(host->gateway, host->peer);
 }
 
 /* ---- open, flush ----------------------------------------------------------------------

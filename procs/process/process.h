@@ -17,7 +17,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/path.h"
 #include "base/proc.h"
 #include "ipc/loop.h"

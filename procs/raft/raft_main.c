@@ -5,8 +5,8 @@
 
 #include "base/check.h"
 #include "base/log.h"
-#include "procs/raft/anew/anew_backup.h"
-#include "procs/raft/anew/anew_log.h"
+#include "procs/raft/recovery/recovery_backup.h"
+#include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/replica.h"
 
 /* The process keeps freed memory while it works, because returning it and getting it back costs
@@ -41,8 +41,8 @@ static void raft_on_reload(void *arg)
 
 static _Noreturn void raft_prepare(struct process *process)
 {
-    int error = process->founding.backup ? anew_from_backup(process, PROC_FD_BACKUP)
-                                         : anew_prepare_log(process);
+    int error = process->founding.backup ? recovery_from_backup(process, PROC_FD_BACKUP)
+                                         : recovery_prepare_log(process);
     _exit(error ? 1 : 0);
 }
 

@@ -2,8 +2,8 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/log.h"
-#include "procs/raft/anew/replaced.h"
 #include "procs/raft/members/found_once.h"
+#include "procs/raft/recovery/replaced.h"
 #include "procs/raft/replica_private.h"
 
 /* ---- joining ----------------------------------------------------------------------------------

@@ -17,11 +17,10 @@
 #ifndef INSI_RAFT_REPLICA_PRIVATE_H
 #define INSI_RAFT_REPLICA_PRIVATE_H
 
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "procs/raft/admin/admin_changes.h"
 #include "procs/raft/admin/admin_status.h"
 #include "procs/raft/admin/figures.h"
-#include "procs/raft/anew/survivors.h"
 #include "procs/raft/clock/cluster_time.h"
 #include "procs/raft/core/raft.h"
 #include "procs/raft/gateways/forwarding.h"
@@ -34,6 +33,7 @@
 #include "procs/raft/members/level.h"
 #include "procs/raft/peers/peer_append.h"
 #include "procs/raft/peers/peers.h"
+#include "procs/raft/recovery/survivors.h"
 #include "procs/raft/replica.h"
 #include "procs/raft/snapshots/backups.h"
 #include "procs/raft/snapshots/snapshot_intake.h"
@@ -127,7 +127,7 @@ struct replica {
     /* replica_snapshots.c */
     uint64_t installing; /* index of the snapshot that the log is being reset to; 0: none */
     struct loop_timer load_timer;
-    struct pace lack_pace;               /* of log lines about a missing snapshot */
+    struct log_limit lack_log_limit;     /* of log lines about a missing snapshot */
     char load_path[SNAPSHOT_PATH_BYTES]; /* of the file that a worker has to load */
 };
 

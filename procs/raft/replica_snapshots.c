@@ -123,7 +123,8 @@ static void replica_on_snapshot_made(void *arg)
 {
     struct replica *replica = arg;
     if (replica->group.is_sealed)
-        process_exit(replica->process, 1); /* the next start continues the founding (anew_log.h) */
+        process_exit(replica->process,
+                     1); /* the next start continues the founding (recovery_log.h) */
     replica_cut_log(replica);
     snapshot_intake_on_newest(&replica->intake);
     snapshot_recipients_on_newest(&replica->recipients);
@@ -188,7 +189,7 @@ static void replica_lack_snapshot(struct replica *replica, enum proc worker, uin
 {
     bool is_alone = replica->process->config.node_count == 1 && replica->group.members.count <= 1;
     uint64_t now_ns = loop_now_ns(replica->loop);
-    if (pace_allows(&replica->lack_pace, now_ns, REPLICA_LACK_NS))
+    if (log_limit_allows(&replica->lack_log_limit, now_ns, REPLICA_LACK_NS))
         LOG_ERROR("snapshot_missing", LOG_STR("worker", proc_name(worker)),
                   LOG_U64("applied_index", applied_index),
                   LOG_U64("first_index", wal_first_index(replica->wal)),

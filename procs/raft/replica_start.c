@@ -14,11 +14,11 @@
 #include "base/log.h"
 #include "base/token.h"
 #include "ipc/entry.h"
-#include "procs/raft/anew/anew.h"
-#include "procs/raft/anew/anew_log.h"
-#include "procs/raft/anew/seal.h"
 #include "procs/raft/members/discard.h"
 #include "procs/raft/members/found_once.h"
+#include "procs/raft/recovery/recovery.h"
+#include "procs/raft/recovery/recovery_log.h"
+#include "procs/raft/recovery/seal.h"
 
 #define REPLICA_LOAD_BYTES (4u << 20) /* between two looks at the supervisor's messages */
 
@@ -94,7 +94,7 @@ static void replica_found_anew(struct replica *replica)
                                     "lost' in the runbook"));
         process_exit(process, PROC_EXIT_STOP_NODE);
     }
-    if (anew_from_log(process) != 0)
+    if (recovery_from_log(process) != 0)
         process_exit(process, PROC_EXIT_STOP_NODE);
     process->found_anew = false;
     replica->group.is_sealed = seal_exists(&process->paths);
@@ -334,7 +334,7 @@ struct replica *replica_start(struct process *process, struct loop *loop, struct
     proposals_init(&replica->proposals);
     buf_init(&replica->scratch, LIMIT_ENTRY_BYTES);
     int error = discard_finish(&process->paths);
-    error = error ? error : anew_finish(&process->paths);
+    error = error ? error : recovery_finish(&process->paths);
     if (error)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))

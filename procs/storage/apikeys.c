@@ -7,7 +7,7 @@
 
 #include "base/error.h"
 #include "procs/storage/storage.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define APIKEYS_STEP_KEYS 256 /* that one command indexes, or removes after their deadline */
 

@@ -2,7 +2,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/storage/storage.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 static int atomics_put(const struct storage *storage, const struct worker_turn *turn,
                        const struct command *command, int64_t value, struct worker_result *result)
@@ -11,7 +11,7 @@ static int atomics_put(const struct storage *storage, const struct worker_turn *
     uint8_t number[8];
 
     int error =
-        ledger_admit_put(turn, MAP_ATOMICS, command, value_stored_len(sizeof(number)), result);
+        usage_admit_put(turn, MAP_ATOMICS, command, value_stored_len(sizeof(number)), result);
     if (error != 0 || result->error != 0)
         return error;
     error = atomic_put(turn->txn, storage->atomics, &command->scope, command->key, &atomic);

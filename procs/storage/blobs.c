@@ -9,7 +9,7 @@
 
 #include "base/error.h"
 #include "procs/storage/blobs_loose.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define BLOBS_RECORD_BYTES 160 /* for its records; part of the replicated state */
 
@@ -20,11 +20,11 @@ static int blobs_charge(const struct worker_turn *turn, const struct scope *scop
     uint64_t room;
 
     if (new_bytes <= old_bytes)
-        return ledger_refund(turn, scope, QUOTA_BLOBS, old_bytes - new_bytes);
-    int error = ledger_room(turn, scope, QUOTA_BLOBS, &room);
+        return usage_refund(turn, scope, QUOTA_BLOBS, old_bytes - new_bytes);
+    int error = usage_room(turn, scope, QUOTA_BLOBS, &room);
     if (error == 0 && new_bytes - old_bytes > room)
         return E_QUOTA_EXCEEDED;
-    return error != 0 ? error : ledger_charge(turn, scope, QUOTA_BLOBS, new_bytes - old_bytes);
+    return error != 0 ? error : usage_charge(turn, scope, QUOTA_BLOBS, new_bytes - old_bytes);
 }
 
 /* What a blob counts for its scope's limit. */
@@ -187,7 +187,7 @@ static int blobs_apply(struct storage *storage, const struct worker_turn *turn,
         return error;
     result->error = error;
     if (error == E_QUOTA_EXCEEDED)
-        ledger_refuse(QUOTA_BLOBS, result);
+        usage_refuse(QUOTA_BLOBS, result);
     return loose_sweep(storage, turn);
 }
 

@@ -5,8 +5,8 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define LOOSE_RECORD_BYTES 32
 #define LOOSE_DUE_KEY_BYTES (8 + BLOB_CONTENT_KEY_BYTES)
@@ -106,7 +106,7 @@ static int loose_refund(const struct storage *storage, const struct worker_turn 
     uint64_t kept_bytes;
 
     if (loose->state == LOOSE_UPLOAD)
-        return ledger_refund(turn, &loose->content.scope, QUOTA_BLOBS, loose->charged_bytes);
+        return usage_refund(turn, &loose->content.scope, QUOTA_BLOBS, loose->charged_bytes);
     int error = map_meta_get(storage->map, turn->txn, LOOSE_META_KEPT, &kept_bytes);
     if (error != 0)
         return error;

@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define KEYRING_EXPIRY_BYTES (sizeof(uint64_t) + TOKEN_ID_BYTES)
 

@@ -12,7 +12,7 @@ struct limits_item {
 
 static uint64_t limits_cost(struct slice key, struct slice value)
 {
-    return ledger_cost(MAP_VALUES_DB, SCOPE_BYTES + key.len, value_stored_len(value.len));
+    return usage_cost(MAP_VALUES_DB, SCOPE_BYTES + key.len, value_stored_len(value.len));
 }
 
 /* Brings equal keys together, with the last of them first. */
@@ -55,7 +55,7 @@ int limits_admit_batch(const struct storage *storage, const struct worker_turn *
     struct slice key, value;
     uint64_t room, bytes = 0;
 
-    int error = ledger_room(turn, &command->scope, QUOTA_VALUES, &room);
+    int error = usage_room(turn, &command->scope, QUOTA_VALUES, &room);
     if (error != 0 || room == QUOTA_NONE || command->item_count == 0)
         return error;
     struct limits_item *items = mem_alloc(command->item_count * sizeof(*items));
@@ -66,7 +66,7 @@ int limits_admit_batch(const struct storage *storage, const struct worker_turn *
     if (bytes > room)
         error = limits_growth(storage, turn->txn, command, items, &bytes);
     if (bytes > room)
-        ledger_refuse(QUOTA_VALUES, result);
+        usage_refuse(QUOTA_VALUES, result);
     free(items);
     return error;
 }
@@ -75,7 +75,7 @@ static int limits_set(struct storage *storage, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
     (void)storage;
-    return ledger_set_limits(turn, command, result);
+    return usage_set_limits(turn, command, result);
 }
 
 const struct storage_command limits_commands[] = {

@@ -13,23 +13,23 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/storage/locks_private.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
-#define LOCKS_WISH_BYTES 12             /* without once and owner */
+#define LOCKS_PARAMS_BYTES 12           /* without once and owner */
 #define LOCKS_OWN_TTL_LEVEL 3           /* from which a renewal always answers with its own ttl */
-#define LOCKS_ONCE_KEY_BYTES (8 + KEYED_HASH_BYTES)
+#define LOCKS_ONCE_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_ONCE_BYTES))
 
-_Static_assert(LOCKS_WISH_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES <= WAITING_WISH_BYTES,
+_Static_assert(LOCKS_PARAMS_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES <= WAITING_PARAMS_BYTES,
                "a wish fits");
 
 /* What an acquisition asks for. */
-struct lock_wish {
+struct lock_params {
     uint64_t ttl_ms, limit;
     struct slice owner; /* borrowed */
     size_t once_len;    /* 0: it has no idempotency key */
@@ -38,66 +38,66 @@ struct lock_wish {
 
 /* ---- waiters --------------------------------------------------------------------------------- */
 
-static struct lock_wish locks_wish(const struct command *command)
+static struct lock_params locks_params(const struct command *command)
 {
-    struct lock_wish wish = {
+    struct lock_params params = {
         .ttl_ms = command->ttl_ms, .limit = command->count, .owner = command->value};
 
     if (command->operation != COMMAND_LOCK_ACQUIRE_ONCE)
-        return wish;
-    wish.once_len = LOCK_ONCE_BYTES;
-    memcpy(wish.once, command->once.data, KEYED_HASH_BYTES);
-    bytes_put_u64(wish.once + KEYED_HASH_BYTES, command->body_hash);
-    return wish;
+        return params;
+    params.once_len = LOCK_ONCE_BYTES;
+    memcpy(params.once, command->once.data, IDEMPOTENCY_HASH_BYTES);
+    bytes_put_u64(params.once + IDEMPOTENCY_HASH_BYTES, command->body_hash);
+    return params;
 }
 
 /* wish, len: of a waiter. */
-static int locks_read_wish(const uint8_t *wish, size_t len, struct lock_wish *out)
+static int locks_read_params(const uint8_t *params, size_t len, struct lock_params *out)
 {
-    const uint8_t *bytes = wish + LOCKS_WISH_BYTES;
-    uint32_t limit = bytes_get_u32(wish + 8);
+    const uint8_t *bytes = params + LOCKS_PARAMS_BYTES;
+    uint32_t limit = bytes_get_u32(params + 8);
 
-    *out = (struct lock_wish){.ttl_ms = bytes_get_u64(wish),
-                              .limit = limit & ~LOCK_ONCE_BIT,
-                              .once_len = (limit & LOCK_ONCE_BIT) != 0 ? LOCK_ONCE_BYTES : 0};
-    if (len < LOCKS_WISH_BYTES + out->once_len)
+    *out = (struct lock_params){.ttl_ms = bytes_get_u64(params),
+                                .limit = limit & ~LOCK_ONCE_BIT,
+                                .once_len = (limit & LOCK_ONCE_BIT) != 0 ? LOCK_ONCE_BYTES : 0};
+    if (len < LOCKS_PARAMS_BYTES + out->once_len)
         return E_CORRUPT;
     memcpy(out->once, bytes, out->once_len);
-    out->owner = slice_of(bytes + out->once_len, len - LOCKS_WISH_BYTES - out->once_len);
+    out->owner = slice_of(bytes + out->once_len, len - LOCKS_PARAMS_BYTES - out->once_len);
     return 0;
 }
 
 /* The record that finds a waiter by its idempotency key. It comes after all lines. */
 static MDB_val locks_once_key(uint8_t bytes[LOCKS_ONCE_KEY_BYTES], uint64_t line,
-                              const struct lock_wish *wish)
+                              const struct lock_params *params)
 {
     bytes_put_key_u64(bytes, line | LOCK_ONCE_LINE_BIT);
-    memcpy(bytes + sizeof(line), wish->once, KEYED_HASH_BYTES);
+    memcpy(bytes + sizeof(line), params->once, IDEMPOTENCY_HASH_BYTES);
     return (MDB_val){LOCKS_ONCE_KEY_BYTES, bytes};
 }
 
 /* Call after a waiter has left its line. */
 static int locks_forget_once(struct storage *storage, MDB_txn *txn, uint64_t line,
-                             const struct lock_wish *wish)
+                             const struct lock_params *params)
 {
     uint8_t bytes[LOCKS_ONCE_KEY_BYTES];
-    MDB_val key = locks_once_key(bytes, line, wish);
+    MDB_val key = locks_once_key(bytes, line, params);
 
-    return wish->once_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
+    return params->once_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
 }
 
 static struct slice locks_give(struct storage *storage, const struct worker_turn *turn,
-                               struct lock *lock, const struct lock_wish *wish)
+                               struct lock *lock, const struct lock_params *params)
 {
     const struct lock_holder holder = {.fence = turn->index,
-                                       .deadline_ms = turn->stamp_ms + wish->ttl_ms,
-                                       .limit = (uint32_t)wish->limit,
-                                       .owner = wish->owner,
-                                       .once = slice_of(wish->once, wish->once_len)};
+                                       .deadline_ms = turn->stamp_ms + params->ttl_ms,
+                                       .limit = (uint32_t)params->limit,
+                                       .owner = params->owner,
+                                       .once = slice_of(params->once, params->once_len)};
 
     lock_holder_append(&storage->record, &holder);
     lock->is_given = true;
-    return locks_detail(storage, wish->ttl_ms, slice_of(NULL, 0));
+    return locks_detail(storage, params->ttl_ms, slice_of(NULL, 0));
 }
 
 /* Gives the lock to the first live waiter, if there is room, and drops those before it. */
@@ -106,25 +106,25 @@ static int locks_serve(struct storage *storage, const struct worker_turn *turn, 
     lock->is_due = false;
     while (lock->view.waiters > 0) {
         struct waiter waiter;
-        struct lock_wish wish;
+        struct lock_params params;
         int error = waiting_first(&storage->waiting, turn->txn, lock->view.line, &waiter);
         if (error == 0)
-            error = locks_read_wish(waiter.wish, waiter.wish_len, &wish);
+            error = locks_read_params(waiter.params, waiter.params_len, &params);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         bool is_live = waiting_is_live(&storage->waiting, turn, &waiter);
-        if (is_live && (lock->is_given || !locks_has_room(storage, wish.limit))) {
-            lock->is_due = locks_has_room(storage, wish.limit);
+        if (is_live && (lock->is_given || !locks_has_room(storage, params.limit))) {
+            lock->is_due = locks_has_room(storage, params.limit);
             return 0;
         }
         error = waiting_remove(&storage->waiting, turn->txn, &waiter);
         if (error == 0)
-            error = locks_forget_once(storage, turn->txn, waiter.line, &wish);
+            error = locks_forget_once(storage, turn->txn, waiter.line, &params);
         if (error != 0)
             return error;
         lock->view.waiters--;
         const struct slice detail =
-            is_live ? locks_give(storage, turn, lock, &wish) : locks_describe(storage, turn);
+            is_live ? locks_give(storage, turn, lock, &params) : locks_describe(storage, turn);
         (void)worker_turn_finish(turn, waiter.session, waiter.sequence, is_live ? 0 : E_QUEUE_EMPTY,
                                  detail);
     }
@@ -135,23 +135,23 @@ static int locks_serve(struct storage *storage, const struct worker_turn *turn, 
 static int locks_wait(struct storage *storage, const struct worker_turn *turn,
                       const struct command *command, const struct lock *lock, uint64_t number)
 {
-    const struct lock_wish wish = locks_wish(command);
-    uint8_t bytes[LOCKS_WISH_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES];
-    uint8_t *at = bytes + LOCKS_WISH_BYTES;
+    const struct lock_params params = locks_params(command);
+    uint8_t bytes[LOCKS_PARAMS_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES];
+    uint8_t *at = bytes + LOCKS_PARAMS_BYTES;
 
-    bytes_put_u64(bytes, wish.ttl_ms);
-    bytes_put_u32(bytes + 8, (uint32_t)wish.limit | (wish.once_len > 0 ? LOCK_ONCE_BIT : 0));
-    memcpy(at, wish.once, wish.once_len);
-    at += wish.once_len;
-    if (wish.owner.len > 0)
-        memcpy(at, wish.owner.data, wish.owner.len);
-    at += wish.owner.len;
+    bytes_put_u64(bytes, params.ttl_ms);
+    bytes_put_u32(bytes + 8, (uint32_t)params.limit | (params.once_len > 0 ? LOCK_ONCE_BIT : 0));
+    memcpy(at, params.once, params.once_len);
+    at += params.once_len;
+    if (params.owner.len > 0)
+        memcpy(at, params.owner.data, params.owner.len);
+    at += params.owner.len;
     int error = waiting_add(&storage->waiting, turn, command, lock->view.line, number,
                             slice_of(bytes, (size_t)(at - bytes)));
-    if (error != 0 || wish.once_len == 0)
+    if (error != 0 || params.once_len == 0)
         return error;
     uint8_t key_bytes[LOCKS_ONCE_KEY_BYTES], number_bytes[sizeof(number)];
-    MDB_val key = locks_once_key(key_bytes, lock->view.line, &wish);
+    MDB_val key = locks_once_key(key_bytes, lock->view.line, &params);
     MDB_val stored = {sizeof(number_bytes), number_bytes};
     bytes_put_u64(number_bytes, number);
     return map_put(turn->txn, storage->waiting.waiters, &key, &stored, 0);
@@ -161,12 +161,12 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
 static int locks_end_wait(struct storage *storage, const struct worker_turn *turn,
                           const struct waiting_place *place, struct slice *detail)
 {
-    struct lock_wish wish;
+    struct lock_params params;
     struct lock lock;
 
-    int error = locks_read_wish(place->wish, place->wish_len, &wish);
+    int error = locks_read_params(place->params, place->params_len, &params);
     if (error == 0)
-        error = locks_forget_once(storage, turn->txn, place->line, &wish);
+        error = locks_forget_once(storage, turn->txn, place->line, &params);
     if (error == 0)
         error =
             locks_open(storage, turn, &place->scope, slice_of(place->key, place->key_len), &lock);
@@ -186,24 +186,24 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
 /* ---- repeated acquisitions ------------------------------------------------------------------- */
 
 /* Whether this is the same idempotency key. Sets *error if it came with another body. */
-static bool locks_is_same(const struct lock_wish *wish, struct slice once, int *error)
+static bool locks_is_same(const struct lock_params *params, struct slice once, int *error)
 {
-    if (wish->once_len == 0 || once.len == 0 ||
-        memcmp(wish->once, once.data, KEYED_HASH_BYTES) != 0)
+    if (params->once_len == 0 || once.len == 0 ||
+        memcmp(params->once, once.data, IDEMPOTENCY_HASH_BYTES) != 0)
         return false;
-    *error = memcmp(wish->once, once.data, LOCK_ONCE_BYTES) == 0 ? 0 : E_KEY_REUSED;
+    *error = memcmp(params->once, once.data, LOCK_ONCE_BYTES) == 0 ? 0 : E_KEY_REUSED;
     return true;
 }
 
 /* If the first acquisition holds the lock, its fence is the result. */
 static bool locks_repeat_holder(struct storage *storage, const struct worker_turn *turn,
-                                const struct lock_wish *wish, struct worker_result *result)
+                                const struct lock_params *params, struct worker_result *result)
 {
     struct slice holders = locks_holders(storage);
     struct lock_holder holder;
 
     while (lock_holder_next(&holders, &holder)) {
-        if (!locks_is_same(wish, holder.once, &result->error))
+        if (!locks_is_same(params, holder.once, &result->error))
             continue;
         if (result->error != 0)
             return true;
@@ -225,14 +225,14 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
                                const struct command *command, const struct lock *lock,
                                struct worker_result *result, bool *is_done)
 {
-    const struct lock_wish wish = locks_wish(command);
+    const struct lock_params params = locks_params(command);
     uint8_t bytes[LOCKS_ONCE_KEY_BYTES];
-    MDB_val key = locks_once_key(bytes, lock->view.line, &wish), stored;
+    MDB_val key = locks_once_key(bytes, lock->view.line, &params), stored;
     struct waiter waiter;
-    struct lock_wish other;
+    struct lock_params other;
 
     *is_done = false;
-    if (wish.once_len == 0 || command->wait_ms == 0 || turn->session == 0 ||
+    if (params.once_len == 0 || command->wait_ms == 0 || turn->session == 0 ||
         lock->view.waiters == 0)
         return 0;
     int found = mdb_get(turn->txn, storage->waiting.waiters, &key, &stored);
@@ -241,10 +241,10 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
     int error = waiting_from(&storage->waiting, turn->txn, lock->view.line,
                              bytes_get_u64(stored.mv_data), &waiter);
     if (error == 0)
-        error = locks_read_wish(waiter.wish, waiter.wish_len, &other);
+        error = locks_read_params(waiter.params, waiter.params_len, &other);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *is_done = locks_is_same(&wish, slice_of(other.once, other.once_len), &result->error);
+    *is_done = locks_is_same(&params, slice_of(other.once, other.once_len), &result->error);
     if (!*is_done || result->error != 0)
         return *is_done ? 0 : E_CORRUPT;
     error = waiting_remove(&storage->waiting, turn->txn, &waiter);
@@ -262,10 +262,10 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
                        const struct command *command, struct lock *lock,
                        struct worker_result *result)
 {
-    const struct lock_wish wish = locks_wish(command);
-    const size_t len = storage->record.len + LOCK_HOLDER_BYTES + wish.owner.len + wish.once_len;
+    const struct lock_params params = locks_params(command);
+    const size_t len = storage->record.len + LOCK_HOLDER_BYTES + params.owner.len + params.once_len;
     bool is_free =
-        !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, wish.limit);
+        !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, params.limit);
     bool may_wait =
         command->wait_ms > 0 && turn->session != 0 && lock->view.waiters < LOCKS_WAITERS;
 
@@ -274,17 +274,17 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
         result->detail = locks_describe(storage, turn);
         return 0;
     }
-    int error = ledger_admit_put(turn, MAP_LOCKS, command, len, result);
+    int error = usage_admit_put(turn, MAP_LOCKS, command, len, result);
     if (error != 0 || result->error != 0)
         return error;
     if (is_free) {
-        result->detail = locks_give(storage, turn, lock, &wish);
+        result->detail = locks_give(storage, turn, lock, &params);
         return 0;
     }
     result->error = E_QUEUE_WAITING;
     if (lock->view.waiters++ == 0) {
         lock->view.line = turn->index;
-        lock->is_due = locks_has_room(storage, wish.limit); /* the entry served another one */
+        lock->is_due = locks_has_room(storage, params.limit); /* the entry served another one */
     }
     return locks_wait(storage, turn, command, lock, turn->index);
 }
@@ -292,14 +292,14 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
 static int locks_acquire(struct storage *storage, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
-    const struct lock_wish wish = locks_wish(command);
+    const struct lock_params params = locks_params(command);
     struct lock lock;
     bool is_done = false;
 
     int error = locks_open(storage, turn, &command->scope, command->key, &lock);
     if (error == 0)
         error = locks_serve(storage, turn, &lock);
-    if (error == 0 && !locks_repeat_holder(storage, turn, &wish, result))
+    if (error == 0 && !locks_repeat_holder(storage, turn, &params, result))
         error = locks_repeat_waiter(storage, turn, command, &lock, result, &is_done);
     if (error == 0 && !is_done && result->error == 0)
         error = locks_enter(storage, turn, command, &lock, result);
@@ -443,7 +443,7 @@ static int locks_wake(struct storage *storage, const struct worker_turn *turn,
 static int locks_remove(struct storage *storage, struct lock *lock, struct scope_purge *step)
 {
     const struct worker_turn *turn = storage->purge;
-    struct lock_wish wish;
+    struct lock_params params;
     struct waiter waiter;
 
     while (lock->view.waiters > 0 && !scope_purge_is_over(step)) {
@@ -451,9 +451,9 @@ static int locks_remove(struct storage *storage, struct lock *lock, struct scope
         if (error == 0)
             error = waiting_remove(&storage->waiting, turn->txn, &waiter);
         if (error == 0)
-            error = locks_read_wish(waiter.wish, waiter.wish_len, &wish);
+            error = locks_read_params(waiter.params, waiter.params_len, &params);
         if (error == 0)
-            error = locks_forget_once(storage, turn->txn, waiter.line, &wish);
+            error = locks_forget_once(storage, turn->txn, waiter.line, &params);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         (void)worker_turn_finish(turn, waiter.session, waiter.sequence, E_SCOPE_GONE,

@@ -3,7 +3,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/storage/locks_private.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define LOCKS_LATE_MS 1000 /* if nobody waits, an expired lock is removed this much later */
 

@@ -9,7 +9,7 @@ static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scop
 {
     struct storage *storage = arg;
 
-    int error = ledger_remove_limits(storage->purge, scope);
+    int error = usage_remove_limits(storage->purge, scope);
     if (error == 0)
         error = locks_remove_some(storage, txn, scope, step, is_empty);
     if (error == 0 && *is_empty)

@@ -11,8 +11,8 @@
 #include "base/buf.h"
 #include "procs/storage/keyring.h"
 #include "procs/worker/deleted_scopes.h"
-#include "procs/worker/ledger.h"
 #include "procs/worker/number.h"
+#include "procs/worker/usage.h"
 #include "procs/worker/waiting.h"
 #include "procs/worker/worker.h"
 

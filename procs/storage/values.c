@@ -1,8 +1,8 @@
 /* values.c - durable values. Each is stored with the index of the write that set it. */
 #include "base/error.h"
 #include "procs/storage/storage.h"
-#include "shm/map_ahead.h"
-#include "shm/map_write.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_write.h"
 
 static int values_put(const struct storage *storage, const struct worker_turn *turn,
                       const struct scope *scope, struct slice key, struct slice value)
@@ -18,7 +18,7 @@ static int values_put(const struct storage *storage, const struct worker_turn *t
 static int values_admit(const struct worker_turn *turn, const struct command *command, size_t len,
                         struct worker_result *result)
 {
-    return ledger_admit_put(turn, MAP_VALUES_DB, command, value_stored_len(len), result);
+    return usage_admit_put(turn, MAP_VALUES_DB, command, value_stored_len(len), result);
 }
 
 /* Sets the command's key, unless the scope has no room for the value. */

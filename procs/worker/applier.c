@@ -55,11 +55,11 @@ static int applier_load(struct applier *applier, MDB_txn *txn)
     if (error == 0)
         error = pieces_load(&applier->pieces, applier->map, txn);
     if (error == 0)
-        error = keyed_load(&applier->keyed, applier->map, txn);
+        error = idempotency_load(&applier->keyed, applier->map, txn);
     if (error == 0)
         error = outcomes_load(&applier->outcomes, applier->map, txn);
     if (error == 0)
-        error = ledger_load(&applier->ledger, applier->map, txn);
+        error = usage_load(&applier->usage, applier->map, txn);
     if (error == 0 && applier_has_changes(applier))
         error = changes_load(&applier->changes, applier->map, txn);
     if (error == 0 && kind->load != NULL)
@@ -90,7 +90,7 @@ void applier_close(struct applier *applier)
     applier->txn = NULL;
     sessions_free(&applier->sessions);
     pieces_free(&applier->pieces);
-    keyed_free(&applier->keyed);
+    idempotency_free(&applier->keyed);
     changes_free(&applier->changes);
     backlog_clear(&applier->redo);
     part_free(&applier->part);
@@ -199,7 +199,7 @@ static int applier_raise(struct applier *applier, uint32_t level)
     int error = map_meta_put(applier->map, applier->txn, applier_meta_level, level);
     if (error != 0 || level < command_level(COMMAND_QUOTA_COUNT))
         return error;
-    return ledger_count(&applier->ledger, applier->txn);
+    return usage_count(&applier->usage, applier->txn);
 }
 
 /* Only a raise of the level may come before its own level. */
@@ -245,14 +245,14 @@ static int applier_run_keyed(struct applier *applier, const struct msg_apply *en
     bool is_new;
 
     int error =
-        keyed_judge(&applier->keyed, applier->txn, command, entry->stamp_ms, &is_new, result);
+        idempotency_judge(&applier->keyed, applier->txn, command, entry->stamp_ms, &is_new, result);
     if (error != 0 || !is_new)
         return error;
     applier->part.is_keyed = true;
     error = applier_run_inner(applier, entry, command->value, result);
     if (error != 0)
         return error;
-    return keyed_remember(&applier->keyed, applier->txn, command, entry->stamp_ms, result);
+    return idempotency_remember(&applier->keyed, applier->txn, command, entry->stamp_ms, result);
 }
 
 static int applier_run_pieces(struct applier *applier, const struct msg_apply *entry,
@@ -284,7 +284,7 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
     case COMMAND_LEVEL_RAISE:
         return applier_raise(applier, command->level);
     case COMMAND_QUOTA_COUNT:
-        return ledger_count(&applier->ledger, applier->txn);
+        return usage_count(&applier->usage, applier->txn);
     case COMMAND_PIECE_PUT:
         return pieces_put(&applier->pieces, applier->txn, command, entry->stamp_ms, &result->error);
     case COMMAND_PIECE_RUN:
@@ -395,11 +395,11 @@ static int applier_store(struct applier *applier)
 
     int error = sessions_store(applier->sessions, applier->txn);
     if (error == 0)
-        error = keyed_store(&applier->keyed, applier->txn, applier->last_stamp_ms);
+        error = idempotency_store(&applier->keyed, applier->txn, applier->last_stamp_ms);
     if (error == 0)
         error = outcomes_store(&applier->outcomes, applier->txn, log_start);
     if (error == 0)
-        error = ledger_store(&applier->ledger, applier->txn);
+        error = usage_store(&applier->usage, applier->txn);
     if (error == 0 && applier_has_changes(applier))
         error = changes_store(&applier->changes, applier->txn, applier->last_index);
     if (error == 0 && kind->store != NULL)

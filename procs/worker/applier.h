@@ -30,12 +30,12 @@
 
 #include "ipc/raft_worker.h"
 #include "procs/worker/backlog.h"
-#include "procs/worker/keyed.h"
-#include "procs/worker/ledger.h"
+#include "procs/worker/idempotency.h"
 #include "procs/worker/outcomes.h"
 #include "procs/worker/part.h"
 #include "procs/worker/pieces.h"
 #include "procs/worker/sessions.h"
+#include "procs/worker/usage.h"
 #include "procs/worker/worker_kind.h"
 #include "shm/changes.h"
 
@@ -63,10 +63,10 @@ struct applier {
     const struct worker_kind *kind;
     struct sessions *sessions;
     struct pieces pieces;      /* of commands that are not complete yet */
-    struct keyed keyed;        /* results of keyed writes */
+    struct idempotency keyed;  /* results of keyed writes */
     struct changes changes;    /* for watchers; the maps of events have none */
     struct outcomes outcomes;  /* of shared entries */
-    struct ledger ledger;      /* use and limits of scopes */
+    struct usage usage;        /* use and limits of scopes */
     struct part part;          /* of the last entry */
     MDB_txn *txn;              /* NULL: none is open */
     uint64_t last_index;       /* applied, including the open transaction */

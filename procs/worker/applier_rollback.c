@@ -20,8 +20,8 @@ static int applier_rewind(struct applier *applier, MDB_txn *txn)
 {
     const struct worker_kind *kind = applier->kind;
 
-    ledger_rewind(&applier->ledger);
-    keyed_rewind(&applier->keyed, applier->last_index);
+    usage_rewind(&applier->usage);
+    idempotency_rewind(&applier->keyed, applier->last_index);
     int error = sessions_rewind(applier->sessions, txn);
     if (error == 0 && applier->pieces.count != applier->began.piece_commands) {
         pieces_free(&applier->pieces);

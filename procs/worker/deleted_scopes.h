@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define SCOPE_PURGE_KEYS 256
 #define SCOPE_PURGE_BYTES (1u << 20) /* keys and values; the last value may exceed it */

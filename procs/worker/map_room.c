@@ -5,7 +5,7 @@
 #include <signal.h>
 #include <stddef.h>
 
-#include "base/ballast.h"
+#include "base/disk_reserve.h"
 #include "base/log.h"
 
 static struct {
@@ -17,10 +17,10 @@ static struct {
 void map_room_refill(void)
 {
     if (map_room.fd < 0)
-        map_room.fd = ballast_open(map_room.path);
+        map_room.fd = disk_reserve_open(map_room.path);
     if (map_room.fd < 0)
         LOG_DEBUG("ballast_not_opened", LOG_STR("path", map_room.path), LOG_ERRNO(errno));
-    ballast_fill(map_room.fd);
+    disk_reserve_fill(map_room.fd);
 }
 
 void map_room_open(const char *path)
@@ -32,9 +32,9 @@ void map_room_open(const char *path)
 bool map_room_is_there(void)
 {
     map_room.is_short = 0;
-    if (ballast_held(map_room.fd) < MAP_ROOM_LEAST_BYTES)
+    if (disk_reserve_held(map_room.fd) < MAP_ROOM_LEAST_BYTES)
         map_room_refill();
-    return ballast_held(map_room.fd) >= MAP_ROOM_LEAST_BYTES;
+    return disk_reserve_held(map_room.fd) >= MAP_ROOM_LEAST_BYTES;
 }
 
 bool map_room_is_short(void)
@@ -44,12 +44,12 @@ bool map_room_is_short(void)
 
 bool map_room_is_gone(void)
 {
-    return ballast_disk_is_full(map_room.fd);
+    return disk_reserve_disk_is_full(map_room.fd);
 }
 
 bool map_room_give(void)
 {
-    if (!ballast_give(map_room.fd, BALLAST_PIECE_BYTES))
+    if (!disk_reserve_give(map_room.fd, DISK_RESERVE_PIECE_BYTES))
         return false;
     map_room.is_short = 1;
     return true;

@@ -1,9 +1,9 @@
 /* map_room.h - ensures that the disk has a block for each page that a worker writes.
  *
  * A map is written through memory. If the file system has no block for a page, the write ends in a
- * SIGBUS. So the worker begins no transaction unless the node's ballast (base/ballast.h) has room
- * for it. Other free space does not count: others may take it at the same time, and it does not
- * reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one from the
+ * SIGBUS. So the worker begins no transaction unless the node's ballast (base/disk_reserve.h) has
+ * room for it. Other free space does not count: others may take it at the same time, and it does
+ * not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one from the
  * ballast, and the transaction continues.
  *
  * Only storage has a map on a disk, so there is one per process.

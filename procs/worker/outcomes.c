@@ -3,7 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define OUTCOMES_BLOCK 64 /* indexes in one record */
 #define OUTCOMES_KEY_BYTES 9

@@ -17,7 +17,7 @@
 
 #include "base/proc.h"
 #include "ipc/worker_worker.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 struct outcomes_with {        /* the entries that are shared with one sibling; 0: there is none */
     uint64_t applied_index;   /* the last one that was applied */

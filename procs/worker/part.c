@@ -8,7 +8,7 @@
 #include "base/error.h"
 #include "ipc/transaction.h"
 #include "procs/worker/applier.h"
-#include "shm/map_ahead.h"
+#include "shm/map/map_ahead.h"
 
 #define PART_KEEP_BYTES (64u << 10)
 
@@ -69,11 +69,11 @@ static void part_check_room(struct part *part, const struct worker_turn *turn, u
 {
     const size_t len = part->detail.len;
 
-    if (!part->is_keyed || len <= KEYED_SMALL_BYTES)
+    if (!part->is_keyed || len <= IDEMPOTENCY_SMALL_BYTES)
         return;
     if (len > limit_bytes)
         part_refuse(part, E_TRANSACTION_TOO_LARGE);
-    else if (len + keyed_large_bytes(&turn->applier->keyed, turn->stamp_ms) > limit_bytes)
+    else if (len + idempotency_large_bytes(&turn->applier->keyed, turn->stamp_ms) > limit_bytes)
         part_refuse(part, E_KEYS_FULL);
 }
 

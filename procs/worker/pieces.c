@@ -7,9 +7,9 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_ahead.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define PIECES_HEAD_KEY_BYTES 8
 #define PIECE_KEY_BYTES 16

@@ -32,7 +32,7 @@
 #define INSI_PROCS_WORKER_PIECES_H
 
 #include "ipc/command.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define PIECES_COMMANDS 64
 #define PIECES_BYTES (256ull << 20) /* of all commands together */

@@ -8,7 +8,7 @@
 #include "base/log.h"
 #include "ipc/worker_gateway.h"
 #include "procs/worker/worker_private.h"
-#include "shm/map_crashes.h"
+#include "shm/map/map_crashes.h"
 
 #define REPLIES_FIRST 64
 #define DETAILS_KEEP_BYTES (64u << 10)

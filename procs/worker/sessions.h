@@ -40,7 +40,7 @@
 #include <stdint.h>
 
 #include "base/limits.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 /* The results of one transaction. It ends after an entry that gave clients large items, but this
  * entry may have given two of the largest ones: to a pop that waited, and to its own client. */

@@ -8,8 +8,8 @@
 #include "base/error.h"
 #include "ipc/pack.h"
 #include "procs/worker/sessions_private.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define SESSION_KEY_BYTES 8
 #define GROUP_KEY_BYTES 16

@@ -23,7 +23,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "procs/worker/map_room.h"
-#include "shm/map_crashes.h"
+#include "shm/map/map_crashes.h"
 
 #define STORE_MARK_FORMAT 1
 #define STORE_FILE_BYTES STORE_PATH_BYTES

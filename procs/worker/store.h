@@ -25,9 +25,9 @@
  *   6. If the disk did not store all of a map, the map is corrupt, although it may look complete
  *      while the page cache has it. map_check_written checks this when the map is opened, while it
  *      is used, before a copy of it counts as a snapshot, and when it is synced at the end.
- *   7. A compact map (shm/map_compaction.h) has the same content as this one when it replaces it,
- *      so the mark is valid for both. If a crash comes between the moves of its two files, the file
- *      "whole" is next to them, and the next opening completes the moves.
+ *   7. A compact map (shm/map/map_compaction.h) has the same content as this one when it replaces
+ *      it, so the mark is valid for both. If a crash comes between the moves of its two files, the
+ *      file "whole" is next to them, and the next opening completes the moves.
  *
  * Everything is logged here, with the folder.
  */
@@ -37,7 +37,7 @@
 #include <stdint.h>
 
 #include "base/path.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define STORE_CRASHES 5
 #define STORE_CRASH_S 5

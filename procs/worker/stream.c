@@ -13,7 +13,7 @@
 static void stream_set_leader(struct worker *worker, bool is_leader)
 {
     worker->is_leader = is_leader;
-    sweeper_on_role_changed(&worker->census, worker);
+    sweeper_on_role_changed(&worker->backfill, worker);
     if (worker->kind->role_changed != NULL)
         worker->kind->role_changed(worker->kind->arg, worker);
 }

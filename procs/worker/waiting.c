@@ -7,8 +7,8 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "shm/map_error.h"
-#include "shm/map_write.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define WAITING_HEAD_BYTES 8
 #define WAITING_KEY_BYTES 16
@@ -143,20 +143,20 @@ bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *tu
 }
 
 int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
-                const struct command *command, uint64_t line, uint64_t number, struct slice wish)
+                const struct command *command, uint64_t line, uint64_t number, struct slice params)
 {
     uint8_t place[WAITING_KEY_BYTES + KEY_SCOPED_BYTES], by_session_bytes[WAITING_KEY_BYTES];
-    uint8_t bytes[WAITING_RECORD_BYTES + WAITING_WISH_BYTES];
+    uint8_t bytes[WAITING_RECORD_BYTES + WAITING_PARAMS_BYTES];
     MDB_val where = waiting_key(place, line, number);
     MDB_val by_session = waiting_key(by_session_bytes, turn->session, turn->sequence);
-    MDB_val stored = {WAITING_RECORD_BYTES + wish.len, bytes};
+    MDB_val stored = {WAITING_RECORD_BYTES + params.len, bytes};
 
-    CHECK(wish.len <= WAITING_WISH_BYTES);
+    CHECK(params.len <= WAITING_PARAMS_BYTES);
     bytes_put_u64(bytes, turn->session);
     bytes_put_u64(bytes + 8, turn->sequence);
     bytes_put_u64(bytes + 16, turn->stamp_ms + command->wait_ms);
-    if (wish.len > 0)
-        memcpy(bytes + WAITING_RECORD_BYTES, wish.data, wish.len);
+    if (params.len > 0)
+        memcpy(bytes + WAITING_RECORD_BYTES, params.data, params.len);
     int error = map_put(turn->txn, waiting->waiters, &where, &stored, 0);
     if (error != 0)
         return error;
@@ -179,7 +179,7 @@ int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uin
     if (error != 0)
         return error;
     if (key.mv_size != WAITING_KEY_BYTES || stored.mv_size < WAITING_RECORD_BYTES ||
-        stored.mv_size > WAITING_RECORD_BYTES + WAITING_WISH_BYTES)
+        stored.mv_size > WAITING_RECORD_BYTES + WAITING_PARAMS_BYTES)
         return E_CORRUPT;
     const uint8_t *record = stored.mv_data;
     *out = (struct waiter){.line = line,
@@ -187,8 +187,8 @@ int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uin
                            .session = bytes_get_u64(record),
                            .sequence = bytes_get_u64(record + 8),
                            .deadline_ms = bytes_get_u64(record + 16),
-                           .wish_len = stored.mv_size - WAITING_RECORD_BYTES};
-    memcpy(out->wish, record + WAITING_RECORD_BYTES, out->wish_len);
+                           .params_len = stored.mv_size - WAITING_RECORD_BYTES};
+    memcpy(out->params, record + WAITING_RECORD_BYTES, out->params_len);
     return 0;
 }
 
@@ -232,8 +232,8 @@ static int waiting_leave(struct waiting *waiting, MDB_txn *txn, const MDB_val *k
     place->key_len = stored->mv_size - head_len;
     memcpy(place->scope.id, record + WAITING_KEY_BYTES, SCOPE_BYTES);
     memcpy(place->key, record + head_len, place->key_len);
-    place->wish_len = waiter.wish_len;
-    memcpy(place->wish, waiter.wish, waiter.wish_len);
+    place->params_len = waiter.params_len;
+    memcpy(place->params, waiter.params, waiter.params_len);
     return waiting_remove(waiting, txn, &waiter);
 }
 

@@ -25,7 +25,7 @@
 #include "procs/worker/worker_kind.h"
 #include "shm/keys.h"
 
-#define WAITING_WISH_BYTES 320
+#define WAITING_PARAMS_BYTES 320
 
 struct waiting_session {
     uint64_t session;
@@ -42,8 +42,8 @@ struct waiter {
     uint64_t line, number; /* its place */
     uint64_t session, sequence;
     uint64_t deadline_ms;
-    size_t wish_len; /* what the worker needs to know in order to serve it */
-    uint8_t wish[WAITING_WISH_BYTES];
+    size_t params_len; /* what the worker needs to know in order to serve it */
+    uint8_t params[WAITING_PARAMS_BYTES];
 };
 
 /* Where a waiter stood that is no longer in its line. */
@@ -53,8 +53,8 @@ struct waiting_place {
     struct scope scope;
     size_t key_len;
     uint8_t key[LIMIT_KEY_BYTES];
-    size_t wish_len;
-    uint8_t wish[WAITING_WISH_BYTES];
+    size_t params_len;
+    uint8_t params[WAITING_PARAMS_BYTES];
 };
 
 /* The struct is zeroed, or was loaded before. */
@@ -63,7 +63,7 @@ void waiting_free(struct waiting *waiting);
 
 /* Adds the command of this turn to a line. Numbers grow within a line. */
 int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
-                const struct command *command, uint64_t line, uint64_t number, struct slice wish);
+                const struct command *command, uint64_t line, uint64_t number, struct slice params);
 
 /* The first waiter of a line, live or not; E_NOT_FOUND. */
 int waiting_first(const struct waiting *waiting, MDB_txn *txn, uint64_t line, struct waiter *out);

@@ -236,7 +236,7 @@ static void worker_check_pieces(struct worker *worker)
     worker->lacks_large = lacks_large;
     stream_show_lack(worker);
     if (lacks_large &&
-        pace_allows(&worker->large_pace, loop_now_ns(worker->loop), WORKER_LARGE_TELL_NS))
+        log_limit_allows(&worker->large_log_limit, loop_now_ns(worker->loop), WORKER_LARGE_TELL_NS))
         LOG_WARN("writes_refused", LOG_STR("reason", "there is no room for a large write"),
                  LOG_STR("refused", "large"), LOG_STR("folder", worker->folder),
                  LOG_U64("needed_bytes", 2 * needed_bytes));
@@ -286,7 +286,7 @@ void worker_commit(struct worker *worker)
         worker_set_sweep(worker);
     worker_watch_pieces(worker);
     worker_snapshots_on_committed(worker);
-    sweeper_on_committed(&worker->census, worker);
+    sweeper_on_committed(&worker->backfill, worker);
     if (worker->kind->committed != NULL)
         worker->kind->committed(worker->kind->arg, worker);
 }
@@ -537,7 +537,7 @@ static void worker_open_state(struct worker *worker)
         process_exit(&worker->process, 1);
     }
     if (!kind->is_volatile)
-        map_room_open(worker->process.paths.ballast);
+        map_room_open(worker->process.paths.disk_reserve);
     worker_open_map(worker);
     worker_check_tmpfs(worker);
     FAILPOINT("map_made");
@@ -552,7 +552,7 @@ static void worker_open_state(struct worker *worker)
 static void worker_open_links(struct worker *worker)
 {
     worker->loop = loop_new();
-    ledger_init_census(&worker->census, &worker->applier);
+    usage_init_backfill(&worker->backfill, &worker->applier);
     worker->sweep_timer = (struct loop_timer){.fire = worker_on_sweep_timer, .arg = worker};
     worker->written_timer = (struct loop_timer){.fire = worker_on_written_timer, .arg = worker};
     worker->pieces_timer = (struct loop_timer){.fire = worker_on_pieces_timer, .arg = worker};

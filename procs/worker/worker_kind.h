@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/proc.h"
 #include "ipc/command.h"
 #include "ipc/link.h"

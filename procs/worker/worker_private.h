@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/limits.h"
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "base/spool.h"
 #include "ipc/helper.h"
 #include "ipc/link.h"
@@ -18,7 +18,7 @@
 #include "procs/worker/verdicts.h"
 #include "procs/worker/worker.h"
 #include "shm/board.h"
-#include "shm/map_compaction.h"
+#include "shm/map/map_compaction.h"
 
 enum stream_state {
     STREAM_DOWN,    /* there is no link, or RESUME was not sent on it yet */
@@ -107,7 +107,7 @@ struct worker {
     struct map *map;
     struct board *board;
     struct applier applier;
-    struct sweeper census;    /* proposes the steps of ledger.h */
+    struct sweeper backfill;  /* proposes the steps of usage.h */
     uint64_t retention_bytes; /* of changes for watchers */
 
     /* raft */
@@ -125,7 +125,7 @@ struct worker {
     uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for room */
     bool is_short;       /* reported by the kind of worker */
     bool lacks_large;    /* there is no room for the large commands that have begun */
-    struct pace large_pace;
+    struct log_limit large_log_limit;
     struct loop_timer hold_timer;
 
     /* the other state workers */

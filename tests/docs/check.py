@@ -55,7 +55,7 @@ def broken_links(path):
 
 
 def missing_files(path):
-    """Paths of sources, written as `procs/gateway/requests/read.h`."""
+    """Paths of sources, written as `procs/gateway/request/read.h`."""
     for name in re.findall(r"`((?:%s)/[\w./-]+\.\w+)`" % "|".join(SOURCES), read(path)):
         if not os.path.exists(os.path.join(ROOT, name)):
             yield f"{path}: there is no {name}"
@@ -173,8 +173,8 @@ def wrong_includes():
         for parent, _, names in os.walk(os.path.join(ROOT, folder)):
             own = os.path.relpath(parent, ROOT)
             for name in sorted(name for name in names if name.endswith((".c", ".h"))):
-                used = re.findall(r'^#include "(.+?)(?:/h2o)?/[^/]+"', read(f"{own}/{name}"), re.M)
-                part = own.removesuffix("/h2o")  # http/h2o/ counts as http/
+                used = re.findall(r'^#include "(.+?)(?:/(?:h2o|go|config|map))?/[^/]+"', read(f"{own}/{name}"), re.M)
+                part = re.sub("/(h2o|go|config|map)$", "", own)  # these count as their parents
                 for other in sorted(set(used) - before[part] - {part}):
                     yield f"{own}/{name}: includes {other}, against the order in docs/internals/architecture.md"
 

@@ -1,7 +1,7 @@
 /* base.c - the configuration file. */
 #include <stdlib.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/error.h"
 #include "tests/fuzz/fuzz.h"
 

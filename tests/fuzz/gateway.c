@@ -8,7 +8,7 @@
 #include "procs/gateway/http/http_text.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/http/query.h"
-#include "procs/gateway/subscribers/websocket_in.h"
+#include "procs/gateway/streams/websocket_in.h"
 #include "tests/fuzz/fuzz.h"
 
 #define ROOM_BYTES (16ul << 20)

@@ -31,7 +31,7 @@ NEEDS = {
 
 def routes():
     """(method, path, what it needs) for each row."""
-    text = (SOURCE / "procs/gateway/calls/routes.c").read_text()
+    text = (SOURCE / "procs/gateway/api/routes.c").read_text()
     macros = dict(re.findall(r'^#define (\w+) ("[A-Z]+", .*)', text, re.M))
     for path, rest in re.findall(r'\{"(/[^"]*)",\s+([^}]*)', text):
         rest = macros.get(rest.split(",")[0], rest)

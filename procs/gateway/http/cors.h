@@ -10,7 +10,7 @@
 
 #include <h2o.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/slice.h"
 
 /* The origin of the request, if its pages may read the answer; else an empty slice. Pages that may

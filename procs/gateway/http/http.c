@@ -10,15 +10,15 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "procs/gateway/http/body_stream_private.h"
 #include "procs/gateway/http/h2o/http1.h"
-#include "procs/gateway/http/h2o/http1_inflow.h"
+#include "procs/gateway/http/h2o/http1_body.h"
 #include "procs/gateway/http/h2o/http_accept.h"
 #include "procs/gateway/http/h2o/http_errors.h"
 #include "procs/gateway/http/h2o/http_room.h"
 #include "procs/gateway/http/h2o/http_sweep.h"
 #include "procs/gateway/http/http2_session.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/inflow_private.h"
 #include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
 
@@ -70,7 +70,7 @@ static int http_on_request(h2o_handler_t *super, h2o_req_t *request)
     struct http_handler *handler = (struct http_handler *)super;
     struct http *http = handler->http;
     if (!http_is_version_2(request))
-        http1_inflow_open(request);
+        http1_body_open(request);
     else if (http2_answer_refused(http, request))
         return 0;
     if (!http_must_yield(http, request)) {
@@ -159,7 +159,7 @@ static void http_rest(struct http *http, int why)
     uint64_t now_ns = clock_boot_ns();
     if (why != 0)
         timer_set_by(&http->accept_timer, now_ns + HTTP_ACCEPT_AGAIN_MS * NS_PER_MS);
-    if (pace_allows(&http->rest_pace, now_ns, HTTP_REST_TELL_S * NS_PER_S))
+    if (log_limit_allows(&http->rest_log_limit, now_ns, HTTP_REST_TELL_S * NS_PER_S))
         LOG_WARN("accept_paused", LOG_U64("connections", http->connections),
                  LOG_STR("error", why != 0 ? log_errno_text(why) : "too many connections"));
     http_pause(&http->public);
@@ -229,7 +229,7 @@ static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_
     handler->super.on_req = http_on_request;
     handler->http = http;
     handler->port = port;
-    inflow_register(path);
+    body_stream_register(path);
     http1_register(path);
     http1_register(&host->fallback_path);
     http_errors_register(http, &host->fallback_path);

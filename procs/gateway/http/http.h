@@ -20,7 +20,7 @@
 #include <h2o.h>
 
 #include "base/buf.h"
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "procs/gateway/http/h2o/http_framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/timers.h"
@@ -47,7 +47,7 @@ enum http_port { HTTP_PUBLIC, HTTP_ADMIN };
 struct http_hooks {
     /* A request has arrived. */
     void (*on_request)(void *arg, h2o_req_t *request, enum http_port port);
-    /* Whether on_request wants such a request before its body (inflow.h). */
+    /* Whether on_request wants such a request before its body (body_stream.h). */
     bool (*streams_body)(struct slice method, struct slice target);
     /* Every HTTP_SWEEP_MS while there are connections. */
     void (*on_sweep)(void *arg);
@@ -81,14 +81,15 @@ struct http {
     unsigned connections, connections_max;
     uint64_t room_due_ns; /* http_room.h: no look before */
     uint64_t dropped;     /* and not yet told */
-    struct pace dropped_pace;
-    struct pace rest_pace;        /* of lines that say that no more can be accepted */
-    h2o_timeout_t linger_timeout; /* http_errors.h */
+    struct log_limit dropped_log_limit;
+    struct log_limit rest_log_limit; /* of lines that say that no more can be accepted */
+    h2o_timeout_t linger_timeout;    /* http_errors.h */
     unsigned lingering;
-    h2o_linklist_t answered;          /* http1.c: connections to watch again */
-    h2o_timeout_t cut_timeout;        /* http2_session.h */
-    h2o_linklist_t sessions;          /* http2_session.c: connections that speak HTTP/2 */
-    size_t inflow_room, inflow_early; /* inflow.c: bytes for started bodies, and in the others */
+    h2o_linklist_t answered;   /* http1.c: connections to watch again */
+    h2o_timeout_t cut_timeout; /* http2_session.h */
+    h2o_linklist_t sessions;   /* http2_session.c: connections that speak HTTP/2 */
+    size_t body_stream_room,
+        body_stream_early; /* body_stream.c: bytes for started bodies, and in the others */
 };
 
 #define HTTP_BODY_TOO_LARGE "the body is larger than limits.maxBody"
@@ -114,7 +115,7 @@ struct http_connection { /* a socket's on_close.data */
     h2o_linklist_t answered;              /* http1.c: in http->answered */
     struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
     bool has_head;                        /* http1.c: it has looked at the present request */
-    h2o_linklist_t inflows;               /* inflow.c */
+    h2o_linklist_t inflows;               /* body_stream.c */
 };
 
 static inline struct http_connection *http_connection_of(const h2o_req_t *request)

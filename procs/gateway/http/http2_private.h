@@ -10,9 +10,9 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http2_head.h"
-#include "procs/gateway/http/inflow.h"
 
 #define HTTP2_WINDOW_BYTES (16u << 20) /* of a connection, and of a body that is not streamed */
 
@@ -55,9 +55,9 @@ struct http2_stream {
     /* the request */
     struct http2_head head;
     struct buf body;
-    struct inflow *inflow;       /* NULL: the body is not streamed */
-    uint64_t arrived;            /* bytes of the body, dropped or not */
-    struct inflow_fault refusal; /* without a message: none */
+    struct body_stream *body_stream;  /* NULL: the body is not streamed */
+    uint64_t arrived;                 /* bytes of the body, dropped or not */
+    struct body_stream_fault refusal; /* without a message: none */
     /* the answer */
     h2o_ostream_t output;
     H2O_VECTOR(h2o_iovec_t) pieces; /* borrowed from the handler until it is asked for more */

@@ -5,16 +5,16 @@
  * fault, and send the body again. Nobody has seen a token by then, so the bodies of a connection
  * are bounded together.
  *
- * A streamed body (inflow.h) goes to its handler, which starts after the head. The stream's window
- * is the back pressure, so the other streams of the connection are not held up.
+ * A streamed body (body_stream.h) goes to its handler, which starts after the head. The stream's
+ * window is the back pressure, so the other streams of the connection are not held up.
  */
 #include "base/check.h"
+#include "procs/gateway/http/body_stream_private.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/h2o/http_room.h"
 #include "procs/gateway/http/http2_private.h"
 #include "procs/gateway/http/http2_session.h"
 #include "procs/gateway/http/http_text.h"
-#include "procs/gateway/http/inflow_private.h"
 #include "shm/metrics.h"
 
 #define HTTP2_CONNECTION_PART 4 /* of the room of all bodies, for those of one connection */
@@ -33,7 +33,7 @@ static void http2_request_widen(struct http2_stream *stream, size_t bytes, size_
     /* nghttp2 adds our initial window only when the client has acknowledged it. */
     int64_t window =
         (int64_t)nghttp2_session_get_stream_local_window_size(framing, stream->id) +
-        INFLOW_WINDOW_BYTES -
+        BODY_STREAM_WINDOW_BYTES -
         nghttp2_session_get_local_settings(framing, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE);
     int64_t more = (int64_t)bytes - window;
     if (more < (int64_t)worth_bytes)
@@ -48,7 +48,7 @@ static void http2_request_refuse(struct http2_stream *stream, enum reply_error e
                                  const char *message)
 {
     if (stream->refusal.message == NULL)
-        stream->refusal = (struct inflow_fault){error, message};
+        stream->refusal = (struct body_stream_fault){error, message};
     stream->session->arriving_bytes -= stream->body.len;
     buf_fini(&stream->body);
 }
@@ -69,7 +69,7 @@ void http2_request_time_out(struct http2_stream *stream)
 
 bool http2_answer_refused(struct http *http, h2o_req_t *request)
 {
-    const struct inflow_fault *refusal = &http2_stream_of(request)->refusal;
+    const struct body_stream_fault *refusal = &http2_stream_of(request)->refusal;
     struct reply reply;
     if (refusal->message == NULL)
         return false;
@@ -85,19 +85,19 @@ bool http2_answer_refused(struct http *http, h2o_req_t *request)
 
 /* ---- streamed bodies ------------------------------------------------------------------------- */
 
-static void http2_request_invite(struct inflow *inflow)
+static void http2_request_invite(struct body_stream *body_stream)
 {
     static const nghttp2_nv status = {(uint8_t *)":status", (uint8_t *)"100", 7, 3, 0};
-    struct http2_stream *stream = http2_stream_of(inflow->request);
+    struct http2_stream *stream = http2_stream_of(body_stream->request);
     nghttp2_session *framing = stream->session->framing;
     if (stream->is_closed)
         return;
-    if (inflow->wants_continue) {
+    if (body_stream->wants_continue) {
         CHECK(nghttp2_submit_headers(framing, 0, stream->id, NULL, &status, 1, NULL) == 0);
         http2_wake(stream->session);
     }
-    inflow->wants_continue = false;
-    http2_request_widen(stream, inflow_space(inflow), INFLOW_WINDOW_BYTES / 4);
+    body_stream->wants_continue = false;
+    http2_request_widen(stream, body_stream_space(body_stream), BODY_STREAM_WINDOW_BYTES / 4);
 }
 
 static bool http2_request_is_streamed(const struct http2_stream *stream)
@@ -107,13 +107,14 @@ static bool http2_request_is_streamed(const struct http2_stream *stream)
                                                      slice_of(path.base, path.len));
 }
 
-static void http2_request_open_inflow(struct http2_stream *stream)
+static void http2_request_open_body_stream(struct http2_stream *stream)
 {
-    static const struct inflow_source source = {.invite = http2_request_invite};
+    static const struct body_stream_source source = {.invite = http2_request_invite};
     h2o_req_t *request = &stream->request;
-    uint64_t length = stream->head.has_length ? stream->head.length : INFLOW_UNKNOWN_LENGTH;
-    stream->inflow = inflow_new(request, &source, sizeof(struct inflow), length);
-    stream->inflow->wants_continue = http_text_is(http_header(request, "expect"), "100-continue");
+    uint64_t length = stream->head.has_length ? stream->head.length : BODY_STREAM_UNKNOWN_LENGTH;
+    stream->body_stream = body_stream_new(request, &source, sizeof(struct body_stream), length);
+    stream->body_stream->wants_continue =
+        http_text_is(http_header(request, "expect"), "100-continue");
 }
 
 /* ---- ordinary bodies ------------------------------------------------------------------------- */
@@ -157,7 +158,7 @@ static void http2_request_on_head(struct http2_stream *stream, bool is_complete)
         http2_request_refuse(stream, REPLY_BAD_REQUEST, head->refusal);
         http2_request_start(stream);
     } else if ((!is_complete || head->length > 0) && http2_request_is_streamed(stream)) {
-        http2_request_open_inflow(stream);
+        http2_request_open_body_stream(stream);
         http2_request_start(stream);
     } else {
         http2_stream_enter(stream, HTTP2_BODY);
@@ -166,8 +167,8 @@ static void http2_request_on_head(struct http2_stream *stream, bool is_complete)
 
 static void http2_request_on_end(struct http2_stream *stream)
 {
-    if (stream->inflow != NULL)
-        inflow_end(stream->inflow);
+    if (stream->body_stream != NULL)
+        body_stream_end(stream->body_stream);
     else if (stream->phase != HTTP2_BODY)
         return; /* it was refused early */
     else if (stream->head.has_length && stream->arrived != stream->head.length)
@@ -207,8 +208,8 @@ static int http2_on_data(nghttp2_session *framing, uint8_t flags, int32_t id, co
 {
     struct http2_stream *stream = http2_stream_find(arg, id);
     (void)flags;
-    if (stream != NULL && stream->inflow != NULL)
-        inflow_add(stream->inflow, slice_of(data, len));
+    if (stream != NULL && stream->body_stream != NULL)
+        body_stream_add(stream->body_stream, slice_of(data, len));
     else if (stream != NULL && stream->phase == HTTP2_BODY)
         http2_request_collect(stream, slice_of(data, len));
     /* The connection's window is returned at once, so that no stream can use it up. */
@@ -233,8 +234,9 @@ static int http2_on_frame(nghttp2_session *framing, const nghttp2_frame *frame, 
         http2_request_on_end(stream);
     else if (is_data && stream->phase == HTTP2_BODY)
         http2_request_widen(stream, HTTP2_WINDOW_BYTES, HTTP2_WINDOW_BYTES / 2);
-    else if (is_data && stream->inflow != NULL && inflow_space(stream->inflow) > 0)
-        http2_request_invite(stream->inflow); /* padding uses the window, but no handler takes it */
+    else if (is_data && stream->body_stream != NULL && body_stream_space(stream->body_stream) > 0)
+        http2_request_invite(
+            stream->body_stream); /* padding uses the window, but no handler takes it */
     return 0;
 }
 

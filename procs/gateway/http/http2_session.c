@@ -6,9 +6,9 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "procs/gateway/http/body_stream_private.h"
 #include "procs/gateway/http/h2o/http_errors.h"
 #include "procs/gateway/http/http2_private.h"
-#include "procs/gateway/http/inflow_private.h"
 #include "shm/rate.h"
 
 #define HTTP2_READ_BYTES (16u << 10)     /* nghttp2 gets no more before it has to send */
@@ -254,7 +254,7 @@ static void http2_open_framing(struct http2_session *session)
 {
     static const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, HTTP2_STREAMS},
-        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, INFLOW_WINDOW_BYTES},
+        {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, BODY_STREAM_WINDOW_BYTES},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, HTTP2_HEADER_LIST_BYTES}};
     nghttp2_session_callbacks *callbacks;
     nghttp2_option *options;
@@ -323,8 +323,8 @@ static bool http2_answer_is_late(struct http2_stream *stream)
 static bool http2_sweep_stream(struct http2_stream *stream)
 {
     stream->phase_ms += HTTP_SWEEP_MS;
-    if (stream->inflow != NULL)
-        inflow_sweep(&stream->request);
+    if (stream->body_stream != NULL)
+        body_stream_sweep(&stream->request);
     if (stream->phase == HTTP2_ANSWER && http2_answer_is_late(stream))
         http2_stream_reset(stream, NGHTTP2_CANCEL);
     else if (stream->phase == HTTP2_BODY && !stream->is_closed &&

@@ -12,7 +12,7 @@
 
 #include <stdbool.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/slice.h"
 
 /* host: of the request, empty when there is none. */

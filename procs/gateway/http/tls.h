@@ -4,7 +4,7 @@
 
 #include <openssl/ssl.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 
 /* TLS 1.2 or newer, with the configured certificate chain and key. E_INVALID after logging which
  * file cannot be used and why. */

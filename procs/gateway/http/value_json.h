@@ -1,7 +1,7 @@
 /* value_json.h - writes a client's value, which may be any bytes, after its name in a JSON object.
  *
  * UTF-8 text becomes a string. Other bytes become a string of base64, and the further member
- * "encoding":"base64". requests/encoding.h is the opposite direction.
+ * "encoding":"base64". request/encoding.h is the opposite direction.
  */
 #ifndef INSI_GATEWAY_VALUE_JSON_H
 #define INSI_GATEWAY_VALUE_JSON_H

@@ -24,8 +24,8 @@
 #ifndef INSI_GATEWAY_FEED_H
 #define INSI_GATEWAY_FEED_H
 
-#include "procs/gateway/requests/read.h"
-#include "procs/gateway/subscribers/subscribers.h"
+#include "procs/gateway/request/read.h"
+#include "procs/gateway/streams/subscribers.h"
 #include "shm/changes.h"
 
 /* What a watcher asks for. The subscriber's topic contains it (feed_pattern_encode). */

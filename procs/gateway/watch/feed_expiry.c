@@ -10,7 +10,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map_error.h"
+#include "shm/map/map_error.h"
 #include "shm/volatile.h"
 
 #define EXPIRY_DUE_BYTES 8

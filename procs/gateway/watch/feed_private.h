@@ -13,7 +13,7 @@
 #ifndef INSI_GATEWAY_FEED_PRIVATE_H
 #define INSI_GATEWAY_FEED_PRIVATE_H
 
-#include "procs/gateway/requests/steps.h"
+#include "procs/gateway/request/steps.h"
 #include "procs/gateway/watch/feed.h"
 #include "procs/gateway/watch/groups.h"
 #include "procs/gateway/watch/key_set.h"

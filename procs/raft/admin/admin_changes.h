@@ -12,7 +12,7 @@
 #ifndef INSI_RAFT_ADMIN_CHANGES_H
 #define INSI_RAFT_ADMIN_CHANGES_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "ipc/loop.h"
 #include "procs/raft/gateways/gateways.h"
 #include "procs/raft/members/group.h"

@@ -261,12 +261,12 @@ void cluster_time_ask(struct cluster_time *time, struct peer *leader)
 static void cluster_time_on_answer(struct cluster_time *time, struct peer *from,
                                    const struct clock_answer *answer, struct unpack *body)
 {
-    bool asks_again;
-    if (!node_clock_hear(&time->clock, answer, clock_boot_ns(), &asks_again)) {
+    bool admin_rpc_again;
+    if (!node_clock_hear(&time->clock, answer, clock_boot_ns(), &admin_rpc_again)) {
         unpack_refuse(body);
         return;
     }
-    if (asks_again)
+    if (admin_rpc_again)
         cluster_time_ask_peer(time, from);
     if (group_leads(time->group) && !cluster_time_is_known(time))
         cluster_time_decide(time);

@@ -43,7 +43,7 @@ static void node_clock_begin(struct node_clock *clock, uint64_t now_ns, int64_t 
 bool node_clock_decide(struct node_clock *clock, uint64_t now_ns,
                        const struct clock_electorate *electorate)
 {
-    bool is_late = now_ns - clock->lead_ns >= NODE_CLOCK_PATIENCE_NS;
+    bool is_late = now_ns - clock->lead_ns >= NODE_CLOCK_TIMEOUT_NS;
     int64_t offset_ns;
     if (!clock_poll_decide(&clock->poll, &electorate->own, electorate->others, electorate->count,
                            is_late, &offset_ns))
@@ -68,22 +68,22 @@ void node_clock_lead(struct node_clock *clock, uint64_t now_ns,
 
 /* An answer of a node that knows cluster time, if it counts (rule 2). */
 static void node_clock_take(struct node_clock *clock, const struct clock_sample *sample,
-                            uint64_t now_ns, bool *asks_again)
+                            uint64_t now_ns, bool *admin_rpc_again)
 {
     clock_sync_note(&clock->sync, sample);
-    *asks_again = !clock->is_known && !clock_sync_is_good(&clock->sync, now_ns);
-    if (!*asks_again)
+    *admin_rpc_again = !clock->is_known && !clock_sync_is_good(&clock->sync, now_ns);
+    if (!*admin_rpc_again)
         node_clock_set(
             clock, clock_sync_offset_ms(&clock->sync, now_ns, clock->is_known, clock->offset_ms));
 }
 
 bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer, uint64_t now_ns,
-                     bool *asks_again)
+                     bool *admin_rpc_again)
 {
     struct clock_sample sample;
     bool is_leaders = clock->leader != 0 && answer->id == clock->leader;
     bool will_do = clock->leader == 0 && !clock->is_known;
-    *asks_again = false;
+    *admin_rpc_again = false;
     if (!clock_sample_make(&sample, answer->asked_ns, now_ns, answer->cluster_ns))
         return false;
     if (!clock->is_known) {
@@ -92,6 +92,6 @@ bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer
         clock_poll_note(&clock->poll, &report);
     }
     if (!clock->leads && answer->source == CLOCK_FOLLOWED && (is_leaders || will_do))
-        node_clock_take(clock, &sample, now_ns, asks_again);
+        node_clock_take(clock, &sample, now_ns, admin_rpc_again);
     return true;
 }

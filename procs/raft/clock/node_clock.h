@@ -21,7 +21,7 @@
 #include "procs/raft/clock/clock_sync.h"
 #include "procs/raft/clock/cluster_clock.h"
 
-#define NODE_CLOCK_PATIENCE_NS 100000000ull /* a new leader's: rule 4 of clock_poll.h */
+#define NODE_CLOCK_TIMEOUT_NS 100000000ull /* a new leader's: rule 4 of clock_poll.h */
 
 struct node_clock { /* zeroed before first use */
     bool is_known;
@@ -64,8 +64,8 @@ void node_clock_lead(struct node_clock *clock, uint64_t now_ns,
 bool node_clock_decide(struct node_clock *clock, uint64_t now_ns,
                        const struct clock_electorate *electorate);
 
-/* False: the answer is impossible. asks_again: ask this node once more, at once. */
+/* False: the answer is impossible. admin_rpc_again: ask this node once more, at once. */
 bool node_clock_hear(struct node_clock *clock, const struct clock_answer *answer, uint64_t now_ns,
-                     bool *asks_again);
+                     bool *admin_rpc_again);
 
 #endif

@@ -24,7 +24,7 @@ static void founding_log_dispute(struct founding *founding, const struct peer *f
                                  const struct peer_join_answer *answer, uint64_t now_ns)
 {
     char founder[LIMIT_NODE_ID_BYTES];
-    if (!pace_allows(&founding->dispute_pace, now_ns, FOUNDING_TELL_NS))
+    if (!log_limit_allows(&founding->dispute_log_limit, now_ns, FOUNDING_TELL_NS))
         return;
     snprintf(founder, sizeof(founder), "%.*s", (int)answer->leader.len,
              (const char *)answer->leader.data);

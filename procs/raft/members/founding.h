@@ -16,8 +16,8 @@
 #define INSI_RAFT_FOUNDING_H
 
 #include "base/clock.h"
-#include "base/config.h"
-#include "base/pace.h"
+#include "base/config/config.h"
+#include "base/log_limit.h"
 #include "procs/raft/peers/peer_cluster.h"
 #include "procs/raft/peers/peers.h"
 
@@ -28,12 +28,12 @@ struct founding {
     const struct config *config;
     const char *node; /* this node's name */
     const struct peers *peers;
-    bool is_default;                 /* this node is defaultLeader */
-    bool is_forced;                  /* it was started with --found */
-    uint64_t since_ns;               /* the start of this process */
-    uint64_t agreed_ns[LIMIT_NODES]; /* when each node of the file last agreed */
-    uint64_t rival_ns;               /* when a node with --found that goes first last answered */
-    struct pace dispute_pace;        /* of log lines about nodes that disagree */
+    bool is_default;                    /* this node is defaultLeader */
+    bool is_forced;                     /* it was started with --found */
+    uint64_t since_ns;                  /* the start of this process */
+    uint64_t agreed_ns[LIMIT_NODES];    /* when each node of the file last agreed */
+    uint64_t rival_ns;                  /* when a node with --found that goes first last answered */
+    struct log_limit dispute_log_limit; /* of log lines about nodes that disagree */
 };
 
 /* An answer to JOIN. */

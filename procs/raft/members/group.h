@@ -23,7 +23,7 @@ struct group {
     bool is_transferring;  /* leadership is being handed over */
     bool is_stopping;      /* this process accepts no new work */
     bool is_apart;         /* its cluster is the wrong one, so it serves nobody (joining.h) */
-    bool is_sealed; /* it is apart because it is about to replace its cluster (anew/seal.h) */
+    bool is_sealed; /* it is apart because it is about to replace its cluster (recovery/seal.h) */
 };
 
 bool group_is_cluster(const uint8_t cluster[WAL_CLUSTER_BYTES]); /* not zeros */

@@ -10,7 +10,7 @@
 #ifndef INSI_RAFT_HANDOVER_H
 #define INSI_RAFT_HANDOVER_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "ipc/loop.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peers.h"

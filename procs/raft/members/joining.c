@@ -9,7 +9,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "procs/raft/members/absent.h"
-#include "procs/raft/members/anew_id.h"
+#include "procs/raft/members/recovery_id.h"
 
 #define JOINING_ASK_NEW_NS (NS_PER_S / 4)
 #define JOINING_ASK_NS NS_PER_S
@@ -59,7 +59,7 @@ static void joining_log_minority(struct joining *joining, const char *absent)
         joining->minority.since_ms = clock_wall_ms();
     }
     if (now_ns - joining->minority.since_ns < JOINING_WAIT_NS ||
-        !pace_allows(&joining->minority.pace, now_ns, JOINING_TELL_NS))
+        !log_limit_allows(&joining->minority.log_limit, now_ns, JOINING_TELL_NS))
         return;
     missing_describe_members(text, joining->options.node, absent, joining->minority.since_ms);
     LOG_WARN("majority_lost", LOG_STR("reason", text));
@@ -127,7 +127,8 @@ static void joining_log_verdict(const struct joining *joining, const struct peer
 static void joining_log_foreign(struct joining *joining, const struct peer *peer)
 {
     struct peer_join_answer answer = {.verdict = PEER_VERDICT_FOREIGN};
-    if (!pace_allows(&joining->foreign_pace, loop_now_ns(joining->options.loop), JOINING_TELL_NS))
+    if (!log_limit_allows(&joining->foreign_log_limit, loop_now_ns(joining->options.loop),
+                          JOINING_TELL_NS))
         return;
     memcpy(answer.cluster, peer_info(peer)->cluster, sizeof(answer.cluster));
     joining_log_verdict(joining, peer, &answer);
@@ -158,7 +159,8 @@ static void joining_be_replaced(struct joining *joining, const struct peer_info 
 
 static void joining_log_old_member(struct joining *joining, const struct peer_info *info)
 {
-    if (pace_allows(&joining->foreign_pace, loop_now_ns(joining->options.loop), JOINING_TELL_NS))
+    if (log_limit_allows(&joining->foreign_log_limit, loop_now_ns(joining->options.loop),
+                         JOINING_TELL_NS))
         LOG_WARN("old_member_kept_out", LOG_STR("peer", info->name),
                  LOG_STR("reason",
                          "the peer has data of the cluster that this one replaces, maybe "
@@ -173,16 +175,16 @@ void joining_on_heard(struct joining *joining, const struct peer *peer)
     if (!group_has_cluster(group) || !group_is_cluster(info->cluster) ||
         group_is_of(group, info->cluster))
         return;
-    if (anew_id_replaces(info->cluster, group->cluster)) {
+    if (recovery_id_replaces(info->cluster, group->cluster)) {
         joining_be_replaced(joining, info);
         return;
     }
-    if (anew_id_replaces(group->cluster, info->cluster)) {
+    if (recovery_id_replaces(group->cluster, info->cluster)) {
         joining_log_old_member(joining, info);
         return;
     }
     joining_log_foreign(joining, peer);
-    if (group->is_apart || anew_id_is_one(group->cluster) ||
+    if (group->is_apart || recovery_id_is_one(group->cluster) ||
         !joining_is_of_most(joining, info->cluster))
         return;
     LOG_WARN("node_stands_apart", LOG_STR("peer", info->name),
@@ -196,8 +198,9 @@ static void joining_hear_verdict(struct joining *joining, const struct peer *fro
                                  const struct peer_join_answer *answer)
 {
     if (joining->said != answer->verdict)
-        joining->said_pace = (struct pace){0};
-    if (pace_allows(&joining->said_pace, loop_now_ns(joining->options.loop), JOINING_TELL_NS))
+        joining->said_log_limit = (struct log_limit){0};
+    if (log_limit_allows(&joining->said_log_limit, loop_now_ns(joining->options.loop),
+                         JOINING_TELL_NS))
         joining_log_verdict(joining, from, answer);
     joining->said = answer->verdict;
 }

@@ -10,9 +10,9 @@
  *      again.
  *   4. A node that was removed while it was away learns so, and stays out. When an operator invites
  *      it, it discards its log and joins as a new node.
- *   5. An operator may have founded a new cluster with this cluster's data (anew/anew_id.h). Rule 3
- *      does not apply to such a cluster, which begins with one node. Members of the replaced one
- *      stop serving for good as soon as they hear of it.
+ *   5. An operator may have founded a new cluster with this cluster's data
+ *      (recovery/recovery_id.h). Rule 3 does not apply to such a cluster, which begins with one
+ *      node. Members of the replaced one stop serving for good as soon as they hear of it.
  *
  * The replica reports new leaders and the peers' connections and messages. This module calls hooks
  * for whatever concerns the node as a whole. Everything in the options is borrowed for life.
@@ -20,9 +20,9 @@
 #ifndef INSI_RAFT_JOINING_H
 #define INSI_RAFT_JOINING_H
 
-#include "base/config.h"
+#include "base/config/config.h"
+#include "base/log_limit.h"
 #include "base/missing.h"
-#include "base/pace.h"
 #include "ipc/loop.h"
 #include "procs/raft/members/founding.h"
 #include "procs/raft/members/group.h"
@@ -60,22 +60,22 @@ struct joining_options {
 
 struct joining_minority {        /* zeros: most members answer */
     uint64_t since_ns, since_ms; /* boot time, wall time */
-    struct pace pace;            /* of log lines about it */
+    struct log_limit log_limit;  /* of log lines about it */
 };
 
 struct joining {
     struct joining_options options;
     struct loop_timer timer;
-    bool is_replaced;               /* rule 5 */
-    bool seeks;                     /* the replica should connect to all configured nodes */
-    struct founding founding;       /* for nodes that belong to no cluster */
-    uint64_t asks_since_ns;         /* it asks all peers while it has no leader; 0: not yet */
-    bool knows_cluster;             /* it has logged that a cluster exists */
-    uint64_t told_missing, told_ns; /* of the last log line about missing nodes */
-    bool was_member;                /* a config with this node was committed, or may have been */
-    enum peer_verdict said;         /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
-    struct pace said_pace;          /* of log lines about that */
-    struct pace foreign_pace;       /* of log lines about peers of another cluster */
+    bool is_replaced;                /* rule 5 */
+    bool seeks;                      /* the replica should connect to all configured nodes */
+    struct founding founding;        /* for nodes that belong to no cluster */
+    uint64_t asks_since_ns;          /* it asks all peers while it has no leader; 0: not yet */
+    bool knows_cluster;              /* it has logged that a cluster exists */
+    uint64_t told_missing, told_ns;  /* of the last log line about missing nodes */
+    bool was_member;                 /* a config with this node was committed, or may have been */
+    enum peer_verdict said;          /* the last REMOVED, FOREIGN, NAME_TAKEN, FULL or OLD */
+    struct log_limit said_log_limit; /* of log lines about that */
+    struct log_limit foreign_log_limit; /* of log lines about peers of another cluster */
     struct joining_minority minority;
 };
 

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <sys/socket.h>
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "procs/raft/wal/members.h"
 
 #define PEER_SOCKADDRS 4 /* for one name */

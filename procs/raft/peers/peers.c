@@ -29,7 +29,8 @@ void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *wh
                       const char *detail)
 {
     peers->faults[fault].count++;
-    if (!pace_allows(&peers->faults[fault].pace, clock_boot_ns(), PEERS_LOG_MS * NS_PER_MS))
+    if (!log_limit_allows(&peers->faults[fault].log_limit, clock_boot_ns(),
+                          PEERS_LOG_MS * NS_PER_MS))
         return;
     LOG_WARN(
         "peer_refused", LOG_STR("fault", peer_fault_name(fault)), LOG_STR("peer", who),

@@ -22,7 +22,7 @@
 #ifndef INSI_RAFT_PEERS_H
 #define INSI_RAFT_PEERS_H
 
-#include "base/config.h"
+#include "base/config/config.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/loop.h"
 #include "procs/raft/peers/peer_message.h"

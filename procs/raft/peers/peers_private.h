@@ -3,7 +3,7 @@
 #ifndef INSI_RAFT_PEERS_PRIVATE_H
 #define INSI_RAFT_PEERS_PRIVATE_H
 
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "base/rng.h"
 #include "ipc/helper.h"
 #include "procs/raft/peers/peer_socket.h"
@@ -123,7 +123,7 @@ struct peers {
     bool has_more; /* of an inbound connection */
     struct {
         uint64_t count, logged_count;
-        struct pace pace; /* of log lines */
+        struct log_limit log_limit; /* of log lines */
     } faults[PEER_FAULTS];
     uint64_t frames_sent;
 };

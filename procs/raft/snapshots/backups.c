@@ -26,13 +26,13 @@ static void backups_serve(struct backups *backups)
     int error = snapshots_lack_room(backups->snapshots) ? E_STORAGE_FULL : 0;
     unsigned left = 0;
     for (unsigned i = 0; i < backups->count; i++) {
-        const struct backup_wish wish = backups->waiting[i];
-        if (backups_have(backups, wish.index))
-            backups_answer(backups, &wish.origin, 0);
+        const struct backup_params params = backups->waiting[i];
+        if (backups_have(backups, params.index))
+            backups_answer(backups, &params.origin, 0);
         else if (error)
-            backups_answer(backups, &wish.origin, error);
+            backups_answer(backups, &params.origin, error);
         else
-            backups->waiting[left++] = wish;
+            backups->waiting[left++] = params;
     }
     backups->count = left;
     if (left == 0)
@@ -59,7 +59,7 @@ void backups_ask(struct backups *backups, const struct request_origin *origin, u
         return;
     }
     backups->waiting[backups->count++] =
-        (struct backup_wish){*origin, index > commit_index ? index : commit_index};
+        (struct backup_params){*origin, index > commit_index ? index : commit_index};
     backups_serve(backups);
 }
 

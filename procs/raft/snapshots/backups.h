@@ -12,7 +12,7 @@
 
 #define BACKUPS_MAX 64 /* that wait; more get E_BUSY */
 
-struct backup_wish {
+struct backup_params {
     struct request_origin origin;
     uint64_t index; /* the snapshot has to contain this entry */
 };
@@ -23,7 +23,7 @@ struct backups { /* zeroed before first use */
     struct gateways *gateways;
     struct loop *loop;
     struct loop_timer timer; /* runs while somebody waits */
-    struct backup_wish waiting[BACKUPS_MAX];
+    struct backup_params waiting[BACKUPS_MAX];
     unsigned count;
 };
 

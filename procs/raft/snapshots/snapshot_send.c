@@ -279,7 +279,7 @@ static void send_on_silence(void *arg)
 {
     struct snapshot_send *send = arg;
     bool is_flowing = send->state == SEND_FLOWING;
-    uint64_t wait_ms = is_flowing ? SNAPSHOT_SEND_SILENCE_MS : SNAPSHOT_SEND_PATIENCE_MS;
+    uint64_t wait_ms = is_flowing ? SNAPSHOT_SEND_SILENCE_MS : SNAPSHOT_SEND_TIMEOUT_MS;
     uint64_t due_ns = send->heard_ns + wait_ms * NS_PER_MS;
     if (loop_now_ns(send->options.loop) >= due_ns) {
         const struct peer_snapshot_abort abort = {send->options.transfer, E_TIMEOUT};

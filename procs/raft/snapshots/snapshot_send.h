@@ -17,10 +17,10 @@
 #define SNAPSHOT_SEND_CHUNK_BYTES (256u << 10)
 #define SNAPSHOT_SEND_WINDOW_MIN (1u << 20)
 #define SNAPSHOT_SEND_WINDOW_MAX (8u << 20)
-#define SNAPSHOT_SEND_SOON_MS 50         /* written this soon: the window grows */
-#define SNAPSHOT_SEND_LATE_MS 200        /* written this late: it shrinks */
-#define SNAPSHOT_SEND_SILENCE_MS 10000   /* the receiver sends an ACK each second ... */
-#define SNAPSHOT_SEND_PATIENCE_MS 600000 /* ... after it has checksummed what it already has */
+#define SNAPSHOT_SEND_SOON_MS 50        /* written this soon: the window grows */
+#define SNAPSHOT_SEND_LATE_MS 200       /* written this late: it shrinks */
+#define SNAPSHOT_SEND_SILENCE_MS 10000  /* the receiver sends an ACK each second ... */
+#define SNAPSHOT_SEND_TIMEOUT_MS 600000 /* ... after it has checksummed what it already has */
 
 struct snapshot_send_hooks {
     /* Messages to the receiver. 0, E_PEER_DOWN, or E_BUSY: snapshot_send_go_on repeats the

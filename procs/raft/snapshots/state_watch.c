@@ -34,7 +34,7 @@ static void state_watch_on_open(void *arg, const struct peer_state_hash *one,
                                 const struct peer_state_hash *other)
 {
     struct state_watch *watch = arg;
-    if (!pace_allows(&watch->pace, loop_now_ns(watch->options.loop), STATE_TELL_NS))
+    if (!log_limit_allows(&watch->log_limit, loop_now_ns(watch->options.loop), STATE_TELL_NS))
         return;
     LOG_ERROR("states_differ", LOG_STR("worker", proc_name(one->worker)),
               LOG_U64("index", one->index), LOG_U64("hash", one->hash),

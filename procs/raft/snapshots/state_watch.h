@@ -10,7 +10,7 @@
 #ifndef INSI_RAFT_STATE_WATCH_H
 #define INSI_RAFT_STATE_WATCH_H
 
-#include "base/pace.h"
+#include "base/log_limit.h"
 #include "procs/raft/members/group.h"
 #include "procs/raft/peers/peers.h"
 #include "procs/raft/snapshots/snapshots.h"
@@ -27,8 +27,8 @@ struct state_watch_options {
 struct state_watch {
     struct state_watch_options options;
     struct state_check *check;
-    uint64_t term;    /* whose reports are compared; 0: this node does not lead */
-    struct pace pace; /* of log lines about states that differ */
+    uint64_t term;              /* whose reports are compared; 0: this node does not lead */
+    struct log_limit log_limit; /* of log lines about states that differ */
 };
 
 void state_watch_init(struct state_watch *watch, const struct state_watch_options *options);

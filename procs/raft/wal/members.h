@@ -9,7 +9,7 @@
 #define INSI_RAFT_MEMBERS_H
 
 #include "base/buf.h"
-#include "base/config.h"
+#include "base/config/config.h"
 #include "procs/raft/core/raft.h"
 
 #define MEMBERS_VERSION 1

@@ -12,8 +12,8 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/duty_cycle.h"
 #include "base/error.h"
-#include "base/rest.h"
 
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_ROOM_MIN 64

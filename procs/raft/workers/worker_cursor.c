@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
-#include "procs/raft/members/anew_id.h"
+#include "procs/raft/members/recovery_id.h"
 
 void worker_cursor_init(struct worker_cursor *cursor, uint64_t last_index)
 {
@@ -34,7 +34,7 @@ static enum worker_verdict worker_cursor_judge(const struct worker_cursor *curso
 {
     static const uint8_t none[RAFT_LINEAGE_BYTES];
     bool is_empty = resume->applied_index == 0 && memcmp(resume->lineage, none, sizeof(none)) == 0;
-    if (first_index > 1 && anew_id_replaces(lineage, resume->lineage))
+    if (first_index > 1 && recovery_id_replaces(lineage, resume->lineage))
         return WORKER_BEHIND; /* the log continues from a snapshot with this worker's state */
     if (!is_empty && memcmp(resume->lineage, lineage, RAFT_LINEAGE_BYTES) != 0)
         return WORKER_FOREIGN;

@@ -6,7 +6,7 @@
 #include <time.h>
 
 #include "base/buf.h"
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/error.h"
 
 struct messages {

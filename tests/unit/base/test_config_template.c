@@ -6,7 +6,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/config_table.h"
+#include "base/config/config_table.h"
 #include "base/rng.h"
 
 static char reported[8192];

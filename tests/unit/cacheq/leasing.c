@@ -80,7 +80,7 @@ const char *take(const char *key, uint64_t lease_ms, uint64_t count)
 static struct command once_of(const char *once, uint64_t body_hash, const char *key,
                               uint64_t lease_ms)
 {
-    static uint8_t hash[KEYED_HASH_BYTES];
+    static uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     struct command command = of(COMMAND_QUEUE_TAKE_ONCE, key);
     snprintf((char *)hash, sizeof(hash), "%s", once);
     command.once = slice_of(hash, sizeof(hash));

@@ -29,7 +29,7 @@ static const char *const keyed[KEYED] = {"key of 16 bytes0", "key of 16 bytes1",
 
 struct step {                      /* of the log */
     struct command command, keyed; /* keyed.operation 0: it has no idempotency key */
-    uint8_t hash[KEYED_HASH_BYTES];
+    uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t session, sequence, stamp_ms;
     char value[16];
     uint8_t leases[3 * LEASE_ID_BYTES]; /* chosen when the step is applied for the first time */
@@ -101,7 +101,7 @@ static void make_log(unsigned seed)
         unsigned which = (unsigned)rand() % 2;
         stamp_ms += rand() % 20 == 0 ? (uint64_t)(rand() % 900) : (uint64_t)(rand() % 3);
         if (rand() % 100 == 0) /* now and then, acks and idempotency keys are forgotten */
-            stamp_ms += (uint64_t)(rand() % (KEYED_MS / 4));
+            stamp_ms += (uint64_t)(rand() % (IDEMPOTENCY_MS / 4));
         snprintf(step->value, sizeof(step->value), "item %u", i);
         step->stamp_ms = stamp_ms;
         step->session = which == 0 ? SESSION_A : SESSION_B;
@@ -293,7 +293,7 @@ static uint64_t run(unsigned every, bool is_killed)
     return applier.state_hash;
 }
 
-static void anew(void)
+static void recovery(void)
 {
     caching_fini();
     begin();
@@ -304,16 +304,16 @@ static void anew(void)
 Test(determinism, nothing_depends_on_where_transactions_end_or_on_kills)
 {
     for (unsigned seed = 1; seed <= 3; seed++) {
-        anew();
+        recovery();
         make_log(seed);
         uint64_t expected = run(1, false);
         uint64_t used_bytes = cacheq.used_bytes, items = count(cacheq.items);
         static const unsigned batches[] = {7, 100, COMMANDS};
         for (unsigned i = 0; i < 3; i++) {
-            anew();
+            recovery();
             cr_assert_eq(run(batches[i], false), expected, "batches of %u", batches[i]);
         }
-        anew();
+        recovery();
         cr_assert_eq(run(5, true), expected, "killed");
         cr_assert_eq(cacheq.used_bytes, used_bytes);
         cr_assert_eq(count(cacheq.items), items);
@@ -330,7 +330,7 @@ Test(determinism, a_node_that_goes_on_from_a_snapshot_comes_to_the_same)
     make_log(30);
     uint64_t expected = run(50, false);
     uint64_t used_bytes = cacheq.used_bytes, earliest_ms = cacheq.earliest_ms;
-    anew();
+    recovery();
     for (unsigned i = 0; i < COMMANDS; i++) {
         apply_step(&log_steps[i], false);
         if (i % 777 == 500)
@@ -349,11 +349,11 @@ Test(determinism, a_map_that_is_copied_and_compacted_meanwhile_ends_up_the_same)
     buf_init(&rewritten, REWRITING_STATE_BYTES);
     for (unsigned seed = 40; seed < 46; seed++) {
         unsigned every = 1 + seed % 5;
-        anew();
+        recovery();
         make_log(seed);
         (void)run(every, false);
         rewriting_read(applier.map, &plain);
-        anew();
+        recovery();
         rewriting_begin(seed);
         (void)run(every, seed % 2 == 0);
         cr_assert_gt(rewriting_copies, 5);
@@ -370,7 +370,7 @@ Test(determinism, every_item_goes_to_one_pop_at_most)
 {
     unsigned pops = 0, handed_over = 0;
     for (unsigned seed = 10; seed < 13; seed++) {
-        anew();
+        recovery();
         make_log(seed);
         memset(consumed, 0, sizeof(consumed));
         (void)run(9, true);
@@ -411,7 +411,7 @@ Test(determinism, no_item_is_lost)
 {
     for (unsigned seed = 50; seed < 55; seed++) {
         bool found[COMMANDS] = {false};
-        anew();
+        recovery();
         make_log(seed);
         for (unsigned i = 0; i < COMMANDS; i++) {
             if (log_steps[i].command.operation == COMMAND_QUEUE_DELETE)
@@ -443,9 +443,9 @@ static uint64_t size_of(MDB_dbi database, const MDB_val *key, const MDB_val *sto
         return stored->mv_size - 8 + QUEUE_ITEM_BYTES;
     if (database == cacheq.held)
         return stored->mv_size - 25 + QUEUE_ITEM_BYTES + QUEUE_HELD_BYTES +
-               (record[16] == 2 ? QUEUE_TAKEN_BYTES - KEYED_HASH_BYTES : 0);
+               (record[16] == 2 ? QUEUE_TAKEN_BYTES - IDEMPOTENCY_HASH_BYTES : 0);
     if (database == cacheq.later)
-        return record[0] == LATER_ITEM ? stored->mv_size - 9 + QUEUE_ITEM_BYTES : 0;
+        return record[0] == QUEUE_TIMER_ITEM ? stored->mv_size - 9 + QUEUE_ITEM_BYTES : 0;
     return stored->mv_size + QUEUE_ACKED_BYTES;
 }
 

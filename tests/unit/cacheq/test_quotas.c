@@ -6,12 +6,12 @@
 #include "leasing.h"
 
 #define SCOPES 3
-#define OLD_RECORDS (2ul * LEDGER_STEP_RECORDS)
+#define OLD_RECORDS (2ul * USAGE_STEP_RECORDS)
 
 TestSuite(quotas, .init = leasing_init, .fini = caching_fini, .timeout = 120);
 
 /* The first two compete for one account in memory. */
-static const struct scope scopes[SCOPES] = {{{7}}, {{7 + LEDGER_ACCOUNTS}}, {{200}}};
+static const struct scope scopes[SCOPES] = {{{7}}, {{7 + USAGE_ACCOUNTS}}, {{200}}};
 static const char filler[3000];
 static struct rng rng;
 
@@ -40,7 +40,7 @@ static uint64_t recount(MDB_txn *txn, enum map_database database, const void *pr
     for (int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
          found == 0 && memcmp(key.mv_data, prefix, len) == 0;
          found = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT))
-        bytes += ledger_cost(database, key.mv_size, stored.mv_size);
+        bytes += usage_cost(database, key.mv_size, stored.mv_size);
     mdb_cursor_close(cursor);
     return bytes;
 }

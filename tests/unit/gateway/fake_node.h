@@ -18,7 +18,7 @@
 #include "base/token.h"
 #include "ipc/link.h"
 #include "shm/board.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define FAKE_SECRET "a secret of at least sixteen bytes"
 #define FAKE_HELD_MAX 64

@@ -293,7 +293,7 @@ static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
     return false;
 }
 
-static struct seats *seats;
+static struct subscriber_count *seats;
 
 void feeding_start(enum map_kind kind)
 {
@@ -315,7 +315,7 @@ void feeding_start(enum map_kind kind)
     cr_assert_eq(board_create(path), 0);
     cr_assert_eq(board_open(&feeding.board, path, true), 0);
     snprintf(path, sizeof(path), "%s/seats", feeding.dir);
-    cr_assert_eq(seats_open(&seats, path, 0), 0);
+    cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);
     feeding.now_ns = 1000 * NS_PER_S;
     feeding.time_ms = FEEDING_TIME_MS;
     feeding.retention_bytes = 64u << 20;
@@ -343,7 +343,7 @@ void feeding_stop(void)
     changes_free(&feeding.changes);
     map_close(&feeding.writer);
     board_close(&feeding.board);
-    seats_close(&seats);
+    subscriber_count_close(&seats);
     cr_expect_eq(path_remove_tree(feeding.dir), 0);
 }
 
@@ -511,15 +511,15 @@ void watching_begin(struct watching *watching, const struct feed_pattern *patter
     watching->pattern = *pattern;
     watching->is_writing = watching->is_lost = false;
     watching->placed = 0;
-    const struct subscriber_wish wish = {.scope = scope,
-                                         .topic =
-                                             slice_of(topic, feed_pattern_encode(topic, pattern)),
-                                         .from_now = watching->index == 0,
-                                         .after = watching->index,
-                                         .deadline_ns = feeding.now_ns + 1000 * NS_PER_S,
-                                         .placed = on_placed,
-                                         .arg = watching};
-    cr_assert_eq(subscriber_begin(feeding.subscribers, &wish, &watching->subscriber), 0);
+    const struct subscriber_params params = {
+        .scope = scope,
+        .topic = slice_of(topic, feed_pattern_encode(topic, pattern)),
+        .from_now = watching->index == 0,
+        .after = watching->index,
+        .deadline_ns = feeding.now_ns + 1000 * NS_PER_S,
+        .placed = on_placed,
+        .arg = watching};
+    cr_assert_eq(subscriber_begin(feeding.subscribers, &params, &watching->subscriber), 0);
 }
 
 void watching_end(struct watching *watching)

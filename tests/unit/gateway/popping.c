@@ -63,23 +63,23 @@ static void on_done(void *arg, const struct inflight_outcome *outcome)
 
 void popping_start(void)
 {
-    const struct pops_wire wire = {
+    const struct blocking_wire wire = {
         .writes = {.propose = on_propose, .recall = on_recall, .now_ns = on_now, .level = on_level},
         .begin_session = on_begin_session};
     rig.now_ns = 1000 * NS_PER_S;
-    rig.pops = pops_new(&wire);
-    pops_on_leader(rig.pops, true);
+    rig.pops = blocking_new(&wire);
+    blocking_on_leader(rig.pops, true);
 }
 
 void popping_stop(void)
 {
-    pops_free(&rig.pops);
+    blocking_free(&rig.pops);
 }
 
 void result(const struct sent *sent, int error, const char *item)
 {
     const struct inflight_outcome outcome = {error, ++rig.index, slice_text(item), NULL};
-    pops_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &outcome);
+    blocking_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &outcome);
 }
 
 void serve(void)
@@ -90,7 +90,7 @@ void serve(void)
         if (sent.operation != COMMAND_SESSION_OPEN)
             continue;
         for (int worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
-            pops_on_result(rig.pops, (enum proc)worker, sent.session, sent.sequence, &opened);
+            blocking_on_result(rig.pops, (enum proc)worker, sent.session, sent.sequence, &opened);
     }
 }
 
@@ -115,13 +115,13 @@ int begin_from(struct client *client, uint64_t wait_ms, uint64_t origin)
 {
     const struct command command = {
         .operation = COMMAND_QUEUE_POP, .key = slice_text("jobs"), .wait_ms = wait_ms};
-    const struct pop_wish wish = {.command = &command,
-                                  .patience_ms = PATIENCE_MS,
-                                  .origin = origin,
-                                  .done = on_done,
-                                  .arg = client};
+    const struct pop_params params = {.command = &command,
+                                      .patience_ms = PATIENCE_MS,
+                                      .origin = origin,
+                                      .done = on_done,
+                                      .arg = client};
     *client = (struct client){0};
-    int error = pop_begin(rig.pops, &wish, &client->pop);
+    int error = pop_begin(rig.pops, &params, &client->pop);
     serve();
     return error;
 }
@@ -143,7 +143,7 @@ struct sent begin_waiting(struct client *client, uint64_t wait_ms)
 void pass_ms(uint64_t ms)
 {
     rig.now_ns += ms * NS_PER_MS;
-    pops_tick(rig.pops);
+    blocking_tick(rig.pops);
     serve();
 }
 

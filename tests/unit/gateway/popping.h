@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "ipc/command.h"
-#include "procs/gateway/writes/pops.h"
+#include "procs/gateway/cluster/blocking.h"
 
 #define SENT_MAX 80000
 #define PATIENCE_MS 5000
@@ -22,7 +22,7 @@ struct sent {
 };
 
 struct popping {
-    struct pops *pops;
+    struct blocking *pops;
     struct sent sent[SENT_MAX];
     unsigned sent_count, recalls;
     uint64_t sessions[64]; /* that were begun; the last ones */

@@ -3,7 +3,7 @@
 #ifndef INSI_TESTS_UNIT_GATEWAY_READING_H
 #define INSI_TESTS_UNIT_GATEWAY_READING_H
 
-#include "procs/gateway/requests/read.h"
+#include "procs/gateway/request/read.h"
 
 extern struct reading {
     char dir[64], board_path[96], folder[96];

@@ -8,7 +8,7 @@
 struct subscribing subscribing;
 
 static char folder[] = "/tmp/insi-subscribers-XXXXXX", path[64];
-static struct seats *seats;
+static struct subscriber_count *seats;
 
 static int on_subscribe(void *arg, const struct msg_subscribe *msg)
 {
@@ -107,7 +107,7 @@ void subscribing_start(void)
                                                  .now_ns = on_now};
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/seats", folder);
-    cr_assert_eq(seats_open(&seats, path, 0), 0);
+    cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);
     subscribing.config.sessions.max_connections = 100;
     subscribing.config.sessions.send_buffer_bytes = WINDOW;
     subscribing.config.sessions.ping_interval_ms = 60000;
@@ -119,8 +119,8 @@ void subscribing_start(void)
 void subscribing_stop(void)
 {
     subscribers_free(&subscribing.subscribers);
-    cr_assert_eq(seats_taken(seats), 0);
-    seats_close(&seats);
+    cr_assert_eq(subscriber_count_taken(seats), 0);
+    subscriber_count_close(&seats);
     unlink(path);
     rmdir(folder);
 }
@@ -135,16 +135,16 @@ static void on_placed(void *arg, int error)
 
 void subscribing_begin(struct client *client, const uint8_t *key, bool from_now, uint64_t after)
 {
-    const struct subscriber_wish wish = {.token_hash = key,
-                                         .topic = slice_text("t"),
-                                         .from_now = from_now,
-                                         .after = after,
-                                         .ping_ms = subscribing.ping_ms,
-                                         .deadline_ns = subscribing.now_ns + 5000 * MS,
-                                         .placed = on_placed,
-                                         .arg = client};
+    const struct subscriber_params params = {.token_hash = key,
+                                             .topic = slice_text("t"),
+                                             .from_now = from_now,
+                                             .after = after,
+                                             .ping_ms = subscribing.ping_ms,
+                                             .deadline_ns = subscribing.now_ns + 5000 * MS,
+                                             .placed = on_placed,
+                                             .arg = client};
     *client = (struct client){.placed = -1};
-    cr_assert_eq(subscriber_begin(subscribing.subscribers, &wish, &client->subscriber), 0);
+    cr_assert_eq(subscriber_begin(subscribing.subscribers, &params, &client->subscriber), 0);
     cr_assert_eq(client->placed, -1);
 }
 

@@ -6,7 +6,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "procs/gateway/subscribers/subscribers.h"
+#include "procs/gateway/streams/subscribers.h"
 
 #define MS NS_PER_MS
 #define WINDOW 2000

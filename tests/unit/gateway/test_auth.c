@@ -1,7 +1,7 @@
 /* test_auth.c - tokens as they stand in a header. */
 #include <criterion/criterion.h>
 
-#include "procs/gateway/requests/auth.h"
+#include "procs/gateway/request/auth.h"
 
 static bool is_token(const char *header, const char *token)
 {

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/rng.h"
-#include "procs/gateway/calls/key_list.h"
+#include "procs/gateway/api/key_list.h"
 
 #define KEYS_MAX 500
 

@@ -7,7 +7,7 @@
 
 #include "base/path.h"
 #include "base/rng.h"
-#include "procs/gateway/calls/page.h"
+#include "procs/gateway/api/page.h"
 
 #define KEYS 1000 /* "p/000" to "p/999", among neighbours that do not count */
 #define SEEDS 300

@@ -5,13 +5,13 @@
 #include <unistd.h>
 
 #include "base/clock.h"
-#include "procs/gateway/subscribers/subscribers.h"
+#include "procs/gateway/streams/subscribers.h"
 
 #define PING_MS 1000
 
 static char folder[] = "/tmp/insi-positions-XXXXXX", path[64];
 static struct config config;
-static struct seats *seats;
+static struct subscriber_count *seats;
 static struct subscribers *subscribers;
 static struct subscriber *subscriber;
 static uint64_t now_ns, number;
@@ -101,17 +101,17 @@ static void start(bool is_of_watchers, uint64_t index)
                                           .look_at_keys = on_look_at_keys,
                                           .now_ns = on_now,
                                           .is_of_watchers = is_of_watchers};
-    const struct subscriber_wish wish = {
+    const struct subscriber_params params = {
         .topic = slice_text("t"), .from_now = true, .deadline_ns = UINT64_MAX, .placed = on_placed};
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/seats", folder);
-    cr_assert_eq(seats_open(&seats, path, 0), 0);
+    cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);
     config.sessions.max_connections = 1;
     config.sessions.send_buffer_bytes = 2000;
     config.sessions.ping_interval_ms = PING_MS;
     subscribers = subscribers_new(&config, seats, &wire);
     subscribers_on_up(subscribers);
-    cr_assert_eq(subscriber_begin(subscribers, &wish, &subscriber), 0);
+    cr_assert_eq(subscriber_begin(subscribers, &params, &subscriber), 0);
     subscribers_on_subscribed(subscribers, &(struct msg_subscribed){number, index, 0});
     subscriber->transport = &transport;
     subscriber_open(subscriber);
@@ -120,7 +120,7 @@ static void start(bool is_of_watchers, uint64_t index)
 static void stop(void)
 {
     subscribers_free(&subscribers);
-    seats_close(&seats);
+    subscriber_count_close(&seats);
     unlink(path);
     rmdir(folder);
 }

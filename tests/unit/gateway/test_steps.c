@@ -2,8 +2,8 @@
 #include <criterion/criterion.h>
 
 #include "base/error.h"
-#include "procs/gateway/requests/steps.h"
-#include "procs/gateway/writes/throttle.h"
+#include "procs/gateway/cluster/throttle.h"
+#include "procs/gateway/request/steps.h"
 
 #define TIMES_MAX 64
 

@@ -346,14 +346,14 @@ Test(subscriber, the_limit_counts_also_those_that_are_being_placed)
 {
     static struct client one, other;
     struct subscriber *refused;
-    const struct subscriber_wish wish = {.topic = slice_text("t")};
+    const struct subscriber_params params = {.topic = slice_text("t")};
     subscribing.config.sessions.max_connections = 2;
     subscribing_begin(&one, NULL, true, 0);
     subscribing_begin(&other, NULL, true, 0);
-    cr_assert_eq(subscriber_begin(subscribing.subscribers, &wish, &refused), E_BUSY);
+    cr_assert_eq(subscriber_begin(subscribing.subscribers, &params, &refused), E_BUSY);
     subscriber_leave(one.subscriber);
     subscribing_begin(&one, NULL, true, 0);
-    cr_assert_eq(subscriber_begin(subscribing.subscribers, &wish, &refused), E_BUSY);
+    cr_assert_eq(subscriber_begin(subscribing.subscribers, &params, &refused), E_BUSY);
     subscribers_on_subscribed(subscribing.subscribers,
                               &(struct msg_subscribed){subscribing.asked.subscriber, 0, E_BUSY});
     cr_assert_eq(one.placed, E_BUSY);
@@ -395,7 +395,7 @@ Test(subscriber, a_stop_ends_all_and_lets_nobody_in)
     cr_assert_eq(open.code, SUBSCRIBER_CODE_RESTART);
     cr_assert_eq(waiting.placed, E_CLOSED);
     cr_assert_eq(subscriber_begin(subscribing.subscribers,
-                                  &(struct subscriber_wish){.topic = slice_text("t")}, &refused),
+                                  &(struct subscriber_params){.topic = slice_text("t")}, &refused),
                  E_CLOSED);
     subscribing_pass_ms(SUBSCRIBER_GOODBYE_STOP_MS + 10);
     cr_assert(open.is_aborted && writing.is_aborted && slow.is_aborted);

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "procs/gateway/subscribers/subscriber_keys.h"
+#include "procs/gateway/streams/subscriber_keys.h"
 
 TestSuite(subscriber_keys, .timeout = 60);
 

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "procs/gateway/writes/throttle.h"
+#include "procs/gateway/cluster/throttle.h"
 
 #define PIECE_BYTES (64u << 10)
 

@@ -9,7 +9,7 @@
 #include "base/error.h"
 #include "base/rng.h"
 #include "ipc/command.h"
-#include "procs/gateway/writes/uploads.h"
+#include "procs/gateway/cluster/uploads.h"
 
 #define SESSION 77
 #define PATIENCE_MS 5000
@@ -269,22 +269,22 @@ static struct buf make_bytes(size_t len, unsigned kind)
 /* Takes the bytes. */
 static int begin(struct buf bytes, struct told *told, struct upload **upload)
 {
-    struct loans command;
+    struct gather_buf command;
     size_t half = bytes.len / 2;
-    loans_init(&command, LIMIT_COMMAND_BYTES);
+    gather_buf_init(&command, LIMIT_COMMAND_BYTES);
     cr_assert_eq(buf_append(&command.own, bytes.data, half), 0);
-    loans_lend(&command, slice_of(bytes.data + half, bytes.len - half));
+    gather_buf_lend(&command, slice_of(bytes.data + half, bytes.len - half));
     const struct upload_command part = {PROC_STORAGE, &command};
-    const struct upload_wish wish = {.commands = &part,
-                                     .count = 1,
-                                     .level = fake.needed_level,
-                                     .patience_ms = PATIENCE_MS,
-                                     .done = on_done,
-                                     .arg = told};
+    const struct upload_params params = {.commands = &part,
+                                         .count = 1,
+                                         .level = fake.needed_level,
+                                         .patience_ms = PATIENCE_MS,
+                                         .done = on_done,
+                                         .arg = told};
     *told = (struct told){.body = bytes};
-    int error = upload_begin(fake.uploads, &wish, upload);
-    cr_assert_eq(loans_len(&command), error == 0 ? 0 : bytes.len);
-    loans_fini(&command);
+    int error = upload_begin(fake.uploads, &params, upload);
+    cr_assert_eq(gather_buf_len(&command), error == 0 ? 0 : bytes.len);
+    gather_buf_fini(&command);
     if (error != 0)
         buf_fini(&told->body);
     return error;

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "procs/gateway/writes/window.h"
+#include "procs/gateway/cluster/window.h"
 
 #define PIECE_BYTES (64u << 10)
 #define PIECES_MOST 64

@@ -211,7 +211,7 @@ Test(command, every_row_of_the_list_is_encoded_again_as_it_was_decoded)
                            .overwrite = true,
                            .lease_ms = QUEUE_LEASE_KEPT,
                            .leases = slice_of("20 bytes, 20 bytes, 20 bytes, 20 bytes, ", 40),
-                           .once = slice_of("sixteen bytes...", KEYED_HASH_BYTES),
+                           .once = slice_of("sixteen bytes...", IDEMPOTENCY_HASH_BYTES),
                            .count = 11,
                            .delay_ms = 12,
                            .max_attempts = 13,

@@ -93,8 +93,8 @@ static void rig_become(const char *program, int control, int config)
 {
     char log[128], name[] = "insi-raft", node[] = "--node", node0[] = "node0", index[] = "--index",
                    zero[] = "0", config_name[] = "--config-name", file[] = "cluster.yaml",
-                   found[] = "--found", anew[] = "--found-anew";
-    char *option = rig.founds ? found : rig.founds_anew ? anew : NULL;
+                   found[] = "--found", recovery[] = "--found-anew";
+    char *option = rig.founds ? found : rig.founds_anew ? recovery : NULL;
     char *arguments[] = {name, node, node0, index, zero, config_name, file, option, NULL};
     snprintf(log, sizeof(log), "%s/raft.log", rig.dir);
     int out = open(log, O_WRONLY | O_CREAT | O_APPEND, 0600);

@@ -7,7 +7,7 @@
 #include <sys/types.h>
 
 #include "base/clock.h"
-#include "base/config.h"
+#include "base/config/config.h"
 #include "base/hash.h"
 #include "base/path.h"
 #include "ipc/gateway_raft.h"

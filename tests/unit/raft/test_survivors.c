@@ -6,8 +6,8 @@
 
 #include "base/clock.h"
 #include "base/file.h"
-#include "procs/raft/anew/anew.h"
-#include "procs/raft/members/anew_id.h"
+#include "procs/raft/members/recovery_id.h"
+#include "procs/raft/recovery/recovery.h"
 #include "tests/unit/raft/friend.h"
 
 #define CLUSTER 'c'
@@ -120,7 +120,7 @@ Test(survivors, a_replaced_cluster_is_not_continued)
     uint8_t own[WAL_CLUSTER_BYTES], newer[WAL_CLUSTER_BYTES];
     survivors_start();
     memset(own, CLUSTER, sizeof(own));
-    anew_id_make(newer, own, clock_wall_ms() / 1000);
+    recovery_id_make(newer, own, clock_wall_ms() / 1000);
     friend_close();
     friend_open_as(0, FRIEND_ID + 1);
     friend_set_cluster(newer);
@@ -137,48 +137,50 @@ Test(survivors, the_mark_of_a_restore_stays_until_the_node_has_a_log)
     rig_init(QUICK);
     cr_assert_eq(path_make_folder(rig.paths.log), 0);
     cr_assert_eq(file_replace(rig.paths.restoring, (struct slice){0}), 0);
-    cr_assert_eq(anew_finish(&rig.paths), 0, "every start calls it, before anything is restored");
+    cr_assert_eq(recovery_finish(&rig.paths), 0,
+                 "every start calls it, before anything is restored");
     cr_assert_eq(access(rig.paths.restoring, F_OK), 0);
     snprintf(identity, sizeof(identity), "%s/identity", rig.paths.log);
     cr_assert_eq(file_replace(identity, (struct slice){0}), 0);
-    cr_assert_eq(anew_finish(&rig.paths), 0);
+    cr_assert_eq(recovery_finish(&rig.paths), 0);
     cr_assert_neq(access(rig.paths.restoring, F_OK), 0);
 }
 
 /* ---- the ids ---- */
 
-Test(anew_id, says_which_clusters_it_replaces)
+Test(recovery_id, says_which_clusters_it_replaces)
 {
     static const uint8_t first[WAL_CLUSTER_BYTES] = "a random id.....",
                          other[] = "b random id.....";
     uint8_t second[WAL_CLUSTER_BYTES], twin[WAL_CLUSTER_BYTES], third[WAL_CLUSTER_BYTES];
-    anew_id_make(second, first, 1000);
-    anew_id_make(twin, first, 1000);
-    anew_id_make(third, second, 900); /* the clock was set back */
-    cr_assert(!anew_id_is_one(first) && anew_id_is_one(second) && anew_id_is_one(third));
-    cr_assert(anew_id_replaces(second, first) && !anew_id_replaces(first, second));
-    cr_assert(anew_id_replaces(third, first) && anew_id_replaces(third, second));
-    cr_assert(!anew_id_replaces(second, third) && !anew_id_replaces(second, second));
-    cr_assert_neq(anew_id_replaces(second, twin), anew_id_replaces(twin, second),
+    recovery_id_make(second, first, 1000);
+    recovery_id_make(twin, first, 1000);
+    recovery_id_make(third, second, 900); /* the clock was set back */
+    cr_assert(!recovery_id_is_one(first) && recovery_id_is_one(second) &&
+              recovery_id_is_one(third));
+    cr_assert(recovery_id_replaces(second, first) && !recovery_id_replaces(first, second));
+    cr_assert(recovery_id_replaces(third, first) && recovery_id_replaces(third, second));
+    cr_assert(!recovery_id_replaces(second, third) && !recovery_id_replaces(second, second));
+    cr_assert_neq(recovery_id_replaces(second, twin), recovery_id_replaces(twin, second),
                   "both were founded in one second, and only one of them may serve");
-    cr_assert_not(anew_id_replaces(second, other));
+    cr_assert_not(recovery_id_replaces(second, other));
 }
 
 /* ---- the indexes ---- */
 
-Test(anew, a_new_log_begins_at_the_clock_unless_that_is_wrong)
+Test(recovery, a_new_log_begins_at_the_clock_unless_that_is_wrong)
 {
     const uint64_t now_ms = 1800000000000, now_us = now_ms * 1000;
     static struct snapshot from = {.index = 100};
-    cr_assert_eq(anew_choose_index(&from, now_ms, 7), now_us);
+    cr_assert_eq(recovery_choose_index(&from, now_ms, 7), now_us);
     from.index = now_us - 1;
-    cr_assert_eq(anew_choose_index(&from, now_ms, 7), anew_parts_least_index(&from));
+    cr_assert_eq(recovery_choose_index(&from, now_ms, 7), recovery_parts_least_index(&from));
     const uint64_t wrong_ms[] = {5000, now_ms - 1000, 400 * now_ms};
     for (unsigned i = 0; i < 3; i++) {
-        uint64_t index = anew_choose_index(&from, wrong_ms[i], UINT64_MAX);
-        cr_assert(index > from.index + (1ull << 40) && index < ANEW_INDEX_LIMIT);
-        cr_assert_neq(anew_choose_index(&from, wrong_ms[i], 7), index);
+        uint64_t index = recovery_choose_index(&from, wrong_ms[i], UINT64_MAX);
+        cr_assert(index > from.index + (1ull << 40) && index < RECOVERY_INDEX_LIMIT);
+        cr_assert_neq(recovery_choose_index(&from, wrong_ms[i], 7), index);
     }
-    from.index = ANEW_INDEX_LIMIT - (1ull << 40);
-    cr_assert_eq(anew_choose_index(&from, now_ms, 7), 0);
+    from.index = RECOVERY_INDEX_LIMIT - (1ull << 40);
+    cr_assert_eq(recovery_choose_index(&from, now_ms, 7), 0);
 }

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "procs/raft/members/anew_id.h"
+#include "procs/raft/members/recovery_id.h"
 #include "procs/raft/workers/worker_cursor.h"
 
 static struct worker_cursor cursor;
@@ -56,7 +56,7 @@ Test(worker_cursor, a_state_ahead_of_the_log_is_not_this_logs)
 Test(worker_cursor, a_state_of_the_replaced_cluster_is_loaded_again)
 {
     uint8_t next[RAFT_LINEAGE_BYTES];
-    anew_id_make(next, lineage, 1000);
+    recovery_id_make(next, lineage, 1000);
     struct msg_resume resume = {.applied_index = 60};
     memcpy(resume.lineage, lineage, sizeof(resume.lineage));
     cr_assert_eq(worker_cursor_resume(&cursor, &resume, next, 90, 5), WORKER_BEHIND);

@@ -10,8 +10,8 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "base/rng.h"
-#include "shm/map_gaps.h"
-#include "shm/map_write.h"
+#include "shm/map/map_gaps.h"
+#include "shm/map/map_write.h"
 
 #define VALUE_BYTES 9000 /* some pages */
 #define LARGE_BYTES (3 * MAP_GAP_BYTES)

@@ -3,7 +3,7 @@
 #define INSI_TESTS_RANDOM_MAP_H
 
 #include "base/buf.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define RANDOM_STATE_BYTES (128u << 20)
 

@@ -7,7 +7,7 @@
 #include "base/path.h"
 #include "base/rng.h"
 #include "shm/changes.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 #define PLENTY (64u << 20)
 

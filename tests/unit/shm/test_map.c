@@ -13,7 +13,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 static char folder[64];
 

@@ -4,8 +4,8 @@
 #include <sys/resource.h>
 
 #include "random_map.h"
-#include "shm/map_ahead.h"
-#include "shm/map_write.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_write.h"
 
 #define PAGES 4096ul
 #define VALUE_BYTES (PAGES * 4096)

@@ -8,9 +8,9 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "random_map.h"
-#include "shm/map_compaction.h"
-#include "shm/map_copy.h"
-#include "shm/map_write.h"
+#include "shm/map/map_compaction.h"
+#include "shm/map/map_copy.h"
+#include "shm/map/map_write.h"
 
 #define SEEDS 20
 

@@ -7,8 +7,8 @@
 
 #include "base/error.h"
 #include "random_map.h"
-#include "shm/map_copy.h"
-#include "shm/map_write.h"
+#include "shm/map/map_copy.h"
+#include "shm/map/map_write.h"
 #include "tests/unit/lib/small_disk.h"
 
 #define SEEDS 60

@@ -1,5 +1,5 @@
 /* test_map_error.c - LMDB's codes as ours. */
-#include "shm/map_error.h"
+#include "shm/map/map_error.h"
 
 #include <errno.h>
 #include <string.h>

@@ -5,8 +5,8 @@
 #include <sys/resource.h>
 
 #include "random_map.h"
-#include "shm/map_ahead.h"
-#include "shm/map_write.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_write.h"
 
 #define KEYS 8
 #define VALUE_MAX (1u << 20)

@@ -7,7 +7,7 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 #include "shm/volatile.h"
 
 static char folder[64];

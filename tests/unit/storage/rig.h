@@ -19,7 +19,7 @@
 #include "ipc/raft_worker.h"
 #include "ipc/worker_gateway.h"
 #include "shm/board.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define RIG_ENTRIES 60000
 #define RIG_SESSION 4711       /* the gateway's */

@@ -318,7 +318,7 @@ Test(locks, waiters_of_a_dead_gateway_get_nothing)
 /* With an idempotency key of one letter; the body is known by its hash. */
 static int acquire_once(uint64_t session, const char *key, char once, uint64_t body_hash)
 {
-    uint8_t hash[KEYED_HASH_BYTES] = {(uint8_t)once};
+    uint8_t hash[IDEMPOTENCY_HASH_BYTES] = {(uint8_t)once};
     struct command command = of(COMMAND_LOCK_ACQUIRE_ONCE, key);
     command.ttl_ms = 1000;
     command.count = 1;
@@ -403,7 +403,7 @@ static void do_something(uint64_t fences[LAST_FENCES], unsigned *fence_count)
     command.count = 1 + (uint64_t)(rand() % 3);
     command.wait_ms = (uint64_t)(rand() % 3) * 200;
     command.fence = fence;
-    uint8_t once[KEYED_HASH_BYTES] = {(uint8_t)(rand() % 4)};
+    uint8_t once[IDEMPOTENCY_HASH_BYTES] = {(uint8_t)(rand() % 4)};
     command.once = slice_of(once, sizeof(once));
     command.body_hash = rand() % 5 == 0;
     if (rand() % 3 == 0)
@@ -472,7 +472,7 @@ static void check_first_waiter(const char *key)
     cr_assert(error == 0 || error == E_NOT_FOUND);
     if (lock.waiters > 0) {
         cr_assert_eq(waiting_first(&storage.waiting, turn.txn, lock.line, &waiter), 0);
-        uint64_t limit = bytes_get_u32(waiter.wish + 8) & ~LOCK_ONCE_BIT;
+        uint64_t limit = bytes_get_u32(waiter.params + 8) & ~LOCK_ONCE_BIT;
         while (lock_holder_next(&lock.holders, &holder)) {
             holders += holder.deadline_ms > now_ms;
             if (holder.deadline_ms > now_ms && holder.limit < limit)

@@ -20,7 +20,7 @@ Test(options, each_mode_is_understood)
 {
     char name[] = "insid", host[] = "--host", as[] = "--as", node[] = "node1", file[] = "x.yaml";
     char config[] = "--config", fresh[] = "--new-cfg", check[] = "--check-config";
-    char found[] = "--found", anew[] = "--found-anew", restore[] = "--restore";
+    char found[] = "--found", recovery[] = "--found-anew", restore[] = "--restore";
     struct insid_options options;
     cr_assert_eq(PARSE(&options, name, host), 0);
     cr_assert_eq(options.mode, INSID_HOST);
@@ -34,7 +34,7 @@ Test(options, each_mode_is_understood)
     cr_assert_eq(PARSE(&options, name, as, node, found), 0);
     cr_assert_eq(options.mode, INSID_AS);
     cr_assert(options.founds && !options.founds_anew);
-    cr_assert_eq(PARSE(&options, name, as, node, anew), 0);
+    cr_assert_eq(PARSE(&options, name, as, node, recovery), 0);
     cr_assert(!options.founds && options.founds_anew && !options.restores);
     cr_assert_eq(PARSE(&options, name, as, node, restore, file), 0);
     cr_assert_str_eq(options.restores, "x.yaml");
@@ -48,14 +48,14 @@ Test(options, wrong_usage_is_refused)
 {
     char name[] = "insid", host[] = "--host", as[] = "--as", node[] = "node1", odd[] = "--frob";
     char file[] = "b.insi";
-    char found[] = "--found", anew[] = "--found-anew", restore[] = "--restore";
+    char found[] = "--found", recovery[] = "--found-anew", restore[] = "--restore";
     struct insid_options options;
     cr_redirect_stderr();
     cr_assert_eq(PARSE(&options, name, host, found), E_USAGE);
     cr_assert_eq(PARSE(&options, name, found), E_USAGE);
-    cr_assert_eq(PARSE(&options, name, host, anew), E_USAGE);
-    cr_assert_eq(PARSE(&options, name, as, node, found, anew), E_USAGE);
-    cr_assert_eq(PARSE(&options, name, as, node, anew, restore, file), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, host, recovery), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, as, node, found, recovery), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, as, node, recovery, restore, file), E_USAGE);
     cr_assert_eq(PARSE(&options, name, host, restore, file), E_USAGE);
     cr_assert_eq(options_parse(&options, 1, (char *[]){name, NULL}), E_USAGE);
     cr_assert_eq(PARSE(&options, name, host, as, node), E_USAGE);

@@ -145,7 +145,7 @@ struct trio_entry *trio_repeat(const struct trio_entry *entry)
 
 void trio_add_key(struct trio_entry *entry, uint64_t key)
 {
-    uint8_t hash[KEYED_HASH_BYTES] = {0};
+    uint8_t hash[IDEMPOTENCY_HASH_BYTES] = {0};
 
     bytes_put_key_u64(hash, key);
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {

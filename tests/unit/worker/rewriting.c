@@ -5,9 +5,9 @@
 
 #include "base/path.h"
 #include "base/rng.h"
-#include "shm/map_compaction.h"
-#include "shm/map_copy.h"
-#include "shm/map_private.h"
+#include "shm/map/map_compaction.h"
+#include "shm/map/map_copy.h"
+#include "shm/map/map_private.h"
 
 unsigned rewriting_copies, rewriting_compactions;
 

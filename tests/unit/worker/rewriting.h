@@ -4,7 +4,7 @@
 #define INSI_TESTS_UNIT_WORKER_REWRITING_H
 
 #include "base/buf.h"
-#include "shm/map.h"
+#include "shm/map/map.h"
 
 #define REWRITING_STATE_BYTES (256u << 20)
 

@@ -6,19 +6,19 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "base/ballast.h"
+#include "base/disk_reserve.h"
 #include "base/error.h"
 #include "procs/worker/map_room.h"
 #include "procs/worker/store.h"
 #include "tests/unit/lib/small_disk.h"
 
-static char ballast[80], folder[80];
+static char disk_reserve[80], folder[80];
 static struct map *map;
 
 static void room_setup(void)
 {
     small_disk_open(48);
-    snprintf(ballast, sizeof(ballast), "%s/ballast", small_disk);
+    snprintf(disk_reserve, sizeof(disk_reserve), "%s/ballast", small_disk);
     snprintf(folder, sizeof(folder), "%s/values", small_disk);
 }
 
@@ -33,7 +33,7 @@ TestSuite(map_room, .init = room_setup, .fini = room_teardown, .timeout = 60);
 static void room_open(void)
 {
     const struct store_options options = {.folder = folder, .kind = MAP_VALUES};
-    map_room_open(ballast);
+    map_room_open(disk_reserve);
     cr_assert_eq(store_open(&map, &options), 0);
     if (map_is_fresh(map))
         cr_assert_eq(store_accept(folder, options.token), 0);
@@ -41,7 +41,7 @@ static void room_open(void)
 
 static void room_write(const char *name, size_t bytes)
 {
-    static uint8_t value[BALLAST_BYTES];
+    static uint8_t value[DISK_RESERVE_BYTES];
     MDB_txn *txn;
     memset(value, 'v', bytes);
     cr_assert_eq(map_write_begin(map, &txn), 0);
@@ -65,7 +65,7 @@ Test(map_room, a_transaction_that_finds_the_disk_full_ends_on_ballast)
     small_disk_empty();
     cr_assert(map_room_is_there());
     map_room_refill();
-    cr_assert_eq(small_disk_free() / BALLAST_PIECE_BYTES, 5, "48 MiB without ballast and map");
+    cr_assert_eq(small_disk_free() / DISK_RESERVE_PIECE_BYTES, 5, "48 MiB without ballast and map");
 }
 
 /* The map is whole: the next process may use it, however often that has happened. */
@@ -83,7 +83,7 @@ Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
                 signal((int)fault, SIG_DFL); /* the sanitizers' */
             room_open();
             small_disk_fill(0);
-            room_write("large", BALLAST_BYTES);
+            room_write("large", DISK_RESERVE_BYTES);
             _exit(0);
         }
         cr_assert_eq(waitpid(pid, &status, 0), pid);

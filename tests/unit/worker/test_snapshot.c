@@ -16,7 +16,7 @@
 #include "procs/worker/snapshot_copy.h"
 #include "procs/worker/snapshot_load.h"
 #include "procs/worker/store.h"
-#include "shm/map_write.h"
+#include "shm/map/map_write.h"
 
 static char folder[64], values[80], file[96];
 static struct map *map;

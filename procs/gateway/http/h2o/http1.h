@@ -2,7 +2,7 @@
  *
  * h2o calls a handler only when the whole body has arrived. So if a route streams its body, we
  * rewrite the head to announce an empty one. h2o then hands the request over at once and stops
- * reading, and http1_inflow.h reads the real body from the socket.
+ * reading, and http1_body.h reads the real body from the socket.
  */
 #ifndef INSI_GATEWAY_HTTP1_H
 #define INSI_GATEWAY_HTTP1_H

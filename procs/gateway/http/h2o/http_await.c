@@ -45,7 +45,7 @@ static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error
         connection->left(connection->left_arg);
 }
 
-/* The socket of a streamed body belongs to http1_inflow.c. */
+/* The socket of a streamed body belongs to http1_body.c. */
 static bool http_can_await(const h2o_req_t *request)
 {
     return !http_is_version_2(request) && http_connection_of(request)->hidden.head_len == 0;

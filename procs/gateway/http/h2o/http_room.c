@@ -119,7 +119,7 @@ void http_room_check(struct http *http)
     uint64_t now_ns = clock_boot_ns();
     http->room_due_ns = now_ns + HTTP_ROOM_MS * NS_PER_MS + ROOM_REST * (now_ns - begun_ns);
     http->dropped += look.refused;
-    if (http->dropped == 0 || !pace_allows(&http->dropped_pace, now_ns, NS_PER_S))
+    if (http->dropped == 0 || !log_limit_allows(&http->dropped_log_limit, now_ns, NS_PER_S))
         return;
     LOG_WARN("requests_dropped", LOG_U64("count", http->dropped),
              LOG_STR("reason", "too many bytes of requests that are not complete"),

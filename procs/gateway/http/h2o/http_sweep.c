@@ -7,10 +7,10 @@
 #include <sys/socket.h>
 
 #include "base/clock.h"
+#include "procs/gateway/http/body_stream_private.h"
 #include "procs/gateway/http/h2o/private.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/inflow_private.h"
 
 static struct timeval http_now(struct http *http)
 {
@@ -70,7 +70,7 @@ static int http1_sweep(h2o_req_t *request, void *arg)
             http_shut(request, SHUT_RDWR);
         return 0;
     }
-    inflow_sweep(request);
+    body_stream_sweep(request);
     if (request->processed_at.at.tv_sec == 0
             ? http_is_late(arg, request, http_socket_of(request)->input->size)
             : http_is_not_taken(arg, request))

@@ -1,0 +1,109 @@
+/* config_table.c - the settings of cluster.yaml. docs/reference/configuration.md describes them in
+ * this order. */
+#include "base/config/config_table.h"
+
+#include <stddef.h>
+
+#define MS_DAY 86400000ull
+#define GIB (1ull << 30)
+#define AT(member) offsetof(struct config, member)
+#define NODE_AT(member) offsetof(struct config_node, member)
+/* The path of a certificate or key, and its content for the workers. */
+#define PEM(name, member)                                                                          \
+    {name, SETTING_PATH, AT(tls.member.path), false, 1, 1023, NULL, NULL},                         \
+    {                                                                                              \
+        name "Text", SETTING_LOADED, AT(tls.member.text), false, 0, CONFIG_PEM_BYTES_MAX, NULL,    \
+            NULL                                                                                   \
+    }
+#define RATE(name, member)                                                                         \
+    {"rateLimiters." name ".limit",                                                                \
+     SETTING_NUMBER,                                                                               \
+     AT(rate.member.limit),                                                                        \
+     false,                                                                                        \
+     0,                                                                                            \
+     1000000000,                                                                                   \
+     "0",                                                                                          \
+     NULL},                                                                                        \
+    {                                                                                              \
+        "rateLimiters." name ".burst", SETTING_NUMBER, AT(rate.member.burst), false, 0,            \
+            1000000000, "0", NULL                                                                  \
+    }
+
+const struct setting config_settings[] = {
+    {"instanceSecret", SETTING_SECRET, AT(instance_secret), true, 1, 1024, NULL, NULL},
+    {"instanceSecretFile", SETTING_PATH, AT(instance_secret_file), false, 1, 1023, NULL, NULL},
+    {"rootPrefix", SETTING_SECRET, AT(root_prefix), true, 1, 1024, NULL, NULL},
+    {"rootPrefixFile", SETTING_PATH, AT(root_prefix_file), false, 1, 1023, NULL, NULL},
+    {"defaultLeader", SETTING_TEXT, AT(default_leader), true, 1, 63, NULL, NULL},
+    {"dataDir", SETTING_PATH, AT(data_dir), true, 1, 512, NULL, NULL},
+    {"runDir", SETTING_PATH, AT(run_dir), false, 0, 512, "", NULL},
+    {"shmDir", SETTING_PATH, AT(shm_dir), false, 1, 512, "/dev/shm", NULL},
+    {"serverMustUseTLS", SETTING_BOOL, AT(server_must_use_tls), false, 0, 0, "false", NULL},
+    {"clientSkipVerify", SETTING_BOOL, AT(client_skip_verify), false, 0, 0, "false", NULL},
+    PEM("tls.cert", cert),
+    PEM("tls.key", key),
+    PEM("tls.ca", ca),
+    PEM("tls.peers.cert", peers.cert),
+    PEM("tls.peers.key", peers.key),
+    PEM("tls.peers.ca", peers.ca),
+    {"cache.defaultTTL", SETTING_DURATION, AT(cache.default_ttl_ms), false, 1, 3650 * MS_DAY, "5m",
+     NULL},
+    {"cache.maxTTL", SETTING_DURATION, AT(cache.max_ttl_ms), false, 1, 3650 * MS_DAY, "24h", NULL},
+    {"cache.maxBytes", SETTING_SIZE, AT(cache.max_bytes), false, 1024, 512 * GIB, "256MiB", NULL},
+    {"events.retention", SETTING_SIZE, AT(events.retention_bytes), false, 1024, 64 * GIB, "64MiB",
+     NULL},
+    {"watch.retention", SETTING_SIZE, AT(watch.retention_bytes), false, 1024, 64 * GIB, "64MiB",
+     NULL},
+    {"sessions.maxConnections", SETTING_SMALL, AT(sessions.max_connections), false, 1, 1000000,
+     "1000", NULL},
+    {"sessions.sendBuffer", SETTING_SIZE, AT(sessions.send_buffer_bytes), false, 1024, GIB,
+     "256KiB", NULL},
+    {"sessions.pingInterval", SETTING_DURATION, AT(sessions.ping_interval_ms), false, 100, MS_DAY,
+     "30s", NULL},
+    {"sessions.allowedOrigins", SETTING_ORIGINS, AT(sessions.allowed_origins), false, 0, 0, NULL,
+     NULL},
+    {"cors.allowedOrigins", SETTING_ORIGINS, AT(cors.allowed_origins), false, 0, 0, NULL, NULL},
+    {"limits.maxBody", SETTING_SIZE, AT(limits.max_body_bytes), false, 1024, LIMIT_BODY_MAX, "8MiB",
+     NULL},
+    {"limits.maxValue", SETTING_SIZE, AT(limits.max_value_bytes), false, 1, LIMIT_BODY_MAX, "1MiB",
+     NULL},
+    {"limits.maxBlob", SETTING_SIZE, AT(limits.max_blob_bytes), false, 1, LIMIT_BLOB_MAX, "1GiB",
+     NULL},
+    {"limits.requestTimeout", SETTING_DURATION, AT(limits.request_timeout_ms), false, 10, 600000,
+     "5s", NULL},
+    {"limits.idleTimeout", SETTING_DURATION, AT(limits.idle_timeout_ms), false, 1000, MS_DAY, "75s",
+     NULL},
+    {"limits.maxIdempotencyKeys", SETTING_NUMBER, AT(limits.max_idempotency_keys), false, 1,
+     4000000, "1000000", NULL},
+    RATE("values", values),
+    RATE("cache", cache),
+    RATE("atomics", atomics),
+    RATE("queues", queues),
+    RATE("events", events),
+    RATE("system", system),
+    {"raft.electionTimeout", SETTING_DURATION, AT(raft.election_timeout_ms), false, 50, 600000,
+     "1s", NULL},
+    {"raft.heartbeat", SETTING_DURATION, AT(raft.heartbeat_ms), false, 1, 60000, "100ms", NULL},
+    {"raft.snapshotLogSize", SETTING_SIZE, AT(raft.snapshot_log_bytes), false, 1024, 512 * GIB,
+     "64MiB", NULL},
+    {"raft.reads", SETTING_CHOICE, AT(raft.reads), false, 0, 0, "lease", "lease|readindex"},
+    {"gateway.processes", SETTING_SMALL, AT(gateway.processes), false, 0, LIMIT_GATEWAYS, "0",
+     NULL},
+    {"gateway.http2", SETTING_BOOL, AT(gateway.http2), false, 0, 0, "true", NULL},
+    {"logging.level", SETTING_CHOICE, AT(logging.level), false, 0, 0, "info",
+     "debug|info|warn|error"},
+    {"logging.format", SETTING_CHOICE, AT(logging.format), false, 0, 0, "text", "text|json"},
+    {NULL, SETTING_TEXT, 0, false, 0, 0, NULL, NULL},
+};
+
+const struct setting config_node_settings[] = {
+    {"raftBinding", SETTING_ADDRESS, NODE_AT(raft), true, 0, 0, NULL, NULL},
+    {"raftAddress", SETTING_ADDRESS, NODE_AT(raft_address), false, 0, 0, "", NULL},
+    {"httpBinding", SETTING_ADDRESS, NODE_AT(http), true, 0, 0, NULL, NULL},
+    {"httpAddress", SETTING_ADDRESS, NODE_AT(http_address), false, 0, 0, "", NULL},
+    {"adminBinding", SETTING_ADDRESS, NODE_AT(admin), false, 0, 0, "", NULL},
+    {"clientDomain", SETTING_NAME, NODE_AT(client_domain), false, 0, 253, "", NULL},
+    {"nodeSecret", SETTING_SECRET, NODE_AT(node_secret), true, 1, 1024, NULL, NULL},
+    {"nodeSecretFile", SETTING_PATH, NODE_AT(node_secret_file), false, 1, 1023, NULL, NULL},
+    {NULL, SETTING_TEXT, 0, false, 0, 0, NULL, NULL},
+};

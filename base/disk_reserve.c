@@ -1,0 +1,120 @@
+/* disk_reserve.c - see disk_reserve.h. The size of the file is the space that it still holds. */
+#include "base/disk_reserve.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "base/path.h"
+
+#define DISK_RESERVE_BLOCK_BYTES 512 /* unit of st_blocks */
+
+int disk_reserve_open(const char *path)
+{
+    return open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+}
+
+uint64_t disk_reserve_held(int fd)
+{
+    struct stat status;
+    return fd >= 0 && fstat(fd, &status) == 0 ? (uint64_t)status.st_size : 0;
+}
+
+/* Empties a ballast with holes, for example one restored from a backup, because holes hold no
+ * space. */
+static void disk_reserve_drop_holes(int fd)
+{
+    struct stat status;
+    if (fstat(fd, &status) == 0 && status.st_blocks * DISK_RESERVE_BLOCK_BYTES < status.st_size)
+        (void)!ftruncate(fd, 0);
+}
+
+/* Uses fstatfs, because fstatvfs is not safe in a signal handler. */
+static uint64_t disk_reserve_free_bytes(int fd)
+{
+    struct statfs space;
+    if (fstatfs(fd, &space) != 0)
+        return UINT64_MAX;
+    return (uint64_t)space.f_bavail * (uint64_t)space.f_bsize;
+}
+
+bool disk_reserve_disk_is_full(int fd)
+{
+    return disk_reserve_free_bytes(fd) < DISK_RESERVE_PIECE_BYTES;
+}
+
+/* If the file system cannot allocate space in advance, the file only gets the size. Then the
+ * ballast cannot help on a full disk. */
+static bool disk_reserve_grow(int fd, uint64_t to)
+{
+    uint64_t held = disk_reserve_held(fd);
+    int error = posix_fallocate(fd, (off_t)held, (off_t)(to - held));
+    if (error == ENOSPC || error == EDQUOT)
+        return false;
+    return error == 0 || ftruncate(fd, (off_t)to) == 0;
+}
+
+void disk_reserve_fill(int fd)
+{
+    if (fd < 0)
+        return;
+    disk_reserve_drop_holes(fd);
+    /* Keep one piece free, so that a piece that was given up is not taken back from whoever needs
+     * it. */
+    for (uint64_t to = DISK_RESERVE_PIECE_BYTES; to <= DISK_RESERVE_BYTES;
+         to += DISK_RESERVE_PIECE_BYTES)
+        if (disk_reserve_held(fd) < to &&
+            (disk_reserve_free_bytes(fd) < 2ull * DISK_RESERVE_PIECE_BYTES ||
+             !disk_reserve_grow(fd, to)))
+            return;
+}
+
+bool disk_reserve_give(int fd, unsigned bytes)
+{
+    struct stat status;
+    if (fd < 0 || fstat(fd, &status) != 0 || status.st_size == 0)
+        return false;
+    off_t left = status.st_size > bytes ? status.st_size - bytes : 0;
+    return ftruncate(fd, left) == 0;
+}
+
+/* ---- small files ------------------------------------------------------------------------------
+ */
+
+static const char *disk_reserve_path;
+
+void disk_reserve_use(const char *path)
+{
+    disk_reserve_path = path;
+}
+
+/* The ballast helps only files on its own file system. The check uses the folder, because the file
+ * may not exist. */
+static bool disk_reserve_is_beside(int fd, const char *path)
+{
+    char folder[PATH_BYTES];
+    struct stat here, there;
+    const char *slash = strrchr(path, '/');
+    if (!slash || slash == path || (size_t)(slash - path) >= sizeof(folder))
+        return false;
+    memcpy(folder, path, (size_t)(slash - path));
+    folder[slash - path] = '\0';
+    return fstat(fd, &here) == 0 && stat(folder, &there) == 0 && here.st_dev == there.st_dev;
+}
+
+bool disk_reserve_helps(const char *path)
+{
+    int saved = errno;
+    if (!disk_reserve_path || (saved != ENOSPC && saved != EDQUOT))
+        return false;
+    int fd = open(disk_reserve_path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
+    bool helps = fd >= 0 && disk_reserve_is_beside(fd, path) &&
+                 disk_reserve_give(fd, DISK_RESERVE_CRUMB_BYTES);
+    if (fd >= 0)
+        close(fd);
+    errno = saved;
+    return helps;
+}

@@ -1,0 +1,43 @@
+/* gather_buf.h - bytes that are packed without copying the long strings among them.
+ *
+ * A command with a value of 60 MB is some 50 bytes around a string that lies in memory already. A
+ * pack (pack.h) with loans writes those bytes, and notes where the strings belong, which have to
+ * stay where they are. Whoever needs the bytes reads them piece by piece.
+ */
+#ifndef INSI_IPC_GATHER_BUF_H
+#define INSI_IPC_GATHER_BUF_H
+
+#include "base/buf.h"
+
+#define GATHER_BUF_FROM_BYTES (16ul << 10) /* shorter strings are copied */
+
+struct loan {
+    size_t at; /* it comes before this byte of `own` */
+    struct slice bytes;
+};
+
+struct gather_buf {
+    struct buf own;
+    struct loan *list; /* ascending */
+    unsigned count, room;
+    size_t lent_bytes;
+};
+
+void gather_buf_init(struct gather_buf *gather_buf, size_t max);   /* of own bytes */
+void gather_buf_fini(struct gather_buf *gather_buf);               /* may be initialised again */
+void gather_buf_clear(struct gather_buf *gather_buf, size_t keep); /* keeps so much memory */
+
+void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes); /* behind what is there */
+
+/* Appends a copy of the own bytes of `more`, and borrows what it has borrowed. E_TOO_LARGE. */
+int gather_buf_append(struct gather_buf *gather_buf, const struct gather_buf *more);
+
+size_t gather_buf_len(const struct gather_buf *gather_buf); /* own and lent */
+
+/* Copies len bytes from the offset on; there are as many. */
+void gather_buf_read(const struct gather_buf *gather_buf, size_t offset, void *out, size_t len);
+
+/* Copies what is lent: own then has all. E_TOO_LARGE, and nothing has changed. */
+int gather_buf_settle(struct gather_buf *gather_buf);
+
+#endif

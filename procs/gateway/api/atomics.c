@@ -1,0 +1,83 @@
+/* atomics.c - counters: durable, apart from values, never below 0. */
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/page.h"
+#include "procs/gateway/api/value_answer.h"
+#include "procs/gateway/http/json.h"
+#include "procs/gateway/request/params.h"
+
+#define ATOMICS_FIELDS_BYTES 80
+
+static struct buf *atomics_begin_answer(struct request *request, struct slice key, int64_t value)
+{
+    struct buf *out = request_answer(request);
+    buf_append_text(out, "{\"key\":");
+    json_append_string(out, key);
+    buf_printf(out, ",\"value\":%lld,\"text\":\"%lld\"", (long long)value, (long long)value);
+    return out;
+}
+
+int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct slice key;
+    struct atomic_view atomic = {0};
+    if (!params_query_key(request, "key", &key))
+        return 0;
+    int error = atomic_get(txn, map_database(map, MAP_ATOMICS), &request->who.scope, key, &atomic);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    buf_append_byte(atomics_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0),
+                    '}');
+    request_reply(request);
+    return 0;
+}
+
+/* The index is for a check in a later transaction. */
+void call_atomics_got(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct slice text;
+    int64_t value;
+    uint64_t index = value_answer_split(outcome->detail, &text);
+    CHECK(body_parse_integer(text, &value));
+    buf_printf(atomics_begin_answer(request, request->kept, value), ",\"index\":%llu}",
+               (unsigned long long)index);
+    request_reply(request);
+}
+
+static bool atomics_list_one(struct slice key, const struct atomic_view *atomic, void *arg)
+{
+    char fields[ATOMICS_FIELDS_BYTES];
+    struct page *page = arg;
+    snprintf(fields, sizeof(fields), ",\"value\":%lld,\"text\":\"%lld\"}", (long long)atomic->value,
+             (long long)atomic->value);
+    page->fields = page->with_values ? fields : NULL;
+    return page_on_key(key, &(struct value_view){0}, page);
+}
+
+int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct page page;
+    if (!page_begin(&page, request))
+        return 0;
+    int error = atomic_scan(txn, map_database(map, MAP_ATOMICS), &request->who.scope, page.prefix,
+                            page.after, atomics_list_one, &page);
+    return page_end(&page, request, error);
+}
+
+/* The number 0 keeps the command of level 0, so it works during an upgrade. */
+void call_atomics_new(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    if (command.delta < 0) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'value' must be 0 or more");
+        return;
+    }
+    if (command.delta > 0)
+        command.operation = COMMAND_ATOMIC_NEW_AT;
+    write_propose(request, &command);
+}

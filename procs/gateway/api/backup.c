@@ -1,0 +1,162 @@
+/* backup.c - a backup: asks raft for a snapshot, and sends its files. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/log.h"
+#include "procs/gateway/api/backup_source.h"
+#include "procs/gateway/api/handlers.h"
+
+#define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */
+#define BACKUP_PIECE_BYTES (256u << 10)
+
+struct backup_stream { /* in the request's memory, and freed with it */
+    h2o_generator_t super;
+    const char *mark; /* node_paths.backup */
+    h2o_req_t *http;
+    h2o_socket_t *source;
+    uint64_t left; /* bytes that the client still gets */
+    uint8_t *piece;
+};
+
+/* The token and this node's state have just been checked by a linearizable read. So the workers of
+ * this node have applied what anybody was told before. */
+static uint64_t backup_index(const struct board *board)
+{
+    uint64_t index = 0;
+    for (enum proc proc = PROC_FIRST_WORKER; proc <= PROC_LAST_WORKER; proc++) {
+        uint64_t applied_index = board_read_applied(board, proc);
+        index = applied_index > index ? applied_index : index;
+    }
+    return index;
+}
+
+void call_backup_begin(struct request *request)
+{
+    request->ask.kind = ASK_BACKUP;
+    request->ask.index = backup_index(request->shared->board);
+    request->deadline_ns = clock_boot_ns() + BACKUP_WAIT_NS;
+    request_ask(request);
+}
+
+/* ---- sending -----------------------------------------------------------------------------------
+ */
+
+static void backup_stream_on_gone(void *memory)
+{
+    struct backup_stream *stream = memory;
+    if (stream->source != NULL)
+        h2o_socket_close(stream->source); /* the thread notices that */
+    stream->source = NULL;
+}
+
+static void backup_stream_next(struct backup_stream *stream);
+
+static void backup_stream_on_readable(h2o_socket_t *source, const char *error)
+{
+    (void)error;
+    h2o_socket_read_stop(source);
+    backup_stream_next(source->data);
+}
+
+/* Operators are told how old the last backup is. On a full disk the old time stays. */
+static void backup_note(const char *mark)
+{
+    int fd = open(mark, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0 || futimens(fd, NULL) != 0)
+        LOG_WARN("backup_not_noted", LOG_STR("path", mark), LOG_ERRNO(errno));
+    if (fd >= 0)
+        close(fd);
+}
+
+/* If the source ends early, the client gets fewer bytes than announced, and notices that. */
+static void backup_stream_next(struct backup_stream *stream)
+{
+    ssize_t got =
+        recv(h2o_socket_get_fd(stream->source), stream->piece, BACKUP_PIECE_BYTES, MSG_DONTWAIT);
+    if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
+        h2o_socket_read_start(stream->source, backup_stream_on_readable);
+        return;
+    }
+    if (got <= 0) {
+        stream->http->http1_is_persistent = 0;
+        h2o_send(stream->http, NULL, 0, H2O_SEND_STATE_ERROR);
+        return;
+    }
+    h2o_iovec_t piece = h2o_iovec_init(stream->piece, (size_t)got);
+    stream->left -= (uint64_t)got;
+    if (stream->left == 0)
+        backup_note(stream->mark);
+    h2o_send(stream->http, &piece, 1,
+             stream->left > 0 ? H2O_SEND_STATE_IN_PROGRESS : H2O_SEND_STATE_FINAL);
+}
+
+static void backup_stream_on_proceed(h2o_generator_t *super, h2o_req_t *http)
+{
+    (void)http;
+    backup_stream_next((struct backup_stream *)super);
+}
+
+static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, const char *mark)
+{
+    struct backup_stream *stream =
+        h2o_mem_alloc_shared(&http->pool, sizeof(*stream), backup_stream_on_gone);
+    *stream = (struct backup_stream){.super = {.proceed = backup_stream_on_proceed},
+                                     .mark = mark,
+                                     .http = http,
+                                     .source = h2o_evloop_socket_create(
+                                         http->conn->ctx->loop, source, H2O_SOCKET_FLAG_DONT_READ),
+                                     .left = bytes,
+                                     .piece = h2o_mem_alloc_pool(&http->pool, BACKUP_PIECE_BYTES)};
+    stream->source->data = stream;
+    http->res.status = 200;
+    http->res.reason = "OK";
+    http->res.content_length = bytes;
+    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CONTENT_TYPE, NULL,
+                   H2O_STRLIT("application/octet-stream"));
+    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CACHE_CONTROL, NULL,
+                   H2O_STRLIT("no-store"));
+    h2o_start_response(http, &stream->super);
+    backup_stream_next(stream);
+}
+
+/* ---- raft's answer -----------------------------------------------------------------------------
+ */
+
+static void backup_refuse(struct request *request, int error)
+{
+    if (error == E_STORAGE_FULL)
+        request_refuse(request, REPLY_STORAGE_FULL,
+                       "this node's disk has no room for a snapshot; ask another node");
+    else if (error == E_BUSY)
+        request_refuse_later(request, "too many backups are in progress", 0);
+    else if (error == E_NO_LEADER)
+        request_refuse(request, REPLY_NO_LEADER, "this node did not make a snapshot in time");
+    else
+        request_refuse(request, REPLY_INTERNAL,
+                       "this node could not read its snapshot; see its log");
+}
+
+void call_backup_ready(struct request *request, const struct ask_answer *answer)
+{
+    const char *snapshots = request->shared->process->paths.snapshots;
+    uint64_t bytes;
+    int source, error = answer->error;
+    error = error ? error : backup_source_open(snapshots, answer->index, &source, &bytes);
+    if (error == E_NOT_FOUND) { /* two newer snapshots were made in the meantime */
+        request_ask(request);
+        return;
+    }
+    if (error != 0) {
+        backup_refuse(request, error);
+        return;
+    }
+    http_awaited(request->http, true);
+    request_count(request, 200, bytes);
+    backup_stream_open(request->http, source, bytes, request->shared->process->paths.backup);
+}

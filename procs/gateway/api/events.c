@@ -1,0 +1,206 @@
+/* events.c - events: publishing, and what a subscription asks for. What becomes of it is
+ * subscribers.h's. */
+#include <sys/param.h>
+
+#include "base/error.h"
+#include "ipc/command.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/subscribing.h"
+#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/request/encoding.h"
+#include "procs/gateway/request/params.h"
+#include "procs/gateway/streams/websocket.h"
+
+/* ---- publishing ------------------------------------------------------------------------------ */
+
+static bool events_ends_in_star(struct slice topic)
+{
+    return topic.len > 0 && ((const char *)topic.data)[topic.len - 1] == '*';
+}
+
+static bool events_check_topic(struct request *request, struct slice topic)
+{
+    if (!params_check_key(request, "topic", topic))
+        return false;
+    if (!events_ends_in_star(topic))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'topic' must not end in '*', which marks a prefix in subscriptions");
+    return false;
+}
+
+static void events_free_json(void *memory)
+{
+    buf_fini(memory);
+}
+
+/* An event is stored as the text that follows "data": in its frame. */
+static bool events_make_json(struct request *request, struct slice *data)
+{
+    struct buf *json = h2o_mem_alloc_shared(&request->http->pool, sizeof(*json), events_free_json);
+    buf_init(json, request->shared->process->config.limits.max_body_bytes);
+    if (value_json_append(json, *data) != 0) {
+        request_refuse(request, REPLY_PAYLOAD_TOO_LARGE,
+                       "'data' is text, and larger than limits.maxBody as a JSON string");
+        return false;
+    }
+    *data = buf_slice(json);
+    return true;
+}
+
+/* Without an encoding, the data stays as the client wrote it. */
+static bool events_take_data(struct request *request, const struct body_value *value,
+                             const struct body_value *encoding, struct slice *data)
+{
+    if (value == NULL) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'data' is missing; it can be any JSON value, even null");
+        return false;
+    }
+    if (!encoding_decode(request, encoding, value, "data"))
+        return false;
+    *data = value->text;
+    return params_check_value(request, "data", *data) &&
+           (value->kind == BODY_RAW || events_make_json(request, data));
+}
+
+static bool events_take(struct request *request, struct slice *topic, struct slice *data)
+{
+    const struct body_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
+        return false;
+    if (body_text(body_find(body, "topic"), topic))
+        return events_check_topic(request, *topic) &&
+               events_take_data(request, body_find(body, "data"), body_find(body, ENCODING_FIELD),
+                                data);
+    request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
+    return false;
+}
+
+/* Nodes that know no date yet, and clusters that know no dated events, go by cluster time. */
+static void events_date(const struct request *request, struct command *command)
+{
+    const struct board *board = request->shared->board;
+    if (board_level(board) < command_level(COMMAND_EVENT_PUBLISH_AT) || !board_has_date(board))
+        return;
+    command->operation = COMMAND_EVENT_PUBLISH_AT;
+    command->created_ms = board_date_ms(board);
+}
+
+void call_events_publish(struct request *request)
+{
+    struct command command = {.operation = COMMAND_EVENT_PUBLISH, .scope = request->who.scope};
+    if (!events_take(request, &command.key, &command.value))
+        return;
+    events_date(request, &command);
+    write_propose(request, &command);
+}
+
+/* ---- what a subscription asks for ------------------------------------------------------------ */
+
+static bool events_narrow_pattern(struct request *request, struct slice *topic)
+{
+    if (!events_ends_in_star(*topic))
+        return params_check_reach(request, "topic", *topic);
+    struct slice prefix = slice_of(topic->data, topic->len - 1);
+    if (!params_narrow(request, "topic", &prefix))
+        return false;
+    char *pattern = h2o_mem_alloc_pool(&request->http->pool, prefix.len + 1);
+    memcpy(pattern, prefix.data, prefix.len);
+    pattern[prefix.len] = '*';
+    *topic = slice_of(pattern, prefix.len + 1);
+    return true;
+}
+
+static bool events_take_pattern(struct request *request, struct slice *topic)
+{
+    if (!query_find(&request->query, "topic", topic) || topic->len == 0) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "parameter 'topic' is missing or empty; '*' subscribes to all topics");
+        return false;
+    }
+    if (topic->len <= LIMIT_KEY_BYTES + (events_ends_in_star(*topic) ? 1 : 0))
+        return events_narrow_pattern(request, topic);
+    request_refuse(request, REPLY_KEY_TOO_LONG, "'topic' is longer than 480 bytes");
+    return false;
+}
+
+static bool events_take_params(struct request *request, struct subscriber_params *params)
+{
+    struct slice text;
+    params->from_now = !query_find(&request->query, "after", &text);
+    if (!events_take_pattern(request, &params->topic) || !subscribing_take_ping(request, params))
+        return false;
+    if (params->from_now || subscribing_parse_after(text, params))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'after' must be an index such as 42, or a position such as 42-3");
+    return false;
+}
+
+/* No index that this cluster handed out before the request is above this one, because the request
+ * has passed a linearizable read. A leader's workers show an index before raft announces it. */
+static uint64_t events_log_end(const struct request *request)
+{
+    const struct board *board = request->shared->board;
+    struct board_lease lease;
+    uint64_t index = request->index;
+    if (board_read_lease(board, &lease) == 0)
+        index = MAX(index, lease.commit_index);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        index = MAX(index, board_read_applied(board, worker));
+        index = MAX(index, board_read_shown(board, worker));
+    }
+    return index;
+}
+
+/* With `rewind`, a position that is ahead of the log counts as one of another cluster. */
+static void events_subscribe(struct request *request, struct subscriber_params *params)
+{
+    const struct position after = {params->after, params->after_extra};
+    bool may_rewind;
+    if (!params_flag(request, "rewind", &may_rewind))
+        return;
+    if (may_rewind && request->is_stale) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'rewind' does not work with consistency=stale, because this node may be "
+                       "behind the log");
+        return;
+    }
+    if (may_rewind && position_is_before(position_at(events_log_end(request)), after))
+        params->rewinds = params->from_now = true;
+    request_subscribe(request, PROC_EVENTS, params);
+}
+
+/* ---- WebSockets ------------------------------------------------------------------------------ */
+
+void call_events_subscribe(struct request *request)
+{
+    struct subscriber_params params = {0};
+    bool with_positions;
+    if (!subscribing_check_socket(request, "use /events/stream otherwise") ||
+        !events_take_params(request, &params) ||
+        !params_flag(request, "positions", &with_positions))
+        return;
+    params.position_end = with_positions ? "}" : NULL;
+    events_subscribe(request, &params);
+}
+
+void call_events_subscribed(struct request *request, struct subscriber *subscriber)
+{
+    websocket_open(request->http, subscriber);
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+void call_events_stream(struct request *request)
+{
+    struct subscriber_params params = {0};
+    if (events_take_params(request, &params) && subscribing_take_last(request, true, &params))
+        events_subscribe(request, &params);
+}
+
+void call_events_streamed(struct request *request, struct subscriber *subscriber)
+{
+    subscribing_open_stream(request, subscriber);
+}

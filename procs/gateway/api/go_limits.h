@@ -1,0 +1,15 @@
+/* go_limits.h - translates between our limits and those of the Go INSI (docs/reference/go.md). */
+#ifndef INSI_GATEWAY_GO_LIMITS_H
+#define INSI_GATEWAY_GO_LIMITS_H
+
+#include "procs/gateway/request/request.h"
+#include "shm/quota.h"
+
+/* Reads the member "limits" of a body, as a QUOTA_SET needs it. False: it has built a refusal. */
+bool go_limits_take(struct request *request, const struct body_value *body,
+                    uint8_t wanted[COMMAND_LIMITS_BYTES]);
+
+/* Appends the members "usage" and "max_limits", without a comma before them. */
+void go_limits_append(struct buf *out, const struct quota *quota);
+
+#endif

@@ -1,0 +1,53 @@
+/* go_node.c - calls of the Go INSI about this node: its request rates, and its subscribers. */
+#include <inttypes.h>
+
+#include "base/clock.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/request/params.h"
+#include "shm/metrics.h"
+
+void call_go_ops(struct request *request)
+{
+    static const char *const names[RECENT_SERVICES] = {
+        [RECENT_VALUES] = "op_vs",     [RECENT_CACHE] = "op_cache",
+        [RECENT_EVENTS] = "op_events", [RECENT_SUBSCRIPTIONS] = "op_subscribers",
+        [RECENT_BLOBS] = "op_blobs",   [RECENT_SYSTEM] = "op_system"};
+    const struct metrics_page *page = metrics_page();
+    const uint64_t now_ns = clock_boot_ns();
+    struct recent_sum sum = {0};
+    struct buf *out = request_answer(request);
+    for (unsigned i = 0; i < metrics_gateways(page); i++)
+        recent_add(&sum, &page->gateways[i].recent, now_ns);
+    for (unsigned i = 0; i < RECENT_SERVICES; i++)
+        buf_printf(out, "%c\"%s\":%.1f", i == 0 ? '{' : ',', names[i],
+                   (double)sum.requests[i] / RECENT_SECONDS);
+    buf_append_byte(out, '}');
+    request_reply(request);
+}
+
+/* Only the events worker knows the subscribers of all gateway processes. */
+void call_go_purge(struct request *request)
+{
+    const struct body_value *body; /* has no fields, so only a strict request needs it parsed */
+    if (request->is_strict && request->http->entity.len > 0 &&
+        !params_body(request, REPLY_BAD_REQUEST, &body))
+        return;
+    request->ask.kind = ASK_DISMISS;
+    request->ask.owner = event_owner(request->who.is_root ? NULL : request->token_hash);
+    request_ask(request);
+}
+
+void call_go_purged(struct request *request, const struct ask_answer *answer)
+{
+    if (answer->error != 0) {
+        request_refuse(request, REPLY_NO_LEADER, "this node's events process does not answer");
+        return;
+    }
+    char id[TOKEN_ID_TEXT_BYTES] = "root";
+    if (!request->who.is_root)
+        token_id_format(token_id_of(request->token_hash), id);
+    buf_printf(request_answer(request),
+               "{\"success\":true,\"disconnected_sessions\":%" PRIu64 ",\"key_uuid\":\"%s\"}",
+               answer->count, id);
+    request_reply(request);
+}

@@ -1,0 +1,145 @@
+/* handlers.h - who answers the rows of routes.c. */
+#ifndef INSI_GATEWAY_HANDLERS_H
+#define INSI_GATEWAY_HANDLERS_H
+
+#include "ipc/popped.h"
+#include "procs/gateway/request/request.h"
+
+/* values.c */
+int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_values_got(struct request *request, const struct inflight_outcome *outcome);
+int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_values_bump(struct request *request);
+void call_values_append(struct request *request);
+
+/* batches.c */
+void call_values_batchset(struct request *request);
+void call_values_batchdelete(struct request *request);
+
+/* cache.c */
+int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
+void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
+int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
+
+/* atomics.c */
+int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_atomics_got(struct request *request, const struct inflight_outcome *outcome);
+int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_atomics_new(struct request *request);
+
+/* blobs.c, blob_download.c, blob_put.c */
+int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn);
+int call_blobs_list(struct request *request, struct map *map, MDB_txn *txn);
+int call_blobs_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_blobs_form(struct request *request);
+void call_blobs_put(struct request *request);
+void call_blobs_stored(struct request *request, const struct inflight_outcome *outcome);
+void call_blobs_delete(struct request *request);
+
+/* locks.c */
+int call_locks_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_locks_acquire(struct request *request);
+void call_locks_acquired(struct request *request, const struct inflight_outcome *outcome);
+void call_locks_refused(struct request *request, const struct inflight_outcome *outcome);
+void call_locks_renewed(struct request *request, const struct inflight_outcome *outcome);
+
+/* queues.c */
+int call_queues_length(struct request *request, struct map *map, MDB_txn *txn);
+void call_queues_measured(struct request *request, const struct inflight_outcome *outcome);
+int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn);
+void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome);
+int call_queues_list(struct request *request, struct map *map, MDB_txn *txn);
+void call_queues_new(struct request *request);
+void call_queues_push(struct request *request);
+void call_queues_pop(struct request *request);
+void call_queues_popped(struct request *request, const struct inflight_outcome *outcome);
+
+/* leases.c */
+void call_queues_settle(struct request *request); /* ack, nack, extend */
+void call_queues_settled(struct request *request, const struct inflight_outcome *outcome);
+/* As JSON, "18-42-1": the queue, the number of the item, and how often it was handed out. */
+void lease_id_append(struct buf *out, const struct lease_id *id);
+
+/* events.c */
+void call_events_publish(struct request *request);
+void call_events_subscribe(struct request *request);
+void call_events_subscribed(struct request *request, struct subscriber *subscriber);
+void call_events_stream(struct request *request);
+void call_events_streamed(struct request *request, struct subscriber *subscriber);
+
+/* transactions.c, transactions_answer.c */
+void call_transaction(struct request *request);
+bool call_transaction_of_one(struct request *request); /* a write with conditions */
+void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome);
+
+/* checks.c */
+void call_check_key(struct request *request);
+void call_check_failed(struct request *request, const struct inflight_outcome *outcome);
+void call_check_lock(struct request *request);
+
+/* watch.c */
+enum proc call_watch_worker(const struct request *request);
+void call_watch(struct request *request);
+void call_watch_begun(struct request *request, struct subscriber *subscriber);
+
+/* api_keys.c */
+void call_admin_create(struct request *request);
+void call_admin_created(struct request *request, const struct inflight_outcome *outcome);
+void call_admin_revoke(struct request *request);
+void call_admin_delete(struct request *request);
+void call_alias_create(struct request *request);
+void call_alias_created(struct request *request, const struct inflight_outcome *outcome);
+int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
+void call_alias_delete(struct request *request);
+
+/* limits.c */
+int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);
+void call_limits_set(struct request *request);
+void call_limits_ended(struct request *request, const struct inflight_outcome *outcome);
+int call_limits_get(struct request *request, struct map *map, MDB_txn *txn);
+
+/* api_key_list.c */
+int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);
+
+/* cluster.c */
+void call_cluster_show(struct request *request);
+void call_cluster_shown(struct request *request, const struct ask_answer *answer);
+void call_cluster_join(struct request *request);
+void call_cluster_join_by_query(struct request *request);
+void call_cluster_join_if_absent(struct request *request, const struct ask_answer *answer);
+void call_cluster_remove(struct request *request);
+void call_cluster_transfer(struct request *request);
+void call_cluster_changed(struct request *request, const struct ask_answer *answer);
+
+/* backup.c */
+void call_backup_begin(struct request *request);
+void call_backup_ready(struct request *request, const struct ask_answer *answer);
+
+/* console.c */
+bool call_console_has(struct slice path);
+void call_console(struct request *request);
+
+/* metrics.c */
+void call_metrics(struct request *request);
+
+/* go_entities.c */
+int call_go_find(struct request *request, struct map *map, MDB_txn *txn);
+void call_go_limits_set(struct request *request);
+void call_go_limits_get(struct request *request);
+void call_go_entity(struct request *request);
+void call_go_entity_by_alias(struct request *request);
+int call_go_find_entities(struct request *request, struct map *map, MDB_txn *txn);
+void call_go_entities(struct request *request);
+
+/* go_node.c */
+void call_go_ops(struct request *request);
+void call_go_purge(struct request *request);
+void call_go_purged(struct request *request, const struct ask_answer *answer);
+
+/* system.c */
+void call_system_ping(struct request *request);
+void call_system_healthz(struct request *request);
+int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn);
+
+#endif

@@ -1,0 +1,246 @@
+/* limits.c - sets the limits of a scope, and shows them with its use (shm/quota.h). */
+#include "procs/gateway/api/limits.h"
+
+#include <inttypes.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "ipc/transaction.h"
+#include "procs/gateway/api/go_limits.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/key_fields.h"
+#include "procs/gateway/request/params.h"
+#include "shm/apikeys.h"
+#include "shm/quota.h"
+
+struct limits_call {
+    struct slice target; /* the id of a scope, or of one of its keys */
+    uint8_t wanted[COMMAND_LIMITS_BYTES];
+    struct limits_account account;
+};
+
+static struct limits_call *limits_begin(struct request *request)
+{
+    if (request->own == NULL)
+        request->own = h2o_mem_alloc_pool(&request->http->pool, sizeof(struct limits_call));
+    struct limits_call *call = request->own;
+    *call = (struct limits_call){.account.scope = request->who.scope};
+    return call;
+}
+
+/* ---- the scope ------------------------------------------------------------------------------- */
+
+/* E_NOT_FOUND: it does not exist. E_QUOTA_COUNTING: nobody can tell yet. */
+static int limits_check_scope(const struct map *map, MDB_txn *txn, const struct scope *scope)
+{
+    const MDB_dbi scope_keys = map_database(map, MAP_SCOPE_KEYS);
+    struct apikey_view key;
+    bool are_indexed;
+
+    int error = apikey_find_in_scope(txn, scope_keys, scope, NULL, &key.id);
+    if (error == E_NOT_FOUND)
+        error = apikey_find_keyless(txn, map_database(map, MAP_KEYLESS), scope, &key);
+    if (error != E_NOT_FOUND)
+        return error;
+    error = apikey_all_are_indexed(txn, map_database(map, MAP_APIKEYS), scope_keys, &are_indexed);
+    if (error != 0)
+        return error;
+    return are_indexed ? E_NOT_FOUND : E_QUOTA_COUNTING;
+}
+
+int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct limits_call *call = request->own;
+    struct apikey_view key = {0};
+    int error;
+
+    if (call == NULL || call->target.len == 0)
+        return 0;
+    if (call->target.len == SCOPE_BYTES) {
+        memcpy(&key.scope, call->target.data, SCOPE_BYTES);
+        error = limits_check_scope(map, txn, &key.scope);
+    } else {
+        error = apikey_find_id(txn, map_database(map, MAP_APIKEYS), call->target.data, &key);
+    }
+    call->account.scope = key.scope;
+    error = error != 0 ? error : apikey_check_scope(map, txn, &call->account.scope);
+    if (error != E_NOT_FOUND && error != E_QUOTA_COUNTING)
+        return error;
+    request_refuse_outcome(request, error);
+    return 0;
+}
+
+/* ---- POST /admin/limits ---------------------------------------------------------------------- */
+
+static bool limits_take_one(struct request *request, const struct body_value *body,
+                            enum quota_kind kind, uint64_t *out)
+{
+    const struct body_value *value = body_find(body, quota_name(kind));
+    const int64_t least = kind == QUOTA_REQUESTS ? 1 : 0;
+
+    if (value == NULL || body_is(value, BODY_NULL)) {
+        *out = value == NULL ? QUOTA_KEPT : QUOTA_NONE;
+        return true;
+    }
+    if (body_is(value, BODY_INTEGER) && value->integer >= least) {
+        *out = (uint64_t)value->integer;
+        return true;
+    }
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(quota_name(kind)),
+                         least > 0 ? "' must be a whole number from 1, or null for no limit"
+                                   : "' must be a whole number from 0, or null for no limit");
+    return false;
+}
+
+/* A misspelt limit that was ignored would leave the tenant without it. */
+static bool limits_check_names(struct request *request, const struct body_value *body)
+{
+    for (const struct body_value *name = body_first(body); name < body_next(body);
+         name = body_next(body_next(name))) {
+        bool is_known = slice_equal(name->text, slice_text("scope"));
+        for (enum quota_kind kind = 0; kind < QUOTA_KINDS && !is_known; kind++)
+            is_known = slice_equal(name->text, slice_text(quota_name(kind)));
+        if (!is_known) {
+            request_refuse_about(request, REPLY_BAD_REQUEST, "unknown limit '",
+                                 name->text.len <= LIMIT_KEY_BYTES ? name->text : slice_text("..."),
+                                 "'; GET /limits shows their names");
+            return false;
+        }
+    }
+    return true;
+}
+
+static bool limits_take_body(struct request *request)
+{
+    const struct body_value *body;
+    const struct body_value missing = {.kind = BODY_NULL};
+    uint64_t limit;
+
+    if (!params_body(request, REPLY_BAD_REQUEST, &body) || !limits_check_names(request, body))
+        return false;
+    struct limits_call *call = limits_begin(request);
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
+        if (!limits_take_one(request, body, kind, &limit))
+            return false;
+        bytes_put_u64(call->wanted + kind * sizeof(limit), limit);
+    }
+    const struct body_value *scope = body_find(body, "scope");
+    return key_fields_take_scope(request, scope != NULL ? scope : &missing, &call->target);
+}
+
+/* Each worker needs the limits in its own map. In a transaction, all get them or none. */
+void limits_propose(struct request *request, const struct scope *scope,
+                    const uint8_t wanted[COMMAND_LIMITS_BYTES])
+{
+    const struct command command = {.operation = COMMAND_QUOTA_SET,
+                                    .scope = *scope,
+                                    .value = slice_of(wanted, COMMAND_LIMITS_BYTES)};
+    struct gather_buf *packed = &request->shared->command, list;
+    const struct upload_command parts[] = {
+        {PROC_STORAGE, packed}, {PROC_CACHEQ, packed}, {PROC_EVENTS, packed}};
+    struct pack pack;
+
+    CHECK(command_pack(request_command(request), &command) == 0);
+    gather_buf_init(&list, LIMIT_COMMAND_BYTES);
+    pack_init_gather(&pack, &list);
+    pack_gather(&pack, packed);
+    transaction_pack(request_command(request), scope, 0, &list);
+    request_propose_all(request, parts, PROC_WORKER_COUNT);
+    gather_buf_fini(&list);
+}
+
+/* call_limits_find_scope runs between the two steps. */
+void call_limits_set(struct request *request)
+{
+    const struct limits_call *call = request->own;
+
+    if (call != NULL)
+        limits_propose(request, &call->account.scope, call->wanted);
+    else if (limits_take_body(request))
+        request_again(request);
+}
+
+void call_limits_ended(struct request *request, const struct inflight_outcome *outcome)
+{
+    const struct inflight_outcome *cause = outcome->parts != NULL ? outcome->parts : outcome;
+
+    for (unsigned i = 1; outcome->parts != NULL && i < PROC_WORKER_COUNT; i++)
+        cause = cause->error == E_ABORTED ? &outcome->parts[i] : cause;
+    if (cause->error == E_SCOPE_GONE)
+        request_refuse_outcome(request, E_NOT_FOUND);
+    else
+        request_show_outcome(request, cause);
+}
+
+/* ---- GET /limits ----------------------------------------------------------------------------- */
+
+void limits_append(struct buf *out, const struct request *request, struct limits_account *account)
+{
+    struct quota *quota = &account->quota;
+    char scope[2 * SCOPE_BYTES + 1];
+
+    quota->used[QUOTA_SUBSCRIBERS] = traffic_seats_taken(request->shared->traffic, &account->scope);
+    hash_hex(account->scope.id, SCOPE_BYTES, scope);
+    buf_printf(out, "{\"scope\":\"%s\",\"limits\":", scope);
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
+        buf_printf(out, "%c\"%s\":", kind == 0 ? '{' : ',', quota_name(kind));
+        if (quota->limit[kind] == QUOTA_NONE)
+            buf_append_text(out, "null");
+        else
+            buf_printf(out, "%" PRIu64, quota->limit[kind]);
+    }
+    buf_append_text(out, "},\"use\":");
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
+        if (kind != QUOTA_REQUESTS)
+            buf_printf(out, "%c\"%s\":%" PRIu64, kind == 0 ? '{' : ',', quota_name(kind),
+                       quota->used[kind]);
+    }
+    buf_append_text(out, account->is_counting ? "},\"counting\":true," : "},");
+    go_limits_append(out, quota);
+    buf_append_byte(out, '}');
+}
+
+static int limits_take_query(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct limits_call *call = limits_begin(request);
+    struct body_value scope = {.kind = BODY_STRING};
+
+    if (!query_find(&request->query, "scope", &scope.text))
+        return 0;
+    if (!request->who.is_root)
+        request_refuse(request, REPLY_FORBIDDEN, "'scope' needs the root token");
+    else if (key_fields_take_scope(request, &scope, &call->target))
+        return call_limits_find_scope(request, map, txn);
+    return 0;
+}
+
+int limits_add_map(struct limits_account *account, const struct map *map, MDB_txn *txn)
+{
+    struct quota_backfill backfill;
+    struct quota quota;
+
+    int error = quota_get(map, txn, &account->scope, &quota);
+    error = error != 0 ? error : quota_backfill_get(map, txn, &backfill);
+    if (error != 0)
+        return error;
+    account->is_counting = account->is_counting || backfill.stage != QUOTA_BACKFILL_DONE;
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        quota.used[kind] += account->quota.used[kind];
+    account->quota = quota;
+    return 0;
+}
+
+int call_limits_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    int error = map_kind(map) == MAP_VALUES ? limits_take_query(request, map, txn) : 0;
+    if (error != 0 || request->verdict != REQUEST_ADMITTED)
+        return error;
+    struct limits_call *call = request->own;
+    error = limits_add_map(&call->account, map, txn);
+    if (error != 0 || map_kind(map) != MAP_EVENTS)
+        return error;
+    limits_append(request_answer(request), request, &call->account);
+    request_reply(request);
+    return 0;
+}

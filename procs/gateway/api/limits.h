@@ -1,0 +1,24 @@
+/* limits.h - the parts of limits.c that the calls of the Go INSI use, too. */
+#ifndef INSI_GATEWAY_LIMITS_H
+#define INSI_GATEWAY_LIMITS_H
+
+#include "procs/gateway/request/request.h"
+#include "shm/quota.h"
+
+struct limits_account { /* zeroed before first use, except for the scope */
+    struct scope scope;
+    struct quota quota; /* with the use in the maps that were read so far */
+    bool is_counting;
+};
+
+/* Adds the scope's use of one map. Returns E_IO or E_CORRUPT. */
+int limits_add_map(struct limits_account *account, const struct map *map, MDB_txn *txn);
+
+/* Counts the scope's subscribers, and appends the object that GET /limits shows. */
+void limits_append(struct buf *out, const struct request *request, struct limits_account *account);
+
+/* The route needs call_limits_ended. wanted stays as long as the request. */
+void limits_propose(struct request *request, const struct scope *scope,
+                    const uint8_t wanted[COMMAND_LIMITS_BYTES]);
+
+#endif

@@ -1,0 +1,140 @@
+/* locks.c - locks and semaphores: each holder has a fence, and a time to live that it renews. */
+#include <inttypes.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/http/json.h"
+#include "procs/gateway/request/params.h"
+#include "shm/locks.h"
+
+#define LOCKS_MS_PER_S 1000.0
+
+/* Adds "name":5.25 to an open object. */
+static void locks_say_seconds(struct buf *out, const char *name, uint64_t ms)
+{
+    json_append_name(out, name);
+    buf_printf(out, "%.15g", (double)ms / LOCKS_MS_PER_S);
+}
+
+int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct lock_view lock = {0};
+    struct lock_holder holder;
+    struct slice key;
+    uint64_t now_ms = board_cluster_time_ms(request->shared->board);
+    if (!params_query_key(request, "key", &key))
+        return 0;
+    int error = lock_get(txn, map_database(map, MAP_LOCKS), &request->who.scope, key, &lock);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    struct buf *out = request_answer(request);
+    buf_append_text(out, "{\"key\":");
+    json_append_string(out, key);
+    buf_append_text(out, ",\"holders\":[");
+    for (const char *between = ""; lock_holder_next(&lock.holders, &holder);) {
+        if (holder.deadline_ms <= now_ms)
+            continue;
+        buf_printf(out, "%s{\"owner\":", between);
+        json_append_string(out, holder.owner);
+        buf_printf(out, ",\"fence\":%" PRIu64, holder.fence);
+        locks_say_seconds(out, "ttl", holder.deadline_ms - now_ms);
+        buf_append_byte(out, '}');
+        between = ",";
+    }
+    buf_printf(out, "],\"waiting\":%" PRIu64 "}", lock.waiters);
+    request_reply(request);
+    return 0;
+}
+
+/* A process that is to end lets nobody wait. */
+void call_locks_acquire(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    if (command.value.len > LOCK_OWNER_BYTES) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'owner' is longer than 256 bytes");
+        return;
+    }
+    bool may_wait = command.wait_ms > 0;
+    if (request->shared->process->stopping)
+        command.wait_ms = 0;
+    if (request->key.len == 0 || may_wait) {
+        request_pop(request, &command);
+        return;
+    }
+    /* The client can ask again, so the lock stays its own if it leaves. */
+    write_propose(request, &command);
+}
+
+/* Reads the time to live from the outcome. A repeated request gets the first outcome, so a part of
+ * that time is over. Returns false after a refusal if nothing is left. A call gets 0
+ * instead: a refusal would say that its transaction was not applied. */
+static bool locks_take_ttl(struct request *request, const struct inflight_outcome *outcome,
+                           uint64_t *ttl_ms)
+{
+    *ttl_ms = bytes_get_u64(outcome->detail.data);
+    bool is_lost = request->age_ms >= *ttl_ms && request->call == NULL;
+    if (is_lost)
+        request_refuse(request, REPLY_LOCK_LOST,
+                       "the first request with this key succeeded, but the time to live is over");
+    else
+        *ttl_ms -= request->age_ms < *ttl_ms ? request->age_ms : *ttl_ms;
+    return !is_lost;
+}
+
+void call_locks_acquired(struct request *request, const struct inflight_outcome *outcome)
+{
+    uint64_t ttl_ms;
+    if (!locks_take_ttl(request, outcome, &ttl_ms))
+        return;
+    if (!request_hand_over_lock(request, outcome->index)) {
+        request_refuse(request, REPLY_CONFLICT_HELD, "the client has left");
+        return;
+    }
+    struct buf *out = request_answer(request);
+    buf_append_text(out, "{\"key\":");
+    json_append_string(out, request->kept);
+    buf_printf(out, ",\"fence\":%" PRIu64, outcome->index);
+    locks_say_seconds(out, "ttl", ttl_ms);
+    buf_append_byte(out, '}');
+    request_reply(request);
+}
+
+/* There is no detail if a repeated request took its place, or if its wait was cancelled first. */
+void call_locks_refused(struct request *request, const struct inflight_outcome *outcome)
+{
+    const uint8_t *detail = outcome->detail.data;
+    struct buf fields;
+    if (outcome->detail.len == 0 && outcome->error == E_CONFLICT) {
+        request_refuse_outcome(request, E_CONFLICT);
+        return;
+    }
+    if (outcome->detail.len == 0) {
+        request_refuse(request, REPLY_CONFLICT_HELD, "the wait for the lock has ended");
+        return;
+    }
+    uint64_t ttl_ms = bytes_get_u64(detail);
+    ttl_ms -= request->age_ms < ttl_ms ? request->age_ms : ttl_ms;
+    buf_init(&fields, LIMIT_MESSAGE_BYTES);
+    buf_append_text(&fields, ",\"owner\":");
+    json_append_string(&fields, slice_of(detail + 8, outcome->detail.len - 8));
+    locks_say_seconds(&fields, "ttl", ttl_ms);
+    request_refuse_with(request, REPLY_CONFLICT_HELD, "somebody else holds the lock",
+                        buf_slice(&fields));
+    buf_fini(&fields);
+}
+
+void call_locks_renewed(struct request *request, const struct inflight_outcome *outcome)
+{
+    uint64_t ttl_ms;
+    if (!locks_take_ttl(request, outcome, &ttl_ms))
+        return;
+    struct buf *out = request_answer(request);
+    buf_append_byte(out, '{');
+    write_say_index(request, out, outcome->index);
+    locks_say_seconds(out, "ttl", ttl_ms);
+    buf_append_byte(out, '}');
+    request_reply(request);
+}

@@ -1,0 +1,55 @@
+/* page.h - one page of a walk over the keys that begin with a prefix: /iterate/prefix of values and
+ * of the cache.
+ *
+ * The page itself is read in one transaction. An offset may pass over so many keys that this takes
+ * several steps (steps.h), each in a transaction of its own that goes on behind the last key of the
+ * one before. So what is there all the time counts once, and what comes or goes meanwhile counts if
+ * it is there when its place is passed.
+ */
+#ifndef INSI_GATEWAY_PAGE_H
+#define INSI_GATEWAY_PAGE_H
+
+#include "base/limits.h"
+#include "procs/gateway/request/request.h"
+
+#define PAGE_OFFSET_MAX 1000000 /* 400 beyond: some 50 ms of work */
+#define PAGE_GONE_MAX 20000     /* keys of a page that are there and count as gone: some 1 ms */
+#define PAGE_LOOK_KEYS 64       /* passed over between two looks at the clock */
+
+struct page_place {  /* how far a walk has come */
+    uint64_t passed; /* keys that count for the offset */
+    size_t last_len;
+    uint8_t last[LIMIT_KEY_BYTES]; /* the next step or page begins behind it */
+};
+
+struct page {
+    struct buf *out; /* request_answer */
+    struct slice prefix, after;
+    uint64_t offset, limit;
+    bool with_values;
+    const char
+        *fields;       /* of the next key, after its name: ",\"length\":3}"; NULL: as with_values */
+    uint64_t until_ns; /* boot time: the step ends, unless the offset was reached */
+    struct page_place place;
+    uint64_t seen, gone, count; /* passed over in this step; gone, in the page; in the answer */
+    bool has_more, is_unfinished;
+    int error;
+};
+
+/* What the query asks for, and the answer's beginning. False after a refusal. */
+bool page_begin(struct page *page, struct request *request);
+
+/* Goes on where a step ended. The place outlives the step that begins now. */
+void page_resume(struct page *page, const struct page_place *place);
+
+/* A value_visit_fn; arg: the page. The walk passes over nothing by itself. */
+bool page_on_key(struct slice key, const struct value_view *value, void *arg);
+
+/* A cache_gone_fn: the page ends after PAGE_GONE_MAX, and the next one goes on behind them. It may
+ * be that nothing more follows: then the next page is empty. */
+bool page_on_gone(struct slice key, void *arg);
+
+/* Builds the answer of a walk that came to error, or asks for its next step. 0, E_IO, E_CORRUPT. */
+int page_end(struct page *page, struct request *request, int error);
+
+#endif

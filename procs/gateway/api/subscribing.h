@@ -1,0 +1,27 @@
+/* subscribing.h - what the calls have in common whose answers last: GET /events/subscribe,
+ * /events/stream and /watch.
+ */
+#ifndef INSI_GATEWAY_SUBSCRIBING_H
+#define INSI_GATEWAY_SUBSCRIBING_H
+
+#include "procs/gateway/request/request.h"
+
+/* Whether this request can become a WebSocket, and its page may open one. False after a refusal,
+ * which names another way to subscribe. */
+bool subscribing_check_socket(struct request *request, const char *otherwise);
+
+/* Lets the subscription begin after the position in the text. False if the text is not one. */
+bool subscribing_parse_after(struct slice text, struct subscriber_params *params);
+
+/* Takes the parameter `ping`. False after a refusal. */
+bool subscribing_take_ping(struct request *request, struct subscriber_params *params);
+
+/* Takes the header Last-Event-ID, with which a browser resumes a stream. Only subscribers of events
+ * can resume in the middle of an index. False after a refusal. */
+bool subscribing_take_last(struct request *request, bool is_of_events,
+                           struct subscriber_params *params);
+
+/* Begins the stream. Pages of another host may read it if they are allowed to subscribe. */
+void subscribing_open_stream(struct request *request, struct subscriber *subscriber);
+
+#endif

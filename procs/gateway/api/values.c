@@ -1,0 +1,92 @@
+/* values.c - durable values: one key at a time, and walks over a prefix. */
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "ipc/command.h"
+#include "procs/gateway/api/copying.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/page.h"
+#include "procs/gateway/api/polls.h"
+#include "procs/gateway/api/value_answer.h"
+#include "procs/gateway/request/params.h"
+#include "shm/map/map_ahead.h"
+
+#define VALUES_INDEX_BYTES 40
+
+static int values_answer(struct request *request, const struct value_view *value)
+{
+    struct value_answer answer = {.value = value->data, .version = value->index};
+    snprintf(answer.after, sizeof(answer.after), ",\"index\":%llu}",
+             (unsigned long long)value->index);
+    buf_append_text(request_answer(request), "{\"data\":");
+    return value_answer_send(request, &answer);
+}
+
+int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct slice key;
+    struct value_view value = {0};
+    uint64_t state_index;
+    if (!params_query_key(request, "key", &key))
+        return 0;
+    int error = value_get(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, key, &value);
+    bool exists = error == 0;
+    if (exists || error == E_NOT_FOUND)
+        error = map_read_applied(map, txn, &state_index);
+    if (error != 0)
+        return error;
+    const struct poll_finding found = {CHANGE_OF_VALUES, key, exists, value.index, state_index};
+    if (poll_waits(request, &found))
+        return 0;
+    if (!exists) {
+        char fields[VALUES_INDEX_BYTES];
+        snprintf(fields, sizeof(fields), ",\"index\":%llu", (unsigned long long)state_index);
+        request_refuse_absent(request, key, slice_text(fields));
+        return 0;
+    }
+    map_ahead_value(value.data.data, value.data.len);
+    return values_answer(request, &value);
+}
+
+void call_values_got(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct value_view value;
+    value.index = value_answer_split(outcome->detail, &value.data);
+    CHECK(values_answer(request, &value) == 0);
+}
+
+int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct page page;
+    if (!page_begin(&page, request))
+        return 0;
+    int error = value_scan(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, page.prefix,
+                           page.after, 0, page_on_key, &page);
+    return page_end(&page, request, error);
+}
+
+/* Also for the cache and for counters. */
+void call_values_bump(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    if (command.is_exact)
+        command.operation = command.operation == COMMAND_VALUE_BUMP   ? COMMAND_VALUE_BUMP_EXACT
+                            : command.operation == COMMAND_CACHE_BUMP ? COMMAND_CACHE_BUMP_EXACT
+                                                                      : COMMAND_ATOMIC_ADD_EXACT;
+    write_propose(request, &command);
+}
+
+/* A transaction counts what all its calls copy. */
+void call_values_append(struct request *request)
+{
+    struct command command;
+    struct copying *copying;
+    if (!write_take(request, &command))
+        return;
+    if (request->call != NULL ||
+        copying_begin(request, copying_estimate(request, command.key), COPYING_APPENDS, &copying))
+        write_propose(request, &command);
+}

@@ -1,0 +1,161 @@
+/* inflight.h - the proposals of this gateway that have no final result yet, and their session.
+ *
+ * A write becomes an entry with (session, sequence). It is kept here until its result arrives. The
+ * gateway proposes it again whenever a copy may have been lost: after raft was restarted, when
+ * there is a new leader, and when the connection of this node to its leader was interrupted. Raft
+ * reports each of these cases with LEADER, even if leader and term are the same as before. The
+ * workers apply each (session, sequence) at most once (I5), so copies do no harm.
+ *
+ * A proposal is either parked or sent.
+ *
+ *   - Parked: it is not with raft. No leader is known, a worker that it concerns has not confirmed
+ *     the session yet, or raft has refused it for now (E_NO_LEADER, E_BUSY). It is proposed as soon
+ *     as that has changed, the oldest first, and every INFLIGHT_RETRY_MS while a leader is known.
+ *   - Sent: it is with raft, until every worker that it concerns has sent its RESULT, or every copy
+ *     got a REFUSE.
+ *
+ * The deadline. If no copy can ever be applied, because none was sent or all were refused, the
+ * proposal ends with E_NO_LEADER, E_BUSY or E_STORAGE_FULL. Otherwise it ends with
+ * E_OUTCOME_UNKNOWN. A REFUSE is about one copy, and it does not matter which one: only the number
+ * of copies without a REFUSE counts. If all copies were refused, the gateway does not propose again
+ * in the last INFLIGHT_LAST_MS. The next REFUSE would come too late to be certain that nothing was
+ * done.
+ *
+ * Commands that are too new. If a command does not exist at the cluster's level yet, its proposal
+ * ends with E_UPGRADE_PENDING when it would first be sent. While the node does not know the level,
+ * the proposal waits, as it does for a leader. A gateway that has seen a level may send its
+ * commands: the raise is committed, so every later leader has it, and appends this entry after it.
+ *
+ * The session. It is opened through the log, by a command with a part for each worker. The gateway
+ * proposes nothing else to a worker that has not confirmed the session. Otherwise raft could refuse
+ * the opening and accept the command after it, which would then find the session unknown.
+ * E_SESSION_EXPIRED would have two meanings. This way it has one: the worker has forgotten the
+ * session. The gateway then sends nothing more, and waits for what is still under way. Then the
+ * owner begins a new session (inflight_renew). A command that got E_SESSION_EXPIRED is proposed
+ * again there if it cannot have been applied before: its only copy reached the worker after the
+ * worker had forgotten the session, and no result can have been lost.
+ *
+ * Lost results. On every connect, and for every new session, the gateway reports its session to the
+ * worker, which sends all results that it remembers for it. If a result still does not arrive, the
+ * gateway asks the worker for it after INFLIGHT_RECALL_MS (RECALL).
+ *
+ * Abandoned sequences. Once a client got E_OUTCOME_UNKNOWN, the floor of later entries is above its
+ * sequence, and a worker applies nothing below the floor. So a copy that is still under way has no
+ * effect after the next write of this session.
+ *
+ * Waiting pops. E_QUEUE_WAITING is a first result of a QUEUE_POP. The pop was applied, and gets its
+ * final result when there is an item for it, or when it is cancelled (blocking.h). Until then it
+ * holds its sequence, and with it the floor. So it does not belong in the session of other writes.
+ *
+ * Limits: LIMIT_SESSION_WINDOW sequences, INFLIGHT_BYTES of entries, and INFLIGHT_PER_ORIGIN
+ * proposals of one connection, because clients that reset their requests leave proposals here. The
+ * gateway's own proposals belong to no connection and are not limited in this way. Above a limit:
+ * E_BUSY. Only the loop's thread uses this module. It knows neither HTTP nor links, and tests pass
+ * in their own wire and time.
+ */
+#ifndef INSI_GATEWAY_INFLIGHT_H
+#define INSI_GATEWAY_INFLIGHT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "ipc/entry.h"
+
+#define INFLIGHT_BYTES (64u << 20)
+#define INFLIGHT_PER_ORIGIN 256
+#define INFLIGHT_NO_ORIGIN UINT64_MAX
+#define INFLIGHT_LEVEL_UNKNOWN UINT32_MAX
+#define INFLIGHT_RETRY_MS 25
+#define INFLIGHT_LAST_MS 100
+#define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
+#define INFLIGHT_RECALL_MAX_MS 1600     /* ... after twice the time, up to this */
+#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiting pop, in case its final result was lost */
+#define INFLIGHT_OPEN_MIN_MS 250        /* until it tries again to open the session, doubling ... */
+#define INFLIGHT_OPEN_MAX_MS 5000       /* ... up to this */
+
+struct inflight_outcome {
+    /* 0 or an error from the worker. Certainly not applied: E_NO_LEADER, E_BUSY, E_STORAGE_FULL,
+     * E_BAD_COMMAND, E_UPGRADE_PENDING. Unknown: E_OUTCOME_UNKNOWN. */
+    int error;
+    uint64_t index;
+    struct slice detail; /* borrowed during the call */
+    /* If the entry has several parts, and all have a result: these results, by PROC_WORKER_SLOT.
+     * Otherwise NULL. Borrowed during the call. */
+    const struct inflight_outcome *parts;
+};
+
+/* Called once, in the loop, but never from within inflight_add. It may call inflight_add. With
+ * may_wait, any number of calls with E_QUEUE_WAITING may come before. */
+typedef void inflight_done_fn(void *arg, const struct inflight_outcome *outcome);
+
+struct inflight_wire {
+    int (*propose)(void *arg, struct slice entry); /* to raft; 0, E_PEER_DOWN, E_BUSY */
+    /* to a worker; the same errors */
+    int (*recall)(void *arg, enum proc worker, uint64_t session, uint64_t sequence);
+    uint64_t (*now_ns)(void *arg);
+    uint32_t (*level)(void *arg); /* of the cluster, or INFLIGHT_LEVEL_UNKNOWN */
+    void *arg;
+};
+
+struct inflight_write {
+    const struct entry_part *parts;
+    uint32_t part_count;
+    uint32_t level;  /* that it needs, if that is more than its commands show; otherwise 0 */
+    uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
+    uint64_t deadline_ns;
+    bool may_wait; /* a QUEUE_POP: E_QUEUE_WAITING is not final, and removes the deadline */
+    inflight_done_fn *done;
+    void *arg;
+};
+
+struct inflight;
+
+struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire);
+void inflight_free(struct inflight **inflight); /* does not call done */
+
+/* Returns 0 and a ticket. E_BUSY: a limit from above is reached. E_TOO_LARGE: the entry would
+ * exceed LIMIT_ENTRY_BYTES. Also E_UPGRADE_PENDING. After an error nothing was accepted. */
+int inflight_add(struct inflight *inflight, const struct inflight_write *write, uint64_t *ticket);
+
+/* The client has left: done will not be called. The write may still be applied. */
+void inflight_detach(struct inflight *inflight, uint64_t ticket);
+
+/* The client has left, and somebody else takes the outcome. */
+void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_fn *done, void *arg);
+
+/* Ends a proposal without calling done, because its owner knows the outcome. */
+void inflight_drop(struct inflight *inflight, uint64_t ticket);
+
+/* For a waiting pop whose final result exists by now: asks the worker for it, and gives the
+ * proposal a deadline again. */
+void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t deadline_ns);
+
+/* How much of LIMIT_SESSION_WINDOW is in use: the sequences from the oldest open proposal on. */
+uint64_t inflight_span(const struct inflight *inflight);
+uint64_t
+inflight_floor(const struct inflight *inflight); /* the oldest open sequence, or the next new one */
+
+/* ---- events ---- */
+
+void inflight_on_leader(struct inflight *inflight, bool is_known);
+void inflight_on_raft_down(struct inflight *inflight);
+void inflight_on_refuse(struct inflight *inflight, uint64_t session, uint64_t sequence, int error);
+void inflight_on_worker_up(struct inflight *inflight, enum proc worker);
+void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t session,
+                        uint64_t sequence, const struct inflight_outcome *outcome);
+
+/* Deadlines and retries. inflight_due_ns returns when to call inflight_tick next; UINT64_MAX:
+ * never. Any call of another function may make this earlier. */
+void inflight_tick(struct inflight *inflight);
+uint64_t inflight_due_ns(struct inflight *inflight);
+
+/* True when a worker has forgotten the session and nothing is under way any more. The owner then
+ * reports the id of a new session to all workers, and calls inflight_renew. */
+bool inflight_wants_renewal(const struct inflight *inflight);
+void inflight_renew(struct inflight *inflight, uint64_t session);
+uint64_t inflight_session(const struct inflight *inflight);
+
+unsigned
+inflight_open_count(const struct inflight *inflight); /* without the opening of the session */
+
+#endif

@@ -1,0 +1,56 @@
+/* auth.h - finds the scope of a token (I9: this is the only place that does so).
+ *
+ * Every token is hashed at once, and only the hash is passed on. The root token's hash is compared
+ * in constant time. API keys are looked up by hash in the map, in the same transaction as the data
+ * that the request reads from that map. So a deleted key stops working with the commit that deletes
+ * it. The text of a token is never logged and never part of an answer.
+ */
+#ifndef INSI_GATEWAY_AUTH_H
+#define INSI_GATEWAY_AUTH_H
+
+#include <stdbool.h>
+
+#include "base/config/config.h"
+#include "shm/board.h"
+#include "shm/map/map.h"
+#include "shm/quota.h"
+
+struct auth {
+    uint8_t root_hash[SHA256_BYTES];
+    struct scope root_scope;
+};
+
+struct identity {
+    bool is_root;
+    struct scope scope;
+    char name[LIMIT_APIKEY_NAME_BYTES + 1]; /* of the API key, or "root" */
+    size_t name_len;
+    uint64_t requests_per_second, most_subscribers; /* of its scope, or QUOTA_NONE */
+    unsigned rights;                                /* enum token_right */
+    char prefix[LIMIT_KEY_BYTES]; /* of all keys and topics that it may use (params.h) */
+    size_t prefix_len;
+    bool is_alias;
+    bool expires;
+    uint64_t used_ms; /* as in struct apikey_view */
+};
+
+static inline struct slice auth_prefix(const struct identity *who)
+{
+    return slice_of(who->prefix, who->prefix_len);
+}
+
+void auth_init(struct auth *auth, const struct config *config);
+
+/* The hash of the token in an Authorization header: "Bearer <token>" (in any letter case) or the
+ * bare token. False: there is no token. */
+bool auth_hash_of_header(struct slice header, uint8_t hash[SHA256_BYTES]);
+
+bool auth_is_root(const struct auth *auth, const uint8_t hash[SHA256_BYTES]);
+void auth_root(const struct auth *auth, struct identity *out);
+
+/* E_NOT_FOUND: the map has no such key in this transaction, or it has expired. E_BUSY: the key
+ * expires, and this node does not know cluster time yet (I8). E_IO, E_CORRUPT. */
+int auth_find_apikey(const struct board *board, struct map *map, MDB_txn *txn,
+                     const uint8_t hash[SHA256_BYTES], struct identity *out);
+
+#endif

@@ -1,0 +1,367 @@
+/* params.c - see params.h. */
+#include "procs/gateway/request/params.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/limits.h"
+#include "procs/gateway/http/conditions.h"
+#include "procs/gateway/request/encoding.h"
+#include "procs/gateway/request/unknown_fields.h"
+
+#define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two looks at the clock */
+#define PARAMS_MS_PER_S 1000.0
+#define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
+#define PARAMS_MS_ROUNDED 1e-6 /* what 0.3 * 1000 may be beside 300 */
+
+/* Parses as much as a step may take. */
+bool params_parse(struct request *request, enum reply_error too_many)
+{
+    char reason[BODY_REASON_BYTES];
+    uint64_t until_ns = 0;
+    for (;;) {
+        switch (body_parse(&request->body, PARAMS_PIECE_BYTES)) {
+        case BODY_OK:
+            return true;
+        case BODY_UNFINISHED:
+            break;
+        case BODY_TOO_MANY_VALUES:
+            body_reason(&request->body, reason);
+            request_refuse(request, too_many, reason);
+            return false;
+        default:
+            body_reason(&request->body, reason);
+            request_refuse(request, REPLY_BAD_REQUEST, reason);
+            return false;
+        }
+        uint64_t now_ns = clock_boot_ns();
+        if (until_ns == 0)
+            until_ns = now_ns + STEP_NS;
+        if (now_ns >= until_ns) {
+            request_again(request);
+            return false;
+        }
+    }
+}
+
+bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out)
+{
+    const h2o_iovec_t *text = &request->http->entity;
+    if (request->call == NULL && !request->has_body) {
+        if (request->steps == 0) {
+            body_begin(&request->body, &request->http->pool, text->base, text->len);
+            if (request->route->raw_field != NULL)
+                body_keep_raw(&request->body, request->route->raw_field, 1);
+        }
+        if (!params_parse(request, too_many))
+            return false;
+    }
+    *out = params_object(request);
+    request->has_body = request->has_body || unknown_fields_check_body(request, *out);
+    return request->has_body;
+}
+
+const struct body_value *params_object(const struct request *request)
+{
+    return request->call != NULL ? request->call : body_root(&request->body);
+}
+
+const struct body_value *params_array(struct request *request, const struct body_value *object,
+                                      const char *name)
+{
+    const struct body_value *array = body_find(object, name);
+    if (!body_is(array, BODY_ARRAY))
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must be an array");
+    else if (body_count(array) == 0)
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must not be empty");
+    else if (body_count(array) > LIMIT_BATCH_ITEMS)
+        request_refuse_about(request, REPLY_BATCH_TOO_LARGE, "'", slice_text(name),
+                             "' has more than 1000 items");
+    else
+        return array;
+    return NULL;
+}
+
+bool params_of(struct request *request, struct slice text, enum change_of *out)
+{
+    static const char *const names[] = {[CHANGE_OF_VALUES] = "values",
+                                        [CHANGE_OF_ATOMICS] = "atomics",
+                                        [CHANGE_OF_CACHE] = "cache"};
+    for (unsigned of = 0; of < sizeof(names) / sizeof(names[0]); of++) {
+        *out = (enum change_of)of;
+        if (slice_equal(text, slice_text(names[of])))
+            return true;
+    }
+    request_refuse(request, REPLY_BAD_REQUEST, "'of' must be 'values', 'atomics' or 'cache'");
+    return false;
+}
+
+bool params_check_form(struct request *request, const char *name, struct slice key)
+{
+    if (key.len == 0)
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must not be empty");
+    else if (key.len > LIMIT_KEY_BYTES)
+        request_refuse_about(request, REPLY_KEY_TOO_LONG, "'", slice_text(name),
+                             "' is longer than 480 bytes");
+    else if (memchr(key.data, '\0', key.len) != NULL)
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' contains a NUL byte");
+    else
+        return true;
+    return false;
+}
+
+bool params_check_reach(struct request *request, const char *name, struct slice key)
+{
+    char before[64];
+    if (slice_begins_with(key, auth_prefix(&request->who)))
+        return true;
+    snprintf(before, sizeof(before), "'%s' must begin with '", name);
+    request_refuse_about(request, REPLY_FORBIDDEN, before, auth_prefix(&request->who),
+                         "', the prefix of this API key");
+    return false;
+}
+
+bool params_narrow(struct request *request, const char *name, struct slice *prefix)
+{
+    if (slice_begins_with(auth_prefix(&request->who), *prefix))
+        *prefix = auth_prefix(&request->who);
+    return params_check_reach(request, name, *prefix);
+}
+
+bool params_check_key(struct request *request, const char *name, struct slice key)
+{
+    return params_check_form(request, name, key) && params_check_reach(request, name, key);
+}
+
+static bool params_text(struct request *request, const struct body_value *object, const char *name,
+                        struct slice *out)
+{
+    if (body_text(body_find(object, name), out))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name), "' must be a string");
+    return false;
+}
+
+bool params_key(struct request *request, const struct body_value *object, const char *name,
+                struct slice *out)
+{
+    return params_text(request, object, name, out) && params_check_key(request, name, *out);
+}
+
+bool params_query_key(struct request *request, const char *name, struct slice *out)
+{
+    if (query_find(&request->query, name, out))
+        return params_check_key(request, name, *out);
+    request_refuse_about(request, REPLY_BAD_REQUEST, "parameter '", slice_text(name),
+                         "' is missing");
+    return false;
+}
+
+bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
+                          const char *type)
+{
+    if (!body_is(value, BODY_STRING))
+        return false;
+    char text[64];
+    snprintf(text, sizeof(text), "' must be %s, without quotes", type);
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name), text);
+    return true;
+}
+
+static bool params_refuse_seconds(struct request *request, enum reply_error error,
+                                  const struct params_seconds *wanted, const char *words)
+{
+    char text[160];
+    snprintf(text, sizeof(text), "' %s: %s is %.15g seconds", words, wanted->limit,
+             (double)wanted->max_ms / PARAMS_MS_PER_S);
+    request_refuse_about(request, error, "'", slice_text(wanted->name), text);
+    return false;
+}
+
+/* seconds: below 0 if the request has no number. */
+static bool params_check_seconds(struct request *request, double seconds,
+                                 const struct params_seconds *wanted, uint64_t *out)
+{
+    double ms = seconds * PARAMS_MS_PER_S;
+    if (ms >= 0) {
+        *out = (uint64_t)(ms < PARAMS_MS_MAX ? ms : PARAMS_MS_MAX);
+        *out += ms - (double)*out > PARAMS_MS_ROUNDED; /* up: what is above 0 stays so */
+        if (*out > wanted->max_ms)
+            return params_refuse_seconds(request, wanted->too_long, wanted, "is too long");
+        if (*out >= wanted->least_ms)
+            return true;
+    }
+    return params_refuse_seconds(request, REPLY_BAD_REQUEST, wanted,
+                                 wanted->least_ms > 0 ? "must be a number of seconds above 0"
+                                                      : "must be a number of seconds, 0 or more");
+}
+
+bool params_seconds(struct request *request, const struct body_value *object,
+                    const struct params_seconds *wanted, uint64_t *out)
+{
+    double seconds = -1;
+    const struct body_value *value = body_find(object, wanted->name);
+    if (params_refuse_quoted(request, value, wanted->name, "a number"))
+        return false;
+    body_number(value, &seconds);
+    return params_check_seconds(request, seconds, wanted, out);
+}
+
+/* Digits, perhaps with a point among them; otherwise -1. */
+static double params_parse_seconds(struct slice text)
+{
+    const char *at = text.data;
+    double seconds = 0, unit = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        bool is_point = at[i] == '.' && i > 0 && i + 1 < text.len && unit == 0;
+        if (!is_point && (at[i] < '0' || at[i] > '9'))
+            return -1;
+        if (is_point) {
+            unit = 1;
+        } else {
+            unit /= 10;
+            seconds = unit > 0 ? seconds + (at[i] - '0') * unit : seconds * 10 + (at[i] - '0');
+        }
+    }
+    return text.len > 0 ? seconds : -1;
+}
+
+bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
+                          uint64_t *out)
+{
+    struct slice text;
+    *out = 0;
+    return !query_find(&request->query, wanted->name, &text) ||
+           params_check_seconds(request, params_parse_seconds(text), wanted, out);
+}
+
+bool params_bool(struct request *request, const struct body_value *object, const char *name,
+                 bool *out)
+{
+    const struct body_value *value = body_find(object, name);
+    *out = body_is(value, BODY_TRUE);
+    if (*out || body_is(value, BODY_FALSE))
+        return true;
+    if (params_refuse_quoted(request, value, name, "true or false"))
+        return false;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                         "' must be true or false");
+    return false;
+}
+
+bool params_value(struct request *request, const struct body_value *object, const char *name,
+                  struct slice *out)
+{
+    const struct body_value *value = body_find(object, name);
+    if (!encoding_decode_member(request, object, name))
+        return false;
+    if (!body_is(value, BODY_BYTES))
+        return params_string(request, object, name, out);
+    *out = value->text;
+    return params_check_value(request, name, *out);
+}
+
+bool params_string(struct request *request, const struct body_value *object, const char *name,
+                   struct slice *out)
+{
+    return params_text(request, object, name, out) && params_check_value(request, name, *out);
+}
+
+bool params_check_value(struct request *request, const char *name, struct slice value)
+{
+    char limit[64];
+    uint64_t max = request->shared->process->config.limits.max_value_bytes;
+    if (value.len <= max)
+        return true;
+    snprintf(limit, sizeof(limit), "' is larger than %llu bytes", (unsigned long long)max);
+    request_refuse_about(request, REPLY_VALUE_TOO_LARGE, "'", slice_text(name), limit);
+    return false;
+}
+
+bool params_parse_number(struct slice text, uint64_t *out)
+{
+    const char *at = text.data;
+    uint64_t number = 0;
+    if (text.len == 0 || text.len > 19)
+        return false;
+    for (size_t i = 0; i < text.len; i++) {
+        if (at[i] < '0' || at[i] > '9')
+            return false;
+        number = number * 10 + (uint64_t)(at[i] - '0');
+    }
+    *out = number;
+    return true;
+}
+
+bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,
+                   uint64_t high, uint64_t *out)
+{
+    char range[96];
+    struct slice text;
+    *out = otherwise;
+    if (!query_find(&request->query, name, &text))
+        return true;
+    if (params_parse_number(text, out) && *out >= low && *out <= high)
+        return true;
+    snprintf(range, sizeof(range), "' must be a number from %llu to %llu", (unsigned long long)low,
+             (unsigned long long)high);
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name), range);
+    return false;
+}
+
+bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out)
+{
+    char text[128];
+    struct slice limit;
+    if (!query_find(&request->query, "limit", &limit) || !params_parse_number(limit, out) ||
+        *out <= LIMIT_SCAN_ITEMS)
+        return params_number(request, "limit", otherwise, 1, LIMIT_SCAN_ITEMS, out);
+    snprintf(text, sizeof(text),
+             "'limit' is at most %d: for more, send 'next' of each answer as 'after'",
+             LIMIT_SCAN_ITEMS);
+    request_refuse(request, REPLY_BAD_REQUEST, text);
+    return false;
+}
+
+bool params_flag(struct request *request, const char *name, bool *out)
+{
+    struct slice text;
+    *out = false;
+    if (!query_find(&request->query, name, &text))
+        return true;
+    *out = slice_equal(text, slice_text("true"));
+    if (*out || slice_equal(text, slice_text("false")))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                         "' must be 'true' or 'false'");
+    return false;
+}
+
+static bool params_take_tags(struct request *request, const h2o_token_t *name, struct slice *out)
+{
+    const h2o_headers_t *headers = &request->http->headers;
+    struct conditions_tags tags = {.len = 0};
+    for (ssize_t at = -1; (at = h2o_find_header(headers, name, at)) != -1;) {
+        const h2o_iovec_t text = headers->entries[at].value;
+        if (conditions_add_tags(&tags, slice_of(text.base, text.len),
+                                name == H2O_TOKEN_IF_NONE_MATCH))
+            continue;
+        request_refuse_about(request, REPLY_BAD_REQUEST, "the header ", slice_text(name->buf.base),
+                             " must be * or up to 32 ETags, each with its quotes");
+        return false;
+    }
+    *out = slice_of(h2o_strdup(&request->http->pool, (const char *)tags.bytes, tags.len).base,
+                    tags.len);
+    return true;
+}
+
+bool params_tags(struct request *request, struct command *command)
+{
+    return params_take_tags(request, H2O_TOKEN_IF_MATCH, &command->if_match) &&
+           params_take_tags(request, H2O_TOKEN_IF_NONE_MATCH, &command->if_none_match);
+}

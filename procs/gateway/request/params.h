@@ -1,0 +1,94 @@
+/* params.h - taking what a request says, with the answer to everything it says wrongly.
+ *
+ * Each function returns false after it has built a refusal.
+ */
+#ifndef INSI_GATEWAY_PARAMS_H
+#define INSI_GATEWAY_PARAMS_H
+
+#include "procs/gateway/http/body.h"
+#include "procs/gateway/request/request.h"
+#include "shm/changes.h"
+
+/* The body as a JSON object. too_many: the answer to a body of more than BODY_VALUES_MAX values.
+ * unknown_fields.h decides about fields that the call does not take. A large body takes several
+ * steps: this returns false until the last of them, and the handler is called again. */
+bool params_body(struct request *request, enum reply_error too_many, const struct body_value **out);
+
+/* Continues with request->body, which the handler has begun in its first step. */
+bool params_parse(struct request *request, enum reply_error too_many);
+
+/* What params_body has returned. */
+const struct body_value *params_object(const struct request *request);
+
+/* A member that is an array of 1 to LIMIT_BATCH_ITEMS items. NULL after a refusal. */
+const struct body_value *params_array(struct request *request, const struct body_value *object,
+                                      const char *name);
+
+/* Which data the text of "of" names. */
+bool params_of(struct request *request, struct slice text, enum change_of *out);
+
+/* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
+ * is for text that gives access to nothing, such as the place at which a list resumes. */
+bool params_check_form(struct request *request, const char *name, struct slice key);
+
+/* Checks only that a key or topic begins with the token's prefix (403). */
+bool params_check_reach(struct request *request, const char *name, struct slice key);
+
+/* For the prefix of a list or a subscription, which may be empty. If it covers more than the
+ * token's prefix, it becomes that one. If the two have no key in common: 403. */
+bool params_narrow(struct request *request, const char *name, struct slice *prefix);
+
+/* A key: both its form and its reach are checked. Every key that a client names comes through one
+ * of these three, so a handler needs to know nothing about prefixes. */
+bool params_check_key(struct request *request, const char *name, struct slice key);
+bool params_key(struct request *request, const struct body_value *object, const char *name,
+                struct slice *out);
+
+bool params_query_key(struct request *request, const char *name, struct slice *out);
+
+/* Any string of at most limits.maxValue bytes. */
+bool params_string(struct request *request, const struct body_value *object, const char *name,
+                   struct slice *out);
+
+/* A value: such a string, or as many bytes in base64 (encoding.h). They may take several steps, as
+ * in params_body. */
+bool params_value(struct request *request, const struct body_value *object, const char *name,
+                  struct slice *out);
+bool params_check_value(struct request *request, const char *name, struct slice value);
+
+/* Refuses a string where `type`, such as "a number", is wanted. False: it is not a string. */
+bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
+                          const char *type);
+
+/* A duration in a body, in seconds, fractions allowed: the milliseconds, rounded up. It must be a
+ * number of at least least_ms. What is beyond max_ms is refused with too_long, naming the limit by
+ * the words given. */
+struct params_seconds {
+    const char *name, *limit; /* "ttl", "cache.maxTTL" */
+    uint64_t least_ms, max_ms;
+    enum reply_error too_long;
+};
+bool params_seconds(struct request *request, const struct body_value *object,
+                    const struct params_seconds *wanted, uint64_t *out);
+/* The same of the query: 0 when it is not there. */
+bool params_query_seconds(struct request *request, const struct params_seconds *wanted,
+                          uint64_t *out);
+
+bool params_bool(struct request *request, const struct body_value *object, const char *name,
+                 bool *out);
+
+bool params_parse_number(struct slice text, uint64_t *out); /* decimal; refuses nothing by itself */
+
+/* A number of the query within [low, high]; otherwise when it is not there. */
+bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,
+                   uint64_t high, uint64_t *out);
+
+/* "limit" of a call that answers in pages: 1 to LIMIT_SCAN_ITEMS. */
+bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out);
+
+bool params_flag(struct request *request, const char *name, bool *out); /* true, false; not there */
+
+/* The headers If-Match and If-None-Match, as if_match and if_none_match in the request's memory. */
+bool params_tags(struct request *request, struct command *command);
+
+#endif

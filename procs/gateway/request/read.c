@@ -1,0 +1,587 @@
+/* read.c - see read.h. */
+#include "procs/gateway/request/read.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/log.h"
+#include "base/path.h"
+#include "shm/map/map_crashes.h"
+
+#define READ_NEVER UINT64_MAX
+#define READ_OPEN_TRIES 4 /* if the worker replaces the map meanwhile */
+
+enum read_state {
+    READ_WAITS_FOR_MAP,
+    READ_WAITS_TO_ASK,
+    READ_WAITS_FOR_ANSWER,
+    READ_WAITS_FOR_WORKER,
+    READ_STATE_COUNT
+};
+
+struct reads {
+    const struct board *board;
+    struct read_wire wire;
+    enum map_kind kind;
+    enum proc worker;
+    char folder[PATH_BYTES];
+
+    struct map *map; /* NULL: not open */
+    uint64_t generation;
+    int open_error;                      /* of the last attempt, so that it is logged once */
+    bool is_damaged, is_damage_reported; /* of this generation */
+
+    TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
+    unsigned counts[READ_STATE_COUNT];
+    uint64_t late_ns; /* no deadline is earlier */
+
+    /* raft */
+    bool raft_is_up, leader_is_known;
+    uint64_t questions;
+    uint64_t retry_ns; /* 0: there is no question to repeat */
+
+    /* the worker */
+    bool worker_is_up;
+    bool is_awaiting;        /* it will send APPLIED_AT ... */
+    uint64_t awaited_index;  /* ... until it has reached this */
+    uint64_t wanted_index;   /* the highest index that a read waits for */
+    uint64_t await_retry_ns; /* 0: there is nothing to repeat */
+};
+
+/* ---- the map ---------------------------------------------------------------------------------
+ */
+
+/* Returns the error for the caller: E_BUSY if the map is going to be rebuilt. */
+static int reads_judge(struct reads *reads, int error)
+{
+    if (error != E_CORRUPT || !board_may_repair(reads->board, reads->worker))
+        return error;
+    LOG_ERROR("map_damaged", LOG_STR("folder", reads->folder));
+    reads->is_damaged = true;
+    reads->is_damage_reported = false;
+    return E_BUSY;
+}
+
+static bool reads_open_map(struct reads *reads)
+{
+    uint64_t generation = board_read_generation(reads->board, reads->worker);
+    if (reads->generation == generation && (reads->map != NULL || reads->is_damaged))
+        return !reads->is_damaged;
+    reads->is_damaged = false;
+    map_close(&reads->map);
+    reads->generation = generation;
+    if (generation == 0)
+        return false;
+    map_crashes_set_reading(reads->folder);
+    int error = map_open_reader(&reads->map, reads->folder, reads->kind);
+    map_crashes_set_reading(NULL);
+    if (error != 0 && error != E_NOT_FOUND && error != reads->open_error)
+        LOG_ERROR("map_open_failed", LOG_STR("folder", reads->folder),
+                  LOG_STR("error", error_name(error)));
+    reads->open_error = error;
+    return reads_judge(reads, error) == 0;
+}
+
+/* Opens the map and reads its worker's applied index. The index is valid for this map, because a
+ * worker that replaces its map resets the index first, and raises the generation afterwards. */
+static bool reads_open_at(struct reads *reads, uint64_t *applied_index)
+{
+    for (unsigned tries = 0; tries < READ_OPEN_TRIES; tries++) {
+        if (!reads_open_map(reads))
+            return false;
+        *applied_index = board_read_applied(reads->board, reads->worker);
+        if (board_read_generation(reads->board, reads->worker) == reads->generation)
+            return true;
+    }
+    return false;
+}
+
+static uint64_t reads_floor(const struct reads *reads)
+{
+    uint64_t floor = board_read_floor(reads->board, reads->worker);
+    return reads->worker == PROC_EVENTS && floor == BOARD_INDEX_UNKNOWN ? 0 : floor;
+}
+
+bool reads_are_rebuilding(const struct reads *reads)
+{
+    return reads->is_damaged ||
+           board_read_applied(reads->board, reads->worker) < reads_floor(reads);
+}
+
+/* The floor is loaded last, because a worker raises it before it begins a new map. */
+static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
+                      void *arg)
+{
+    MDB_txn *txn = NULL;
+    uint64_t applied_index;
+    if (!reads_open_at(reads, &applied_index) || applied_index < index)
+        return E_BUSY;
+    if (mode == READ_STALE && applied_index < reads_floor(reads))
+        return E_BUSY;
+    map_crashes_set_reading(reads->folder);
+    int error = map_read_begin(reads->map, &txn);
+    if (error == 0) {
+        error = look(reads->map, txn, arg);
+        map_read_end(reads->map);
+    }
+    map_crashes_set_reading(NULL);
+    return reads_judge(reads, error);
+}
+
+/* ---- the rule --------------------------------------------------------------------------------
+ */
+
+static bool reads_lease_holds(const struct reads *reads, const struct board_lease *lease)
+{
+    return lease->lease_end_ns == BOARD_LEASE_FOREVER ||
+           (lease->lease_end_ns != 0 && reads->wire.now_ns(reads->wire.arg) < lease->lease_end_ns);
+}
+
+static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_fn *look, void *arg)
+{
+    struct board_lease before, after;
+    if (board_read_lease(reads->board, &before) != 0 || !reads_lease_holds(reads, &before))
+        return E_BUSY;
+    uint64_t shown_index = board_read_shown(reads->board, reads->worker);
+    uint64_t index = before.commit_index > shown_index ? before.commit_index : shown_index;
+    int error =
+        reads_look(reads, READ_LINEARIZABLE, index > least_index ? index : least_index, look, arg);
+    if (error != 0)
+        return error;
+    if (board_read_lease(reads->board, &after) != 0 || after.epoch != before.epoch ||
+        after.term != before.term || !reads_lease_holds(reads, &after))
+        return E_BUSY;
+    return 0;
+}
+
+int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
+             void *arg)
+{
+    if (mode == READ_LINEARIZABLE)
+        return reads_by_lease(reads, index, look, arg);
+    return reads_look(reads, mode, index, look, arg);
+}
+
+/* ---- waiting ---------------------------------------------------------------------------------
+ */
+
+static void reads_set_state(struct reads *reads, struct read_wait *wait, enum read_state state)
+{
+    reads->counts[wait->state]--;
+    reads->counts[state]++;
+    wait->state = (uint8_t)state;
+}
+
+static enum read_state read_first_state(enum read_mode mode)
+{
+    return mode == READ_STALE      ? READ_WAITS_FOR_MAP
+           : mode == READ_AT_INDEX ? READ_WAITS_FOR_WORKER
+                                   : READ_WAITS_TO_ASK;
+}
+
+int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode mode,
+                    uint64_t index)
+{
+    CHECK(!wait->is_waiting);
+    if (reads_waiting(reads) >= READ_WAITS_MAX)
+        return E_BUSY;
+    uint64_t floor = mode == READ_STALE ? reads_floor(reads) : 0;
+    if (floor > index && floor != BOARD_INDEX_UNKNOWN)
+        index = floor;
+    wait->is_waiting = true;
+    wait->mode = mode;
+    wait->state = (uint8_t)read_first_state(mode);
+    wait->index = index;
+    if (mode != READ_LINEARIZABLE && index > reads->wanted_index)
+        reads->wanted_index = index;
+    reads->counts[wait->state]++;
+    TAILQ_INSERT_TAIL(&reads->line, wait, line);
+    if (wait->deadline_ns < reads->late_ns)
+        reads->late_ns = wait->deadline_ns;
+    return 0;
+}
+
+void read_wait_end(struct reads *reads, struct read_wait *wait)
+{
+    if (!wait->is_waiting)
+        return;
+    wait->is_waiting = false;
+    reads->counts[wait->state]--;
+    TAILQ_REMOVE(&reads->line, wait, line);
+}
+
+bool read_wait_has_index(const struct read_wait *wait)
+{
+    return wait->is_waiting && wait->state == READ_WAITS_FOR_WORKER;
+}
+
+/* Wakes every wait for which ready returns true. A wake may begin new waits, which go to the end of
+ * the list and are not checked now. It must not end other waits. */
+static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct read_wait *),
+                       int error)
+{
+    struct read_wait *last = TAILQ_LAST(&reads->line, read_line);
+    for (struct read_wait *wait = TAILQ_FIRST(&reads->line), *next; wait != NULL; wait = next) {
+        bool is_last = wait == last;
+        next = TAILQ_NEXT(wait, line);
+        if (ready(reads, wait)) {
+            enum read_mode mode = wait->state == READ_WAITS_FOR_WORKER ? READ_AT_INDEX : wait->mode;
+            read_wait_end(reads, wait);
+            wait->wake(wait->arg, error, mode, wait->index);
+        }
+        if (is_last)
+            return;
+    }
+}
+
+int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
+{
+    (void)map;
+    (void)txn;
+    (void)arg;
+    return 0;
+}
+
+static bool read_has_needs(const struct reads *reads, const struct read_wait *wait)
+{
+    return (!wait->needs_time || board_has_cluster_time(reads->board)) &&
+           (!wait->needs_level || board_knows_level(reads->board));
+}
+
+static bool read_has_index(struct reads *reads, struct read_wait *wait)
+{
+    return (wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
+           read_has_needs(reads, wait) &&
+           wait->index <= board_read_applied(reads->board, reads->worker);
+}
+
+static bool read_may_try(struct reads *reads, struct read_wait *wait)
+{
+    return wait->state == READ_WAITS_TO_ASK && read_has_needs(reads, wait);
+}
+
+static bool read_is_late(struct reads *reads, struct read_wait *wait)
+{
+    return wait->deadline_ns <= reads->wire.now_ns(reads->wire.arg);
+}
+
+static bool reads_wait_for_worker(const struct reads *reads)
+{
+    return reads->counts[READ_WAITS_FOR_MAP] + reads->counts[READ_WAITS_FOR_WORKER] > 0;
+}
+
+/* If reads wait for the worker, checks how far it is, and wakes those that need no more. */
+static void reads_check_map(struct reads *reads)
+{
+    uint64_t applied_index;
+    if (!reads_wait_for_worker(reads) || !reads_open_at(reads, &applied_index))
+        return;
+    reads_wake(reads, read_has_index, 0);
+}
+
+static uint64_t reads_retry_time(const struct reads *reads)
+{
+    return reads->wire.now_ns(reads->wire.arg) + READ_RETRY_MS * NS_PER_MS;
+}
+
+/* ---- raft ------------------------------------------------------------------------------------
+ */
+
+/* Whether this node has a lease, so that reads can be tried at once. */
+static bool reads_has_lease(struct reads *reads)
+{
+    return reads_by_lease(reads, 0, reads_look_at_nothing, NULL) == 0;
+}
+
+/* Raft has a worker told when it reaches the index of an answer. A new raft process does not know
+ * these indexes. */
+static void reads_ask_again(struct reads *reads)
+{
+    struct read_wait *wait;
+    TAILQ_FOREACH (wait, &reads->line, line) {
+        if (wait->state == READ_WAITS_FOR_WORKER) {
+            wait->mode = READ_LINEARIZABLE;
+            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
+        }
+    }
+}
+
+void reads_on_leader(struct reads *reads, bool is_known)
+{
+    if (!reads->raft_is_up)
+        reads_ask_again(reads);
+    reads->raft_is_up = true;
+    reads->leader_is_known = is_known;
+    reads->retry_ns = 0;
+    if (is_known && reads->counts[READ_WAITS_TO_ASK] > 0 && reads_has_lease(reads))
+        reads_wake(reads, read_may_try, 0);
+}
+
+void reads_on_raft_down(struct reads *reads)
+{
+    reads->raft_is_up = false;
+    reads->leader_is_known = false;
+    reads->retry_ns = 0;
+    struct read_wait *wait;
+    TAILQ_FOREACH (wait, &reads->line, line) {
+        if (wait->state == READ_WAITS_FOR_ANSWER)
+            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
+    }
+}
+
+void reads_on_answer(struct reads *reads, uint64_t question, int error, uint64_t index)
+{
+    bool is_answered = false;
+    struct read_wait *wait;
+    TAILQ_FOREACH (wait, &reads->line, line) {
+        if (wait->state != READ_WAITS_FOR_ANSWER || wait->question > question)
+            continue;
+        if (error == 0) {
+            /* Reads of earlier questions can use this index too, because it was taken later. */
+            wait->index = index;
+            reads_set_state(reads, wait, READ_WAITS_FOR_WORKER);
+            is_answered = true;
+        } else if (wait->question == question) {
+            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
+            reads->retry_ns = reads_retry_time(reads);
+        }
+    }
+    if (!is_answered)
+        return;
+    if (index > reads->wanted_index)
+        reads->wanted_index = index;
+    reads_check_map(reads);
+}
+
+static void reads_ask(struct reads *reads)
+{
+    if (reads->counts[READ_WAITS_TO_ASK] == 0 || !reads->leader_is_known || reads->retry_ns != 0)
+        return;
+    uint64_t question = reads->questions + 1;
+    if (reads->wire.ask(reads->wire.arg, question) != 0) {
+        reads->retry_ns = reads_retry_time(reads);
+        return;
+    }
+    reads->questions = question;
+    struct read_wait *wait;
+    TAILQ_FOREACH (wait, &reads->line, line) {
+        if (wait->state == READ_WAITS_TO_ASK) {
+            wait->question = question;
+            reads_set_state(reads, wait, READ_WAITS_FOR_ANSWER);
+        }
+    }
+}
+
+/* ---- the worker ------------------------------------------------------------------------------
+ */
+
+void reads_on_worker_up(struct reads *reads)
+{
+    reads->worker_is_up = true;
+    reads->is_awaiting = false; /* it has forgotten earlier WAIT_APPLIEDs */
+    reads->is_damage_reported = false;
+    reads->await_retry_ns = 0;
+    reads_check_map(reads);
+}
+
+void reads_on_worker_down(struct reads *reads)
+{
+    reads->worker_is_up = false;
+}
+
+/* If reads still wait although the worker is far enough, the map cannot be opened, or cluster time
+ * is unknown. Checks again after a moment. */
+void reads_on_applied(struct reads *reads, uint64_t index)
+{
+    if (index >= reads->awaited_index)
+        reads->is_awaiting = false;
+    reads_check_map(reads);
+    if (!reads->is_awaiting && reads_wait_for_worker(reads) && index >= reads->wanted_index)
+        reads->await_retry_ns = reads_retry_time(reads);
+}
+
+static void reads_await(struct reads *reads)
+{
+    if (!reads_wait_for_worker(reads))
+        reads->wanted_index = 0;
+    if (!reads_wait_for_worker(reads) || !reads->worker_is_up || reads->await_retry_ns != 0 ||
+        (reads->is_awaiting && reads->wanted_index <= reads->awaited_index))
+        return;
+    if (reads->wire.await(reads->wire.arg, reads->wanted_index) != 0) {
+        reads->await_retry_ns = reads_retry_time(reads);
+        return;
+    }
+    reads->is_awaiting = true;
+    reads->awaited_index = reads->wanted_index;
+}
+
+/* ---- turns -----------------------------------------------------------------------------------
+ */
+
+/* A file that was replaced takes its room until every gateway has closed it, and the next read may
+ * be far away. */
+static void reads_close_replaced(struct reads *reads)
+{
+    if (board_read_generation(reads->board, reads->worker) == reads->generation)
+        return;
+    map_close(&reads->map);
+    reads->is_damaged = false;
+}
+
+void reads_flush(struct reads *reads)
+{
+    reads_close_replaced(reads);
+    if (reads->is_damaged && !reads->is_damage_reported && reads->worker_is_up)
+        reads->is_damage_reported =
+            reads->wire.report_damage(reads->wire.arg, reads->generation) == 0;
+    reads_ask(reads);
+    reads_await(reads);
+}
+
+static void reads_end_late(struct reads *reads)
+{
+    reads_wake(reads, read_is_late, E_NO_LEADER);
+    reads->late_ns = READ_NEVER;
+    const struct read_wait *wait;
+    TAILQ_FOREACH (wait, &reads->line, line) {
+        if (wait->deadline_ns < reads->late_ns)
+            reads->late_ns = wait->deadline_ns;
+    }
+}
+
+/* reads_flush sends what has to be repeated, at the end of this turn. */
+void reads_tick(struct reads *reads)
+{
+    uint64_t now_ns = reads->wire.now_ns(reads->wire.arg);
+    if (reads->retry_ns <= now_ns)
+        reads->retry_ns = 0;
+    if (reads->await_retry_ns <= now_ns)
+        reads->await_retry_ns = 0;
+    if (reads->late_ns <= now_ns)
+        reads_end_late(reads);
+}
+
+uint64_t reads_due_ns(const struct reads *reads)
+{
+    if (TAILQ_EMPTY(&reads->line))
+        return READ_NEVER;
+    uint64_t due_ns = reads->late_ns;
+    if (reads->retry_ns != 0 && reads->retry_ns < due_ns)
+        due_ns = reads->retry_ns;
+    if (reads->await_retry_ns != 0 && reads->await_retry_ns < due_ns)
+        due_ns = reads->await_retry_ns;
+    return due_ns;
+}
+
+unsigned reads_waiting(const struct reads *reads)
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < READ_STATE_COUNT; i++)
+        count += reads->counts[i];
+    return count;
+}
+
+/* ---- why nothing came of it ------------------------------------------------------------------
+ */
+
+const char *read_broken(const struct board *board, enum proc worker)
+{
+    static const char *const texts[PROC_COUNT] = {
+        [PROC_RAFT] = "the raft process of this node cannot start; its log says why",
+        [PROC_STORAGE] = "the storage process of this node cannot start; its log says why",
+        [PROC_CACHEQ] = "the cacheq process of this node cannot start; its log says why",
+        [PROC_EVENTS] = "the events process of this node cannot start; its log says why",
+    };
+    uint32_t broken = board_broken(board);
+    if (broken & 1u << PROC_RAFT)
+        return texts[PROC_RAFT];
+    return broken & 1u << worker ? texts[worker] : NULL;
+}
+
+/* A worker that waits for room stops all progress, because a leader announces only what all its
+ * workers have applied. NULL: no worker waits for room. */
+static const char *reads_full(const struct reads *reads)
+{
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        if (board_read_lack(reads->board, worker) == BOARD_LACKS_ALL)
+            return worker == PROC_STORAGE
+                       ? "this node's disk is full, and its data cannot be updated"
+                       : "this node's tmpfs is full, and its data cannot be updated";
+    return NULL;
+}
+
+const char *reads_obstacle(const struct reads *reads)
+{
+    struct board_lease lease;
+    const char *cause = read_broken(reads->board, reads->worker);
+    cause = cause ? cause : reads_full(reads);
+    if (cause)
+        return cause;
+    if (!reads->raft_is_up)
+        return "this node's raft process is starting";
+    if (reads->leader_is_known)
+        return "the leader could not confirm that it leads";
+    if (board_read_lease(reads->board, &lease) == 0 && lease.standing == BOARD_STANDING_WAITING)
+        return "this node has not joined a cluster yet";
+    return "no leader is known";
+}
+
+const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *wait)
+{
+    const char *cause = read_broken(reads->board, reads->worker);
+    cause = cause ? cause : reads_full(reads);
+    if (cause)
+        return cause;
+    if ((wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
+        !read_has_needs(reads, wait))
+        return board_has_cluster_time(reads->board)
+                   ? "this node does not know the cluster's level yet"
+                   : "this node does not know the cluster's time yet";
+    if (wait->state == READ_WAITS_FOR_MAP && reads_are_rebuilding(reads))
+        return "this node is rebuilding its data";
+    switch ((enum read_state)wait->state) {
+    case READ_WAITS_FOR_MAP:
+        return wait->index > 0 ? "a state worker of this node is behind the others"
+                               : "a state worker of this node is starting";
+    case READ_WAITS_FOR_WORKER:
+        return "this node's data is behind the leader's";
+    default:
+        return reads_obstacle(reads);
+    }
+}
+
+bool reads_leader_is_known(const struct reads *reads)
+{
+    return reads->leader_is_known;
+}
+
+/* ---- life ------------------------------------------------------------------------------------
+ */
+
+struct reads *reads_new(const struct board *board, const char *folder, enum map_kind kind,
+                        enum proc worker, const struct read_wire *wire)
+{
+    struct reads *reads = mem_alloc(sizeof(*reads));
+    reads->board = board;
+    reads->wire = *wire;
+    reads->kind = kind;
+    reads->worker = worker;
+    reads->late_ns = READ_NEVER;
+    TAILQ_INIT(&reads->line);
+    int len = snprintf(reads->folder, sizeof(reads->folder), "%s", folder);
+    CHECK(len > 0 && (size_t)len < sizeof(reads->folder));
+    return reads;
+}
+
+void reads_free(struct reads **reads)
+{
+    if (*reads == NULL)
+        return;
+    map_close(&(*reads)->map);
+    free(*reads);
+    *reads = NULL;
+}

@@ -1,0 +1,174 @@
+/* request_answer.c - see request.h: builds answers, and sends them. */
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "procs/gateway/http/body_stream.h"
+#include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/http_request.h"
+#include "procs/gateway/request/long_answer.h"
+#include "procs/gateway/request/request_private.h"
+#include "shm/metrics.h"
+
+#define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
+
+struct buf *request_answer(struct request *request)
+{
+    buf_clear(&request->shared->answer);
+    return &request->shared->answer;
+}
+
+static void request_seal(struct request *request, unsigned status)
+{
+    reply_seal(&request->reply, request->http, status, &request->shared->answer);
+    request->verdict = REQUEST_ANSWERED;
+}
+
+void request_reply(struct request *request)
+{
+    request_seal(request, 200);
+}
+
+void request_reply_with(struct request *request, struct buf *built)
+{
+    struct buf *answer = request_answer(request);
+    struct buf unused = *answer;
+    *answer = *built;
+    *built = unused;
+    request_reply(request);
+}
+
+void request_refuse_about(struct request *request, enum reply_error error, const char *before,
+                          struct slice about, const char *after)
+{
+    reply_error_body(request_answer(request), error, before, about, after);
+    request_seal(request, reply_error_status(error));
+    request->reply.wants_authorization = error == REPLY_AUTHENTICATION_FAILED;
+}
+
+void request_refuse(struct request *request, enum reply_error error, const char *message)
+{
+    request_refuse_about(request, error, message, slice_of(NULL, 0), "");
+}
+
+/* To an error body that was built. */
+static void request_add_fields(struct buf *out, struct slice fields)
+{
+    out->len--; /* the closing brace */
+    CHECK(buf_append(out, fields.data, fields.len) == 0 && buf_append_byte(out, '}') == 0);
+}
+
+void request_refuse_with(struct request *request, enum reply_error error, const char *message,
+                         struct slice fields)
+{
+    struct buf *out = request_answer(request);
+    reply_error_body(out, error, message, slice_of(NULL, 0), "");
+    request_add_fields(out, fields);
+    request_seal(request, reply_error_status(error));
+}
+
+void request_refuse_absent(struct request *request, struct slice key, struct slice fields)
+{
+    struct buf *out = request_answer(request);
+    reply_error_body(out, REPLY_NOT_FOUND_KEY, "key '", key, "' does not exist");
+    request_add_fields(out, fields);
+    request_seal(request, reply_error_status(REPLY_NOT_FOUND));
+}
+
+void request_refuse_for_call(struct request *request, const struct request *call, unsigned place)
+{
+    struct buf *out = request_answer(request);
+    buf_append(out, call->reply.body.base, call->reply.body.len - 1); /* up to the closing brace */
+    buf_printf(out, ",\"call\":%u}", place);
+    request_seal(request, call->reply.status);
+    request->reply.retry_after_s = call->reply.retry_after_s;
+    request->reply.wants_authorization = call->reply.wants_authorization;
+}
+
+void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns)
+{
+    request_refuse(request, REPLY_RATE_LIMITED, message);
+    request->reply.retry_after_s = wait_ns / NS_PER_S + 1;
+}
+
+/* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
+ * what it accepts, and by a header that sets a browser apart from a program such as insic. */
+static bool request_is_of_page(const h2o_req_t *http)
+{
+    if (http_header(http, "sec-fetch-mode").len > 0)
+        return true;
+    return slice_equal(http_header(http, "accept"), slice_text("text/event-stream")) &&
+           (slice_begins_with(http_header(http, "user-agent"), slice_text("Mozilla/")) ||
+            http_header(http, "origin").len > 0 || http_header(http, "referer").len > 0);
+}
+
+/* An EventSource reconnects only after status 200. So a page that is refused for a while gets a
+ * stream that ends at once, and its browser tries again. */
+static void request_let_page_retry(struct request *request)
+{
+    unsigned status = request->reply.status;
+    uint64_t wait_ms = request->reply.retry_after_s * 1000;
+    if (!request_is_for_stream(request) || (status != 429 && status != 503) ||
+        !request_is_of_page(request->http))
+        return;
+    wait_ms = wait_ms > ANSWER_RETRY_MS ? wait_ms : ANSWER_RETRY_MS;
+    buf_printf(request_answer(request), "retry: %llu\n\n", (unsigned long long)wait_ms);
+    request_reply(request);
+    request->reply.is_stream = true;
+}
+
+/* For the rates and latencies that operators see at a glance: only what clients do with data. */
+static void request_count_recent(const struct request *request, uint64_t now_ns)
+{
+    bool is_write = request_writes_data(request->route);
+    bool is_read = request->route->right == ROUTE_MAY_READ && request->route->kind == ROUTE_READ;
+    if ((is_write || is_read) && !request->may_wait)
+        metrics_count_recent(is_write ? RECENT_WRITES : RECENT_READS, now_ns,
+                             now_ns - request->began_ns);
+}
+
+static enum recent_service request_service(const struct route *route)
+{
+    if (route->rate_class == RATE_SYSTEM)
+        return RECENT_SYSTEM;
+    if (strncmp(route->path, "/blob", strlen("/blob")) == 0)
+        return RECENT_BLOBS;
+    if (route->kind == ROUTE_SUBSCRIBE)
+        return RECENT_SUBSCRIPTIONS;
+    if (route->worker == PROC_EVENTS)
+        return RECENT_EVENTS;
+    return route->worker == PROC_CACHEQ ? RECENT_CACHE : RECENT_VALUES;
+}
+
+void request_count(const struct request *request, unsigned status, uint64_t response_bytes)
+{
+    const struct route *route = request->route;
+    uint64_t now_ns = clock_boot_ns();
+    unsigned number =
+        route != NULL ? (unsigned)(route - request->shared->routes) : METRICS_NO_ROUTE;
+    metrics_count_request(number, status, now_ns - request->began_ns);
+    if (!request->step.is_bulk)
+        steps_note_company(&request->shared->steps, now_ns);
+    if (route != NULL)
+        request_count_recent(request, now_ns);
+    if (route != NULL && route->right != ROUTE_ANYBODY && !route->is_for_machines)
+        metrics_count_service(request_service(route), now_ns);
+    if (request->who.name_len > 0)
+        metrics_count_scope(&request->who.scope, body_stream_arrived_bytes(request->http),
+                            response_bytes);
+}
+
+void request_send(struct request *request)
+{
+    request_let_page_retry(request);
+    request->reply.origin = cors_origin(&request->shared->process->config, request->http,
+                                        request_is_for_stream(request));
+    /* An open connection would delay the end of the process. */
+    if (request->shared->process->stopping)
+        request->reply.closes = true;
+    size_t bytes = request->reply.body.len + long_answer_extra_bytes(request->long_answer);
+    if (request->guard != NULL)
+        http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
+    request_count(request, request->reply.status, bytes);
+    long_answer_send(request->long_answer, &request->reply, request->http);
+}

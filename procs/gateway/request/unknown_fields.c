@@ -1,0 +1,337 @@
+/* unknown_fields.c - see unknown_fields.h. */
+#include "procs/gateway/request/unknown_fields.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/check.h"
+#include "base/utf8.h"
+#include "ipc/transaction.h"
+#include "procs/gateway/request/encoding.h"
+
+#define UNKNOWN_FIELDS_TEXT_BYTES 64
+#define UNKNOWN_FIELDS_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
+#define UNKNOWN_FIELDS_LIST(...) ((const char *const[]){__VA_ARGS__, NULL})
+#define UNKNOWN_FIELDS_FIELD "unknown field '"
+#define UNKNOWN_FIELDS_PARAMETER "unknown parameter '"
+
+static bool unknown_fields_is_ttl(struct slice name)
+{
+    static const char *const names[] = {"ttl", "ex", "px", "expire", "expires_in"};
+    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+        if (name.len == strlen(names[i]) && strncasecmp(name.data, names[i], name.len) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Whatever the letter case: the same, or one letter is missing, added or changed. */
+static bool unknown_fields_is_near(struct slice name, const char *wanted)
+{
+    const char *text = name.data;
+    size_t len = strlen(wanted), same = 0;
+    if (name.len + 1 < len || name.len > len + 1)
+        return false;
+    while (same < len && same < name.len && strncasecmp(text + same, wanted + same, 1) == 0)
+        same++;
+    size_t left = name.len - same, wanted_left = len - same;
+    if (left == 0 || wanted_left == 0)
+        return true;
+    left -= name.len >= len;
+    wanted_left -= len >= name.len;
+    return strncasecmp(text + name.len - left, wanted + len - wanted_left, left) == 0;
+}
+
+static bool unknown_fields_refuse(struct request *request, const char *what, struct slice name,
+                                  const char *meant)
+{
+    char after[UNKNOWN_FIELDS_TEXT_BYTES];
+    snprintf(after, sizeof(after), "'; did you mean '%s'?", meant);
+    request_refuse_about(request, REPLY_BAD_REQUEST, what, name, after);
+    return false;
+}
+
+static bool unknown_fields_takes_value(const struct route *route)
+{
+    for (const struct write_field *field = route->fields; field->name != NULL; field++) {
+        if (field->kind == WRITE_VALUE)
+            return true;
+    }
+    return route->command == COMMAND_VALUE_BATCH_SET;
+}
+
+/* ---- names that a call takes ----------------------------------------------------------------- */
+
+struct unknown_fields_names {
+    const char *names[UNKNOWN_FIELDS_NAMES_MAX]; /* ends with NULL */
+    unsigned count;
+};
+
+static void unknown_fields_add(struct unknown_fields_names *taken, const char *const *names)
+{
+    for (; *names != NULL; names++) {
+        CHECK(taken->count + 1 < UNKNOWN_FIELDS_NAMES_MAX);
+        taken->names[taken->count++] = *names;
+    }
+}
+
+static bool unknown_fields_is_among(struct slice name, const char *const *names)
+{
+    while (*names != NULL && !slice_equal(name, slice_text(*names)))
+        names++;
+    return *names != NULL;
+}
+
+static void unknown_fields_list_conditions(const struct route *route,
+                                           struct unknown_fields_names *taken)
+{
+    if (route->key_check != NULL)
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("exists", "old_value", "index"));
+    if (route->write_if != NULL)
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("lock", "fence"));
+}
+
+static void unknown_fields_list_fields(const struct request *request,
+                                       struct unknown_fields_names *taken)
+{
+    const struct route *route = request->route;
+    for (const struct write_field *field = route->fields; field->name != NULL; field++)
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(field->name));
+    unknown_fields_add(taken, route->other_names);
+    if (request->call != NULL)
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("call"));
+    if (unknown_fields_takes_value(route) ||
+        (route->key_check != NULL && unknown_fields_takes_value(route->key_check)))
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(ENCODING_FIELD));
+    unknown_fields_list_conditions(route, taken);
+}
+
+static void unknown_fields_list_parameters(const struct route *route,
+                                           struct unknown_fields_names *taken)
+{
+    if (route->kind != ROUTE_READ && route->kind != ROUTE_SUBSCRIBE)
+        return;
+    unknown_fields_add(taken, route->parameters);
+    unknown_fields_add(taken, route->other_names);
+    unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("consistency"));
+    if (route->kind == ROUTE_SUBSCRIBE)
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("token"));
+}
+
+/* Programs hand answers to the next call. So "index" is no condition here, and neither is the
+ * "fence" of an acquisition. */
+static bool unknown_fields_is_condition(const struct route *route, struct slice name)
+{
+    if (route->kind != ROUTE_WRITE)
+        return false;
+    if (slice_equal(name, slice_text("fence")))
+        return route->command != COMMAND_LOCK_ACQUIRE;
+    return unknown_fields_is_among(name, UNKNOWN_FIELDS_LIST("exists", "old_value", "lock")) ||
+           (route->command == COMMAND_TRANSACTION &&
+            unknown_fields_is_among(name, UNKNOWN_FIELDS_LIST("if", "check", "compare")));
+}
+
+static bool unknown_fields_refuse_condition(struct request *request, struct slice name)
+{
+    const enum command_operation command = request->route->command;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
+                         command == COMMAND_TRANSACTION || transaction_allows((int)command)
+                             ? "' is not possible here: make it a /check in 'do' of a /transaction"
+                             : "' is not possible for this call");
+    return false;
+}
+
+/* Passes a name that the call takes, or may ignore. what: the beginning of the refusal. */
+static bool unknown_fields_check_name(struct request *request, const char *what, struct slice name,
+                                      const char *const *taken)
+{
+    if (unknown_fields_is_among(name, taken))
+        return true;
+    if (unknown_fields_is_condition(request->route, name))
+        return unknown_fields_refuse_condition(request, name);
+    if (!request->is_strict)
+        return true;
+    for (; *taken != NULL; taken++) {
+        if (unknown_fields_is_near(name, *taken))
+            return unknown_fields_refuse(request, what, name, *taken);
+    }
+    request_refuse_about(
+        request, REPLY_BAD_REQUEST, what,
+        name.len <= LIMIT_KEY_BYTES && utf8_is_valid(name) ? name : slice_text("..."), "'");
+    return false;
+}
+
+/* ---- fields and parameters ------------------------------------------------------------------- */
+
+/* The closed list of unknown_fields.h, for a name that is not a field of the row. */
+static bool unknown_fields_check_mistake(struct request *request, struct slice name)
+{
+    const struct route *route = request->route;
+    bool is_ttl = unknown_fields_is_ttl(name);
+    for (const struct write_field *field = route->fields; field->name != NULL; field++) {
+        if (field->is_optional && !field->is_added &&
+            (unknown_fields_is_near(name, field->name) ||
+             (is_ttl && unknown_fields_is_ttl(slice_text(field->name)))))
+            return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, field->name);
+    }
+    if (unknown_fields_is_near(name, ENCODING_FIELD) &&
+        !slice_equal(name, slice_text(ENCODING_FIELD)) && unknown_fields_takes_value(route))
+        return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, ENCODING_FIELD);
+    if (!is_ttl || !route->keeps_for_ever)
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", name,
+                         "' is for /cache/set: this call keeps the value until it is deleted");
+    return false;
+}
+
+bool unknown_fields_check_field(struct request *request, struct slice name)
+{
+    for (const struct write_field *field = request->route->fields; field->name != NULL; field++) {
+        if (slice_equal(name, slice_text(field->name)))
+            return true;
+    }
+    struct unknown_fields_names taken = {0};
+    unknown_fields_list_fields(request, &taken);
+    return unknown_fields_check_mistake(request, name) &&
+           unknown_fields_check_name(request, UNKNOWN_FIELDS_FIELD, name, taken.names);
+}
+
+static bool unknown_fields_check_item_field(struct request *request, struct slice name)
+{
+    if (!unknown_fields_is_among(
+            name, UNKNOWN_FIELDS_LIST("exists", "old_value", "index", "lock", "fence")))
+        return unknown_fields_check_mistake(request, name) &&
+               unknown_fields_check_name(request, UNKNOWN_FIELDS_FIELD, name,
+                                         UNKNOWN_FIELDS_LIST("key", "value", ENCODING_FIELD));
+    request_refuse_about(request, REPLY_BAD_REQUEST,
+                         "an item of a batch cannot have the condition '", name,
+                         "': make it a /set in a /transaction");
+    return false;
+}
+
+static bool unknown_fields_check_each(struct request *request, const struct body_value *object,
+                                      bool (*check)(struct request *request, struct slice name))
+{
+    if (!body_is(object, BODY_OBJECT))
+        return true;
+    const struct body_value *end = body_next(object);
+    for (const struct body_value *name = body_first(object); name < end;
+         name = body_next(body_next(name))) {
+        if (!check(request, name->text))
+            return false;
+    }
+    return true;
+}
+
+bool unknown_fields_check_body(struct request *request, const struct body_value *object)
+{
+    return request->route->checks_own_fields ||
+           unknown_fields_check_each(request, object, unknown_fields_check_field);
+}
+
+bool unknown_fields_check_item(struct request *request, const struct body_value *item)
+{
+    return unknown_fields_check_each(request, item, unknown_fields_check_item_field);
+}
+
+/* The optional parameter of this call that may be meant; NULL: none, or it has the right name. */
+static const char *unknown_fields_find_parameter(const struct route *route, struct slice name)
+{
+    const char *meant = unknown_fields_is_near(name, "consistency") ? "consistency" : NULL;
+    for (const char *const *wanted = route->parameters; meant == NULL && *wanted != NULL; wanted++)
+        meant = unknown_fields_is_near(name, *wanted) ? *wanted : NULL;
+    return meant != NULL && slice_equal(name, slice_text(meant)) ? NULL : meant;
+}
+
+bool unknown_fields_check_query(struct request *request)
+{
+    const struct query *query = &request->query;
+    struct unknown_fields_names taken = {0}, conditions = {0};
+    unknown_fields_list_parameters(request->route, &taken);
+    unknown_fields_list_conditions(request->route, &conditions);
+    for (unsigned i = 0; i < query->count; i++) {
+        struct slice name = query->parameters[i].name;
+        const char *meant =
+            taken.count > 0 ? unknown_fields_find_parameter(request->route, name) : NULL;
+        if (meant != NULL)
+            return unknown_fields_refuse(request, UNKNOWN_FIELDS_PARAMETER, name, meant);
+        if (unknown_fields_is_among(name, conditions.names)) {
+            request_refuse_about(request, REPLY_BAD_REQUEST, "the condition '", name,
+                                 "' belongs in the body, not in the query");
+            return false;
+        }
+        if (!unknown_fields_check_name(request, UNKNOWN_FIELDS_PARAMETER, name, taken.names))
+            return false;
+    }
+    return true;
+}
+
+/* ---- new API keys ---------------------------------------------------------------------------- */
+
+static const struct unknown_fields_restriction {
+    const char *field;
+    const char *words[9]; /* that other names for it contain; ends with NULL */
+} unknown_fields_restrictions[] = {
+    {"scope", {"scope"}},
+    {"rights", {"right", "perm", "read", "write", "publish", "subscribe", "access", "role"}},
+    {"prefix", {"prefix", "topic"}},
+    {"expires_in", {"expir", "ttl", "lifetime", "valid"}},
+};
+#define UNKNOWN_FIELDS_RESTRICTIONS                                                                \
+    (sizeof(unknown_fields_restrictions) / sizeof(unknown_fields_restrictions[0]))
+
+static bool unknown_fields_is_shuffled(struct slice name, const char *wanted)
+{
+    if (name.len != strlen(wanted))
+        return false;
+    for (size_t i = 0; i < name.len; i++) {
+        if (strchr(wanted, tolower(((const uint8_t *)name.data)[i])) == NULL)
+            return false;
+    }
+    return true;
+}
+
+static bool unknown_fields_resembles(struct slice name,
+                                     const struct unknown_fields_restriction *restriction)
+{
+    char text[UNKNOWN_FIELDS_TEXT_BYTES] = "";
+    memcpy(text, name.data, name.len < sizeof(text) ? name.len : sizeof(text) - 1);
+    for (const char *const *word = restriction->words; *word != NULL; word++) {
+        if (strcasestr(text, *word) != NULL)
+            return true;
+    }
+    return unknown_fields_is_near(name, restriction->field) ||
+           unknown_fields_is_shuffled(name, restriction->field) ||
+           (unknown_fields_is_ttl(name) && unknown_fields_is_ttl(slice_text(restriction->field)));
+}
+
+static bool unknown_fields_check_restriction(struct request *request, struct slice name,
+                                             bool is_strict)
+{
+    for (size_t i = 0; i < UNKNOWN_FIELDS_RESTRICTIONS; i++) {
+        const char *field = unknown_fields_restrictions[i].field;
+        if (unknown_fields_resembles(name, &unknown_fields_restrictions[i]))
+            return slice_equal(name, slice_text(field)) ||
+                   unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, field);
+    }
+    if (!is_strict || slice_equal(name, slice_text("key_name")))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, UNKNOWN_FIELDS_FIELD, name, "'");
+    return false;
+}
+
+bool unknown_fields_check_new_key(struct request *request, const struct body_value *object)
+{
+    const struct body_value *end = body_next(object);
+    bool is_strict = false;
+    for (size_t i = 0; i < UNKNOWN_FIELDS_RESTRICTIONS; i++)
+        is_strict = is_strict || body_find(object, unknown_fields_restrictions[i].field) != NULL;
+    for (const struct body_value *name = body_first(object); name < end;
+         name = body_next(body_next(name))) {
+        if (!unknown_fields_check_restriction(request, name->text, is_strict))
+            return false;
+    }
+    return true;
+}

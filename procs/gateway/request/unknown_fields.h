@@ -1,0 +1,39 @@
+/* unknown_fields.h - fields and parameters that a call does not take.
+ *
+ * They are ignored, so that clients can be newer than servers, except where that does the opposite
+ * of what was asked:
+ *
+ *   a time to live, by any name that databases have for it, where the value is kept for ever, or
+ *   where its name is "ttl";
+ *   an optional field or parameter of this call in other letter case, or with one letter missing,
+ *   added or changed.
+ *
+ * This list is closed: a field of a later call never joins it, and neither does a field that a call
+ * got after its release.
+ *
+ * A write also refuses the conditions that it cannot hold. A strict request (Prefer:
+ * handling=strict) refuses every name that its row does not have.
+ */
+#ifndef INSI_GATEWAY_UNKNOWN_FIELDS_H
+#define INSI_GATEWAY_UNKNOWN_FIELDS_H
+
+#include <stdbool.h>
+
+#include "base/slice.h"
+
+struct body_value;
+struct request;
+
+/* False after a refusal that names the field or parameter. */
+bool unknown_fields_check_body(struct request *request, const struct body_value *object);
+bool unknown_fields_check_field(struct request *request,
+                                struct slice name); /* one field, as of a form */
+bool unknown_fields_check_item(struct request *request,
+                               const struct body_value *item); /* of /batchset */
+bool unknown_fields_check_query(struct request *request);
+
+/* A new API key with an ignored field could do more than it should. So this also refuses other
+ * words for its restrictions, and any unknown field beside one of them. */
+bool unknown_fields_check_new_key(struct request *request, const struct body_value *object);
+
+#endif

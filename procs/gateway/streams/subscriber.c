@@ -1,0 +1,406 @@
+/* subscriber.c - see subscribers.h: one subscriber. */
+#include "procs/gateway/streams/subscribers_private.h"
+
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/log.h"
+#include "shm/metrics.h"
+
+#define SUBSCRIBER_SLOW_TELL_S 60
+
+static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
+{
+    struct subscribers *subscribers = subscriber->subscribers;
+    return subscriber->state == SUBSCRIBER_OPEN ? &subscribers->open : &subscribers->passing;
+}
+
+static void subscriber_set_state(struct subscriber *subscriber, enum subscriber_state state)
+{
+    struct subscriber_list *list = subscriber_list_of(subscriber);
+    TAILQ_REMOVE(list, subscriber, all);
+    heap_remove(&subscriber->subscribers->pings, &subscriber->ping_slot);
+    subscriber->state = state;
+    list = subscriber_list_of(subscriber);
+    TAILQ_INSERT_TAIL(list, subscriber, all);
+}
+
+static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
+{
+    struct subscribers *subscribers = subscriber->subscribers;
+    subscriber->deadline_ns = subscribers_now(subscribers) + ms * NS_PER_MS;
+    subscribers_look_by(&subscribers->late_ns, subscriber->deadline_ns);
+}
+
+/* ---- the subscription ------------------------------------------------------------------------ */
+
+void subscriber_subscribe(struct subscriber *subscriber)
+{
+    struct subscribers *subscribers = subscriber->subscribers;
+    const struct subscribers_wire *wire = &subscribers->wire;
+    const uint8_t *token_hash = subscriber->key != NULL ? subscriber->key->hash : NULL;
+    subscribers_number(subscriber);
+    subscriber->outbox.due = 0; /* both sides count again from 0: it owes what still waits here */
+    const struct msg_subscribe msg = {.subscriber = subscriber->number,
+                                      .scope = subscriber->scope,
+                                      .topic = slice_of(subscriber->topic, subscriber->topic_len),
+                                      .from_now = subscriber->from_now && !subscriber->is_known,
+                                      .after = subscriber->position.index,
+                                      .after_extra = subscriber->position.extra,
+                                      .window = subscriber->window,
+                                      .unpaid = outbox_unpaid(&subscriber->outbox),
+                                      .owner = event_owner(token_hash)};
+    int error = wire->subscribe(wire->arg, &msg);
+    CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
+    subscriber->is_subscribed = error == 0;
+    if (error == E_BUSY)
+        subscribers_look_by(&subscribers->retry_ns,
+                            subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
+}
+
+/* If the link does not accept this, the worker continues to send events, which the gateway
+ * ignores. */
+void subscriber_unsubscribe(struct subscriber *subscriber)
+{
+    const struct subscribers_wire *wire = &subscriber->subscribers->wire;
+    if (subscriber->is_subscribed)
+        wire->unsubscribe(wire->arg, subscriber->number);
+    subscriber->is_subscribed = false;
+}
+
+static void subscriber_pay(struct subscriber *subscriber)
+{
+    const struct subscribers_wire *wire = &subscriber->subscribers->wire;
+    if (!subscriber->is_subscribed) {
+        subscriber->outbox.due = 0; /* the worker will count again from 0 */
+        return;
+    }
+    uint64_t bytes = outbox_take_credit(&subscriber->outbox, subscriber->window);
+    if (bytes > 0 && wire->credit(wire->arg, subscriber->number, bytes) == E_BUSY)
+        subscriber->outbox.due += bytes; /* it is sent after the next write */
+}
+
+/* ---- slow clients ---------------------------------------------------------------------------- */
+
+static void subscriber_set_full(struct subscriber *subscriber, bool is_full)
+{
+    struct subscribers *subscribers = subscriber->subscribers;
+    if (subscriber->is_full == is_full)
+        return;
+    subscriber->is_full = is_full;
+    if (!is_full) {
+        TAILQ_REMOVE(&subscribers->full, subscriber, full);
+        return;
+    }
+    uint64_t now_ns = subscribers_now(subscribers);
+    TAILQ_INSERT_TAIL(&subscribers->full, subscriber, full);
+    subscriber->full_since_ns = now_ns;
+    subscriber->taken_full = subscriber->transport->taken(subscriber);
+    subscribers_look_by(&subscribers->stall_ns, now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS);
+}
+
+void subscriber_look_full(struct subscriber *subscriber)
+{
+    subscriber_set_full(subscriber, subscriber->state == SUBSCRIBER_OPEN &&
+                                        outbox_unpaid(&subscriber->outbox) >= subscriber->window);
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void subscriber_set_touched(struct subscriber *subscriber, bool is_touched)
+{
+    if (subscriber->is_touched == is_touched)
+        return;
+    subscriber->is_touched = is_touched;
+    if (is_touched)
+        TAILQ_INSERT_TAIL(&subscriber->subscribers->touched, subscriber, touched);
+    else
+        TAILQ_REMOVE(&subscriber->subscribers->touched, subscriber, touched);
+}
+
+void subscriber_add(struct subscriber *subscriber, struct frame *frame)
+{
+    outbox_add(&subscriber->outbox, frame);
+    if (subscriber->state != SUBSCRIBER_OPEN)
+        return;
+    if (!subscriber->is_writing)
+        subscriber_set_touched(subscriber, true);
+    subscriber_look_full(subscriber);
+}
+
+static unsigned subscriber_put(const struct subscriber *subscriber, const struct frame *frame,
+                               struct slice *pieces)
+{
+    if (subscriber->transport->is_stream) {
+        frame_of_stream(frame, pieces);
+        return FRAME_STREAM_PIECES;
+    }
+    pieces[0] = frame_of_websocket(frame);
+    return 1;
+}
+
+bool subscriber_has_index(const struct subscriber *subscriber)
+{
+    return subscriber->position.index > 0 || !subscriber->subscribers->wire.is_of_watchers;
+}
+
+/* The position includes what waits here, so the client is told only when nothing does. In the
+ * middle of an index it is not told either: the last complete index would take it back. */
+static struct slice subscriber_ping_bytes(struct subscriber *subscriber)
+{
+    const struct subscriber_transport *transport = subscriber->transport;
+    struct position position = subscriber->position;
+    if (subscriber->is_live)
+        position = position_max(position, position_at(subscriber->subscribers->reached));
+    if (position.index == 0 || position.extra > 0 || !outbox_is_empty(&subscriber->outbox) ||
+        transport->ping_at == NULL)
+        return transport->ping;
+    return transport->ping_at(subscriber, position.index);
+}
+
+static void subscriber_write(struct subscriber *subscriber)
+{
+    struct slice pieces[SUBSCRIBER_WRITE_PIECES];
+    struct frame *frames[SUBSCRIBER_WRITE_FRAMES];
+    unsigned count = 0;
+    if (subscriber->urgent != NULL)
+        pieces[count++] = frame_of_websocket(subscriber->urgent);
+    subscriber->urgent_written = subscriber->urgent;
+    subscriber->urgent = NULL;
+    if (subscriber->wants_ping)
+        pieces[count++] = subscriber_ping_bytes(subscriber);
+    subscriber->wants_ping = false;
+    unsigned gathered =
+        outbox_gather(&subscriber->outbox, frames, SUBSCRIBER_WRITE_FRAMES, SUBSCRIBER_WRITE_BYTES);
+    for (unsigned i = 0; i < gathered; i++)
+        count += subscriber_put(subscriber, frames[i], pieces + count);
+    if (count == 0)
+        return;
+    subscriber->is_writing = true;
+    subscriber->transport->write(subscriber, pieces, count);
+}
+
+void subscriber_pump(struct subscriber *subscriber)
+{
+    subscriber_set_touched(subscriber, false);
+    if (subscriber->is_writing)
+        return;
+    if (subscriber->state == SUBSCRIBER_OPEN) {
+        subscriber_write(subscriber);
+    } else if (subscriber->state == SUBSCRIBER_CLOSING && !subscriber->has_said_goodbye) {
+        subscriber->has_said_goodbye = true;
+        subscriber->transport->close(subscriber, subscriber->code);
+    }
+}
+
+void subscriber_written(struct subscriber *subscriber)
+{
+    CHECK(subscriber->is_writing);
+    subscriber->is_writing = false;
+    frame_unref(&subscriber->urgent_written);
+    metric_add(subscriber->subscribers->wire.is_of_watchers ? &metrics->watch_frames_delivered_total
+                                                            : &metrics->events_delivered_total,
+               subscriber->outbox.gathered);
+    outbox_written(&subscriber->outbox);
+    subscriber_pay(subscriber);
+    subscriber_look_full(subscriber);
+    /* Others may be in line for their turn. */
+    if (subscriber->subscribers->is_unfinished && !outbox_is_empty(&subscriber->outbox))
+        subscriber_set_touched(subscriber, true);
+    else
+        subscriber_pump(subscriber);
+}
+
+void subscriber_send_first(struct subscriber *subscriber, struct frame *frame)
+{
+    frame_unref(&subscriber->urgent);
+    subscriber->urgent = frame;
+    subscriber_pump(subscriber);
+}
+
+/* ---- its life -------------------------------------------------------------------------------- */
+
+void subscriber_placed(struct subscriber *subscriber, int error)
+{
+    subscriber_placed_fn *placed = subscriber->placed;
+    void *arg = subscriber->arg;
+    CHECK(subscriber->state == SUBSCRIBER_PLACING);
+    if (error != 0) {
+        subscriber_unsubscribe(subscriber);
+        subscriber_free(subscriber);
+    } else {
+        subscriber_set_state(subscriber, SUBSCRIBER_OPENING);
+        subscriber_set_deadline(subscriber, SUBSCRIBER_GOODBYE_MS);
+    }
+    placed(arg, error);
+}
+
+void subscriber_leave(struct subscriber *subscriber)
+{
+    CHECK(subscriber->state == SUBSCRIBER_PLACING);
+    subscriber_unsubscribe(subscriber);
+    subscriber_free(subscriber);
+}
+
+void subscriber_open(struct subscriber *subscriber)
+{
+    if (subscriber->state == SUBSCRIBER_OPENING) {
+        subscriber_set_state(subscriber, SUBSCRIBER_OPEN);
+        subscriber->pinged_ns = subscriber->checked_ns = subscribers_now(subscriber->subscribers);
+        subscriber_plan_ping(subscriber);
+        subscriber->taken = subscriber->transport->taken(subscriber);
+        subscriber_look_full(subscriber);
+    }
+    subscriber->is_opened = true;
+    subscriber_pump(subscriber);
+}
+
+static uint64_t subscriber_goodbye_ms(const struct subscriber *subscriber)
+{
+    if (subscriber->subscribers->is_stopping)
+        return SUBSCRIBER_GOODBYE_STOP_MS;
+    return subscriber->code == SUBSCRIBER_CODE_SLOW ? SUBSCRIBER_GOODBYE_SLOW_MS
+                                                    : SUBSCRIBER_GOODBYE_MS;
+}
+
+/* The subscriber is already closing. If the process is about to end, it waits less time for
+ * that. */
+static void subscriber_hurry(struct subscriber *subscriber)
+{
+    uint64_t last_ns =
+        subscribers_now(subscriber->subscribers) + SUBSCRIBER_GOODBYE_STOP_MS * NS_PER_MS;
+    if (subscriber->subscribers->is_stopping && subscriber->deadline_ns > last_ns)
+        subscriber_set_deadline(subscriber, SUBSCRIBER_GOODBYE_STOP_MS);
+}
+
+static void subscriber_tell_slow(struct subscribers *subscribers)
+{
+    subscribers->slow_count++;
+    metric_add(subscribers->wire.is_of_watchers ? &metrics->watchers_closed_slow_total
+                                                : &metrics->subscribers_closed_slow_total,
+               1);
+    if (!log_limit_allows(&subscribers->slow_log_limit, subscribers_now(subscribers),
+                          SUBSCRIBER_SLOW_TELL_S * NS_PER_S))
+        return;
+    LOG_WARN(subscribers->wire.is_of_watchers ? "watchers_too_slow" : "subscribers_too_slow",
+             LOG_U64("count", subscribers->slow_count));
+    subscribers->slow_count = 0;
+}
+
+/* Returns true if a goodbye has to be sent. */
+static bool subscriber_begin_to_close(struct subscriber *subscriber, unsigned code)
+{
+    if (subscriber->state == SUBSCRIBER_PLACING) {
+        subscriber_placed(subscriber, code == SUBSCRIBER_CODE_REVOKED ? E_SCOPE_GONE : E_CLOSED);
+        return false;
+    }
+    if (subscriber->state == SUBSCRIBER_CLOSING) {
+        subscriber_hurry(subscriber);
+        return false;
+    }
+    subscriber->code = code;
+    if (code == SUBSCRIBER_CODE_SLOW)
+        subscriber_tell_slow(subscriber->subscribers);
+    subscriber_unsubscribe(subscriber);
+    subscriber_forget_key(subscriber);
+    subscriber_set_full(subscriber, false);
+    subscriber_set_state(subscriber, SUBSCRIBER_CLOSING);
+    subscriber_set_deadline(subscriber, subscriber_goodbye_ms(subscriber));
+    outbox_drop(&subscriber->outbox);
+    frame_unref(&subscriber->urgent);
+    subscriber->wants_ping = false;
+    return subscriber->is_opened;
+}
+
+void subscriber_close(struct subscriber *subscriber, unsigned code)
+{
+    if (subscriber_begin_to_close(subscriber, code))
+        subscriber_pump(subscriber);
+}
+
+void subscriber_close_soon(struct subscriber *subscriber, unsigned code)
+{
+    if (subscriber_begin_to_close(subscriber, code))
+        subscriber_set_touched(subscriber, true);
+}
+
+void subscriber_goodbye_sent(struct subscriber *subscriber)
+{
+    subscriber_set_deadline(subscriber, SUBSCRIBER_LINGER_MS);
+}
+
+void subscriber_lost(struct subscriber *subscriber)
+{
+    subscriber_unsubscribe(subscriber);
+    subscriber_free(subscriber);
+}
+
+void subscriber_take_written(struct subscriber *subscriber, struct outbox *out)
+{
+    CHECK(subscriber->urgent_written == NULL); /* streams have no control frames */
+    outbox_drop(&subscriber->outbox);
+    *out = subscriber->outbox;
+    subscriber->outbox = (struct outbox){0};
+}
+
+void subscriber_abort(struct subscriber *subscriber)
+{
+    subscriber_unsubscribe(subscriber);
+    subscriber->transport->abort(subscriber);
+    subscriber_free(subscriber);
+}
+
+/* ---- signs of life --------------------------------------------------------------------------- */
+
+void subscriber_heard(struct subscriber *subscriber)
+{
+    subscriber->awaits_sign = false;
+}
+
+/* Whether the client has shown no sign of life since the last check. */
+static bool subscriber_is_dead(const struct subscriber *subscriber, uint64_t taken)
+{
+    bool has_taken = taken != subscriber->taken;
+    if (subscriber->is_writing && subscriber->was_writing)
+        return !has_taken;
+    if (subscriber->transport->answers_pings)
+        return subscriber->awaits_sign;
+    return subscriber->awaits_sign && !has_taken;
+}
+
+uint64_t subscriber_ping_interval_ms(const struct subscriber *subscriber)
+{
+    uint64_t longest_ms = subscriber->subscribers->config->sessions.ping_interval_ms;
+    return subscriber->ping_ms != 0 && subscriber->ping_ms < longest_ms ? subscriber->ping_ms
+                                                                        : longest_ms;
+}
+
+void subscriber_plan_ping(struct subscriber *subscriber)
+{
+    heap_set(&subscriber->subscribers->pings, subscriber, &subscriber->ping_slot,
+             subscriber->pinged_ns + subscriber_ping_interval_ms(subscriber) * NS_PER_MS);
+}
+
+/* If bytes wait for the client, it shows that it lives by taking them. A ping would only wait
+ * behind them. */
+void subscriber_ping(struct subscriber *subscriber, uint64_t now_ns)
+{
+    uint64_t check_ms = subscriber->subscribers->config->sessions.ping_interval_ms;
+    if (now_ns - subscriber->checked_ns >= check_ms * NS_PER_MS) {
+        uint64_t taken = subscriber->transport->taken(subscriber);
+        if (subscriber_is_dead(subscriber, taken)) {
+            subscriber_abort(subscriber);
+            return;
+        }
+        subscriber->taken = taken;
+        subscriber->checked_ns = now_ns;
+        subscriber->was_writing = subscriber->is_writing;
+        subscriber->awaits_sign = !subscriber->is_writing;
+    }
+    subscriber->pinged_ns = now_ns;
+    subscriber_plan_ping(subscriber);
+    subscriber->wants_ping = !subscriber->is_writing;
+    subscriber_pump(subscriber);
+}

@@ -1,0 +1,49 @@
+/* recovery_id.c - see recovery_id.h. */
+#include "procs/raft/members/recovery_id.h"
+
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/hash.h"
+#include "base/token.h"
+
+#define RECOVERY_ID_ROOT_BYTES 5
+#define RECOVERY_ID_SUMMED_BYTES 12
+
+static const char recovery_id_label[] = "insi anew";
+
+static uint32_t recovery_id_sum(const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    uint32_t sum = hash_crc32c(0, recovery_id_label, sizeof(recovery_id_label) - 1);
+    return hash_crc32c(sum, cluster, RECOVERY_ID_SUMMED_BYTES);
+}
+
+bool recovery_id_is_one(const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    return bytes_get_big_u32(cluster + RECOVERY_ID_SUMMED_BYTES) == recovery_id_sum(cluster);
+}
+
+/* 0: before any cluster that replaces another one. */
+static uint32_t recovery_id_founded_s(const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    return recovery_id_is_one(cluster) ? bytes_get_big_u32(cluster + RECOVERY_ID_ROOT_BYTES) : 0;
+}
+
+bool recovery_id_replaces(const uint8_t cluster[WAL_CLUSTER_BYTES],
+                          const uint8_t old[WAL_CLUSTER_BYTES])
+{
+    return recovery_id_is_one(cluster) && memcmp(cluster, old, RECOVERY_ID_ROOT_BYTES) == 0 &&
+           (!recovery_id_is_one(old) || memcmp(cluster, old, RECOVERY_ID_SUMMED_BYTES) > 0);
+}
+
+void recovery_id_make(uint8_t out[WAL_CLUSTER_BYTES], const uint8_t old[WAL_CLUSTER_BYTES],
+                      uint64_t now_s)
+{
+    uint32_t founded_s = recovery_id_founded_s(old);
+    founded_s = now_s > founded_s ? (uint32_t)now_s : founded_s + 1;
+    memcpy(out, old, RECOVERY_ID_ROOT_BYTES);
+    bytes_put_big_u32(out + RECOVERY_ID_ROOT_BYTES, founded_s);
+    token_random(out + RECOVERY_ID_ROOT_BYTES + 4,
+                 RECOVERY_ID_SUMMED_BYTES - RECOVERY_ID_ROOT_BYTES - 4);
+    bytes_put_big_u32(out + RECOVERY_ID_SUMMED_BYTES, recovery_id_sum(out));
+}

@@ -1,0 +1,175 @@
+/* inquiry.c - see inquiry.h. */
+#include "procs/raft/recovery/inquiry.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/log.h"
+#include "base/token.h"
+#include "base/version.h"
+#include "procs/raft/members/group.h"
+#include "procs/raft/members/recovery_id.h"
+#include "procs/raft/peers/peer_cluster.h"
+#include "procs/raft/peers/peers.h"
+#include "procs/raft/recovery/survivors.h"
+
+#define INQUIRY_ASK_NS (NS_PER_S / 10)
+
+struct inquirer {
+    const struct config *config;
+    struct inquiry *out;
+    struct loop *loop;
+    struct peers *peers;
+    struct loop_timer timer;
+    uint64_t begin_ns;
+    uint64_t answered; /* bit i: config->nodes[i] has said that it knows no leader */
+};
+
+/* 0 for a node that the file does not name. */
+static uint64_t inquiry_bit(const struct inquirer *inquirer, const struct peer_info *info)
+{
+    const struct config_node *node = config_find_node(inquirer->config, info->name);
+    return node ? 1ull << (node - inquirer->config->nodes) : 0;
+}
+
+/* Among equal findings, the one about the latest cluster counts. */
+static void inquiry_note(struct inquiry *inquiry, enum inquiry_finding finding,
+                         const struct peer_info *info)
+{
+    if (finding < inquiry->finding ||
+        (finding == inquiry->finding && !recovery_id_replaces(info->cluster, inquiry->cluster)))
+        return;
+    inquiry->finding = finding;
+    snprintf(inquiry->node, sizeof(inquiry->node), "%s", info->name);
+    memcpy(inquiry->cluster, info->cluster, WAL_CLUSTER_BYTES);
+}
+
+static void inquiry_on_message(void *arg, struct peer *from, enum peer_message number,
+                               struct unpack *body)
+{
+    struct inquirer *inquirer = arg;
+    struct peer_join_answer answer;
+    if (number != PEER_JOIN_ANSWER) {
+        body->at = body->end;
+        return;
+    }
+    if (peer_join_answer_decode(&answer, body) != 0 || !group_is_cluster(answer.cluster))
+        return;
+    if (answer.verdict == PEER_VERDICT_NO_LEADER) {
+        inquirer->answered |= inquiry_bit(inquirer, peer_info(from));
+        return;
+    }
+    inquiry_note(inquirer->out, INQUIRY_LEADER, peer_info(from));
+    loop_stop(inquirer->loop);
+}
+
+static void inquiry_on_peer(void *arg, struct peer *peer)
+{
+    (void)arg;
+    (void)peer; /* the timer looks at all peers */
+}
+
+/* Asks all nodes. Returns for how long since the beginning their answers are worth waiting for. */
+static uint64_t inquiry_ask(struct inquirer *inquirer)
+{
+    uint64_t wait_ns = 0;
+    if (!peers_are_listening(inquirer->peers))
+        return INQUIRY_REACH_NS;
+    peers_seek(inquirer->peers, true);
+    for (struct peer *peer = NULL; (peer = peers_next(inquirer->peers, peer));) {
+        const struct peer_info *info = peer_info(peer);
+        (void)peer_say_join(peer, true);
+        if (group_is_cluster(info->cluster))
+            wait_ns = survivors_wait_ns(inquirer->config);
+        else if (!info->is_up && wait_ns == 0)
+            wait_ns = INQUIRY_REACH_NS;
+    }
+    return wait_ns;
+}
+
+/* No node has named a leader. */
+static void inquiry_sum_up(const struct inquirer *inquirer)
+{
+    for (struct peer *peer = NULL; (peer = peers_next(inquirer->peers, peer));) {
+        const struct peer_info *info = peer_info(peer);
+        bool has_answered = inquirer->answered & inquiry_bit(inquirer, info);
+        if (group_is_cluster(info->cluster))
+            inquiry_note(inquirer->out, has_answered ? INQUIRY_NO_LEADER : INQUIRY_NO_ANSWER, info);
+        else if (!info->is_up)
+            LOG_WARN("peer_not_asked", LOG_STR("peer", info->name),
+                     LOG_STR("reason", "cannot reach this node; if it still runs, a new cluster "
+                                       "replaces its cluster as soon as they meet"));
+    }
+    if (!peers_are_listening(inquirer->peers))
+        inquirer->out->finding = INQUIRY_NOT_ASKED;
+}
+
+static void inquiry_on_timer(void *arg)
+{
+    struct inquirer *inquirer = arg;
+    uint64_t now_ns = loop_now_ns(inquirer->loop);
+    if (now_ns - inquirer->begin_ns < inquiry_ask(inquirer)) {
+        loop_timer_set(inquirer->loop, &inquirer->timer, now_ns + INQUIRY_ASK_NS);
+        return;
+    }
+    inquiry_sum_up(inquirer);
+    loop_stop(inquirer->loop);
+}
+
+static void inquiry_on_turn_end(void *arg)
+{
+    peers_flush(arg);
+}
+
+void inquiry_run(struct inquiry *out, const struct process *process)
+{
+    struct inquirer inquirer = {.config = &process->config, .out = out};
+    struct peers_options options = {.config = &process->config,
+                                    .node = process->node,
+                                    .start_id = process->start_id,
+                                    .level = INSI_LEVEL,
+                                    .hooks = {.up = inquiry_on_peer,
+                                              .heard = inquiry_on_peer,
+                                              .message = inquiry_on_message,
+                                              .arg = &inquirer}};
+    *out = (struct inquiry){.finding = INQUIRY_NO_CLUSTER};
+    if (process->config.node_count == 1)
+        return;
+    while (options.raft_id == RAFT_NONE)
+        token_random(&options.raft_id, sizeof(options.raft_id));
+    inquirer.loop = loop_new();
+    if (peers_new(&inquirer.peers, &options, inquirer.loop) == 0) {
+        inquirer.begin_ns = loop_now_ns(inquirer.loop);
+        inquirer.timer = (struct loop_timer){.fire = inquiry_on_timer, .arg = &inquirer};
+        peers_listen(inquirer.peers);
+        CHECK(loop_add_runner(inquirer.loop, inquiry_on_turn_end, inquirer.peers) == 0);
+        loop_timer_set(inquirer.loop, &inquirer.timer, inquirer.begin_ns);
+        loop_run(inquirer.loop);
+        loop_timer_clear(inquirer.loop, &inquirer.timer);
+    } else {
+        out->finding = INQUIRY_NOT_ASKED;
+    }
+    peers_free(&inquirer.peers);
+    loop_free(&inquirer.loop);
+}
+
+const char *inquiry_objection(const struct inquiry *inquiry)
+{
+    switch (inquiry->finding) {
+    case INQUIRY_LEADER:
+        return "the cluster has a leader, so nothing was changed. Start this node without "
+               "--restore and --found-anew: it gets all data from the others. To replace the "
+               "running cluster and give up its newer writes, add --replace-cluster";
+    case INQUIRY_NO_ANSWER:
+        return "the peer belongs to a cluster that may have a leader, so nothing was changed. Its "
+               "answer did not arrive: check that it can reach this node's raftBinding. To replace "
+               "its cluster in any case, add --replace-cluster";
+    case INQUIRY_NOT_ASKED:
+        return "cannot ask the other nodes whether they have a leader, so nothing was changed. "
+               "Check that this node is stopped, and that it can listen at its raftBinding. To "
+               "replace their cluster in any case, add --replace-cluster";
+    default:
+        return NULL;
+    }
+}

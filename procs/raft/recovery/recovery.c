@@ -1,0 +1,234 @@
+/* recovery.c - see recovery.h, whose rules are cited by number. */
+#include "procs/raft/recovery/recovery.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/log.h"
+#include "base/token.h"
+#include "procs/raft/space/disk_guard.h"
+#include "procs/raft/wal/wal_meta.h"
+
+#define RECOVERY_FOLDER "anew"
+#define RECOVERY_WHOLE RECOVERY_FOLDER "/whole"
+#define RECOVERY_WAIT_MS 100                  /* between two looks at the supervisor's messages */
+#define RECOVERY_EARLIEST_MS 1577836800000ull /* 2020: a clock before it was never set */
+#define RECOVERY_LATEST_MS 7258118400000ull   /* 2200: leaves 2^50 indexes */
+#define RECOVERY_JUMP_LEAST (1ull << 40)
+#define RECOVERY_JUMP_SPREAD (1ull << 42)
+
+static int recovery_failed(const char *path, int error)
+{
+    LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
+    return error;
+}
+
+static int recovery_path(char out[PATH_BYTES], const struct node_paths *paths, const char *name)
+{
+    int len = snprintf(out, PATH_BYTES, "%s/%s", paths->data, name);
+    return len > 0 && len < PATH_BYTES ? 0 : recovery_failed(paths->data, E_TOO_LARGE);
+}
+
+static bool recovery_has_log(const struct node_paths *paths)
+{
+    char identity[PATH_BYTES + 16];
+    snprintf(identity, sizeof(identity), "%s/identity", paths->log);
+    return access(identity, F_OK) == 0;
+}
+
+int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    struct wal_identity identity = {0};
+    int error = recovery_has_log(&process->paths)
+                    ? wal_load_identity(process->paths.log, process->node, &identity)
+                    : 0;
+    memcpy(cluster, identity.cluster, WAL_CLUSTER_BYTES);
+    return error;
+}
+
+/* ---- putting it in place ----------------------------------------------------------------------
+ */
+
+static int recovery_replace(const struct node_paths *paths, const char *from, const char *to)
+{
+    char path[PATH_BYTES];
+    int error = recovery_path(path, paths, from);
+    if (error || access(path, F_OK) != 0)
+        return error; /* it is in place */
+    if (path_remove_tree(to) != 0 || rename(path, to) != 0)
+        return recovery_failed(to, E_IO);
+    return path_sync_folder(paths->data) == 0 ? 0 : recovery_failed(paths->data, E_IO);
+}
+
+/* The mark goes first, because it must not outlive what it vouches for. */
+static int recovery_remove(const struct node_paths *paths)
+{
+    char folder[PATH_BYTES], whole[PATH_BYTES];
+    int error = recovery_path(folder, paths, RECOVERY_FOLDER);
+    error = error ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
+    if (error || access(folder, F_OK) != 0)
+        return error;
+    bool is_unmarked = (unlink(whole) == 0 || errno == ENOENT) && path_sync_folder(folder) == 0;
+    return is_unmarked && path_remove_tree(folder) == 0 ? 0 : recovery_failed(folder, E_IO);
+}
+
+int recovery_finish(const struct node_paths *paths)
+{
+    char whole[PATH_BYTES];
+    int error = recovery_path(whole, paths, RECOVERY_WHOLE);
+    if (!error && access(whole, F_OK) == 0) {
+        error = recovery_replace(paths, RECOVERY_FOLDER "/log", paths->log);
+        FAILPOINT("anew_log_replaced");
+        error =
+            error ? error : recovery_replace(paths, RECOVERY_FOLDER "/snapshots", paths->snapshots);
+    }
+    error = error ? error : recovery_remove(paths);
+    if (!error && recovery_has_log(paths) && unlink(paths->restoring) != 0 && errno != ENOENT)
+        error = recovery_failed(paths->restoring, E_IO);
+    return error;
+}
+
+static int recovery_mark_whole(const struct node_paths *paths)
+{
+    char folder[PATH_BYTES], whole[PATH_BYTES];
+    int error = recovery_path(folder, paths, RECOVERY_FOLDER);
+    error = error ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
+    if (error)
+        return error;
+    FAILPOINT("anew_unmarked");
+    int fd = open(whole, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return recovery_failed(whole, E_IO);
+    error = fsync(fd) == 0 && path_sync_folder(folder) == 0 && path_sync_folder(paths->data) == 0
+                ? 0
+                : recovery_failed(whole, E_IO);
+    close(fd);
+    FAILPOINT("anew_marked");
+    return error;
+}
+
+/* ---- making it --------------------------------------------------------------------------------
+ */
+
+void recovery_progress(void *arg)
+{
+    process_drain_control(arg); /* the supervisor would take a long silence for a hang */
+}
+
+static int recovery_open_log(struct recovery *recovery, uint64_t *raft_id)
+{
+    const struct wal_options options = {.folder = recovery->log,
+                                        .node = recovery->process->node,
+                                        .progress = recovery_progress,
+                                        .arg = recovery->parts.arg};
+    struct wal_state state;
+    int error = wal_open(&recovery->wal, &options, &state);
+    *raft_id = state.identity.raft_id;
+    return error ? error : wal_set_cluster(recovery->wal, recovery->to.cluster, true);
+}
+
+uint64_t recovery_choose_index(const struct snapshot *from, uint64_t wall_ms, uint64_t random)
+{
+    uint64_t wall_us = wall_ms * 1000, least = recovery_parts_least_index(from);
+    if (wall_ms >= RECOVERY_EARLIEST_MS && wall_ms < RECOVERY_LATEST_MS && wall_us > from->index)
+        return wall_us > least ? wall_us : least;
+    uint64_t index = least + RECOVERY_JUMP_LEAST + random % RECOVERY_JUMP_SPREAD;
+    return index < RECOVERY_INDEX_LIMIT - RECOVERY_JUMP_SPREAD ? index : 0;
+}
+
+static int recovery_describe(struct recovery *recovery, const struct snapshot *from,
+                             const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    uint64_t raft_id, random;
+    token_random(&random, sizeof(random));
+    recovery->to = (struct snapshot){.index = recovery_choose_index(from, clock_wall_ms(), random),
+                                     .term = from->term,
+                                     .level = from->level,
+                                     .stamp_ms = from->stamp_ms};
+    memcpy(recovery->to.cluster, cluster, WAL_CLUSTER_BYTES);
+    if (recovery->to.index == 0)
+        return recovery_failed(recovery->log, E_TOO_LARGE);
+    int error = recovery_open_log(recovery, &raft_id);
+    return error ? error : members_of_self(&recovery->to.members, raft_id, recovery->process->self);
+}
+
+static int recovery_make_folders(struct recovery *recovery, const struct snapshot *from)
+{
+    const struct node_paths *paths = &recovery->process->paths;
+    char folder[PATH_BYTES];
+    int error = recovery_path(folder, paths, RECOVERY_FOLDER);
+    error = error ? error : recovery_path(recovery->log, paths, RECOVERY_FOLDER "/log");
+    error = error ? error : recovery_path(recovery->snapshots, paths, RECOVERY_FOLDER "/snapshots");
+    error = error ? error : recovery_remove(paths);
+    if (error)
+        return error;
+    if (path_make_folder(recovery->log) != 0 || path_make_folder(recovery->snapshots) != 0)
+        return recovery_failed(folder, E_IO);
+    path_write_in_place(recovery->log);
+    error = snapshot_store_begin(recovery->snapshots, SNAPSHOT_MAKING, snapshot_bytes(from),
+                                 recovery->parts.reserve_bytes);
+    return error ? recovery_failed(folder, error) : 0;
+}
+
+int recovery_begin(struct recovery *recovery, struct process *process, const struct snapshot *from,
+                   const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    *recovery = (struct recovery){.process = process};
+    recovery->parts =
+        (struct recovery_parts){.snapshots = recovery->snapshots,
+                                .from = from,
+                                .to = &recovery->to,
+                                .reserve_bytes = disk_guard_reserve(process->paths.data),
+                                .progress = recovery_progress,
+                                .arg = process};
+    int error = recovery_make_folders(recovery, from);
+    return error ? error : recovery_describe(recovery, from, cluster);
+}
+
+/* wal_fd becomes readable when something is durable. */
+static void recovery_wait(const struct recovery *recovery)
+{
+    struct pollfd event = {.fd = wal_fd(recovery->wal), .events = POLLIN};
+    (void)poll(&event, 1, RECOVERY_WAIT_MS);
+    recovery_progress(recovery->parts.arg);
+}
+
+static void recovery_sync_log(struct recovery *recovery)
+{
+    wal_flush(recovery->wal);
+    while (wal_take_durable(recovery->wal).write < recovery->write)
+        recovery_wait(recovery);
+}
+
+int recovery_begin_log(struct recovery *recovery, uint64_t term)
+{
+    int error = snapshot_store_finish(recovery->snapshots, SNAPSHOT_MAKING, &recovery->to);
+    if (error)
+        return error;
+    wal_reset(recovery->wal, recovery->to.index, recovery->to.term);
+    wal_flush(recovery->wal);
+    while (wal_take_durable(recovery->wal).reset_index != recovery->to.index)
+        recovery_wait(recovery);
+    wal_begin_write(recovery->wal, ++recovery->write);
+    wal_add_hard_state(recovery->wal, term > recovery->to.term ? term : recovery->to.term, 0);
+    wal_end_write(recovery->wal);
+    recovery_sync_log(recovery);
+    return 0;
+}
+
+int recovery_end(struct recovery *recovery, int error)
+{
+    wal_close(&recovery->wal);
+    error = error ? error : recovery_mark_whole(&recovery->process->paths);
+    if (error)
+        (void)recovery_remove(&recovery->process->paths); /* otherwise the next start does it */
+    return error;
+}

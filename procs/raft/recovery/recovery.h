@@ -1,0 +1,61 @@
+/* recovery.h - makes the log and the snapshot of a new cluster that continues with the data of an
+ * earlier one (docs/operations/runbook.md). This node is its only member.
+ *
+ *   1. Everything is made in <dataDir>/<node>/anew/. Until it is complete, the node's own log and
+ *      snapshots stay as they are, and a start without the request removes the folder.
+ *   2. The file anew/whole says that it is complete. From then on, every start finishes the
+ *      replacement of log and snapshots.
+ *   3. The new log begins at the wall clock in microseconds. No cluster writes a million entries a
+ *      second, so that is after every index of every earlier cluster, also of one that was restored
+ *      from the same backup. Nothing that a client remembers (ETags, fences, positions, ids of
+ *      leases) matches anything new. Indexes stay below 2^53, so JavaScript reads them exactly.
+ *   4. The new cluster's id says which cluster it replaces (recovery_id.h).
+ *
+ * Everything blocks, and is logged. It runs at a start, before the log is opened.
+ */
+#ifndef INSI_RAFT_RECOVERY_H
+#define INSI_RAFT_RECOVERY_H
+
+#include "procs/process/process.h"
+#include "procs/raft/recovery/recovery_parts.h"
+#include "procs/raft/wal/wal.h"
+
+#define RECOVERY_INDEX_LIMIT (1ull << 53)
+
+struct recovery {
+    const struct process *process;
+    char log[PATH_BYTES], snapshots[PATH_BYTES]; /* in the folder anew/ */
+    struct wal *wal;
+    uint64_t write;     /* number of the last write */
+    struct snapshot to; /* what the new log continues from */
+    struct recovery_parts parts;
+};
+
+/* For hooks that are called after each piece of work. arg: the struct process. */
+void recovery_progress(void *arg);
+
+/* Rule 3: the index that the new log continues from. If the clock cannot be right, that is at least
+ * 2^40 after the snapshot, and `random` keeps two restores of one backup apart. 0: none is left. */
+uint64_t recovery_choose_index(const struct snapshot *from, uint64_t wall_ms, uint64_t random);
+
+/* Begins with an empty folder. from: the snapshot to continue with. cluster: the id of the new one.
+ * recovery_end has to follow in any case. */
+int recovery_begin(struct recovery *recovery, struct process *process, const struct snapshot *from,
+                   const uint8_t cluster[WAL_CLUSTER_BYTES]);
+/* When anew->parts has made all files: adds the manifest and begins the log. term: no earlier log
+ * had a higher one. */
+int recovery_begin_log(struct recovery *recovery, uint64_t term);
+/* error: of the steps before. 0: everything is complete, and recovery_finish will put it in place.
+ * Otherwise removes it. Returns error, or its own. */
+int recovery_end(struct recovery *recovery, int error);
+
+/* Reads which cluster the node's log belongs to; zeros: none. E_CORRUPT, E_FOREIGN, E_VERSION,
+ * E_IO. */
+int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLUSTER_BYTES]);
+
+/* Also at every start. Puts what is complete in the place of the node's log and snapshots, and
+ * removes what is left of an attempt. The mark of insid --restore stays until the node has a log.
+ */
+int recovery_finish(const struct node_paths *paths);
+
+#endif

@@ -1,0 +1,264 @@
+/* recovery_backup.c - see recovery_backup.h. */
+#include "procs/raft/recovery/recovery_backup.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/backup.h"
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "procs/raft/members/recovery_id.h"
+#include "procs/raft/recovery/inquiry.h"
+#include "procs/raft/recovery/recovery.h"
+
+#define BACKUP_ORIGIN "restored-from"
+#define BACKUP_ORIGIN_BYTES (WAL_CLUSTER_BYTES + 8)
+#define BACKUP_PATH_BYTES (PATH_BYTES + 16)
+/* Nodes may come back while a backup is read. After this long, they are asked again. */
+#define BACKUP_ASK_AGAIN_NS NS_PER_S
+
+struct backup_restore {
+    struct process *process;
+    int fd;
+    struct backup_check check; /* has seen everything that was read */
+    struct snapshot snapshot;  /* the backup's manifest */
+    struct inquiry inquiry;
+    struct recovery recovery;
+};
+
+static int backup_refuse(const struct backup_restore *restore, int error, const char *reason)
+{
+    const char *file = restore->process->founding.backup;
+    if (restore->inquiry.node[0] && error == E_EXISTS)
+        LOG_ERROR("restore_refused", LOG_STR("file", file), LOG_STR("peer", restore->inquiry.node),
+                  LOG_STR("reason", reason));
+    else
+        LOG_ERROR("restore_refused", LOG_STR("file", file), LOG_STR("reason", reason));
+    return error;
+}
+
+/* ---- reading ----------------------------------------------------------------------------------
+ */
+
+static int backup_refuse_file(const struct backup_restore *restore, int error)
+{
+    char reason[PATH_BYTES + 256];
+    const char *file = restore->process->founding.backup;
+    if (error == E_IO)
+        snprintf(reason, sizeof(reason), "cannot read %s: %s", file, log_errno_text(errno));
+    else
+        snprintf(reason, sizeof(reason), "%s %s", file, backup_fault(&restore->check, error));
+    return backup_refuse(restore, error, reason);
+}
+
+static int backup_read(struct backup_restore *restore, uint8_t *out, size_t len)
+{
+    int error = 0;
+    for (size_t at = 0; at < len && !error;) {
+        ssize_t got = read(restore->fd, out + at, len - at);
+        if (got < 0 && errno == EINTR)
+            continue;
+        if (got <= 0)
+            return got == 0 ? E_TRUNCATED : E_IO;
+        error = backup_check_add(&restore->check, slice_of(out + at, (size_t)got));
+        at += (size_t)got;
+    }
+    return error;
+}
+
+/* The manifest has to describe the files that follow it. */
+static bool backup_fits(const struct backup_head *head, const struct snapshot *snapshot)
+{
+    char name[BACKUP_NAME_BYTES];
+    for (unsigned i = 0; i < BACKUP_FILES; i++) {
+        backup_file_name(name, i);
+        if (strcmp(name, head->files[i].name) != 0 ||
+            (i > 0 && head->files[i].bytes != snapshot->parts[i - 1].bytes))
+            return false;
+    }
+    return snapshot->index == head->index;
+}
+
+static int backup_read_manifest(struct backup_restore *restore)
+{
+    const struct backup_head *head = &restore->check.head;
+    uint8_t bytes[BACKUP_HEAD_BYTES];
+    int error = backup_read(restore, bytes, sizeof(bytes));
+    if (!error && head->files[0].bytes > SNAPSHOT_MANIFEST_BYTES)
+        error = E_CORRUPT;
+    if (error)
+        return backup_refuse_file(restore, error);
+    uint8_t *manifest = mem_alloc(head->files[0].bytes);
+    error = backup_read(restore, manifest, head->files[0].bytes);
+    if (!error)
+        error = snapshot_decode(&restore->snapshot, slice_of(manifest, head->files[0].bytes));
+    if (!error && !backup_fits(head, &restore->snapshot))
+        error = E_CORRUPT;
+    if (error)
+        (void)backup_refuse_file(restore, error);
+    free(manifest);
+    return error;
+}
+
+static int backup_read_rest(struct backup_restore *restore)
+{
+    int error = backup_check_rest(&restore->check, restore->fd, NULL, NULL);
+    return error ? backup_refuse_file(restore, error) : 0;
+}
+
+static int backup_read_parts(struct backup_restore *restore)
+{
+    int error = 0;
+    restore->recovery.parts.check = &restore->check;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++)
+        error = recovery_parts_take(&restore->recovery.parts, SNAPSHOT_PROC(i), restore->fd);
+    if (error == E_TRUNCATED || error == E_CORRUPT)
+        return backup_refuse_file(restore, error);
+    return error ? error : backup_read_rest(restore);
+}
+
+/* ---- whether to restore -----------------------------------------------------------------------
+ */
+
+static struct slice backup_origin(uint8_t out[BACKUP_ORIGIN_BYTES], const struct snapshot *snapshot)
+{
+    memcpy(out, snapshot->cluster, WAL_CLUSTER_BYTES);
+    bytes_put_u64(out + WAL_CLUSTER_BYTES, snapshot->index);
+    return slice_of(out, BACKUP_ORIGIN_BYTES);
+}
+
+/* Only the node that restored a cluster knows the backup. Its other members have just the id. */
+static bool backup_is_restored_here(const struct backup_restore *restore)
+{
+    char path[BACKUP_PATH_BYTES];
+    uint8_t cluster[WAL_CLUSTER_BYTES], origin[BACKUP_ORIGIN_BYTES];
+    struct buf stored;
+    snprintf(path, sizeof(path), "%s/" BACKUP_ORIGIN, restore->process->paths.log);
+    buf_init(&stored, BACKUP_ORIGIN_BYTES);
+    bool is_restored =
+        file_read(&stored, path) == 0
+            ? slice_equal(buf_slice(&stored), backup_origin(origin, &restore->snapshot))
+            : recovery_read_cluster(restore->process, cluster) == 0 &&
+                  recovery_id_replaces(cluster, restore->snapshot.cluster);
+    buf_fini(&stored);
+    return is_restored;
+}
+
+/* Reads a pipe to its end, because its writer would fail otherwise. */
+static int backup_skip(struct backup_restore *restore, const char *reason)
+{
+    struct stat info;
+    LOG_INFO("restore_skipped", LOG_STR("file", restore->process->founding.backup),
+             LOG_STR("reason", reason));
+    return fstat(restore->fd, &info) == 0 && S_ISREG(info.st_mode) ? 0 : backup_read_rest(restore);
+}
+
+static bool backup_is_restored_elsewhere(const struct backup_restore *restore)
+{
+    return recovery_id_replaces(restore->inquiry.cluster, restore->snapshot.cluster);
+}
+
+/* Returns E_EXISTS if the inquiry forbids a new cluster. An init container runs at every start, so
+ * with --exit it must not replace the restored cluster when that has lost its leader. */
+static int backup_respect_others(const struct backup_restore *restore)
+{
+    const struct process_founding *founding = &restore->process->founding;
+    const char *objection = inquiry_objection(&restore->inquiry);
+    if (!objection && founding->exits && backup_is_restored_elsewhere(restore))
+        objection = "the peer belongs to a cluster that was restored before and has no leader now, "
+                    "so nothing was changed. Start the other nodes of that cluster. To give up its "
+                    "writes and restore the backup again, add --replace-cluster";
+    return objection && !founding->replaces_cluster ? backup_refuse(restore, E_EXISTS, objection)
+                                                    : 0;
+}
+
+/* ---- restoring --------------------------------------------------------------------------------
+ */
+
+static int backup_write_origin(const struct backup_restore *restore)
+{
+    char path[BACKUP_PATH_BYTES];
+    uint8_t origin[BACKUP_ORIGIN_BYTES];
+    snprintf(path, sizeof(path), "%s/" BACKUP_ORIGIN, restore->recovery.log);
+    if (file_replace(path, backup_origin(origin, &restore->snapshot)) == 0)
+        return 0;
+    LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_ERRNO(errno));
+    return E_IO;
+}
+
+static void backup_log_restored(const struct backup_restore *restore, const uint8_t *old)
+{
+    char id[2 * WAL_CLUSTER_BYTES + 1], replaced[2 * WAL_CLUSTER_BYTES + 1];
+    hash_hex(restore->recovery.to.cluster, WAL_CLUSTER_BYTES, id);
+    hash_hex(old, WAL_CLUSTER_BYTES, replaced);
+    LOG_INFO("cluster_restored", LOG_STR("cluster", id), LOG_STR("replaces", replaced),
+             LOG_STR("file", restore->process->founding.backup),
+             LOG_U64("index", restore->snapshot.index),
+             LOG_U64("continues_after", restore->recovery.to.index));
+}
+
+/* The new id has to replace the cluster that the other nodes have, if that runs or is the later. */
+static int backup_make_cluster(struct backup_restore *restore)
+{
+    struct process *process = restore->process;
+    uint8_t old[WAL_CLUSTER_BYTES], successor[WAL_CLUSTER_BYTES];
+    uint64_t asked_ns = clock_boot_ns();
+    bool is_theirs =
+        restore->inquiry.finding == INQUIRY_LEADER || backup_is_restored_elsewhere(restore);
+    memcpy(old, is_theirs ? restore->inquiry.cluster : restore->snapshot.cluster, sizeof(old));
+    recovery_id_make(successor, old, clock_wall_ms() / 1000);
+    int error = recovery_begin(&restore->recovery, process, &restore->snapshot, successor);
+    error = error ? error : backup_read_parts(restore);
+    error = error ? error : recovery_begin_log(&restore->recovery, restore->snapshot.term);
+    error = error ? error : backup_write_origin(restore);
+    if (!error && !process->founding.replaces_cluster &&
+        clock_boot_ns() - asked_ns > BACKUP_ASK_AGAIN_NS) {
+        inquiry_run(&restore->inquiry, process);
+        error = backup_respect_others(restore);
+    }
+    error = recovery_end(&restore->recovery, error);
+    error = error ? error : recovery_finish(&process->paths);
+    if (!error)
+        backup_log_restored(restore, old);
+    return error;
+}
+
+static int backup_restore(struct backup_restore *restore)
+{
+    const struct process_founding *founding = &restore->process->founding;
+    int error = backup_read_manifest(restore);
+    if (error)
+        return error;
+    if (founding->is_read_only && backup_is_restored_here(restore))
+        return backup_skip(restore, "the node's folder holds the restored cluster already");
+    inquiry_run(&restore->inquiry, restore->process);
+    if (founding->exits && restore->inquiry.finding == INQUIRY_LEADER &&
+        backup_is_restored_elsewhere(restore))
+        return backup_skip(restore, "a restored cluster runs on the other nodes, and this node "
+                                    "joins it; to restore again, stop them first");
+    error = backup_respect_others(restore);
+    if (!error && founding->is_read_only)
+        error = backup_refuse(restore, E_EXISTS, "the node's folder " PROC_NOT_EMPTY);
+    return error ? error : backup_make_cluster(restore);
+}
+
+int recovery_from_backup(struct process *process, int fd)
+{
+    struct backup_restore *restore = mem_alloc(sizeof(*restore));
+    restore->process = process;
+    restore->fd = fd;
+    backup_check_begin(&restore->check);
+    int error = backup_restore(restore);
+    if (restore->check.sum)
+        (void)backup_check_end(&restore->check);
+    free(restore);
+    return error;
+}

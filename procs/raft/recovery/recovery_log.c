@@ -1,0 +1,205 @@
+/* recovery_log.c - see recovery_log.h. */
+#include "procs/raft/recovery/recovery_log.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "procs/raft/members/group.h"
+#include "procs/raft/members/recovery_id.h"
+#include "procs/raft/recovery/inquiry.h"
+#include "procs/raft/recovery/recovery.h"
+#include "procs/raft/recovery/seal.h"
+#include "procs/raft/recovery/survivors.h"
+
+#define RECOVERY_CLOCK_BYTES 4096
+
+struct recovery_log { /* what the node has */
+    struct process *process;
+    struct wal *wal;
+    struct wal_state state;
+    struct snapshot_list snapshots;
+    const struct snapshot *from; /* NULL: the log has everything */
+};
+
+/* ---- where to begin ---------------------------------------------------------------------------
+ */
+
+static bool recovery_log_take_term(const struct wal_entry *entry, void *arg)
+{
+    uint64_t *term = arg;
+    *term = entry->term;
+    return false;
+}
+
+static uint64_t recovery_log_term(struct recovery_log *old, uint64_t index)
+{
+    const struct wal_state *state = &old->state;
+    uint64_t term = 0;
+    if (index == state->base_index)
+        return state->base_term;
+    if (index > state->base_index && index <= state->last_index)
+        (void)wal_read(old->wal, index, 1, recovery_log_take_term, &term);
+    return term;
+}
+
+/* As a normal start does it (replica_base.c): if the log does not lead to the newest snapshot, a
+ * crash came before the log was reset, and the snapshot counts alone. */
+static int recovery_log_choose(struct recovery_log *old)
+{
+    struct wal_state *state = &old->state;
+    for (size_t i = 0; i < old->snapshots.count; i++) {
+        const struct snapshot *snapshot = old->snapshots.items[i];
+        bool is_in_log = recovery_log_term(old, snapshot->index) == snapshot->term;
+        if (!is_in_log && (i > 0 || snapshot->index < state->base_index))
+            continue;
+        old->from = snapshot;
+        if (!is_in_log)
+            state->last_index = snapshot->index;
+        return 0;
+    }
+    if (state->base_index == 0)
+        return 0;
+    LOG_ERROR("snapshots_missing", LOG_STR("folder", old->process->paths.snapshots),
+              LOG_STR("reason", "no usable snapshot reaches the beginning of the log"),
+              LOG_U64("first_index", state->base_index + 1));
+    return E_CORRUPT;
+}
+
+static int recovery_log_open(struct recovery_log *old, struct process *process)
+{
+    const struct wal_options options = {.folder = process->paths.log,
+                                        .node = process->node,
+                                        .progress = recovery_progress,
+                                        .arg = process};
+    *old = (struct recovery_log){.process = process};
+    int error = wal_open(&old->wal, &options, &old->state);
+    if (!error && (!group_is_cluster(old->state.identity.cluster) || old->state.last_index == 0))
+        error = E_NOT_FOUND;
+    error = error ? error
+                  : snapshot_store_open(process->paths.snapshots, old->state.identity.cluster,
+                                        &old->snapshots);
+    return error ? error : recovery_log_choose(old);
+}
+
+/* ---- snapshot and clock -----------------------------------------------------------------------
+ */
+
+static int recovery_log_take_parts(const struct recovery_log *old, struct recovery *recovery)
+{
+    char path[SNAPSHOT_PATH_BYTES];
+    int error = 0;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++) {
+        snapshot_part_path(path, old->process->paths.snapshots, NULL, old->from->index,
+                           SNAPSHOT_PROC(i));
+        int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+        error = recovery_parts_take(&recovery->parts, SNAPSHOT_PROC(i), fd);
+        if (fd >= 0)
+            close(fd);
+    }
+    return error;
+}
+
+/* The cluster keeps its time. Without the file, it takes the time from the wall clock. */
+static void recovery_log_copy_clock(const struct recovery_log *old, const struct recovery *recovery)
+{
+    char from[PATH_BYTES + 16], to[PATH_BYTES + 16];
+    struct buf bytes;
+    snprintf(from, sizeof(from), "%s/clock", old->process->paths.log);
+    snprintf(to, sizeof(to), "%s/clock", recovery->log);
+    buf_init(&bytes, RECOVERY_CLOCK_BYTES);
+    if (file_read(&bytes, from) == 0)
+        (void)file_replace(to, buf_slice(&bytes));
+    buf_fini(&bytes);
+}
+
+static int recovery_log_make(const struct recovery_log *old, struct recovery *recovery)
+{
+    int error = recovery_log_take_parts(old, recovery);
+    error = error ? error : recovery_begin_log(recovery, old->state.term);
+    if (!error)
+        recovery_log_copy_clock(old, recovery);
+    return error;
+}
+
+/* ---- the whole --------------------------------------------------------------------------------
+ */
+
+static void recovery_log_tell(const struct recovery_log *old, const struct recovery *recovery)
+{
+    char id[2 * WAL_CLUSTER_BYTES + 1], replaced[2 * WAL_CLUSTER_BYTES + 1];
+    char last_write[CLOCK_RFC3339_BYTES];
+    clock_format_rfc3339(old->from->stamp_ms, last_write);
+    hash_hex(recovery->to.cluster, WAL_CLUSTER_BYTES, id);
+    hash_hex(old->state.identity.cluster, WAL_CLUSTER_BYTES, replaced);
+    LOG_WARN("cluster_founded_anew", LOG_STR("cluster", id), LOG_STR("replaces", replaced),
+             LOG_U64("last_index", old->from->index),
+             LOG_U64("continues_after", recovery->to.index), LOG_STR("last_write", last_write),
+             LOG_STR("reason",
+                     "this node continues alone with everything in its log. Writes after the last "
+                     "one in it are missing, if only lost nodes had them. Writes at its end may "
+                     "now count although their clients were told that the outcome is unknown"));
+}
+
+/* The snapshot has everything that the log has. */
+static int recovery_log_replace(struct recovery_log *old,
+                                const uint8_t successor[WAL_CLUSTER_BYTES])
+{
+    struct recovery *recovery = mem_alloc(sizeof(*recovery));
+    wal_close(&old->wal);
+    int error = recovery_begin(recovery, old->process, old->from, successor);
+    error = error ? error : recovery_log_make(old, recovery);
+    error = error ? error : survivors_note_used(old->process, successor);
+    error = recovery_end(recovery, error);
+    if (!error)
+        recovery_log_tell(old, recovery);
+    free(recovery);
+    return error ? error : recovery_finish(&old->process->paths);
+}
+
+int recovery_from_log(struct process *process)
+{
+    uint8_t successor[WAL_CLUSTER_BYTES];
+    struct recovery_log *old = mem_alloc(sizeof(*old));
+    int error = recovery_log_open(old, process);
+    error = error ? error : seal_mark(&process->paths, old->state.identity.cluster, successor);
+    if (!error && old->from && old->from->index == old->state.last_index)
+        error = recovery_log_replace(old, successor);
+    else if (!error)
+        error = seal_append(process, old->wal, &old->state);
+    wal_close(&old->wal);
+    snapshot_list_fini(&old->snapshots);
+    free(old);
+    return error;
+}
+
+int recovery_prepare_log(struct process *process)
+{
+    const bool replaces = process->founding.replaces_cluster;
+    uint8_t cluster[WAL_CLUSTER_BYTES];
+    struct inquiry inquiry;
+    int error = replaces ? recovery_finish(&process->paths) : 0;
+    error = error ? error : recovery_read_cluster(process, cluster);
+    if (error || survivors_is_used(process, cluster))
+        return error;
+    inquiry_run(&inquiry, process);
+    if (replaces && group_is_cluster(cluster)) {
+        /* The new cluster has to replace the latest one, whatever this machine's clock says. */
+        bool is_later = recovery_id_replaces(inquiry.cluster, cluster);
+        return seal_renew(&process->paths, is_later ? inquiry.cluster : cluster);
+    }
+    const char *objection = replaces ? "this node has no data of a cluster to continue with"
+                                     : inquiry_objection(&inquiry);
+    if (objection)
+        LOG_ERROR("founding_anew_refused", LOG_STR("peer", inquiry.node),
+                  LOG_STR("reason", objection));
+    return objection ? E_EXISTS : 0;
+}

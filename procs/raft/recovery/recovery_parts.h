@@ -1,0 +1,37 @@
+/* recovery_parts.h - takes the files of a snapshot over into another log.
+ *
+ * A state worker's map says which log it comes from, and how far it has applied that log. A copy of
+ * the map that shall continue another log, at a higher index, gets new values for both. Everything
+ * else in it stays as it is, the state hash included, with two exceptions:
+ *
+ *   - Retained events get higher indexes, too. So subscribers with a position from before get a
+ *     gap, and then all events that are there.
+ *   - The map of queues notes a new era (shm/eras.h), so that ids of leases do not repeat.
+ *
+ * Everything blocks. Errors are logged, except faults of a backup.
+ */
+#ifndef INSI_RAFT_RECOVERY_PARTS_H
+#define INSI_RAFT_RECOVERY_PARTS_H
+
+#include "base/backup.h"
+#include "procs/raft/snapshots/snapshot_store.h"
+
+struct recovery_parts {
+    const char *snapshots;       /* the folder in which the new snapshot is being made */
+    const struct snapshot *from; /* the snapshot of the earlier cluster */
+    struct snapshot *to;         /* its cluster and index are set; this module adds the parts */
+    uint64_t reserve_bytes;      /* of the file system */
+    struct backup_check *check;  /* of the backup that the old files are in; NULL: none */
+    /* Called after each piece of work, at least once a second. */
+    void (*progress)(void *arg);
+    void *arg;
+};
+
+/* The lowest index of the new snapshot that leaves an unused index for each retained event. */
+uint64_t recovery_parts_least_index(const struct snapshot *from);
+
+/* Makes the worker's file. Reads the old one from fd, from its current position on, and compares it
+ * with the manifest. E_TRUNCATED, E_CORRUPT: the old file differs. E_STORAGE_FULL, E_IO. */
+int recovery_parts_take(const struct recovery_parts *parts, enum proc worker, int fd);
+
+#endif

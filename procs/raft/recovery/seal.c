@@ -1,0 +1,99 @@
+/* seal.c - see seal.h. */
+#include "procs/raft/recovery/seal.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "procs/raft/members/recovery_id.h"
+#include "procs/raft/wal/members.h"
+
+#define SEAL_PATH_BYTES (PATH_BYTES + 16)
+
+static void seal_path(char out[SEAL_PATH_BYTES], const struct node_paths *paths)
+{
+    snprintf(out, SEAL_PATH_BYTES, "%s/sealed", paths->log);
+}
+
+bool seal_exists(const struct node_paths *paths)
+{
+    char path[SEAL_PATH_BYTES];
+    seal_path(path, paths);
+    return access(path, F_OK) == 0;
+}
+
+static int seal_read(const char *path, const uint8_t cluster[WAL_CLUSTER_BYTES],
+                     uint8_t successor[WAL_CLUSTER_BYTES])
+{
+    struct buf id;
+    buf_init(&id, WAL_CLUSTER_BYTES);
+    int error = file_read(&id, path);
+    if (!error && id.len == WAL_CLUSTER_BYTES && recovery_id_replaces(id.data, cluster))
+        memcpy(successor, id.data, WAL_CLUSTER_BYTES);
+    else if (error != E_IO)
+        error = E_CORRUPT;
+    buf_fini(&id);
+    return error;
+}
+
+int seal_renew(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES])
+{
+    char path[SEAL_PATH_BYTES];
+    uint8_t successor[WAL_CLUSTER_BYTES];
+    seal_path(path, paths);
+    recovery_id_make(successor, cluster, clock_wall_ms() / 1000);
+    int error = file_replace_surely(path, slice_of(successor, WAL_CLUSTER_BYTES));
+    if (error)
+        LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
+    return error;
+}
+
+int seal_mark(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],
+              uint8_t successor[WAL_CLUSTER_BYTES])
+{
+    char path[SEAL_PATH_BYTES];
+    int error = seal_exists(paths) ? 0 : seal_renew(paths, cluster);
+    if (error)
+        return error;
+    seal_path(path, paths);
+    error = seal_read(path, cluster, successor);
+    if (error)
+        LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
+    return error;
+}
+
+static void seal_write(struct wal *wal, const struct wal_state *state, struct slice config)
+{
+    uint64_t term = (state->term > state->last_term ? state->term : state->last_term) + 1;
+    const struct wal_entry entry = {state->last_index + 1, term, WAL_CONFIG, config};
+    FAILPOINT("seal_unwritten");
+    wal_begin_write(wal, 1);
+    wal_add_hard_state(wal, term, state->identity.raft_id);
+    wal_add_entry(wal, &entry);
+    wal_end_write(wal);
+    LOG_INFO("log_sealed", LOG_U64("last_index", state->last_index));
+}
+
+int seal_append(const struct process *process, struct wal *wal, const struct wal_state *state)
+{
+    struct members *members = mem_alloc(sizeof(*members));
+    struct buf config;
+    buf_init(&config, MEMBERS_BYTES);
+    int error = members_of_self(members, state->identity.raft_id, process->self);
+    error = error ? error : members_encode(&config, members);
+    if (error)
+        LOG_ERROR("anew_failed", LOG_STR("path", process->paths.log), LOG_CAUSE(error, errno));
+    else
+        seal_write(wal, state, buf_slice(&config));
+    buf_fini(&config);
+    free(members);
+    return error;
+}

@@ -1,0 +1,402 @@
+/* map_compaction.c - see map_compaction.h. */
+#include "shm/map/map_compaction.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/buf.h"
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_gaps.h"
+#include "shm/map/map_place.h"
+#include "shm/map/map_private.h"
+#include "shm/map/map_write.h"
+
+#define COMPACTION_STEP_BYTES (256u << 10)
+#define COMPACTION_NOTED_BYTES (1u << 30) /* more keys than any transaction changes */
+#define COMPACTION_KEEP_BYTES (64u << 10) /* of memory for them, between transactions */
+
+/* How LMDB fills the leaf pages of a database whose records are appended. */
+struct leaf {
+    size_t page_bytes, room, node_max;
+    size_t used; /* of the last page */
+};
+
+struct map_compaction {
+    struct map *map, *to;
+    struct map_place place;
+    struct leaf leaf;
+    uint64_t pages;       /* that the records so far would fill */
+    struct buf noted;     /* changed by the open transaction: database(1) len(2) key */
+    struct map_gaps gaps; /* large values that the new map does not have yet */
+    struct map_ahead ahead;
+};
+
+/* ---- pages ---- */
+
+#define LEAF_PAGE_HEAD 16
+#define LEAF_NODE_HEAD 8
+#define LEAF_POINTER 2 /* from the head of the page to the node */
+
+static void leaf_init(struct leaf *leaf, const struct map *map)
+{
+    MDB_stat stat;
+
+    CHECK(mdb_env_stat(map->env, &stat) == 0);
+    leaf->page_bytes = stat.ms_psize;
+    leaf->room = leaf->page_bytes - LEAF_PAGE_HEAD;
+    leaf->node_max = (leaf->room / 2 & ~(size_t)1) - LEAF_POINTER;
+    leaf->used = leaf->room;
+}
+
+/* A long value lies in pages of its own. */
+static bool leaf_keeps_apart(const struct leaf *leaf, const MDB_val *key, const MDB_val *data)
+{
+    return LEAF_NODE_HEAD + key->mv_size + data->mv_size > leaf->node_max;
+}
+
+static size_t leaf_node_bytes(const struct leaf *leaf, const MDB_val *key, const MDB_val *data)
+{
+    size_t bytes = LEAF_NODE_HEAD + key->mv_size + LEAF_POINTER;
+
+    bytes += leaf_keeps_apart(leaf, key, data) ? sizeof(size_t) : data->mv_size;
+    return (bytes + 1) & ~(size_t)1;
+}
+
+/* How many pages the record adds. */
+static uint64_t leaf_add(struct leaf *leaf, const MDB_val *key, const MDB_val *data)
+{
+    size_t bytes = leaf_node_bytes(leaf, key, data);
+    uint64_t pages = 0;
+
+    if (leaf->used + bytes > leaf->room) {
+        leaf->used = 0;
+        pages++;
+    }
+    leaf->used += bytes;
+    if (leaf_keeps_apart(leaf, key, data))
+        pages += (LEAF_PAGE_HEAD + data->mv_size + leaf->page_bytes - 1) / leaf->page_bytes;
+    return pages;
+}
+
+/* ---- usage ---- */
+
+int map_usage(struct map *map, struct map_usage *out)
+{
+    uint64_t free_bytes;
+    MDB_stat stat = {0};
+    MDB_txn *txn;
+
+    *out = (struct map_usage){.changed = map->changed};
+    int error = map_space(map, &out->file_bytes, &free_bytes);
+    if (error == 0)
+        error = map_write_begin(map, &txn); /* reads */
+    if (error != 0)
+        return error;
+    error = map_data_size(map, txn, &out->page_bytes, &out->records);
+    if (error == 0 && map_lasts(map->kind, MAP_CHANGES))
+        error = map_error(map, "stat", mdb_stat(txn, map->databases[MAP_CHANGES], &stat));
+    out->changes_bytes = map_stat_bytes(&stat);
+    map_write_abort(map);
+    return error;
+}
+
+/* ---- life ---- */
+
+void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to)
+{
+    struct map_compaction *compaction = mem_alloc(sizeof(*compaction));
+
+    CHECK(map->compaction == NULL && !map->in_use);
+    compaction->map = map;
+    compaction->to = to;
+    map_place_enter(&compaction->place, 0);
+    leaf_init(&compaction->leaf, map);
+    buf_init(&compaction->noted, COMPACTION_NOTED_BYTES);
+    if (to != NULL)
+        map_ahead_init(&compaction->ahead);
+    map->compaction = compaction;
+    map->changed = 0;
+    *out = compaction;
+}
+
+void map_compaction_end(struct map_compaction **compaction_pointer)
+{
+    struct map_compaction *compaction = *compaction_pointer;
+
+    *compaction_pointer = NULL;
+    if (compaction == NULL)
+        return;
+    CHECK(!compaction->map->in_use);
+    compaction->map->compaction = NULL;
+    buf_fini(&compaction->noted);
+    map_gaps_free(&compaction->gaps);
+    map_ahead_free(&compaction->ahead);
+    free(compaction);
+}
+
+bool map_compaction_is_over(const struct map_compaction *compaction)
+{
+    return compaction->place.database == MAP_DATABASE_COUNT && compaction->gaps.count == 0;
+}
+
+uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction)
+{
+    return compaction->gaps.missing_bytes;
+}
+
+uint64_t map_compaction_data_bytes(const struct map_compaction *compaction)
+{
+    return compaction->pages * compaction->leaf.page_bytes;
+}
+
+/* ---- the new map ---- */
+
+/* A large value gets its room, and the next steps copy it. */
+static int map_compaction_put(struct map_compaction *compaction, MDB_txn *into, unsigned database,
+                              MDB_val *key, const MDB_val *data, unsigned flags)
+{
+    MDB_dbi handle = compaction->to->databases[database];
+    MDB_val stored = *data;
+
+    if (data->mv_size <= MAP_GAP_BYTES)
+        return map_put(into, handle, key, &stored, flags);
+    int error =
+        map_error(compaction->to, "put", mdb_put(into, handle, key, &stored, flags | MDB_RESERVE));
+    if (error == 0)
+        map_gaps_add(&compaction->gaps, database, key, data->mv_size);
+    return error;
+}
+
+static int map_compaction_get(const struct map *map, MDB_txn *txn, const struct map_gap *gap,
+                              MDB_val *value)
+{
+    MDB_val key = {gap->key_len, (void *)gap->key};
+
+    return map_error(map, "get", mdb_get(txn, map->databases[gap->database], &key, value));
+}
+
+static int map_compaction_fill(struct map_compaction *compaction, MDB_txn *from, MDB_txn *into)
+{
+    const struct map_gap *gap = &compaction->gaps.list[0];
+    MDB_val value, room;
+
+    int error = map_compaction_get(compaction->map, from, gap, &value);
+    if (error == 0)
+        error = map_compaction_get(compaction->to, into, gap, &room);
+    return error != 0 ? error : map_gaps_fill(&compaction->gaps, &value, &room);
+}
+
+/* ---- the writer ---- */
+
+void map_compaction_note(struct map_compaction *compaction, unsigned number, const MDB_val *key)
+{
+    const uint8_t head[] = {(uint8_t)number, (uint8_t)key->mv_size, (uint8_t)(key->mv_size >> 8)};
+    struct buf *noted = &compaction->noted;
+
+    if (compaction->to == NULL || !map_place_has_passed(&compaction->place, number, key))
+        return;
+    CHECK(buf_append(noted, head, sizeof(head)) == 0);
+    CHECK(buf_append(noted, key->mv_data, key->mv_size) == 0);
+}
+
+void map_compaction_forget(struct map_compaction *compaction)
+{
+    buf_clear(&compaction->noted);
+    buf_shrink(&compaction->noted, COMPACTION_KEEP_BYTES);
+}
+
+static int map_compaction_bring(struct map_compaction *compaction, MDB_txn *from, MDB_txn *into,
+                                unsigned database, MDB_val *key)
+{
+    const struct map *map = compaction->map;
+    MDB_val data;
+
+    map_gaps_remove(&compaction->gaps, database, key);
+    int found = mdb_get(from, map->databases[database], key, &data);
+    if (found == MDB_NOTFOUND)
+        return map_delete_any(into, compaction->to->databases[database], key);
+    if (found != 0)
+        return map_error(map, "get", found);
+    return map_compaction_put(compaction, into, database, key, &data, 0);
+}
+
+int map_compaction_follow(struct map_compaction *compaction, MDB_txn *from, uint64_t applied_index)
+{
+    const struct buf *noted = &compaction->noted;
+    MDB_txn *into;
+
+    if (noted->len == 0)
+        return 0;
+    int error = map_write_begin(compaction->to, &into);
+    if (error != 0)
+        return error;
+    for (size_t at = 0; at < noted->len && error == 0;) {
+        const uint8_t *head = noted->data + at;
+        MDB_val key = {head[1] | (size_t)head[2] << 8, noted->data + at + 3};
+        error = map_compaction_bring(compaction, from, into, head[0], &key);
+        at += 3 + key.mv_size;
+    }
+    map_compaction_forget(compaction);
+    if (error == 0)
+        return map_write_commit(compaction->to, applied_index);
+    map_write_abort(compaction->to);
+    return error;
+}
+
+/* ---- the walk ---- */
+
+struct compaction_step {
+    struct map_compaction *compaction;
+    MDB_txn *from, *into; /* into: NULL when it only measures */
+    uint64_t bytes;
+    uint64_t end_ns;
+};
+
+/* LMDB begins a new page for a record that does not fit. A filler of that size takes the record's
+ * place for a moment. */
+static int map_compaction_begin_page(const struct compaction_step *step, MDB_dbi database,
+                                     MDB_val *key)
+{
+    const struct leaf *leaf = &step->compaction->leaf;
+    MDB_val filler = {leaf->room - leaf->used, NULL};
+
+    int error = map_put(step->into, database, key, &filler, MDB_APPEND | MDB_RESERVE);
+    if (error == 0)
+        memset(filler.mv_data, 0, filler.mv_size);
+    return error;
+}
+
+static int map_compaction_append(struct compaction_step *step, MDB_val *key, MDB_val *data)
+{
+    struct map_compaction *compaction = step->compaction;
+    struct leaf *leaf = &compaction->leaf;
+    MDB_dbi database = compaction->to->databases[compaction->place.database];
+    unsigned flags = MDB_APPEND;
+    int error = 0;
+
+    map_ahead_read(&compaction->ahead, key);
+    if (data->mv_size <= MAP_GAP_BYTES)
+        map_ahead_read(&compaction->ahead, data);
+    if (compaction->place.database == MAP_META)
+        flags = 0; /* the new map has some of these records already */
+    else if (compaction->place.database != MAP_CHANGES && leaf->used >= leaf->room / 4 * 3 &&
+             leaf->used < leaf->room) {
+        error = map_compaction_begin_page(step, database, key);
+        leaf->used = leaf->room;
+        flags = 0;
+    }
+    return error != 0 ? error
+                      : map_compaction_put(compaction, step->into, compaction->place.database, key,
+                                           data, flags);
+}
+
+static int map_compaction_visit(struct compaction_step *step, MDB_val *key, MDB_val *data)
+{
+    struct map_compaction *compaction = step->compaction;
+
+    int error = step->into != NULL ? map_compaction_append(step, key, data) : 0;
+    compaction->pages += leaf_add(&compaction->leaf, key, data);
+    map_place_follow(&compaction->place, key);
+    step->bytes += key->mv_size + (step->into != NULL ? data->mv_size : 0);
+    return error;
+}
+
+static bool map_compaction_has_time(const struct compaction_step *step)
+{
+    return step->bytes < COMPACTION_STEP_BYTES && clock_boot_ns() < step->end_ns;
+}
+
+/* From the place on, as far as the step goes. */
+static int map_compaction_walk_database(struct compaction_step *step)
+{
+    struct map_compaction *compaction = step->compaction;
+    const struct map *map = compaction->map;
+    MDB_val key = {compaction->place.len, compaction->place.key}, data;
+    MDB_cursor *cursor;
+
+    MDB_dbi database = map->databases[compaction->place.database];
+    int error = map_error(map, "cursor", mdb_cursor_open(step->from, database, &cursor));
+    if (error != 0)
+        return error;
+    int found = mdb_cursor_get(cursor, &key, &data, MDB_SET_RANGE);
+    while (found == 0 && error == 0) {
+        error = map_compaction_visit(step, &key, &data);
+        if (error != 0 || !map_compaction_has_time(step))
+            break;
+        found = mdb_cursor_get(cursor, &key, &data, MDB_NEXT);
+    }
+    mdb_cursor_close(cursor);
+    if (error != 0 || found == 0)
+        return error;
+    map_place_enter(&compaction->place, compaction->place.database + 1);
+    compaction->leaf.used = compaction->leaf.room;
+    return found == MDB_NOTFOUND ? 0 : map_error(map, "cursor", found);
+}
+
+static bool map_compaction_takes(const struct map_compaction *compaction, unsigned database)
+{
+    const enum map_kind kind = compaction->map->kind;
+
+    return compaction->to != NULL ? map_lasts(kind, database) : map_is_state(kind, database);
+}
+
+/* Passes at least one record or database, so that the walk also ends on a machine so busy that the
+ * time is over before it begins. */
+static int map_compaction_walk(struct compaction_step *step)
+{
+    struct map_compaction *compaction = step->compaction;
+    int error = 0;
+
+    do {
+        if (map_compaction_takes(compaction, compaction->place.database))
+            error = map_compaction_walk_database(step);
+        else
+            map_place_enter(&compaction->place, compaction->place.database + 1);
+    } while (error == 0 && compaction->place.database < MAP_DATABASE_COUNT &&
+             map_compaction_has_time(step));
+    return error;
+}
+
+int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bool *is_over)
+{
+    struct compaction_step step = {.compaction = compaction, .end_ns = clock_boot_ns() + limit_ns};
+    struct map *map = compaction->map, *to = compaction->to;
+
+    int error = map_write_begin(map, &step.from); /* reads */
+    if (error != 0)
+        return error;
+    if (to != NULL)
+        error = map_write_begin(to, &step.into);
+    if (error == 0 && compaction->gaps.count > 0)
+        error = map_compaction_fill(compaction, step.from, step.into);
+    else if (error == 0)
+        error = map_compaction_walk(&step);
+    map_write_abort(map);
+    if (step.into != NULL && error == 0)
+        error = map_write_commit(to, map->applied_index);
+    else if (step.into != NULL)
+        map_write_abort(to);
+    *is_over = map_compaction_is_over(compaction);
+    return error;
+}
+
+/* ---- taking its place ---- */
+
+void map_exchange(struct map *map, struct map *to)
+{
+    const struct map old = *map;
+
+    CHECK(map->compaction == NULL && map->copy == NULL && !map->in_use && !to->in_use);
+    CHECK(memcmp(map->databases, to->databases, sizeof(map->databases)) == 0);
+    *map = *to;
+    *to = old;
+    map->is_fresh = old.is_fresh;
+    map->meter = old.meter;
+    map->applied_index = old.applied_index;
+    map->changed = 0;
+    mdb_env_set_userctx(map->env, map);
+    mdb_env_set_userctx(to->env, to);
+}

@@ -1,0 +1,492 @@
+/* map_copy.c - see map_copy.h.
+ *
+ *   before   database(1) key   -> what(1) data   what: enum map_kept (map_pinned.h)
+ */
+#include "shm/map/map_copy.h"
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_gaps.h"
+#include "shm/map/map_pinned.h"
+#include "shm/map/map_place.h"
+#include "shm/map/map_private.h"
+
+#define COPY_HEAD_BYTES 16  /* what LMDB adds to a record, roughly */
+#define COPY_SWEEP_FIRST 16 /* records that a transaction removes, and two for each that it keeps */
+#define COPY_SWEEP_NS NS_PER_MS      /* or, when the copy has been read, for this long */
+#define COPY_LOOK_BYTES (1u << 20)   /* kept between two looks for room */
+#define COPY_LEAVES_BYTES (4u << 20) /* of the file system, for the writer's own pages */
+
+struct copy_database { /* as it was at the beginning */
+    uint64_t missing;  /* records that have not been read yet */
+    size_t last_len;   /* 0: there was no record */
+    uint8_t last_key[MAP_KEY_BYTES];
+};
+
+struct map_copy {
+    struct map *map;
+    struct copy_database databases[MAP_DATABASE_COUNT];
+    struct map_place place; /* the reader's */
+    pthread_mutex_t mutex;
+    struct map_place passed; /* the same for the writer, told when a step has ended */
+    MDB_txn *txn;            /* the reader's, like the next two; reset between its steps */
+    uint64_t read_bytes;
+    struct map_ahead ahead;
+    struct map_place known; /* the writer's, like the next four: `passed` when it last looked */
+    uint64_t kept_bytes;
+    unsigned to_sweep;  /* in this transaction */
+    uint64_t looked_at; /* kept_bytes at the last look for room */
+    struct map_pinned pinned;
+    bool is_released; /* nobody reads any more */
+    bool has_kept;
+    atomic_bool is_lost; /* an old record had no room */
+};
+
+static uint64_t copy_bytes(const MDB_val *key, const MDB_val *data)
+{
+    return key->mv_size + data->mv_size + COPY_HEAD_BYTES;
+}
+
+/* ---- the owner ---- */
+
+static int copy_note_database(struct map_copy *copy, MDB_txn *txn, unsigned number)
+{
+    struct copy_database *database = &copy->databases[number];
+    const struct map *map = copy->map;
+    MDB_cursor *cursor;
+    MDB_val key, data;
+    MDB_stat stat;
+
+    int error = map_error(map, "stat", mdb_stat(txn, map->databases[number], &stat));
+    if (error != 0 || stat.ms_entries == 0)
+        return error;
+    error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[number], &cursor));
+    if (error != 0)
+        return error;
+    error = map_error(map, "cursor", mdb_cursor_get(cursor, &key, &data, MDB_LAST));
+    if (error == 0) {
+        database->missing = stat.ms_entries;
+        database->last_len = key.mv_size;
+        memcpy(database->last_key, key.mv_data, key.mv_size);
+    }
+    mdb_cursor_close(cursor);
+    return error;
+}
+
+static int copy_note(struct map_copy *copy)
+{
+    struct map *map = copy->map;
+    MDB_txn *txn;
+
+    int error = map_write_begin(map, &txn);
+    if (error != 0)
+        return error;
+    for (unsigned i = 0; i < MAP_DATABASE_COUNT && error == 0; i++) {
+        if (map_is_state(map->kind, i))
+            error = copy_note_database(copy, txn, i);
+    }
+    if (error == 0)
+        return map_write_commit(map, map->applied_index); /* removes what the last copy left */
+    map_write_abort(map);
+    return error;
+}
+
+int map_copy_begin(struct map_copy **out, struct map *map)
+{
+    struct map_copy *copy = mem_alloc(sizeof(*copy));
+
+    CHECK(map->copy == NULL);
+    copy->map = map;
+    CHECK(pthread_mutex_init(&copy->mutex, NULL) == 0);
+    map_ahead_init(&copy->ahead);
+    map_place_enter(&copy->place, 0);
+    copy->known = copy->passed = copy->place;
+    int error = copy_note(copy);
+    if (error == 0)
+        map->copy = copy;
+    else
+        map_copy_end(&copy);
+    *out = copy;
+    return error;
+}
+
+void map_copy_end(struct map_copy **copy_pointer)
+{
+    struct map_copy *copy = *copy_pointer;
+
+    *copy_pointer = NULL;
+    if (copy == NULL)
+        return;
+    if (copy->map->copy == copy) {
+        copy->map->copy = NULL;
+        copy->map->has_leftovers = true;
+    }
+    map_pinned_free(&copy->pinned);
+    map_ahead_free(&copy->ahead);
+    mdb_txn_abort(copy->txn);
+    pthread_mutex_destroy(&copy->mutex);
+    free(copy);
+}
+
+void map_copy_release(struct map_copy *copy)
+{
+    map_pinned_free(&copy->pinned);
+    map_place_enter(&copy->passed, MAP_DATABASE_COUNT);
+    copy->is_released = copy->has_kept = true;
+}
+
+bool map_copy_has_kept(const struct map_copy *copy)
+{
+    return copy->has_kept;
+}
+
+uint64_t map_copy_read_bytes(const struct map_copy *copy)
+{
+    return copy->read_bytes;
+}
+
+/* ---- the writer ---- */
+
+/* The writer does not wait for the reader, which may be a thread of low priority. An earlier place
+ * will do: the writer then keeps a record that nobody needs any more. */
+static bool copy_has_passed(struct map_copy *copy, unsigned database, const MDB_val *key)
+{
+    if (pthread_mutex_trylock(&copy->mutex) == 0) {
+        copy->known = copy->passed;
+        pthread_mutex_unlock(&copy->mutex);
+    }
+    return map_place_has_passed(&copy->known, database, key);
+}
+
+/* The writer looks for room for its own pages only, and without room a write to the map would end
+ * the process. */
+static bool copy_has_room(struct map_copy *copy, uint64_t bytes)
+{
+    if (copy->kept_bytes - copy->looked_at + bytes < COPY_LOOK_BYTES)
+        return true;
+    copy->looked_at = copy->kept_bytes;
+    return map_has_room(copy->map, COPY_LEAVES_BYTES + copy->pinned.missing_bytes + bytes);
+}
+
+/* old: NULL if there was no record. */
+static int copy_store(struct map_copy *copy, MDB_txn *txn, MDB_val *where, const MDB_val *old)
+{
+    const struct map *map = copy->map;
+    const size_t len = old != NULL ? old->mv_size : 0;
+    MDB_val kept = {1 + len, NULL};
+
+    if (!copy_has_room(copy, len)) {
+        MDB_val earlier;
+        copy->is_lost = mdb_get(txn, map->databases[MAP_BEFORE], where, &earlier) != 0;
+        return 0;
+    }
+    int error =
+        mdb_put(txn, map->databases[MAP_BEFORE], where, &kept, MDB_RESERVE | MDB_NOOVERWRITE);
+    if (error == MDB_KEYEXIST) /* this is not its first change */
+        return 0;
+    if (error != 0)
+        return map_error(map, "put", error);
+    *(uint8_t *)kept.mv_data = old != NULL ? MAP_KEPT_RECORD : MAP_KEPT_NOTHING;
+    if (len > MAP_GAP_BYTES)
+        error = map_error(map, "pin", map_pinned_add(&copy->pinned, map->env, old, kept.mv_data));
+    else if (len > 0)
+        memcpy((uint8_t *)kept.mv_data + 1, old->mv_data, len);
+    copy->kept_bytes += copy_bytes(where, &kept);
+    copy->to_sweep += 2;
+    return error;
+}
+
+int map_copy_keep(struct map_copy *copy, MDB_txn *txn, unsigned number, const MDB_val *key)
+{
+    const struct copy_database *database = &copy->databases[number];
+    const struct map *map = copy->map;
+    MDB_val wanted = *key, old;
+    uint8_t bytes[MAP_KEY_BYTES];
+
+    if (copy->is_lost || map_key_order(key, database->last_key, database->last_len) > 0 ||
+        copy_has_passed(copy, number, key))
+        return 0;
+    int found = mdb_get(txn, map->databases[number], &wanted, &old);
+    if (found != 0 && found != MDB_NOTFOUND)
+        return map_error(map, "get", found);
+    CHECK(key->mv_size < sizeof(bytes));
+    bytes[0] = (uint8_t)number;
+    memcpy(bytes + 1, key->mv_data, key->mv_size);
+    MDB_val where = {1 + key->mv_size, bytes};
+    return copy_store(copy, txn, &where, found == 0 ? &old : NULL);
+}
+
+void map_copy_settle(struct map_copy *copy, bool is_committed)
+{
+    map_pinned_settle(&copy->pinned, is_committed);
+}
+
+uint64_t map_copy_missing_bytes(const struct map_copy *copy)
+{
+    return copy->pinned.missing_bytes;
+}
+
+void map_copy_continue(struct map_copy *copy)
+{
+    CHECK(!copy->map->in_use);
+    if (!copy->is_lost && !map_has_room(copy->map, COPY_LEAVES_BYTES + MAP_GAP_BYTES))
+        copy->is_lost = true;
+    if (copy->is_lost)
+        map_pinned_free(&copy->pinned);
+    else
+        map_pinned_step(&copy->pinned);
+}
+
+/* LMDB removes all records at once without looking at them, unless some have pages of their own. */
+static int copy_drop_small(struct map_copy *copy, MDB_txn *txn)
+{
+    const struct map *map = copy->map;
+    MDB_stat stat;
+
+    int error = map_error(map, "stat", mdb_stat(txn, map->databases[MAP_BEFORE], &stat));
+    if (error != 0 || stat.ms_overflow_pages > 0)
+        return error;
+    copy->has_kept = false;
+    return map_error(map, "drop", mdb_drop(txn, map->databases[MAP_BEFORE], 0));
+}
+
+static bool copy_sweeps_on(const struct map_copy *copy, unsigned removed, uint64_t end_ns)
+{
+    return removed < COPY_SWEEP_FIRST + copy->to_sweep ||
+           (copy->is_released && clock_boot_ns() < end_ns);
+}
+
+/* What the walk has passed lies at the front. The pages of large records may have to come from the
+ * disk. */
+static int copy_sweep_passed(struct map_copy *copy, MDB_txn *txn)
+{
+    const uint64_t end_ns = clock_boot_ns() + COPY_SWEEP_NS;
+    const struct map *map = copy->map;
+    MDB_cursor *cursor;
+    int found = 0;
+
+    int error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[MAP_BEFORE], &cursor));
+    if (error != 0)
+        return error;
+    for (unsigned removed = 0; found == 0 && copy_sweeps_on(copy, removed, end_ns); removed++) {
+        MDB_val where, kept;
+        found = mdb_cursor_get(cursor, &where, &kept, MDB_FIRST);
+        if (found != 0)
+            break;
+        const uint8_t *bytes = where.mv_data;
+        const MDB_val key = {where.mv_size - 1, (void *)(bytes + 1)};
+        if (!copy_has_passed(copy, bytes[0], &key))
+            break;
+        map_pinned_drop(&copy->pinned, kept.mv_data);
+        found = mdb_cursor_del(cursor, 0);
+    }
+    mdb_cursor_close(cursor);
+    copy->to_sweep = 0;
+    return found == MDB_NOTFOUND ? 0 : map_error(map, "cursor_del", found);
+}
+
+int map_copy_sweep(struct map_copy *copy, MDB_txn *txn)
+{
+    int error = copy_sweep_passed(copy, txn);
+
+    return error == 0 && copy->is_released ? copy_drop_small(copy, txn) : error;
+}
+
+/* ---- the reader ---- */
+
+struct copy_source { /* the records of a database as they are, or as they were kept */
+    MDB_cursor *cursor;
+    bool has_record;
+    MDB_val key, data;
+};
+
+struct copy_step {
+    struct map_copy *copy;
+    MDB_txn *txn;
+    unsigned database;
+    struct copy_source now, before;
+    uint64_t left; /* bytes */
+    map_copy_visit_fn *visit;
+    void *arg;
+};
+
+/* What LMDB's cursor has come to. A record that was kept has the database in front of its key. One
+ * after the last key of the beginning is new. */
+static int copy_see(struct copy_step *step, struct copy_source *source, int found)
+{
+    const struct copy_database *database = &step->copy->databases[step->database];
+
+    source->has_record = false;
+    if (found != 0)
+        return found == MDB_NOTFOUND ? 0 : map_error(step->copy->map, "cursor", found);
+    map_ahead_read(&step->copy->ahead, &source->key);
+    map_ahead_read(&step->copy->ahead, &source->data);
+    if (source == &step->now) {
+        source->has_record =
+            map_key_order(&source->key, database->last_key, database->last_len) <= 0;
+        return 0;
+    }
+    const uint8_t *bytes = source->key.mv_data;
+    source->has_record = bytes[0] == step->database;
+    source->key = (MDB_val){source->key.mv_size - 1, (void *)(bytes + 1)};
+    return 0;
+}
+
+static int copy_next(struct copy_step *step, struct copy_source *source)
+{
+    return copy_see(step, source,
+                    mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_NEXT));
+}
+
+static int copy_start(struct copy_step *step, struct copy_source *source)
+{
+    const struct map_place *place = &step->copy->place;
+    const struct map *map = step->copy->map;
+    bool is_kept = source == &step->before;
+    MDB_dbi database = map->databases[is_kept ? MAP_BEFORE : step->database];
+    uint8_t bytes[1 + MAP_KEY_BYTES];
+
+    int error = map_error(map, "cursor", mdb_cursor_open(step->txn, database, &source->cursor));
+    if (error != 0)
+        return error;
+    bytes[0] = (uint8_t)step->database;
+    memcpy(bytes + 1, place->key, place->len);
+    source->key = is_kept ? (MDB_val){1 + place->len, bytes} : (MDB_val){place->len, bytes + 1};
+    return copy_see(step, source,
+                    mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_SET_RANGE));
+}
+
+/* "meta" also tells which changes are retained (changes.h). */
+static bool copy_is_state(const struct copy_step *step, const MDB_val *key)
+{
+    return step->database != MAP_META ||
+           map_key_order(key, MAP_META_CHANGES, strlen(MAP_META_CHANGES)) != 0;
+}
+
+static int copy_visit(struct copy_step *step, const struct copy_source *source)
+{
+    struct copy_database *database = &step->copy->databases[step->database];
+    MDB_val data = source->data;
+
+    if (source == &step->before) {
+        const uint8_t *bytes = data.mv_data;
+        if (bytes[0] == MAP_KEPT_NOTHING)
+            return 0;
+        data = (MDB_val){data.mv_size - 1, (void *)(bytes + 1)};
+    }
+    if (database->missing == 0)
+        return E_CORRUPT;
+    database->missing--;
+    uint64_t bytes = copy_bytes(&source->key, &data);
+    step->copy->read_bytes += bytes;
+    step->left -= bytes < step->left ? bytes : step->left;
+    if (!copy_is_state(step, &source->key))
+        return 0;
+    return step->visit((enum map_database)step->database, &source->key, &data, step->arg);
+}
+
+/* The writer has not copied all of the old record yet. */
+static bool copy_has_to_wait(const struct copy_source *before)
+{
+    return before->data.mv_size > MAP_GAP_BYTES && !map_pinned_is_whole(before->data.mv_data);
+}
+
+/* The record with the lower key, and of two with one key that which was kept. The place is then
+ * right behind it. */
+static int copy_take(struct copy_step *step)
+{
+    struct copy_source *now = &step->now, *before = &step->before;
+    int order = -1;
+
+    if (before->has_record)
+        order = now->has_record ? map_key_order(&now->key, before->key.mv_data, before->key.mv_size)
+                                : 1;
+    const struct copy_source *source = order < 0 ? now : before;
+    if (source == before && copy_has_to_wait(before)) {
+        step->left = 0;
+        return 0;
+    }
+    int error = copy_visit(step, source);
+    map_place_follow(&step->copy->place, &source->key);
+    if (error == 0 && order <= 0)
+        error = copy_next(step, now);
+    if (error == 0 && order >= 0)
+        error = copy_next(step, before);
+    return error;
+}
+
+/* From the place on, as far as the step goes. */
+static int copy_read_database(struct copy_step *step)
+{
+    struct map_copy *copy = step->copy;
+
+    int error = copy_start(step, &step->now);
+    if (error == 0)
+        error = copy_start(step, &step->before);
+    while (error == 0 && step->left > 0 && (step->now.has_record || step->before.has_record))
+        error = copy_take(step);
+    if (error == 0 && !step->now.has_record && !step->before.has_record) {
+        error = copy->databases[step->database].missing > 0 ? E_CORRUPT : 0;
+        map_place_enter(&copy->place, step->database + 1);
+    }
+    if (step->now.cursor != NULL)
+        mdb_cursor_close(step->now.cursor);
+    if (step->before.cursor != NULL)
+        mdb_cursor_close(step->before.cursor);
+    step->now = step->before = (struct copy_source){0};
+    return error;
+}
+
+static int copy_read_all(struct copy_step *step)
+{
+    struct map_copy *copy = step->copy;
+    int error = 0;
+
+    while (error == 0 && step->left > 0 && copy->place.database < MAP_DATABASE_COUNT) {
+        step->database = copy->place.database;
+        if (copy->databases[step->database].last_len > 0)
+            error = copy_read_database(step);
+        else
+            map_place_enter(&copy->place, step->database + 1);
+    }
+    return error;
+}
+
+static int copy_open_step(struct map_copy *copy)
+{
+    const struct map *map = copy->map;
+
+    if (copy->txn == NULL) {
+        int error =
+            map_error(map, "txn_begin", mdb_txn_begin(map->env, NULL, MDB_RDONLY, &copy->txn));
+        if (error != 0)
+            return error;
+        mdb_txn_reset(copy->txn);
+    }
+    return map_renew(map, copy->txn);
+}
+
+int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,
+                  bool *is_over)
+{
+    struct copy_step step = {.copy = copy, .left = bytes, .visit = visit, .arg = arg};
+
+    int error = copy_open_step(copy);
+    if (error != 0)
+        return error;
+    step.txn = copy->txn;
+    error = copy_read_all(&step);
+    mdb_txn_reset(copy->txn);
+    pthread_mutex_lock(&copy->mutex);
+    copy->passed = copy->place;
+    pthread_mutex_unlock(&copy->mutex);
+    *is_over = copy->place.database == MAP_DATABASE_COUNT;
+    return copy->is_lost ? E_BUSY : error; /* what was read may be of another state */
+}

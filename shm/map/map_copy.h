@@ -1,0 +1,51 @@
+/* map_copy.h - the state of a map at one commit, read in short steps while its writer goes on.
+ *
+ * A read transaction that lasts keeps every page that changes meanwhile, so there is none. The
+ * reader walks the databases in key order, each step in a transaction of its own. Before the writer
+ * changes a record that the walk has not reached, it keeps the old one, or a note that there was
+ * none, in the database "before" of the same map and in the same transaction (map_write.h). The
+ * walk takes what it finds there instead of what is there now. So what it reads is exactly the
+ * state of the beginning. A large old record is kept in pieces (map_pinned.h), so that no write
+ * takes long because of it.
+ *
+ * Two threads: the map's owner begins and ends, and another thread may read in between. The map
+ * stays open until the end.
+ */
+#ifndef INSI_SHM_MAP_COPY_H
+#define INSI_SHM_MAP_COPY_H
+
+#include "shm/map/map.h"
+
+struct map_copy;
+
+/* The owner, with no transaction open: what is committed now is what will be read. One at a time.
+ * E_IO, E_CORRUPT. */
+int map_copy_begin(struct map_copy **out, struct map *map);
+/* The owner, when nobody reads any more, with no transaction open. From now on each commit removes
+ * records that were kept, for about a millisecond, until map_copy_has_kept returns false. */
+void map_copy_release(struct map_copy *copy);
+bool map_copy_has_kept(const struct map_copy *copy);
+/* The owner, when nobody reads any more, at any point. The next commit removes what is still kept,
+ * however long that takes. Takes a NULL. */
+void map_copy_end(struct map_copy **copy);
+
+/* The owner: when it has changed large records that the copy needs as they were, so many bytes of
+ * them are still to be kept. map_copy_continue copies 256 KiB of these, with no transaction open.
+ */
+uint64_t map_copy_missing_bytes(const struct map_copy *copy);
+void map_copy_continue(struct map_copy *copy);
+
+/* The next records, some `bytes` of them, in the order of databases and keys. visit borrows key and
+ * data, must not block, and ends the walk with an error of its own. is_over: these were the last
+ * ones. There may be none, while the next one is still to be kept (map_copy_missing_bytes). E_IO;
+ * E_CORRUPT, also when a database has not as many records as it had. E_BUSY: the writer had no room
+ * to keep an old record, and the copy has to end. */
+typedef int map_copy_visit_fn(enum map_database database, const MDB_val *key, const MDB_val *data,
+                              void *arg);
+int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,
+                  bool *is_over);
+
+/* How many bytes have been read. For the thread that reads. */
+uint64_t map_copy_read_bytes(const struct map_copy *copy);
+
+#endif

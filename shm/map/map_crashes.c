@@ -1,0 +1,77 @@
+/* map_crashes.c - see map_crashes.h. */
+#include "shm/map/map_crashes.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/path.h"
+
+#define MAP_CRASHES_NAME "reader-crashes"
+
+static const int map_faults[] = {SIGSEGV, SIGBUS, SIGILL, SIGFPE, SIGABRT};
+#define MAP_FAULTS (sizeof(map_faults) / sizeof(map_faults[0]))
+
+/* A signal handler can use only these variables. */
+static struct {
+    bool is_catching;
+    struct sigaction before[MAP_FAULTS];
+    const char *volatile reading; /* the map's folder; NULL: no read is under way */
+} map_crashes;
+
+void map_crashes_catch(void (*handler)(int signal_number))
+{
+    const struct sigaction action = {.sa_handler = handler};
+
+    for (size_t i = 0; i < MAP_FAULTS && !map_crashes.is_catching; i++)
+        sigaction(map_faults[i], &action, &map_crashes.before[i]);
+    map_crashes.is_catching = true;
+}
+
+void map_crashes_pass_on(int signal_number)
+{
+    for (size_t i = 0; i < MAP_FAULTS; i++) {
+        if (map_faults[i] == signal_number)
+            sigaction(signal_number, &map_crashes.before[i], NULL);
+    }
+    raise(signal_number);
+}
+
+/* ---- readers ---- */
+
+/* The process is about to end, so it closes nothing. If a call fails, the crash is not counted. */
+static void map_crashes_on_fault(int signal_number)
+{
+    const char *folder = map_crashes.reading;
+    int folder_fd = folder != NULL ? open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+
+    map_crashes.reading = NULL; /* the next handler may cause another fault */
+    if (folder_fd >= 0) {
+        int fd = openat(folder_fd, MAP_CRASHES_NAME,
+                        O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+        if (fd >= 0)
+            (void)!write(fd, "x", 1);
+    }
+    map_crashes_pass_on(signal_number);
+}
+
+void map_crashes_watch_reads(void)
+{
+    map_crashes_catch(map_crashes_on_fault);
+}
+
+void map_crashes_set_reading(const char *folder)
+{
+    map_crashes.reading = folder;
+}
+
+bool map_crashes_readers(const char *folder)
+{
+    char path[PATH_BYTES + sizeof(MAP_CRASHES_NAME)];
+    struct stat status;
+
+    snprintf(path, sizeof(path), "%s/" MAP_CRASHES_NAME, folder);
+    return stat(path, &status) == 0 && status.st_size >= MAP_READER_CRASHES;
+}

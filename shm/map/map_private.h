@@ -1,0 +1,57 @@
+/* map_private.h - what the files of the map share: map.c (opening, transactions), map_write.c
+ * (records), map_file.c (names, sizes, moves), map_copy.c, map_build.c and map_compaction.c. */
+#ifndef INSI_SHM_MAP_PRIVATE_H
+#define INSI_SHM_MAP_PRIVATE_H
+
+#include "base/path.h"
+#include "shm/map/map.h"
+#include "shm/map/map_write.h"
+
+#define MAP_FILE_BYTES (PATH_BYTES + 16)
+#define MAP_HANDLES (MAP_DATABASE_COUNT + 10) /* LMDB counts two databases of its own */
+
+struct map_copy;
+struct map_compaction;
+
+struct map {
+    MDB_env *env;
+    MDB_txn *txn; /* reader: kept and renewed; writer: the open one */
+    MDB_dbi databases[MAP_DATABASE_COUNT];
+    uint8_t numbers[MAP_HANDLES]; /* of a database, by its handle */
+    uint64_t applied_index;
+    enum map_kind kind;
+    bool writable;
+    bool is_fresh;
+    bool in_use;                       /* a transaction is open */
+    struct map_copy *copy;             /* NULL: none is under way */
+    bool has_leftovers;                /* of a copy that ended: the next commit removes them */
+    struct map_compaction *compaction; /* NULL: none is under way */
+    uint64_t changed;                  /* records of the state, without "meta" */
+    struct map_meter meter;
+    char folder[PATH_BYTES];
+};
+
+const char *map_database_name(unsigned database);
+/* Whether the database is a part of the state in maps of this kind. */
+bool map_is_state(enum map_kind kind, unsigned database);
+/* Whether maps of this kind keep it from one opening to the next: the state and "changes". */
+bool map_lasts(enum map_kind kind, unsigned database);
+uint64_t map_stat_bytes(const MDB_stat *stat); /* of the pages of a database */
+/* Logs E_CORRUPT and E_IO; the others are for the caller to judge. */
+int map_error(const struct map *map, const char *what, int lmdb_error);
+/* LMDB takes a reader's transaction number first and copies the roots after it; this finds out
+ * whether both belong together, and begins again until they do. E_IO, E_CORRUPT. */
+int map_renew(const struct map *map, MDB_txn *txn);
+
+/* map_copy.c, for the writer's open transaction. */
+int map_copy_keep(struct map_copy *copy, MDB_txn *txn, unsigned number, const MDB_val *key);
+int map_copy_sweep(struct map_copy *copy, MDB_txn *txn);
+void map_copy_settle(struct map_copy *copy, bool is_committed); /* it has ended */
+
+/* map_compaction.c: a record of the open transaction changes; the transaction is about to be
+ * committed, or was given up. */
+void map_compaction_note(struct map_compaction *compaction, unsigned number, const MDB_val *key);
+int map_compaction_follow(struct map_compaction *compaction, MDB_txn *from, uint64_t applied_index);
+void map_compaction_forget(struct map_compaction *compaction);
+
+#endif

@@ -1,0 +1,205 @@
+/* map_write.c - see map_write.h. */
+#include "shm/map/map_write.h"
+
+#include <fcntl.h>
+#include <stddef.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/error.h"
+#include "shm/map/map_ahead.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_private.h"
+
+/* LMDB's file format: a long value has pages of its own, after a head that begins with the number
+ * of the first page. */
+#define WRITE_PAGE_HEAD_BYTES (sizeof(size_t) + 8)
+#define WRITE_PAGE_LEAST_BYTES 4096
+
+/* The disk gets a block of this size when a value reaches its end. */
+#define WRITE_BULK_BYTES (256 << 10)
+
+/* A copy that is under way may need the record as it is, and a compaction has to follow. */
+static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
+{
+    struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
+    unsigned number = map->numbers[database];
+
+    if (number != MAP_META && number != MAP_CHANGES)
+        map->changed++;
+    if (map->compaction != NULL)
+        map_compaction_note(map->compaction, number, key);
+    return map->copy == NULL ? 0 : map_copy_keep(map->copy, txn, number, key);
+}
+
+void map_set_meter(struct map *map, struct map_meter meter)
+{
+    _Static_assert(MAP_DATABASE_COUNT <= 8 * sizeof(meter.databases), "a bit for each");
+    map->meter = meter;
+}
+
+static bool write_is_metered(MDB_txn *txn, MDB_dbi database)
+{
+    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
+
+    return (map->meter.databases >> map->numbers[database] & 1) != 0;
+}
+
+static int write_resize(MDB_cursor *cursor, const MDB_val *key, size_t old_len, size_t new_len)
+{
+    MDB_txn *txn = mdb_cursor_txn(cursor);
+    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
+
+    return map->meter.on_resize(map->meter.arg, txn, map->numbers[mdb_cursor_dbi(cursor)], key,
+                                old_len, new_len);
+}
+
+/* Reports a put to the meter. The cursor stays on the key's page, where the put searches first. */
+static int write_measure(MDB_cursor *cursor, const MDB_val *key, size_t len, unsigned flags)
+{
+    MDB_val wanted = *key, old;
+
+    int found =
+        (flags & MDB_APPEND) != 0 ? MDB_NOTFOUND : mdb_cursor_get(cursor, &wanted, &old, MDB_SET);
+    if (found == MDB_NOTFOUND)
+        return write_resize(cursor, key, 0, len);
+    if (found != 0)
+        return map_error_unless_done("cursor", found);
+    if ((flags & MDB_NOOVERWRITE) != 0)
+        return E_EXISTS;
+    return old.mv_size == len ? 0 : write_resize(cursor, key, old.mv_size, len);
+}
+
+/* Where a put goes. Only metered ones have a cursor, because it costs an allocation. */
+struct write_place {
+    MDB_txn *txn;
+    MDB_dbi database;
+    MDB_cursor *cursor;
+};
+
+static int write_at(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    flags &= ~MAP_PUT_BULK;
+    return place->cursor != NULL ? mdb_cursor_put(place->cursor, key, data, flags)
+                                 : mdb_put(place->txn, place->database, key, data, flags);
+}
+
+/* Writes a long value to its reserved place, and starts the disk. Through the mapping, each page
+ * would cost a fault and would be zeroed first. False: the caller must use the mapping after all,
+ * where a full disk gets room from the ballast. */
+static bool write_to_file(MDB_txn *txn, const void *reserved, const MDB_val *value)
+{
+    MDB_env *env = mdb_txn_env(txn);
+    const uint8_t *head = (const uint8_t *)reserved - WRITE_PAGE_HEAD_BYTES;
+    MDB_stat stat;
+    size_t page;
+    int fd;
+
+    CHECK(mdb_env_get_fd(env, &fd) == 0 && mdb_env_stat(env, &stat) == 0);
+    CHECK((uintptr_t)head % WRITE_PAGE_LEAST_BYTES == 0);
+    memcpy(&page, head, sizeof(page));
+    const off_t offset = (off_t)(page * stat.ms_psize + WRITE_PAGE_HEAD_BYTES);
+    if (pwrite(fd, value->mv_data, value->mv_size, offset) != (ssize_t)value->mv_size)
+        return false;
+    const off_t from = offset / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
+    const off_t to = (offset + (off_t)value->mv_size) / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
+    if (to > from) /* a failure shows later, in map_check_written */
+        (void)sync_file_range(fd, from, to - from, SYNC_FILE_RANGE_WRITE);
+    return true;
+}
+
+/* LMDB reuses free pages. Their old content may have to come from the disk, although it is about to
+ * be replaced. */
+static int write_value(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    const MDB_val given = *data;
+
+    if (data->mv_size < MAP_AHEAD_SHORT_BYTES)
+        return write_at(place, key, data, flags);
+    int error = write_at(place, key, data, flags | MDB_RESERVE);
+    if (error != 0)
+        return error;
+    if ((flags & MAP_PUT_BULK) != 0 && write_to_file(place->txn, data->mv_data, &given)) {
+        *data = given;
+        return 0;
+    }
+    map_ahead_value(data->mv_data, data->mv_size);
+    if ((flags & MDB_RESERVE) == 0) {
+        memcpy(data->mv_data, given.mv_data, given.mv_size);
+        *data = given;
+    }
+    return 0;
+}
+
+static int write_put(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    int error = write_value(place, key, data, flags);
+    if (error != MDB_KEYEXIST)
+        return map_error_unless_done("put", error);
+    return (flags & MDB_NOOVERWRITE) != 0 ? E_EXISTS : E_CORRUPT;
+}
+
+int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
+{
+    struct write_place place = {txn, database, NULL};
+
+    int error = write_prepare(txn, database, key);
+    if (error != 0)
+        return error;
+    if (!write_is_metered(txn, database))
+        return write_put(&place, key, data, flags);
+    error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &place.cursor));
+    if (error != 0)
+        return error;
+    error = write_measure(place.cursor, key, data->mv_size, flags);
+    if (error == 0)
+        error = write_put(&place, key, data, flags);
+    mdb_cursor_close(place.cursor);
+    return error;
+}
+
+int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key)
+{
+    bool was_there = false;
+
+    int error = map_delete_found(txn, database, key, &was_there);
+    return error != 0 || was_there ? error : map_error_unless_done("del", MDB_NOTFOUND);
+}
+
+int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_there)
+{
+    MDB_cursor *cursor;
+    MDB_val old;
+
+    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
+    if (error != 0)
+        return error;
+    int found = mdb_cursor_get(cursor, key, &old, MDB_SET);
+    *was_there = found == 0;
+    if (found != MDB_NOTFOUND)
+        error = found == 0 ? map_delete_at(cursor) : map_error_unless_done("del", found);
+    mdb_cursor_close(cursor);
+    return error;
+}
+
+int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key)
+{
+    bool was_there;
+
+    return map_delete_found(txn, database, key, &was_there);
+}
+
+int map_delete_at(MDB_cursor *cursor)
+{
+    MDB_txn *txn = mdb_cursor_txn(cursor);
+    MDB_val key, data;
+
+    int error =
+        map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &data, MDB_GET_CURRENT));
+    if (error == 0)
+        error = write_prepare(txn, mdb_cursor_dbi(cursor), &key);
+    if (error == 0 && write_is_metered(txn, mdb_cursor_dbi(cursor)))
+        error = write_resize(cursor, &key, data.mv_size, 0);
+    return error != 0 ? error : map_error_unless_done("cursor_del", mdb_cursor_del(cursor, 0));
+}

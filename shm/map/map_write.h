@@ -1,0 +1,40 @@
+/* map_write.h - how a worker changes the records of its map. Every write of a record goes through
+ * here, so that the map can act on it before it happens.
+ *
+ * The transaction is the writer's open one. As with LMDB, what was read from the map is borrowed
+ * until the next write. Errors are logged, but for E_EXISTS.
+ */
+#ifndef INSI_SHM_MAP_WRITE_H
+#define INSI_SHM_MAP_WRITE_H
+
+#include <stdbool.h>
+
+#include "shm/map/map.h"
+
+/* Called before a record gets another size; 0 stands for no record. It may write to other
+ * databases. An error stops the write. */
+typedef int map_resize_fn(void *arg, MDB_txn *txn, enum map_database database, const MDB_val *key,
+                          size_t old_len, size_t new_len);
+struct map_meter {
+    uint64_t databases; /* a bit for each one whose records it measures */
+    map_resize_fn *on_resize;
+    void *arg;
+};
+void map_set_meter(struct map *map, struct map_meter meter);
+
+/* The value is one of many that will not change. If it is long, the disk writes it soon. Otherwise
+ * the kernel would write gigabytes at a time, while the log waits. Not with MDB_RESERVE. */
+#define MAP_PUT_BULK (1u << 31)
+
+/* flags: MAP_PUT_BULK, and LMDB's MDB_RESERVE, MDB_APPEND, MDB_NOOVERWRITE. E_EXISTS: there is such
+ * a key, and MDB_NOOVERWRITE keeps it. E_IO; E_CORRUPT, also when MDB_APPEND does not find the
+ * key's place at the end. */
+int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags);
+
+int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key); /* a missing one is E_CORRUPT; E_IO */
+int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key); /* a missing one does no harm */
+/* The same, and tells whether there was one. */
+int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_there);
+int map_delete_at(MDB_cursor *cursor); /* the record under the cursor; E_IO, E_CORRUPT */
+
+#endif

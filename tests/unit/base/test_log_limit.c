@@ -1,0 +1,30 @@
+/* test_log_limit.c - what is said at most so often. */
+#include <criterion/criterion.h>
+
+#include "base/log_limit.h"
+
+Test(log_limit, first_is_said_at_once_and_the_next_when_the_wait_is_over)
+{
+    struct log_limit log_limit = {0};
+    cr_assert(log_limit_allows(&log_limit, 1000, 100));
+    cr_assert_not(log_limit_allows(&log_limit, 1000, 100));
+    cr_assert_not(log_limit_allows(&log_limit, 1099, 100));
+    cr_assert(log_limit_allows(&log_limit, 1100, 100));
+}
+
+Test(log_limit, wait_counts_from_what_was_said_not_from_what_was_kept_back)
+{
+    struct log_limit log_limit = {0};
+    cr_assert(log_limit_allows(&log_limit, 1000, 100));
+    cr_assert_not(log_limit_allows(&log_limit, 1090, 100));
+    cr_assert(log_limit_allows(&log_limit, 1150, 100));
+    cr_assert_not(log_limit_allows(&log_limit, 1249, 100));
+}
+
+Test(log_limit, zeroed_it_lets_the_next_one_through)
+{
+    struct log_limit log_limit = {0};
+    cr_assert(log_limit_allows(&log_limit, 1000, 100));
+    log_limit = (struct log_limit){0};
+    cr_assert(log_limit_allows(&log_limit, 1001, 100));
+}
