@@ -88,6 +88,9 @@ $(BUILD)/tests/unit-raft: | $(LIBEXEC)/insi-raft
 $(BUILD)/tests/unit-storage: | $(addprefix $(LIBEXEC)/insi-,storage cacheq events)
 $(BUILD)/tests/unit-supervisor: | $(FAKES)
 
+# Optimizing the tests' own code would take three times as long as compiling it.
+$(BUILD)/obj/tests/unit/%.o: private CFLAGS_ALL += -O0 -U_FORTIFY_SOURCE -Wno-format-truncation
+
 units: $(UNITS)
 ## make unit          unit tests, one program per layer (build/tests/unit-shm --filter 'map/*')
 # Many tests wait, so more run at a time than there are cores.
@@ -198,7 +201,7 @@ $(RELEASE_BUILDS:%=%/bin/insid): %/bin/insid:
 	    echo "use a clone of the repository (git fetch --unshallow completes a shallow one)"; exit 1; }
 	$(call say,BUILD,$(*F))
 	$(Q)rm -rf $* && mkdir -p $*/source && git archive $(*F) | tar -x -C $*/source && \
-	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS='-O1 -g0 -w' PREFIX= \
+	    $(MAKE) -C $*/source --no-print-directory BUILD=build SAN= CFLAGS='-O0 -g0 -w' PREFIX= \
 	    DESTDIR=$(abspath $*) install >$*/build.log || { cat $*/build.log; exit 1; }
 	$(Q)rm -rf $*/source
 releases: $(RELEASE_BUILDS:%=%/bin/insid)
