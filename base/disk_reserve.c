@@ -1,4 +1,5 @@
-/* disk_reserve.c - see disk_reserve.h. The size of the file is the space that it still holds. */
+/* disk_reserve.c - grows and truncates the reserve. The size of the file is the space that it still
+ * holds. */
 #include "base/disk_reserve.h"
 
 #include <errno.h>
@@ -23,7 +24,7 @@ uint64_t disk_reserve_held(int fd)
     return fd >= 0 && fstat(fd, &status) == 0 ? (uint64_t)status.st_size : 0;
 }
 
-/* Empties a ballast with holes, for example one restored from a backup, because holes hold no
+/* Empties a reserve with holes, for example one restored from a backup, because holes hold no
  * space. */
 static void disk_reserve_drop_holes(int fd)
 {
@@ -47,7 +48,7 @@ bool disk_reserve_disk_is_full(int fd)
 }
 
 /* If the file system cannot allocate space in advance, the file only gets the size. Then the
- * ballast cannot help on a full disk. */
+ * reserve cannot help on a full disk. */
 static bool disk_reserve_grow(int fd, uint64_t to)
 {
     uint64_t held = disk_reserve_held(fd);
@@ -91,7 +92,7 @@ void disk_reserve_use(const char *path)
     disk_reserve_path = path;
 }
 
-/* The ballast helps only files on its own file system. The check uses the folder, because the file
+/* The reserve helps only files on its own file system. The check uses the folder, because the file
  * may not exist. */
 static bool disk_reserve_is_beside(int fd, const char *path)
 {

@@ -1,9 +1,9 @@
 /* disk_reserve.h - a file that reserves disk space for work that can no longer be refused.
  *
  * Free space cannot be relied on: another process may take it at any time, and quotas do not even
- * show it. So each node has a file <dataDir>/<node>/ballast. A process that finds the disk full in
- * the middle of an operation gives up a piece of the ballast and tries again. The storage worker
- * refills the ballast when there is space.
+ * show it. So each node has a reserve, the file <dataDir>/<node>/ballast. A process that finds the
+ * disk full in the middle of an operation gives up a piece of the reserve and tries again. The
+ * storage worker refills the reserve when there is space.
  */
 #ifndef INSI_BASE_DISK_RESERVE_H
 #define INSI_BASE_DISK_RESERVE_H
@@ -18,20 +18,20 @@
 /* Returns the descriptor, or -1 with errno, which may be ENOSPC. */
 int disk_reserve_open(const char *path);
 
-/* Returns the size of the ballast; 0 for a descriptor of -1. */
+/* Returns the size of the reserve; 0 for a descriptor of -1. */
 uint64_t disk_reserve_held(int fd);
-/* Refills the ballast, as long as the disk has one more piece than that free. */
+/* Refills the reserve, as long as the disk has one more piece than that free. */
 void disk_reserve_fill(int fd);
 
-/* Frees this many bytes, or what is left. Returns false if the ballast is empty. Safe in signal
+/* Frees this many bytes, or what is left. Returns false if the reserve is empty. Safe in signal
  * handlers. */
 bool disk_reserve_give(int fd, unsigned bytes);
 
-/* Sets the path of the node's ballast for this process; the string must stay valid. NULL: no
- * ballast. */
+/* Sets the path of the node's reserve for this process; the string must stay valid. NULL: no
+ * reserve. */
 void disk_reserve_use(const char *path);
 /* Call after writing a small file at this path has failed with errno. Returns true if the disk was
- * full and the ballast has freed DISK_RESERVE_CRUMB_BYTES; then try again. Does not change
+ * full and the reserve has freed DISK_RESERVE_CRUMB_BYTES; then try again. Does not change
  * errno. */
 bool disk_reserve_helps(const char *path);
 

@@ -1,4 +1,4 @@
-/* duty_cycle.c - see duty_cycle.h. */
+/* duty_cycle.c - puts a thread to sleep between its steps, and sets its priority at the disk. */
 #include "base/duty_cycle.h"
 
 #include <sys/syscall.h>
@@ -6,48 +6,49 @@
 #include <unistd.h>
 
 /* <linux/ioprio.h>, which older headers lack */
-#define REST_IOPRIO_THREAD 1
-#define REST_IOPRIO_NONE 0
-#define REST_IOPRIO_IDLE (3 << 13)
-
-void rest_begin(struct rest *rest, uint64_t least_speed)
-{
-    const uint64_t now_ns = clock_boot_ns();
-
-    *rest = (struct rest){.least_speed = least_speed, .begun_ns = now_ns, .rested_ns = now_ns};
-}
+#define DUTY_CYCLE_IOPRIO_THREAD 1
+#define DUTY_CYCLE_IOPRIO_NONE 0
+#define DUTY_CYCLE_IOPRIO_IDLE (3 << 13)
 
 /* A system that does not grant this is only less smooth. */
-void rest_yield_disk(bool yields)
+void duty_cycle_yield_disk(bool yields)
 {
-    (void)syscall(SYS_ioprio_set, REST_IOPRIO_THREAD, 0,
-                  yields ? REST_IOPRIO_IDLE : REST_IOPRIO_NONE);
+    (void)syscall(SYS_ioprio_set, DUTY_CYCLE_IOPRIO_THREAD, 0,
+                  yields ? DUTY_CYCLE_IOPRIO_IDLE : DUTY_CYCLE_IOPRIO_NONE);
 }
 
-void rest_for(uint64_t rest_ns)
+void duty_cycle_sleep(uint64_t pause_ns)
 {
-    struct timespec time = {.tv_nsec = (long)(rest_ns < REST_MAX_NS ? rest_ns : REST_MAX_NS)};
+    const struct timespec time = {
+        .tv_nsec = (long)(pause_ns < DUTY_CYCLE_SLEEP_NS ? pause_ns : DUTY_CYCLE_SLEEP_NS)};
 
     (void)clock_nanosleep(CLOCK_MONOTONIC, 0, &time, NULL); /* a signal may end it early */
 }
 
-void rest_since(uint64_t since_ns, unsigned times)
+void duty_cycle_init(struct duty_cycle *cycle, uint64_t least_speed)
 {
-    rest_for((clock_boot_ns() - since_ns) * times);
+    const uint64_t now_ns = clock_boot_ns();
+
+    *cycle = (struct duty_cycle){.least_speed = least_speed, .begun_ns = now_ns, .step_ns = now_ns};
 }
 
-void rest_after(struct rest *rest, uint64_t bytes)
+void duty_cycle_begin_step(struct duty_cycle *cycle)
 {
-    uint64_t now_ns = clock_boot_ns();
-    uint64_t due_bytes = (now_ns - rest->begun_ns) / NS_PER_MS * rest->least_speed / 1000;
-    bool is_first = rest->bytes == 0;
+    cycle->step_ns = clock_boot_ns();
+}
 
-    rest->bytes += bytes;
-    bool is_behind = rest->bytes < due_bytes;
-    if (is_first || is_behind != rest->is_behind)
-        rest_yield_disk(!is_behind);
-    rest->is_behind = is_behind;
+void duty_cycle_end_step(struct duty_cycle *cycle, uint64_t bytes)
+{
+    const uint64_t now_ns = clock_boot_ns();
+    const uint64_t due_bytes = (now_ns - cycle->begun_ns) / NS_PER_MS * cycle->least_speed / 1000;
+    const bool is_first = cycle->bytes == 0;
+
+    cycle->bytes += bytes;
+    const bool is_behind = cycle->bytes < due_bytes;
+    if (is_first || is_behind != cycle->is_behind)
+        duty_cycle_yield_disk(!is_behind);
+    cycle->is_behind = is_behind;
     if (!is_behind)
-        rest_since(rest->rested_ns, REST_TIMES);
-    rest->rested_ns = clock_boot_ns();
+        duty_cycle_sleep(duty_cycle_pause_ns(now_ns - cycle->step_ns, DUTY_CYCLE_PARTS));
+    duty_cycle_begin_step(cycle);
 }

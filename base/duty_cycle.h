@@ -1,39 +1,53 @@
-/* duty_cycle.h - lets others go first while a thread does work that is not urgent.
+/* duty_cycle.h - work that is not urgent takes one part in N of the time, and pauses for the
+ * others.
  *
- * After each step the thread rests REST_TIMES as long as the step took (at most REST_MAX_NS), and
- * the disk serves everyone else first. So the thread takes a quarter of disk and processor.
- *
- * A busy machine may leave it less than that. If it falls behind its least speed, it does not rest,
- * and the disk serves it like everyone else, until it has caught up.
+ * The pauses follow from the time that the work took, so they suit any disk and processor. Work in
+ * a loop computes its pause and sets a timer. A thread that may block uses struct duty_cycle.
+ * Times are in ns.
  */
-#ifndef INSI_BASE_REST_H
-#define INSI_BASE_REST_H
+#ifndef INSI_BASE_DUTY_CYCLE_H
+#define INSI_BASE_DUTY_CYCLE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "base/clock.h"
 
-#define REST_TIMES 3
-#define REST_MAX_NS (100 * NS_PER_MS)
+#define DUTY_CYCLE_PARTS 4                    /* the usual N */
+#define DUTY_CYCLE_SLEEP_NS (100 * NS_PER_MS) /* a thread's longest pause */
 
-struct rest {
+/* The pause that must follow this much work. parts is at least 2, here and below. */
+static inline uint64_t duty_cycle_pause_ns(uint64_t work_ns, unsigned parts)
+{
+    return work_ns * (parts - 1);
+}
+
+/* The work that may follow this pause. */
+static inline uint64_t duty_cycle_work_ns(uint64_t pause_ns, unsigned parts)
+{
+    return pause_ns / (parts - 1);
+}
+
+/* A thread that takes one part in DUTY_CYCLE_PARTS, while the disk serves everyone else first. A
+ * busy machine may leave it less. If it falls behind its least speed, it does not pause, and the
+ * disk serves it like everyone else, until it has caught up. */
+struct duty_cycle {
     uint64_t least_speed; /* bytes a second; 0: it is never behind */
     uint64_t begun_ns;    /* boot time, like the next one */
-    uint64_t rested_ns;   /* the end of the last rest */
+    uint64_t step_ns;     /* when the current step began */
     uint64_t bytes;       /* done since the beginning */
     bool is_behind;
 };
 
-void rest_begin(struct rest *rest, uint64_t least_speed);
-/* To be called by the thread that works, after each step: so many bytes more are done. */
-void rest_after(struct rest *rest, uint64_t bytes);
+void duty_cycle_init(struct duty_cycle *cycle, uint64_t least_speed);
+/* Optional: the time since the last step was spent waiting, and does not count as work. */
+void duty_cycle_begin_step(struct duty_cycle *cycle);
+/* Called by the thread that works, after a step of this many bytes. Sleeps. */
+void duty_cycle_end_step(struct duty_cycle *cycle, uint64_t bytes);
 
-/* Rests for this long, but at most REST_MAX_NS. */
-void rest_for(uint64_t rest_ns);
-/* The same, for a multiple of the time since then (boot time). */
-void rest_since(uint64_t since_ns, unsigned times);
+/* Sleeps for this long, but at most DUTY_CYCLE_SLEEP_NS. */
+void duty_cycle_sleep(uint64_t pause_ns);
 /* Whether the disk serves everyone else before this thread. */
-void rest_yield_disk(bool yields);
+void duty_cycle_yield_disk(bool yields);
 
 #endif

@@ -1,6 +1,6 @@
 /* log_limit.h - limits how often something happens, such as a log line.
  *
- * A zeroed pace allows the first call immediately; zero it again to allow the next one. Times are
+ * A zeroed limit allows the first call immediately; zero it again to allow the next one. Times are
  * in ns since boot (base/clock.h).
  */
 #ifndef INSI_BASE_LOG_LIMIT_H

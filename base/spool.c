@@ -1,4 +1,4 @@
-/* spool.c - see spool.h. */
+/* spool.c - starts the disk with sync_file_range, one step ahead of what it waits for. */
 #include "base/spool.h"
 
 #include <errno.h>
@@ -44,9 +44,9 @@ int spool_open(struct spool *spool, const struct spool_options *options)
     struct stat info;
     int flags = options->follows ? 0 : options->goes_on ? O_CREAT : O_CREAT | O_EXCL;
     *spool = (struct spool){.stays_cached = options->stays_cached,
-                            .rests = options->rests,
+                            .is_background = options->is_background,
                             .reserve_bytes = options->reserve_bytes};
-    rest_begin(&spool->rest, SPOOL_LEAST_SPEED);
+    duty_cycle_init(&spool->cycle, SPOOL_LEAST_SPEED);
     spool->fd = open(options->path, O_RDWR | O_CLOEXEC | O_NOFOLLOW | flags, 0600);
     if (spool->fd < 0)
         return spool_error();
@@ -87,23 +87,23 @@ static int spool_step(struct spool *spool, uint64_t end)
     return 0;
 }
 
-static int spool_step_and_rest(struct spool *spool)
+static int spool_step_and_pause(struct spool *spool)
 {
-    uint64_t end = spool->begun + SPOOL_REST_BYTES;
+    uint64_t end = spool->begun + SPOOL_BACKGROUND_BYTES;
     int error = spool_step(spool, end);
     error = error ? error : spool_step(spool, end); /* writes nothing new, but waits */
     if (!error)
-        rest_after(&spool->rest, SPOOL_REST_BYTES);
+        duty_cycle_end_step(&spool->cycle, SPOOL_BACKGROUND_BYTES);
     return error;
 }
 
 static int spool_steps(struct spool *spool)
 {
     int error = 0;
-    if (!spool->rests)
+    if (!spool->is_background)
         return spool->end - spool->begun >= SPOOL_STEP_BYTES ? spool_step(spool, spool->end) : 0;
-    while (!error && spool->end - spool->begun >= SPOOL_REST_BYTES)
-        error = spool_step_and_rest(spool);
+    while (!error && spool->end - spool->begun >= SPOOL_BACKGROUND_BYTES)
+        error = spool_step_and_pause(spool);
     return error;
 }
 

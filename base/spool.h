@@ -6,9 +6,9 @@
  * SPOOL_STEP_BYTES * 2 are in progress. The data does not stay in the page cache unless
  * stays_cached is set.
  *
- * A file that is not urgent is written with rests (base/duty_cycle.h), in steps of
- * SPOOL_REST_BYTES: a sync of the log waits for the step that the disk is writing. The caller's own
- * work counts as a part of the step.
+ * A file that is not urgent is written with a duty cycle (base/duty_cycle.h), in steps of
+ * SPOOL_BACKGROUND_BYTES: a sync of the log waits for the step that the disk is writing. The
+ * caller's own work counts as a part of the step.
  *
  * The functions block and are meant for helper threads. They return E_STORAGE_FULL or E_IO, with
  * errno; then the caller must abandon the spool.
@@ -24,7 +24,7 @@
 
 #define SPOOL_STEP_BYTES (1u << 20)
 #define SPOOL_LOOK_BYTES (16u << 20) /* between two checks of the free space */
-#define SPOOL_REST_BYTES (256u << 10)
+#define SPOOL_BACKGROUND_BYTES (256u << 10)
 #define SPOOL_LEAST_SPEED (16u << 20) /* bytes a second, of a file that is not urgent */
 
 struct spool_options {
@@ -32,7 +32,7 @@ struct spool_options {
     bool stays_cached;      /* it will be read soon */
     bool goes_on;           /* an existing file is continued at its end; else there must be none */
     bool follows;           /* others write an existing file from its start (spool_follow) */
-    bool rests;             /* it is not urgent */
+    bool is_background;     /* it is not urgent */
     uint64_t reserve_bytes; /* so much stays free on the file system, else E_STORAGE_FULL */
     uint64_t room_bytes;    /* taken at once, so that nobody else gets it; what the file does not
                                need is given back by spool_sync */
@@ -41,8 +41,8 @@ struct spool_options {
 struct spool {
     int fd;
     bool stays_cached;
-    bool rests;
-    struct rest rest;
+    bool is_background;
+    struct duty_cycle cycle;
     uint64_t reserve_bytes;
     bool has_room;      /* more space is allocated than the file may need */
     uint64_t end;       /* bytes written */

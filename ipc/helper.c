@@ -129,5 +129,5 @@ void helper_give(struct helper *helper, struct helper_job *job)
 void helper_stand_back(void)
 {
     (void)setpriority(PRIO_PROCESS, (id_t)syscall(SYS_gettid), HELPER_NICE);
-    rest_yield_disk(true);
+    duty_cycle_yield_disk(true);
 }

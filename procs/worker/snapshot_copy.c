@@ -57,7 +57,7 @@ int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char 
                         uint64_t reserve_bytes)
 {
     struct spool_options options = {
-        .path = path, .stays_cached = true, .rests = true, .reserve_bytes = reserve_bytes};
+        .path = path, .stays_cached = true, .is_background = true, .reserve_bytes = reserve_bytes};
 
     atomic_store(&copy->is_cancelled, false);
     snprintf(copy->path, sizeof(copy->path), "%s", path);
@@ -158,10 +158,10 @@ static int copy_sum(struct snapshot_copy *copy)
 {
     uint8_t *bytes = mem_alloc(COPY_STEP_BYTES);
     struct hash_sum *sum = hash_sum_begin();
-    struct rest rest;
+    struct duty_cycle cycle;
     int error = 0;
 
-    rest_begin(&rest, COPY_SUM_SPEED);
+    duty_cycle_init(&cycle, COPY_SUM_SPEED);
     for (uint64_t at = 0; at < copy->bytes && error == 0;) {
         ssize_t got = pread(copy->spool.fd, bytes, COPY_STEP_BYTES, (off_t)at);
         if (got <= 0) {
@@ -171,7 +171,7 @@ static int copy_sum(struct snapshot_copy *copy)
         hash_sum_add(sum, bytes, (size_t)got);
         (void)posix_fadvise(copy->spool.fd, (off_t)at, got, POSIX_FADV_DONTNEED);
         at += (uint64_t)got;
-        rest_after(&rest, (uint64_t)got);
+        duty_cycle_end_step(&cycle, (uint64_t)got);
         if (atomic_load(&copy->is_cancelled))
             error = E_CLOSED;
     }

@@ -1,6 +1,6 @@
 /* worker_compaction.c - replaces the map by a compact one when it has grown far beyond its data.
  *
- * The loop's thread copies in steps of a millisecond, and rests for as long after each one. A
+ * The loop's thread copies in steps of a millisecond, and pauses for as long after each one. A
  * helper writes to the disk what the steps have added, one MiB at a time (base/spool.h).
  * The steps of all compactions take at most a tenth of the worker's time, however much is written.
  */
@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/duty_cycle.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
@@ -16,7 +17,8 @@
 #include "procs/worker/worker_private.h"
 
 #define COMPACTION_STEP_NS NS_PER_MS
-#define COMPACTION_REST 9           /* times the duration of all steps */
+#define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
+#define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
 #define COMPACTION_LOOK_NS NS_PER_S /* between two looks for room, while it waits for a copy */
 #define COMPACTION_ROOM_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
@@ -38,8 +40,8 @@ static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
 {
     struct worker_compaction *compaction = &worker->compaction;
 
-    compaction->rests_until_ns = loop_now_ns(worker->loop) + wait_ns;
-    loop_timer_set(worker->loop, &compaction->timer, compaction->rests_until_ns);
+    compaction->paused_until_ns = loop_now_ns(worker->loop) + wait_ns;
+    loop_timer_set(worker->loop, &compaction->timer, compaction->paused_until_ns);
 }
 
 /* ---- room ---- */
@@ -148,13 +150,14 @@ static void compaction_done(struct helper_job *job)
 
 /* ---- the end ---- */
 
-static void compaction_rest(struct worker *worker)
+static void compaction_pause(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
 
-    compaction->rests_until_ns = clock_boot_ns() + compaction->worked_ns * COMPACTION_REST;
+    compaction->paused_until_ns =
+        clock_boot_ns() + duty_cycle_pause_ns(compaction->worked_ns, COMPACTION_PARTS);
     compaction->worked_ns = 0;
-    loop_timer_set(worker->loop, &compaction->timer, compaction->rests_until_ns);
+    loop_timer_set(worker->loop, &compaction->timer, compaction->paused_until_ns);
 }
 
 void worker_compaction_give_up(struct worker *worker)
@@ -203,7 +206,7 @@ static void compaction_finish(struct worker *worker)
     compaction_change_over(worker);
     compaction_leave(worker, compaction->to);
     compaction->to = NULL;
-    compaction_rest(worker);
+    compaction_pause(worker);
     int error = map_usage(worker->map, &after);
     if (error != 0)
         worker_fail(worker, "usage", error);
@@ -230,7 +233,7 @@ static int compaction_open(struct worker *worker, struct map **to)
     struct worker_compaction *compaction = &worker->compaction;
     char path[STORE_PATH_BYTES];
     const struct spool_options options = {
-        .path = path, .follows = true, .stays_cached = true, .rests = true};
+        .path = path, .follows = true, .stays_cached = true, .is_background = true};
 
     compaction->spool.fd = -1;
     int error = store_open_compact(to, worker->folder, worker->kind->map_kind);
@@ -270,7 +273,7 @@ static bool compaction_may_begin(const struct worker *worker)
     return compaction->walk == NULL && !compaction->is_helped && !worker->making.is_running &&
            !worker->loading.is_running && worker->stream != STREAM_LOADING &&
            worker->stream != STREAM_ENDED &&
-           loop_now_ns(worker->loop) >= compaction->rests_until_ns;
+           loop_now_ns(worker->loop) >= compaction->paused_until_ns;
 }
 
 void worker_compaction_consider(struct worker *worker)
@@ -308,7 +311,7 @@ static void compaction_on_measured(struct worker *worker)
     if (compaction->before.page_bytes > data_bytes / 100 * bounds.fill_percent + bounds.spare_bytes)
         compaction_begin(worker);
     else
-        compaction_rest(worker);
+        compaction_pause(worker);
 }
 
 void worker_compaction_on_copied(struct worker *worker)
@@ -374,7 +377,8 @@ static void compaction_step(struct worker *worker)
         compaction->end = end;
         compaction_help(worker, NULL);
     } else {
-        loop_timer_set(worker->loop, &compaction->timer, now_ns + (now_ns - begun_ns));
+        loop_timer_set(worker->loop, &compaction->timer,
+                       now_ns + duty_cycle_pause_ns(now_ns - begun_ns, COMPACTION_STEP_PARTS));
     }
 }
 

@@ -79,13 +79,13 @@ struct worker_compaction { /* replaces the map by one without free pages */
     struct worker *worker;
     struct helper *helper;        /* created when it is first needed */
     struct loop_timer timer;      /* for the next step, or the next look */
-    uint64_t rests_until_ns;      /* no compaction begins earlier */
+    uint64_t paused_until_ns;     /* no compaction begins earlier */
     struct map_compaction *walk;  /* NULL: there is no compaction */
     struct map *to;               /* NULL: the walk only measures */
     struct map *left;             /* no longer needed: the helper will close it */
     bool is_over;                 /* complete, but the old map is being copied */
     struct map_usage before;      /* of the old map */
-    uint64_t begun_ns, worked_ns; /* worked: in steps, since the last rest */
+    uint64_t begun_ns, worked_ns; /* worked: in steps, since the last pause */
 
     bool is_helped;     /* the helper has the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */

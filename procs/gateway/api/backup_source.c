@@ -11,7 +11,6 @@
 #include <unistd.h>
 
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/duty_cycle.h"
 #include "base/error.h"
 #include "base/file.h"
@@ -20,7 +19,6 @@
 #include "ipc/helper.h"
 
 #define SOURCE_STEP_BYTES (256u << 10)
-#define SOURCE_REST 3 /* times as long as a step took */
 
 struct backup_source { /* the thread's, which frees it */
     int files[BACKUP_FILES];
@@ -47,8 +45,10 @@ static void source_free(struct backup_source *source)
 static bool source_send_file(struct backup_source *source, unsigned number)
 {
     uint64_t left = source->head.files[number].bytes;
+    struct duty_cycle cycle;
+    duty_cycle_init(&cycle, 0);
     while (left > 0) {
-        uint64_t begun_ns = clock_boot_ns();
+        duty_cycle_begin_step(&cycle);
         size_t wanted = left < SOURCE_STEP_BYTES ? (size_t)left : SOURCE_STEP_BYTES;
         ssize_t got = read(source->files[number], source->step, wanted);
         if (got < 0 && errno == EINTR)
@@ -60,7 +60,7 @@ static bool source_send_file(struct backup_source *source, unsigned number)
             return false;
         }
         hash_sum_add(source->sum, source->step, (size_t)got);
-        rest_since(begun_ns, SOURCE_REST);
+        duty_cycle_end_step(&cycle, (uint64_t)got);
         if (file_write(source->out, slice_of(source->step, (size_t)got)) != 0)
             return false; /* nobody reads any more */
         left -= (uint64_t)got;

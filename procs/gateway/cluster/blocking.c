@@ -118,7 +118,7 @@ static bool pop_has_wait_left(const struct pop *pop, uint64_t now_ns)
     bool has_waited = pop->is_moving || pop->state == POP_WAITING ||
                       now_ns - pop->placed_ns >= QUEUE_WAIT_LEASE_MS * NS_PER_MS;
     return has_waited && pop->done != NULL && !pop->is_over &&
-           now_ns + BLOCKING_REST_MS * NS_PER_MS < pop->wait_end_ns;
+           now_ns + BLOCKING_MIN_WAIT_MS * NS_PER_MS < pop->wait_end_ns;
 }
 
 /* Ends the pop, or repeats it if it has no item and its wait is not over. */

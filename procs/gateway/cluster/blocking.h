@@ -50,7 +50,7 @@
 #define BLOCKING_SPAN 4000 /* half of LIMIT_SESSION_WINDOW; the rest is for cancels and renewals */
 #define BLOCKING_HEAVY_BYTES (16u << 20)
 #define BLOCKING_RENEW_MS 500
-#define BLOCKING_REST_MS                                                                           \
+#define BLOCKING_MIN_WAIT_MS                                                                       \
     10 /* if less than this is left of a wait, the gateway does not pop again */
 #define BLOCKING_AGAIN_MS 25 /* until a refused cancel is tried again */
 

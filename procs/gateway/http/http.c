@@ -25,7 +25,7 @@
 #define HTTP_BODY_SLACK_BYTES (1u << 20)
 #define HTTP_ACCEPTS_PER_EVENT 64
 #define HTTP_ACCEPT_AGAIN_MS 100
-#define HTTP_REST_TELL_S 60 /* it may rest for each connection that comes */
+#define HTTP_PAUSE_LOG_S 60 /* accepting may pause for each connection that comes */
 
 struct http_handler {
     h2o_handler_t super;
@@ -159,7 +159,7 @@ static void http_rest(struct http *http, int why)
     uint64_t now_ns = clock_boot_ns();
     if (why != 0)
         timer_set_by(&http->accept_timer, now_ns + HTTP_ACCEPT_AGAIN_MS * NS_PER_MS);
-    if (log_limit_allows(&http->rest_log_limit, now_ns, HTTP_REST_TELL_S * NS_PER_S))
+    if (log_limit_allows(&http->pause_log_limit, now_ns, HTTP_PAUSE_LOG_S * NS_PER_S))
         LOG_WARN("accept_paused", LOG_U64("connections", http->connections),
                  LOG_STR("error", why != 0 ? log_errno_text(why) : "too many connections"));
     http_pause(&http->public);

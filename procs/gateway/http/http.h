@@ -82,8 +82,8 @@ struct http {
     uint64_t room_due_ns; /* http_room.h: no look before */
     uint64_t dropped;     /* and not yet told */
     struct log_limit dropped_log_limit;
-    struct log_limit rest_log_limit; /* of lines that say that no more can be accepted */
-    h2o_timeout_t linger_timeout;    /* http_errors.h */
+    struct log_limit pause_log_limit; /* of lines that say that no more can be accepted */
+    h2o_timeout_t linger_timeout;     /* http_errors.h */
     unsigned lingering;
     h2o_linklist_t answered;   /* http1.c: connections to watch again */
     h2o_timeout_t cut_timeout; /* http2_session.h */

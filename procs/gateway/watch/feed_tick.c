@@ -7,7 +7,7 @@
 #include "base/error.h"
 #include "base/log.h"
 
-#define FEED_REST_MS 1000       /* after an error */
+#define FEED_RETRY_MS 1000      /* after an error */
 #define FEED_LOOK_NS 1000000ull /* between two looks at changes that concern nobody */
 #define FEED_KEEP_BYTES (64u << 10)
 
@@ -139,7 +139,7 @@ static bool feed_must_await(const struct feed *feed)
 /* An error other than E_BUSY is one of the map. It was logged, and its worker has to act on it. */
 static void feed_rest(struct feed *feed, int error)
 {
-    const uint64_t ms = error == E_BUSY ? READ_RETRY_MS : FEED_REST_MS;
+    const uint64_t ms = error == E_BUSY ? READ_RETRY_MS : FEED_RETRY_MS;
     feed->retry_ns = feed_now(feed) + ms * NS_PER_MS;
 }
 

@@ -18,7 +18,7 @@
 /* The first floor is a sixteenth of the file system, within these bounds. */
 #define GUARD_FLOOR_MIN (64ull << 20)
 #define GUARD_FLOOR_MAX (256ull << 20)
-/* The second floor has room for the log's next two segments. The maps have the ballast
+/* The second floor has room for the log's next two segments. The maps have the disk reserve
  * (base/disk_reserve.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
 /* This part of a map stays free, for deletes, for changes and for writes that are under way. */

@@ -19,7 +19,7 @@
 #define WAL_LIST_ROOM_MIN 64
 #define WAL_READ_BYTES (1u << 30) /* in one system call */
 #define WAL_FILL_BYTES (256u << 10)
-#define WAL_FILL_REST_MAX_NS (5 * NS_PER_MS) /* a writer that needs the segment waits that long */
+#define WAL_FILL_PAUSE_NS (5 * NS_PER_MS) /* at most: a writer may need the segment */
 
 void wal_segment_name(char out[WAL_NAME_BYTES], const char *folder, uint64_t sequence)
 {
@@ -141,12 +141,12 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
         errno = failed;
         return E_STORAGE_FULL;
     }
-    uint64_t rest_ns = spare_ns / (bytes / sizeof(zeros) + 1);
+    uint64_t pause_ns = spare_ns / (bytes / sizeof(zeros) + 1);
     int error = 0;
     for (size_t done = 0; done < bytes && !error && !atomic_load(is_awaited);
          done += sizeof(zeros)) {
         if (done > 0)
-            rest_for(rest_ns < WAL_FILL_REST_MAX_NS ? rest_ns : WAL_FILL_REST_MAX_NS);
+            duty_cycle_sleep(pause_ns < WAL_FILL_PAUSE_NS ? pause_ns : WAL_FILL_PAUSE_NS);
         error =
             wal_write_all(fd, zeros, bytes - done < sizeof(zeros) ? bytes - done : sizeof(zeros));
         error = error ? error : wal_sync_range(fd, done, sizeof(zeros));

@@ -30,7 +30,7 @@ void wal_evict_segment(const char *folder, uint64_t sequence);
 bool wal_prepared_is_unused(const char *folder, size_t bytes);
 
 /* Makes <folder>/prepared, unless it exists with this size and unused. A used one is replaced, so
- * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It rests for up to spare_ns in all,
+ * recovery must have seen it. E_STORAGE_FULL, E_IO with errno. It pauses for up to spare_ns in all,
  * so that the zeros do not delay the log's syncs. When is_awaited becomes true in the meantime, the
  * remaining zeros are left to the file system. */
 int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,

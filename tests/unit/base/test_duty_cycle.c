@@ -1,4 +1,4 @@
-/* Work that is not urgent: how long it rests, and when it does not. */
+/* Work that is not urgent: how long it pauses, and when it does not. */
 #include <criterion/criterion.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -15,43 +15,43 @@ static bool stands_back(void)
     return syscall(SYS_ioprio_get, OF_THREAD, 0) >> CLASS_SHIFT == IDLE;
 }
 
-/* Returns how long it rested. */
-static uint64_t work(struct rest *rest, uint64_t bytes)
+/* Returns how long it paused. */
+static uint64_t work(struct duty_cycle *cycle, uint64_t bytes)
 {
     usleep(STEP_NS / 1000);
     uint64_t start_ns = clock_boot_ns();
-    rest_after(rest, bytes);
+    duty_cycle_end_step(cycle, bytes);
     return clock_boot_ns() - start_ns;
 }
 
 /* Only the least is checked: a busy machine takes longer. */
-Test(rest, is_three_times_as_long_as_the_step)
+Test(duty_cycle, the_pause_is_three_times_as_long_as_the_step)
 {
-    struct rest rest;
-    rest_begin(&rest, 0);
+    struct duty_cycle cycle;
+    duty_cycle_init(&cycle, 0);
     for (unsigned i = 0; i < 5; i++)
-        cr_assert_geq(work(&rest, 1), 3 * STEP_NS);
+        cr_assert_geq(work(&cycle, 1), 3 * STEP_NS);
     cr_assert(stands_back());
 }
 
-Test(rest, has_an_end)
+Test(duty_cycle, the_pause_has_an_end)
 {
-    struct rest rest;
-    rest_begin(&rest, 0);
-    rest.rested_ns = 0; /* of this alone it would rest for as long as the machine runs */
-    cr_assert_geq(work(&rest, 1), REST_MAX_NS);
+    struct duty_cycle cycle;
+    duty_cycle_init(&cycle, 0);
+    cycle.step_ns = 0; /* of this alone it would pause for as long as the machine runs */
+    cr_assert_geq(work(&cycle, 1), DUTY_CYCLE_SLEEP_NS);
 }
 
-Test(rest, is_left_out_until_work_that_fell_behind_has_caught_up)
+Test(duty_cycle, the_pause_is_left_out_until_work_that_fell_behind_has_caught_up)
 {
-    struct rest rest;
-    rest_begin(&rest, 1u << 20);
+    struct duty_cycle cycle;
+    duty_cycle_init(&cycle, 1u << 20);
     for (unsigned i = 0; i < 3; i++) {
-        work(&rest, 1);
-        cr_assert(rest.is_behind);
+        work(&cycle, 1);
+        cr_assert(cycle.is_behind);
         cr_assert_not(stands_back());
     }
-    cr_assert_geq(work(&rest, 1ull << 40), STEP_NS);
-    cr_assert_not(rest.is_behind);
+    cr_assert_geq(work(&cycle, 1ull << 40), STEP_NS);
+    cr_assert_not(cycle.is_behind);
     cr_assert(stands_back());
 }

@@ -100,13 +100,13 @@ Test(spool, a_file_that_is_not_urgent_is_written_in_small_steps_with_rests)
 {
     const size_t len = 9 * SPOOL_STEP_BYTES + 13;
     uint8_t *bytes = noise(len);
-    const struct spool_options options = {.path = path, .rests = true};
+    const struct spool_options options = {.path = path, .is_background = true};
     struct spool spool;
     cr_assert_eq(spool_open(&spool, &options), 0);
     for (size_t at = 0, part = 1; at < len; at += part) {
         part = len - at < SPOOL_STEP_BYTES / 3 ? len - at : SPOOL_STEP_BYTES / 3;
         cr_assert_eq(spool_write(&spool, bytes + at, part), 0);
-        cr_assert_lt(spool.end - spool.finished, SPOOL_REST_BYTES, "the rest is on the disk");
+        cr_assert_lt(spool.end - spool.finished, SPOOL_BACKGROUND_BYTES, "the rest is on the disk");
         cr_assert_eq(spool.rest.bytes, spool.finished);
     }
     cr_assert_eq(spool_sync(&spool), 0);

@@ -5,6 +5,7 @@
 #include <sys/socket.h>
 
 #include "base/clock.h"
+#include "base/duty_cycle.h"
 #include "base/log.h"
 #include "procs/gateway/http/h2o/http_errors.h"
 #include "procs/gateway/http/h2o/http_framing.h"
@@ -15,7 +16,7 @@
 #include "procs/gateway/http/reply.h"
 
 #define ROOM_SMALL_BYTES (64u << 10)
-#define ROOM_REST 200 /* a look is followed by so many times its own length without one */
+#define ROOM_LOOK_PARTS 200 /* the duty cycle of the looks */
 
 uint64_t http_room_bytes(uint64_t max_body_bytes)
 {
@@ -117,7 +118,8 @@ void http_room_check(struct http *http)
     http->config.http1.callbacks.foreach_request(&http->context, http_room_look_1, &look);
     http2_each_request(http, http_room_look_2, &look);
     uint64_t now_ns = clock_boot_ns();
-    http->room_due_ns = now_ns + HTTP_ROOM_MS * NS_PER_MS + ROOM_REST * (now_ns - begun_ns);
+    http->room_due_ns =
+        now_ns + HTTP_ROOM_MS * NS_PER_MS + duty_cycle_pause_ns(now_ns - begun_ns, ROOM_LOOK_PARTS);
     http->dropped += look.refused;
     if (http->dropped == 0 || !log_limit_allows(&http->dropped_log_limit, now_ns, NS_PER_S))
         return;
