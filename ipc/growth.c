@@ -27,11 +27,6 @@ static bool growth_is_large(struct slice bytes)
     return operation == COMMAND_PIECE_PUT || operation == COMMAND_PIECE_RUN;
 }
 
-static bool growth_is_blob(struct slice bytes)
-{
-    return command_operation(bytes) == COMMAND_BLOB_PIECE;
-}
-
 static uint32_t growth_find(struct slice bytes, bool (*is_wanted)(struct slice command))
 {
     struct entry entry;
@@ -54,9 +49,4 @@ uint32_t growth_of_entry(struct slice bytes)
 uint32_t growth_of_pieces(struct slice bytes)
 {
     return growth_find(bytes, growth_is_large);
-}
-
-uint32_t growth_of_blobs(struct slice bytes)
-{
-    return growth_find(bytes, growth_is_blob);
 }

@@ -23,7 +23,4 @@ uint32_t growth_of_entry(struct slice bytes);
 /* The same for the pieces of large commands, and for the entries that apply these commands. */
 uint32_t growth_of_pieces(struct slice bytes);
 
-/* The same for the pieces of blobs. */
-uint32_t growth_of_blobs(struct slice bytes);
-
 #endif

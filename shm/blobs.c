@@ -113,7 +113,7 @@ int blob_piece_put(const struct map *map, MDB_txn *txn, const struct blob_conten
 
     if (piece.len == 0)
         return 0;
-    return map_put(txn, map_database(map, MAP_BLOB_PIECES), &key, &stored, MAP_PUT_BULK);
+    return map_put(txn, map_database(map, MAP_BLOB_PIECES), &key, &stored, 0);
 }
 
 int blob_piece_remove(const struct map *map, MDB_txn *txn, const struct blob_content *content,

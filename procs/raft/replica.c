@@ -10,7 +10,6 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "ipc/entry.h"
-#include "ipc/growth.h"
 #include "shm/metrics.h"
 
 static const char *replica_role_name(enum raft_role role)
@@ -86,8 +85,6 @@ static void replica_write(struct replica *replica, const struct raft_update *upd
         wal_add_entry(replica->wal, &entry);
         if (entry.kind == WAL_COMMAND)
             level_note(&replica->level, i, entry_level(entry.payload));
-        if (entry.payload.len >= SNAPSHOTS_BULK_BYTES && growth_of_blobs(entry.payload) != 0)
-            snapshots_note_bulk(&replica->snapshots);
         replica->entry_bytes += entry.payload.len;
         snapshots_note_log(&replica->snapshots, entry.payload.len + WAL_ENTRY_HEAD_BYTES);
     }

@@ -1,24 +1,12 @@
 /* map_write.c - see map_write.h. */
 #include "shm/map/map_write.h"
 
-#include <fcntl.h>
-#include <stddef.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "base/check.h"
 #include "base/error.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_private.h"
-
-/* LMDB's file format: a long value has pages of its own, after a head that begins with the number
- * of the first page. */
-#define WRITE_PAGE_HEAD_BYTES (sizeof(size_t) + 8)
-#define WRITE_PAGE_LEAST_BYTES 4096
-
-/* The disk gets a block of this size when a value reaches its end. */
-#define WRITE_BULK_BYTES (256 << 10)
 
 /* A copy that is under way may need the record as it is, and a compaction has to follow. */
 static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
@@ -80,33 +68,8 @@ struct write_place {
 
 static int write_at(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
 {
-    flags &= ~MAP_PUT_BULK;
     return place->cursor != NULL ? mdb_cursor_put(place->cursor, key, data, flags)
                                  : mdb_put(place->txn, place->database, key, data, flags);
-}
-
-/* Writes a long value to its reserved place, and starts the disk. Through the mapping, each page
- * would cost a fault and would be zeroed first. False: the caller must use the mapping after all,
- * where a full disk gets room from the ballast. */
-static bool write_to_file(MDB_txn *txn, const void *reserved, const MDB_val *value)
-{
-    MDB_env *env = mdb_txn_env(txn);
-    const uint8_t *head = (const uint8_t *)reserved - WRITE_PAGE_HEAD_BYTES;
-    MDB_stat stat;
-    size_t page;
-    int fd;
-
-    CHECK(mdb_env_get_fd(env, &fd) == 0 && mdb_env_stat(env, &stat) == 0);
-    CHECK((uintptr_t)head % WRITE_PAGE_LEAST_BYTES == 0);
-    memcpy(&page, head, sizeof(page));
-    const off_t offset = (off_t)(page * stat.ms_psize + WRITE_PAGE_HEAD_BYTES);
-    if (pwrite(fd, value->mv_data, value->mv_size, offset) != (ssize_t)value->mv_size)
-        return false;
-    const off_t from = offset / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
-    const off_t to = (offset + (off_t)value->mv_size) / WRITE_BULK_BYTES * WRITE_BULK_BYTES;
-    if (to > from) /* a failure shows later, in map_check_written */
-        (void)sync_file_range(fd, from, to - from, SYNC_FILE_RANGE_WRITE);
-    return true;
 }
 
 /* LMDB reuses free pages. Their old content may have to come from the disk, although it is about to
@@ -120,10 +83,6 @@ static int write_value(const struct write_place *place, MDB_val *key, MDB_val *d
     int error = write_at(place, key, data, flags | MDB_RESERVE);
     if (error != 0)
         return error;
-    if ((flags & MAP_PUT_BULK) != 0 && write_to_file(place->txn, data->mv_data, &given)) {
-        *data = given;
-        return 0;
-    }
     map_ahead_value(data->mv_data, data->mv_size);
     if ((flags & MDB_RESERVE) == 0) {
         memcpy(data->mv_data, given.mv_data, given.mv_size);

@@ -22,13 +22,9 @@ struct map_meter {
 };
 void map_set_meter(struct map *map, struct map_meter meter);
 
-/* The value is one of many that will not change. If it is long, the disk writes it soon. Otherwise
- * the kernel would write gigabytes at a time, while the log waits. Not with MDB_RESERVE. */
-#define MAP_PUT_BULK (1u << 31)
-
-/* flags: MAP_PUT_BULK, and LMDB's MDB_RESERVE, MDB_APPEND, MDB_NOOVERWRITE. E_EXISTS: there is such
- * a key, and MDB_NOOVERWRITE keeps it. E_IO; E_CORRUPT, also when MDB_APPEND does not find the
- * key's place at the end. */
+/* flags: LMDB's MDB_RESERVE, MDB_APPEND, MDB_NOOVERWRITE. E_EXISTS: there is such a key, and
+ * MDB_NOOVERWRITE keeps it. E_IO; E_CORRUPT, also when MDB_APPEND does not find the key's place at
+ * the end. */
 int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags);
 
 int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key); /* a missing one is E_CORRUPT; E_IO */

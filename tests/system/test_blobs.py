@@ -244,15 +244,16 @@ def test_a_deleted_tenant_leaves_nothing(cluster, node):
     wait_stored(node, 1, 1, 0)
 
 
-def test_a_snapshot_waits_for_the_end_of_an_upload(make_cluster):
-    node = make_cluster(raft={"snapshotLogSize": "1MiB"}).start().nodes[0]
-    index = expect(node.root().blob("PUT", "k", LARGE), 200).index
-    [made] = until(lambda: node.log.find("snapshot_made"), "a snapshot is made", 30, 0.1)
-    assert int(made.fields["index"]) >= index
+def test_a_blob_outlives_the_snapshots_that_its_upload_causes(make_cluster):
+    cluster = make_cluster(raft={"snapshotLogSize": "1MiB"}).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
+    with Upload(node, token, "k", LARGE) as upload:
+        until(lambda: node.log.find("snapshot_made"), "a snapshot is made", 30, 0.1)
+        expect(upload.finish(), 200)
     assert node.stop() == 0
     shutil.rmtree(os.path.join(node.data, "values"))
     node.start()
-    assert node.root().blob("GET", "k").body == LARGE
+    assert node.client(token).blob("GET", "k").body == LARGE
 
 
 def test_an_upload_beside_small_writes_is_whole(cluster, node):

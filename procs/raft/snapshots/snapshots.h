@@ -71,13 +71,12 @@ struct snapshots {
     struct worker_streams *streams;
     struct helper *helper;
     struct snapshot_list list;
-    uint64_t grown_bytes;   /* bytes of log since the newest one was begun */
-    uint64_t kept_bytes;    /* those of them since the current one was begun */
-    uint64_t bulk_until_ns; /* until then a blob counts as arriving */
-    bool is_wanted;         /* make one even if the log has hardly grown: one was damaged */
-    unsigned full_tries;    /* attempts in a row that found no room */
-    bool relies;            /* the node relies on the newest one alone */
-    uint64_t aside_bytes;   /* the room of the older one that was removed for this */
+    uint64_t grown_bytes; /* bytes of log since the newest one was begun */
+    uint64_t kept_bytes;  /* those of them since the current one was begun */
+    bool is_wanted;       /* make one even if the log has hardly grown: one was damaged */
+    unsigned full_tries;  /* attempts in a row that found no room */
+    bool relies;          /* the node relies on the newest one alone */
+    uint64_t aside_bytes; /* the room of the older one that was removed for this */
     struct {
         struct loop_timer timer;
         uint64_t wait_ns;
@@ -113,9 +112,6 @@ const struct snapshot *snapshots_leading_to(const struct snapshots *snapshots,
 
 /* The log has grown by this much. */
 void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes);
-/* A piece of a blob has arrived. Smaller entries than this need not be looked at. */
-#define SNAPSHOTS_BULK_BYTES (32u << 10)
-void snapshots_note_bulk(struct snapshots *snapshots);
 /* A snapshot is needed, even if the log has hardly grown. */
 void snapshots_want(struct snapshots *snapshots);
 struct snapshots_room {

@@ -12,8 +12,6 @@
 #define WHEN_ROOM_PART 4
 #define WHEN_WORTH_BYTES (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
 #define WHEN_FULL_TRIES 4
-#define WHEN_BULK_LAG_BYTES (64u << 20) /* the workers report the size of their data late */
-#define WHEN_BULK_NS (5 * NS_PER_S)     /* without a piece, after which no blob is arriving */
 /* The pause between two snapshots on a nearly full disk. It doubles while snapshots do not become
  * smaller. */
 #define WHEN_HOPE_MIN_NS (4000000000ull)
@@ -182,29 +180,11 @@ static uint64_t when_period_bytes(const struct snapshots *snapshots,
     return room->data_bytes > 0 && half < period ? half : period;
 }
 
-void snapshots_note_bulk(struct snapshots *snapshots)
-{
-    snapshots->bulk_until_ns = clock_boot_ns() + WHEN_BULK_NS;
-}
-
-/* While a blob arrives, snapshots would copy it again and again. So the log may also hold what the
- * data has grown by, which takes no more room there than in a snapshot. */
-static uint64_t when_bulk_bytes(const struct snapshots *snapshots,
-                                const struct snapshots_room *room)
-{
-    if (loop_now_ns(snapshots->loop) >= snapshots->bulk_until_ns)
-        return 0;
-    const struct snapshot *newest = snapshots_newest(snapshots);
-    uint64_t saved_bytes = newest ? snapshot_bytes(newest) : 0;
-    return WHEN_BULK_LAG_BYTES +
-           (room->data_bytes > saved_bytes ? room->data_bytes - saved_bytes : 0);
-}
-
 /* When there is room again, a second snapshot is made at once. */
 static bool when_is_due(const struct snapshots *snapshots, const struct snapshots_room *room)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);
-    uint64_t period = when_period_bytes(snapshots, room) + when_bulk_bytes(snapshots, room);
+    uint64_t period = when_period_bytes(snapshots, room);
     bool is_alone = snapshots->relies && room->free_bytes == UINT64_MAX;
     if (period > room->free_bytes / WHEN_ROOM_PART)
         period = room->free_bytes / WHEN_ROOM_PART;

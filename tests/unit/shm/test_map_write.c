@@ -1,8 +1,6 @@
-/* Bulk values, which reach the map through its file instead of its mapping. */
+/* Long values, which get their pages first and their bytes afterwards. */
 #include <criterion/criterion.h>
-#include <signal.h>
 #include <string.h>
-#include <sys/resource.h>
 
 #include "random_map.h"
 #include "shm/map/map_ahead.h"
@@ -28,7 +26,7 @@ static MDB_val put(MDB_txn *txn, uint8_t name, size_t bytes)
 {
     MDB_val key = {1, &name}, data = {bytes, source + random_below(VALUE_MAX)};
     const MDB_dbi database = map_database(random_map, MAP_BLOB_PIECES);
-    cr_assert_eq(map_put(txn, database, &key, &data, MAP_PUT_BULK), 0);
+    cr_assert_eq(map_put(txn, database, &key, &data, 0), 0);
     return data;
 }
 
@@ -63,35 +61,10 @@ static void put_in_rounds(void)
     }
 }
 
-Test(map_write, bulk_values_are_in_the_mapping_and_in_the_file)
+Test(map_write, long_values_are_in_the_mapping_and_in_the_file)
 {
     open_map();
     put_in_rounds();
     random_map_forget();
     expect_stored();
-}
-
-Test(map_write, bulk_values_take_the_mapping_when_the_file_refuses_them)
-{
-    struct rlimit limit;
-    open_map();
-    cr_assert_eq(getrlimit(RLIMIT_FSIZE, &limit), 0);
-    limit.rlim_cur = 100000; /* one write is short, and the others fail */
-    signal(SIGXFSZ, SIG_IGN);
-    cr_assert_eq(setrlimit(RLIMIT_FSIZE, &limit), 0);
-    put_in_rounds();
-}
-
-Test(map_write, a_bulk_value_costs_no_fault_for_each_page)
-{
-    struct rusage before, after;
-    MDB_txn *txn;
-    open_map();
-    cr_assert_eq(map_write_begin(random_map, &txn), 0);
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &before), 0);
-    put(txn, 0, VALUE_MAX);
-    cr_assert_eq(getrusage(RUSAGE_THREAD, &after), 0);
-    map_write_abort(random_map);
-    cr_assert_lt(after.ru_minflt + after.ru_majflt - before.ru_minflt - before.ru_majflt,
-                 VALUE_MAX / 4096 / 4);
 }
