@@ -136,7 +136,7 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 all: $(BIN) $(WORKERS)
 
 help:
-	@sed -n 's/^## \{0,1\}//p' Makefile packaging/packaging.mk tests/tests.mk
+	@sed -n 's/^## \{0,1\}//p' Makefile packaging/packaging.mk tests/tests.mk clients/clients.mk
 
 ## make               build/insid, build/insic and the workers in build/libexec
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
@@ -243,7 +243,7 @@ $(eval $(call program,$(LIBEXEC)/insi-cacheq,$(CACHEQ_SRC),$(OWN_STATE),$(SYS_ST
 $(eval $(call program,$(LIBEXEC)/insi-events,$(EVENTS_SRC),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call program,$(LIBEXEC)/insi-gateway,$(GATEWAY_SRC),$(OWN_GATEWAY),$(SYS_GATEWAY)))
 
-include tests/tests.mk packaging/packaging.mk
+include tests/tests.mk packaging/packaging.mk clients/clients.mk
 -include $(shell find $(BUILD) -name '*.d' -type f 2>/dev/null)
 
 # ---- run, clean -------------------------------------------------------------------------------

@@ -1,0 +1,50 @@
+# clients.mk - builds, lints, tests and measures the client libraries (included by the top Makefile).
+#
+# Each language has a block with four targets:
+#   deps-clients-<l>      installs pinned versions of what it needs, below $(CLIENTS)
+#   programs-clients-<l>  puts its driver, shop and bench program into $(CLIENTS_BIN)
+#   lint-clients-<l>      runs its linters and its type checker
+#   test-clients-<l>      runs its own tests, through $(SUITE)
+# tests/clients/README.md describes the programs, and the suite that all libraries must pass.
+
+CLIENTS     := $(abspath $(BUILD))/clients
+CLIENTS_BIN := $(CLIENTS)/bin
+DRIVERS     ?= python asyncio js go
+LANGUAGES   := python js go
+# Those of the chosen drivers.
+CHOSEN_LANGUAGES := $(sort $(DRIVERS:asyncio=python))
+
+.PHONY: test-clients conformance lint-clients deps-clients programs-clients \
+	$(foreach step,deps programs lint test,$(LANGUAGES:%=$(step)-clients-%))
+
+# launcher(name, command): a line of a recipe. It writes a program that runs the command.
+launcher = $(Q)mkdir -p $(CLIENTS_BIN) && \
+	printf '\#!/bin/sh\nexec %s "$$@"\n' $(call quoted,$(2)) >$(CLIENTS_BIN)/$(1).new && \
+	chmod +x $(CLIENTS_BIN)/$(1).new && mv $(CLIENTS_BIN)/$(1).new $(CLIENTS_BIN)/$(1)
+
+deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%)
+programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
+
+## make test-clients  the client libraries: linters, their own tests, and the conformance suite
+##                    (needs Go and Node.js, and installs the rest)
+test-clients: deps
+	+$(Q)$(submake) all programs-clients
+	$(call suites,lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance)
+
+lint-clients:
+	+$(Q)status=0; for linter in $(CHOSEN_LANGUAGES:%=lint-clients-%); do \
+	    $(SUITE) command $$linter $(submake) $$linter || status=1; done; exit $$status
+
+## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
+conformance: all programs-clients
+	$(Q)INSI_TEST_CLIENTS=$(CLIENTS_BIN) INSI_TEST_DRIVERS='$(DRIVERS)' \
+	    $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) $(SUITE) pytest $@ $(call PARALLEL,6) \
+	    tests/clients/conformance $(PYTEST_ARGS)
+
+# ---- Python -----------------------------------------------------------------------------------
+
+# ---- TypeScript -------------------------------------------------------------------------------
+
+# ---- Go ---------------------------------------------------------------------------------------
+
+# ---- measuring --------------------------------------------------------------------------------
