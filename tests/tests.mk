@@ -371,6 +371,11 @@ bench-watch: deps-bench
 	$(Q)$(MAKE) --no-print-directory all $(BENCH_CLIENTS)
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/watch.py $(BENCH_ARGS)
 
+## make bench-steady  latency at a fixed rate with millions of keys, beside etcd (BENCH_ARGS=--help)
+.PHONY: bench-steady
+bench-steady: all $(BENCH_CLIENTS)
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/steady.py $(BENCH_ARGS)
+
 ## make bench-large   small requests next to SETs of 60 MB, on one node and on three (BENCH_ARGS=--help)
 bench-large: deps-bench
 	$(Q)$(MAKE) --no-print-directory all

@@ -3,10 +3,11 @@
  * of that moment (client.h).
  *
  * Arguments: protocol (insi, redis, nats), ports (connections take them in turn), connections,
- * bytes of an event's data, events a second (0: as fast as answers come), topic, token. Prints
- * "ready" when it may begin. Then commands on standard input: "start" publishes, and counts anew;
- * "stop" ends that, waits for what is in flight and prints one line of JSON; the end of the input
- * ends it.
+ * bytes of an event's data, events a second (0: as fast as answers come), topic, token, and perhaps
+ * a number of keys: then each write goes to the topic followed by 11 digits of a random number
+ * below it. Prints "ready" when it may begin. Then commands on standard input: "start" publishes,
+ * and counts from 0; "stop" ends that, waits for what is in flight and prints one line of JSON; the
+ * end of the input ends it.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,11 +18,13 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/rng.h"
 #include "tests/bench/client.h"
 #include "tests/bench/wire.h"
 
 #define EVENT_BYTES_MIN 32
 #define RECEIVE_BYTES 4096
+#define SECONDS_MAX 3600 /* for which the longest latency is reported */
 
 struct publisher {
     int fd;
@@ -42,17 +45,29 @@ struct bench {
     bool publishing, stopping;
     struct buf commands, request;
     char *data;
-    uint64_t started_ns, answered, all; /* since "start"; ever */
+    uint64_t keys; /* 0: only the topic */
+    struct rng rng;
+    uint64_t started_ns, answered, busy; /* since "start" */
+    uint64_t all;                        /* ever */
     struct histogram latencies;
+    uint64_t longest_ns[SECONDS_MAX]; /* by the second in which a publish was due */
 };
 
 /* ---- publishing ---- */
 
 static void publish(struct bench *bench, struct publisher *publisher, uint64_t now_ns)
 {
+    struct wire_words words = bench->words;
+    char key[64];
+
+    if (bench->keys > 0) {
+        snprintf(key, sizeof(key), "%s%011llu", words.topic,
+                 (unsigned long long)rng_below(&bench->rng, bench->keys));
+        words.topic = key;
+    }
     stamp_write(bench->data + 1, now_ns);
     buf_clear(&bench->request);
-    bench->wire->publish(&bench->request, &bench->words, slice_of(bench->data, bench->event_bytes));
+    bench->wire->publish(&bench->request, &words, slice_of(bench->data, bench->event_bytes));
     CHECK(client_send(publisher->fd, buf_slice(&bench->request)));
     publisher->sent_ns = now_ns;
     bench->in_flight++;
@@ -100,16 +115,25 @@ static const struct timespec *wait_time(const struct bench *bench, struct timesp
 static void print_report(const struct bench *bench)
 {
     printf("{\"seconds\":%.6f,\"published\":%llu,\"all\":%llu,\"p50\":%.4f,\"p99\":%.4f,"
-           "\"max\":%.4f}\n",
+           "\"p999\":%.4f,\"max\":%.4f,\"busy\":%llu,\"longest\":[",
            (double)(clock_boot_ns() - bench->started_ns) / 1e9, (unsigned long long)bench->answered,
            (unsigned long long)bench->all, histogram_ms(&bench->latencies, 0.5),
-           histogram_ms(&bench->latencies, 0.99), (double)bench->latencies.max / 1e6);
+           histogram_ms(&bench->latencies, 0.99), histogram_ms(&bench->latencies, 0.999),
+           (double)bench->latencies.max / 1e6, (unsigned long long)bench->busy);
+    for (unsigned i = 0; i < SECONDS_MAX && bench->longest_ns[i] != 0; i++)
+        printf("%s%.2f", i > 0 ? "," : "", (double)bench->longest_ns[i] / 1e6);
+    printf("]}\n");
     fflush(stdout);
 }
 
 static void answered(struct bench *bench, struct publisher *publisher)
 {
-    histogram_add(&bench->latencies, clock_boot_ns() - publisher->sent_ns);
+    const uint64_t ns = clock_boot_ns() - publisher->sent_ns;
+    const uint64_t second = (publisher->sent_ns - bench->started_ns) / NS_PER_S;
+
+    histogram_add(&bench->latencies, ns);
+    if (second < SECONDS_MAX && ns > bench->longest_ns[second])
+        bench->longest_ns[second] = ns;
     publisher->sent_ns = 0;
     bench->in_flight--;
     bench->answered++;
@@ -137,6 +161,11 @@ static void take_units(struct bench *bench, struct publisher *publisher)
             return;
         case WIRE_READY:
             is_ready(bench);
+            break;
+        case WIRE_BUSY:
+            CHECK(bench->keys > 0); /* subscribers would wait for this event */
+            bench->busy++;
+            answered(bench, publisher);
             break;
         case WIRE_DONE:
             answered(bench, publisher);
@@ -177,7 +206,8 @@ static void run_command(struct bench *bench, const char *command)
     if (strcmp(command, "start") == 0) {
         bench->publishing = true;
         bench->started_ns = bench->due_ns = clock_boot_ns();
-        bench->answered = 0;
+        bench->answered = bench->busy = 0;
+        memset(bench->longest_ns, 0, sizeof(bench->longest_ns));
         memset(&bench->latencies, 0, sizeof(bench->latencies));
         return;
     }
@@ -247,19 +277,21 @@ int main(int argc, char **argv)
     static struct bench bench;
     unsigned long rate;
 
-    if (argc != 8 || !(bench.wire = wire_find(argv[1])) ||
+    if (argc < 8 || argc > 9 || !(bench.wire = wire_find(argv[1])) ||
         !client_parse_ports(&bench.ports, argv[2]) ||
         (bench.count = (unsigned)strtoul(argv[3], NULL, 10)) == 0 ||
         (bench.event_bytes = strtoul(argv[4], NULL, 10)) < EVENT_BYTES_MIN) {
         fprintf(stderr,
                 "usage: %s <insi|redis|nats> <ports> <connections> <bytes> <rate> <topic> "
-                "<token>\n",
+                "<token> [keys]\n",
                 argv[0]);
         return 2;
     }
     rate = strtoul(argv[5], NULL, 10);
     bench.interval_ns = rate ? NS_PER_S / rate : 0;
     bench.words = (struct wire_words){.topic = argv[6], .token = argv[7]};
+    bench.keys = argc > 8 ? strtoull(argv[8], NULL, 10) : 0;
+    rng_init(&bench.rng, clock_boot_ns());
     client_allow_files(bench.count + 64);
     bench.publishers = mem_alloc(bench.count * sizeof(bench.publishers[0]));
     bench.data = make_data(bench.event_bytes);

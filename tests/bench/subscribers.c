@@ -140,6 +140,7 @@ static size_t take_units(struct bench *bench, struct subscriber *subscriber, str
         case WIRE_OTHER:
         case WIRE_DONE:
             break;
+        case WIRE_BUSY:
         case WIRE_REFUSED:
             close_one(bench, subscriber, rest);
             return bytes.len;

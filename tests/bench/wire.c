@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 
 #define WIRE_BODY_BYTES 120
@@ -158,6 +159,8 @@ static enum wire_unit insi_answer(struct slice bytes, bool *greeted, size_t *use
     *used = head + content_length(slice_of(bytes.data, head));
     if (bytes.len < *used)
         return WIRE_PART;
+    if (begins(bytes, "HTTP/1.1 429") || begins(bytes, "HTTP/1.1 503"))
+        return WIRE_BUSY;
     return begins(bytes, "HTTP/1.1 200") ? WIRE_DONE : WIRE_REFUSED;
 }
 
@@ -193,18 +196,21 @@ static enum wire_unit watch_next(struct slice bytes, bool *greeted, size_t *used
 
 /* ---- watchers of etcd, over its HTTP/JSON gateway ---- */
 
-#define ETCD_KEY "YmVuY2g=" /* "bench" */
-
-static void etcd_post(struct buf *out, const char *path, const char *body)
+/* The body has the topic in base64 between `before` and `after`. */
+static void etcd_post(struct buf *out, const char *path, const char *before,
+                      const struct wire_words *words, const char *after)
 {
+    const struct slice key = slice_of(words->topic, strlen(words->topic));
+
     CHECK(buf_printf(out, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %zu\r\n\r\n%s",
-                     path, strlen(body), body) == 0);
+                     path, strlen(before) + BASE64_LEN(key.len) + strlen(after), before) == 0);
+    CHECK(base64_append(out, key) == 0);
+    CHECK(buf_printf(out, "%s", after) == 0);
 }
 
 static void etcd_subscribe(struct buf *out, const struct wire_words *words)
 {
-    (void)words;
-    etcd_post(out, "/v3/watch", "{\"create_request\":{\"key\":\"" ETCD_KEY "\"}}");
+    etcd_post(out, "/v3/watch", "{\"create_request\":{\"key\":\"", words, "\"}}");
 }
 
 /* The value is as long as `data`, which is no base64. */
@@ -213,12 +219,11 @@ static void etcd_publish(struct buf *out, const struct wire_words *words, struct
     char body[WIRE_BODY_BYTES + 400], value[400];
     size_t len = data.len * 4 / 3 / 4 * 4;
 
-    (void)words;
     CHECK(len < sizeof(value));
     memset(value, 'A', len);
     value[len] = '\0';
-    snprintf(body, sizeof(body), "{\"key\":\"" ETCD_KEY "\",\"value\":\"%s\"}", value);
-    etcd_post(out, "/v3/kv/put", body);
+    snprintf(body, sizeof(body), "\",\"value\":\"%s\"}", value);
+    etcd_post(out, "/v3/kv/put", "{\"key\":\"", words, body);
 }
 
 /* Chunks with a line of JSON each; other lines belong to HTTP. */

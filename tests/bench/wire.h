@@ -21,6 +21,7 @@ enum wire_unit {
     WIRE_EVENT,   /* an event was delivered */
     WIRE_ALIVE,   /* the server wants to hear `pong` */
     WIRE_DONE,    /* a publish was answered */
+    WIRE_BUSY,    /* a publish was answered with 429 or 503 */
     WIRE_REFUSED, /* all else: an error, or the end of the connection */
 };
 

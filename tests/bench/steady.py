@@ -1,0 +1,216 @@
+"""Latency of SETs to random keys at a fixed rate, over minutes and across a snapshot.
+
+Each latency counts from the moment when its request was due. Without --keys, this runs all rows of
+docs/performance.md, which takes about half an hour and 20 GB. INSI_TEST_TMP chooses the disk."""
+
+import argparse
+import base64
+import contextlib
+import ctypes
+import os
+import shlex
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
+
+from events import Talker, finish
+from servers import Etcd
+
+from harness.client import Client, expect
+from harness.cluster import Cluster
+from harness.node import Node
+from harness.wait import until
+
+VALUE_BYTES = 256
+KEY_BYTES = 12  # "k" and 11 digits, as publishers.c writes them
+CONNECTIONS = 256
+EXPIRY_SECONDS = 30  # Linux's default for vm.dirty_expire_centisecs
+SYNC_FILE_RANGE_WRITE = 2
+ROWS = [  # server, nodes, keys, rates
+    ("insi", 3, 1_000_000, [2000, 8000]),
+    ("etcd", 3, 1_000_000, [2000, 8000]),
+    ("insi", 1, 1_000_000, [8000]),
+    ("insi", 1, 10_000_000, [8000]),
+]
+
+
+@dataclass
+class Target:
+    wire: str
+    port: int
+    token: str
+    folder: str
+    each_second: Callable[[int], None] = lambda second: None
+    note: Callable[[], str] = lambda: ""
+
+
+def fill(port: int, token: str | None, keys: int, size: int, send: Callable) -> None:
+    """Calls send(client, keys) for batches of this size, over a few connections."""
+
+    def part(first: int) -> None:
+        with contextlib.closing(Client(port, token, timeout=120)) as client:
+            for begin in range(first * size, keys, 4 * size):
+                batch = [f"k{number:011}" for number in range(begin, min(begin + size, keys))]
+                while (answer := send(client, batch)).status in (429, 503):
+                    time.sleep(float(answer.headers.get("retry-after", 1)))
+                expect(answer, 200)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(part, range(4)))
+
+
+def is_making_snapshot(node: Node) -> bool:
+    return Path(node.data, "snapshots", "making").exists()
+
+
+def ask_for_snapshot(node: Node) -> socket.socket:
+    """A backup begins with a snapshot. Nobody reads the response."""
+    connection = socket.create_connection((node.http_host, node.http_port))
+    connection.sendall(
+        "GET /db/api/v1/admin/backup HTTP/1.1\r\nHost: localhost\r\n"
+        f"Authorization: Bearer {node.settings.root_token()}\r\n\r\n".encode()
+    )
+    return connection
+
+
+def write_back(node: Node) -> None:
+    """Does to the map what the kernel does when its dirty pages expire."""
+    with Path(node.data, "values", "values.mdb").open("rb") as file:
+        whole = ctypes.c_int64(0)
+        ctypes.CDLL(None).sync_file_range(file.fileno(), whole, whole, SYNC_FILE_RANGE_WRITE)
+
+
+def restart_cold(cluster: Cluster) -> None:
+    for node in cluster.nodes:
+        node.stop()
+        for path in Path(node.data).rglob("*"):
+            if path.is_file():
+                with path.open("rb") as file:
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    cluster.start()
+
+
+@contextlib.contextmanager
+def insi(nodes: int, keys: int, options: argparse.Namespace) -> Iterator[Target]:
+    cluster = Cluster(nodes)
+    expiry = int(Path("/proc/sys/vm/dirty_expire_centisecs").read_text()) / 100
+    backups: list[socket.socket] = []
+    kernel = ThreadPoolExecutor(nodes)
+    value = "x" * VALUE_BYTES
+
+    def each_second(second: int) -> None:
+        if second == options.seconds // 3 and not options.no_snapshot:
+            backups.extend(map(ask_for_snapshot, cluster.nodes))
+        if expiry > EXPIRY_SECONDS and second % EXPIRY_SECONDS == EXPIRY_SECONDS // 2:
+            kernel.map(write_back, cluster.nodes)
+
+    def settle() -> str:
+        note = "a snapshot is still being made" * any(map(is_making_snapshot, cluster.nodes))
+        while backups:
+            backups.pop().close()
+        until(lambda: not any(map(is_making_snapshot, cluster.nodes)), "no snapshot", 900, 0.2)
+        os.sync()
+        return note
+
+    try:
+        for node in cluster.nodes:
+            node.prefix = shlex.split(options.wrap)
+        token = cluster.start().create_key("bench")
+        port = cluster.wait_leader().http_port
+        fill(port, token, keys, 1000, lambda db, batch: db.batchset((k, value) for k in batch))
+        settle()
+        if options.cold:
+            restart_cold(cluster)
+        port = cluster.wait_leader().http_port
+        yield Target("watch", port, token, cluster.nodes[0].data, each_second, settle)
+    finally:
+        kernel.shutdown()
+        finish(cluster)
+
+
+@contextlib.contextmanager
+def etcd(nodes: int, keys: int, _options: argparse.Namespace) -> Iterator[Target]:
+    def encode(text: str) -> str:
+        return base64.b64encode(text.encode()).decode()
+
+    def send(client: Client, batch: list[str]) -> object:
+        puts = [{"request_put": {"key": encode(key), "value": value}} for key in batch]
+        return client.call("POST", "/v3/kv/txn", {"success": puts}, base="")
+
+    value = encode("x" * VALUE_BYTES)
+    server = Etcd(nodes).start()
+    try:
+        fill(server.port, None, keys, 128, send)
+        os.sync()
+        until(server.find_leader, "etcd has a leader", 30, 0.05)
+        yield Target("etcd", server.port, "", server.folder)
+    finally:
+        server.stop()
+
+
+def written_bytes(folder: str) -> int:
+    """What all programs have written to the disk of this folder."""
+    device = os.stat(folder).st_dev
+    stat = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+    return int(stat.read_text().split()[6]) * 512
+
+
+def measure(target: Target, nodes: int, keys: int, rate: int, seconds: int) -> None:
+    arguments = target.wire, target.port, CONNECTIONS, VALUE_BYTES + 2, rate, "k", target.token
+    writers = Talker("publishers", *arguments, keys)
+    before, begin = written_bytes(target.folder), time.monotonic()
+    writers.tell("start")
+    for second in range(1, seconds + 1):
+        time.sleep(max(0, begin + second - time.monotonic()))
+        target.each_second(second)
+    seen = writers.ask("stop")
+    written = written_bytes(target.folder) - before
+    writers.close()
+    data = seen["published"] * (KEY_BYTES + VALUE_BYTES) * nodes
+    print(
+        f"  {rate:,} a second: p50 {seen['p50']:.3g}, p99 {seen['p99']:.4g},"
+        f" p99.9 {seen['p999']:.4g}, longest {seen['max']:.0f} ms;"
+        f" {seen['published'] / seen['seconds']:,.0f} answered a second, {seen['busy']} refused\n"
+        f"    written: {written / seen['seconds'] / 1e6:.0f} MB/s, or {written / data:.1f} bytes"
+        " for each byte of keys and values, per node\n"
+        f"    longest of each second, ms: {' '.join(f'{ms:.0f}' for ms in seen['longest'])}",
+        flush=True,
+    )
+    if note := target.note():
+        print(f"    {note}", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seconds", type=int, default=120, help="of each rate (120)")
+    parser.add_argument("--keys", type=int, help="run one row, with this many keys")
+    parser.add_argument("--server", choices=["insi", "etcd"], default="insi", help="of that row")
+    parser.add_argument("--nodes", type=int, default=1, help="of that row (1)")
+    parser.add_argument("--rates", type=int, nargs="+", default=[8000], help="of that row (8000)")
+    parser.add_argument("--cold", action="store_true", help="restart INSI without a page cache")
+    parser.add_argument("--no-snapshot", action="store_true", help="do not ask INSI for one")
+    parser.add_argument(
+        "--wrap",
+        default="",
+        help="a command that runs insid with limits, such as 'systemd-run --scope -p MemoryMax=1G'",
+    )
+    options = parser.parse_args()
+    rows = [(options.server, options.nodes, options.keys, options.rates)] if options.keys else ROWS
+    for server, nodes, keys, rates in rows:
+        if server == "etcd" and not Etcd.is_there():
+            print("etcd-server is not installed: left out")
+            continue
+        print(f"{server}, {nodes} node{'s' * (nodes > 1)}, {keys:,} keys", flush=True)
+        with (insi if server == "insi" else etcd)(nodes, keys, options) as target:
+            for rate in rates:
+                measure(target, nodes, keys, rate, options.seconds)
+
+
+if __name__ == "__main__":
+    main()
