@@ -28,6 +28,12 @@
     "server."
 #define EXACT_HELP "--exact: a sum below 0 is a conflict, and changes nothing."
 
+#define DELETE_USAGE "<key> [--prefix] [--all]"
+#define DELETE_HELP                                                                                \
+    "This also succeeds if the key does not exist.\n"                                              \
+    "--prefix: delete all keys that begin with <key>, in as many writes as that takes. The\n"      \
+    "prefix '' also needs --all."
+
 /* The conditions of a write, and what they are about. */
 #define IF_LOCK "[--lock KEY] [--fence N]"
 #define IF_ENTRY "[--if-value V] [--if-absent] " IF_LOCK
@@ -43,8 +49,8 @@ const struct insic_command command_table[] = {
      .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},
     {"set", "<key> <value>", TOKEN, "set the value of a key", .path = "/set",
      BODY(KEY_FIELD, VALUE_FIELD), OF_KEY, .conditions = IF_ANY},
-    {"delete", "<key>", TOKEN, "delete a key\nThis also succeeds if the key does not exist.",
-     .path = "/delete", BODY(KEY_FIELD), OF_KEY, .conditions = IF_ANY},
+    {"delete", DELETE_USAGE, TOKEN, "delete a key\n" DELETE_HELP, .path = "/delete",
+     BODY(KEY_FIELD), OF_KEY, .conditions = IF_ANY},
     {"setnx", "<key> <value>", TOKEN, "set the value of a key if it does not exist",
      .path = "/setnx", BODY(KEY_FIELD, VALUE_FIELD), .conflict = "key '%' already exists"},
     {"cas", "<key> <old> <new>", TOKEN, "replace the value of a key if it is <old>", .path = "/cas",
@@ -108,12 +114,15 @@ const struct insic_command command_table[] = {
      "keeps its deadline.\n" TTL_HELP "\n" EXACT_HELP,
      .path = "/cache/bump", BODY(KEY_FIELD, {"value", COMMAND_INTEGER}, {"ttl", COMMAND_SECONDS}),
      .prints = "value", .type = JSON_STRING, OF_KEY, .conditions = IF_ENTRY},
+    {"cache touch", "<key> [ttl]", TOKEN, "give a cache entry a new time to live\n" TTL_HELP,
+     .path = "/cache/touch", BODY(KEY_FIELD, {"ttl", COMMAND_SECONDS}),
+     .missing = "key '%' not found"},
     {"cache iterate", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the keys of cache entries\n"
      "The arguments are those of 'iterate prefix'.",
      .run = command_cache_iterate},
-    {"cache delete", "<key>", TOKEN, "delete a cache entry", .path = "/cache/delete",
-     BODY(KEY_FIELD), OF_KEY, .conditions = IF_ENTRY},
+    {"cache delete", DELETE_USAGE, TOKEN, "delete a cache entry\n" DELETE_HELP,
+     .path = "/cache/delete", BODY(KEY_FIELD), OF_KEY, .conditions = IF_ENTRY},
     {"atomic new", "<key> [true|false] [--value N]", TOKEN,
      "create a counter\n"
      "It begins at 0, or at --value. With true, a counter that exists is reset to that.",
@@ -133,8 +142,8 @@ const struct insic_command command_table[] = {
      "print the names of counters\n"
      "The arguments are those of 'iterate prefix'.",
      .run = command_atomic_iterate},
-    {"atomic delete", "<key>", TOKEN, "delete a counter", .path = "/atomic/delete", BODY(KEY_FIELD),
-     OF_COUNTER, .conditions = IF_ANY},
+    {"atomic delete", DELETE_USAGE, TOKEN, "delete a counter\n" DELETE_HELP,
+     .path = "/atomic/delete", BODY(KEY_FIELD), OF_COUNTER, .conditions = IF_ANY},
     {"lock", "<key> [--ttl 30s] [--wait 10s] -- <command>...", TOKEN,
      "run a command while holding a lock\n"
      "insic renews the lock, and releases it when the command has ended. If it cannot renew the "
@@ -184,8 +193,9 @@ const struct insic_command command_table[] = {
      .run = command_queue_pop},
     {"queue ack", "<key> <id>", TOKEN, "acknowledge an item: it is done", .path = "/queue/ack",
      BODY(KEY_FIELD, {"id"})},
-    {"queue nack", "<key> <id> [--delay 10s]", TOKEN,
-     "return an item to its queue\n--delay: nobody gets it before this time has passed.",
+    {"queue nack", "<key> <id> [--delay 10s] [--uncounted]", TOKEN,
+     "return an item to its queue\n--delay: nobody gets it before this time has passed.\n"
+     "--uncounted: the attempt does not count for --max-attempts, as when a worker stops.",
      .run = command_queue_nack},
     {"queue extend", "<key> <id> <lease>", TOKEN, "set how long a lease lasts from now on",
      .path = "/queue/extend", BODY(KEY_FIELD, {"id"}, {"lease", COMMAND_SECONDS})},

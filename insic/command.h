@@ -90,6 +90,9 @@ int command_print_popped(json_t *answer, bool raw);
 int command_list(struct client *client, const char *path, const struct arguments *arguments,
                  const char *const *members, const char *const *titles);
 
+/* Runs a delete with --prefix or --all. path is that of the call which deletes one key. */
+int command_delete_prefix(struct client *client, const char *path, struct arguments *arguments);
+
 /* The commands that do more than one call. */
 int command_iterate(struct client *client, struct arguments *arguments);
 int command_cache_iterate(struct client *client, struct arguments *arguments);

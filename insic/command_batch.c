@@ -1,5 +1,6 @@
-/* command_batch.c - batchset, batchdelete and import, which send the items of a file. insic checks
- * the items, so that a message can name the place. The server checks how many items a batch has. */
+/* command_batch.c - commands that write many keys: batchset, batchdelete and import, which send the
+ * items of a file, and delete --prefix. insic checks the items, so that a message can name the
+ * place. The server checks how many items a batch has. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -8,6 +9,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "insic/command.h"
+#include "insic/condition.h"
 #include "insic/items.h"
 #include "insic/print.h"
 
@@ -112,5 +114,54 @@ int command_import(struct client *client, struct arguments *arguments)
     if (!error && !client->options->json)
         printf("OK (%" PRIu64 " keys imported)\n", done);
     items_close(&items);
+    return error;
+}
+
+static int prefix_check_flags(const char *path, struct arguments *arguments)
+{
+    const char *wrong = NULL;
+    json_t *conditions;
+    int error = condition_take(arguments, path, &conditions);
+    if (error)
+        return error;
+    if (!arguments_flag(arguments, "--prefix"))
+        wrong = "--all needs --prefix";
+    else if (conditions)
+        wrong = "--prefix takes no conditions";
+    else if (!arguments->list[0][0] && !arguments_flag(arguments, "--all"))
+        wrong = "the prefix '' deletes all keys; add --all to confirm that";
+    json_decref(conditions);
+    if (wrong)
+        print_error("Error", "%s", wrong);
+    return wrong ? E_USAGE : 0;
+}
+
+int command_delete_prefix(struct client *client, const char *path, struct arguments *arguments)
+{
+    uint64_t done = 0;
+    int error = prefix_check_flags(path, arguments);
+    for (bool has_more = true; !error && has_more;) {
+        const char *prefix = arguments->list[0];
+        json_t *answer = NULL;
+        json_t *body = json_pack("{s:s, s:s, s:o*}", "prefix", prefix, "of",
+                                 condition_space_of(path), "all", prefix[0] ? NULL : json_true());
+        error =
+            client_call(client, &(struct call){.path = "/delete/prefix", .body = body}, &answer);
+        if (error)
+            break;
+        const json_t *deleted = json_object_get(answer, "deleted");
+        const json_t *more = json_object_get(answer, "more");
+        if (!json_is_integer(deleted) || !json_is_boolean(more))
+            error = client_refuse_answer();
+        done += (uint64_t)json_integer_value(deleted);
+        has_more = json_is_true(more);
+        json_decref(answer);
+        print_progress(done);
+    }
+    print_progress_end();
+    if (error && done > 0)
+        print_note("Deleted %" PRIu64 " keys before the error.", done);
+    if (!error && !client->options->json)
+        printf("OK (%" PRIu64 " keys deleted)\n", done);
     return error;
 }

@@ -169,6 +169,8 @@ static int call_send(struct client *client, const struct insic_command *command,
 int command_call(struct client *client, const struct insic_command *command,
                  struct arguments *arguments)
 {
+    if (arguments_flag(arguments, "--prefix") || arguments_flag(arguments, "--all"))
+        return command_delete_prefix(client, command->path, arguments);
     struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
     int error = is_read ? 0 : call_write(command, arguments, &call);

@@ -79,6 +79,8 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
         json_decref(body);
         return error;
     }
+    if (arguments_flag(arguments, "--uncounted"))
+        json_object_set_new(body, "counts", json_false());
     return client_call_ok(client, &(struct call){.path = "/queue/nack", .body = body});
 }
 

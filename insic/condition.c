@@ -9,8 +9,7 @@
 #include "insic/print.h"
 #include "insic/value.h"
 
-/* The "of" of a check. */
-static const char *condition_space_of(const char *path)
+const char *condition_space_of(const char *path)
 {
     if (strncmp(path, "/cache/", strlen("/cache/")) == 0)
         return "cache";

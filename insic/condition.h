@@ -35,4 +35,7 @@ void condition_encode_checks(struct condition_checks *out, const char *path, jso
 /* Turns the response to that transaction into the one of the write alone. */
 void condition_unwrap(struct buf *response, size_t place);
 
+/* The "of" that names the data of a call, such as "cache" for "/cache/set". */
+const char *condition_space_of(const char *path);
+
 #endif

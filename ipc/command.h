@@ -17,6 +17,9 @@
  * index at which the first of them was done (8 bytes, little-endian; an ack may be a repeated one),
  * and the ids of those that were lost, because somebody else has got the item meanwhile.
  *
+ * The commands ..._DELETE_PREFIX delete the first keys with a prefix (procs/worker/prefix.h). The
+ * detail is how many (8 bytes, little-endian), and whether more are left (1 byte).
+ *
  * limit_bytes: cache.maxBytes of the node that the write came from; of VALUE_APPEND, its
  * limits.maxValue. It is a part of the command because applying may depend on nothing else: nodes
  * may be configured, and reload, differently.
@@ -119,16 +122,17 @@
     X(VALUE_CHECK, 19, 2, "kgIo", NULL, KEEPS)                                                     \
     X(VALUE_MATCH, 20, 3, "kVW", NULL, KEEPS)     /* a check of entity tags: E_PRECONDITION */     \
     X(VALUE_BUMP_EXACT, 21, 3, "kd", NULL, GROWS) /* as ATOMIC_ADD_EXACT */                        \
-    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS)   /* the scope is the new key's */                 \
-    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)     /* no scope */                                   \
-    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)       /* removes the next part, unless it was done */  \
-    X(APIKEY_ADD, 33, 2, "hncADEj", NULL, GROWS)  /* a target replaces the scope */                \
-    X(APIKEY_ALIAS, 34, 2, "hcj", NULL, GROWS)    /* no scope, as the next five */                 \
-    X(APIKEY_REVOKE, 35, 2, "jo", NULL, KEEPS)    /* expected: empty, or its parent's id */        \
-    X(APIKEY_REMOVE, 36, 2, "jG", NULL, KEEPS)    /* deletes the target's scope */                 \
-    X(APIKEY_USED, 37, 2, "vc", NULL, GROWS)      /* value: the ids of keys */                     \
-    X(APIKEY_INDEX, 38, 2, "h", NULL, GROWS)      /* the next keys after this hash */              \
-    X(APIKEY_EXPIRE, 39, 2, "", NULL, KEEPS)      /* revokes the next keys that are due */         \
+    X(VALUE_DELETE_PREFIX, 22, 3, "D", NULL, KEEPS)                                                \
+    X(APIKEY_CREATE, 30, 0, "hnc", NULL, GROWS)  /* the scope is the new key's */                  \
+    X(APIKEY_DELETE, 31, 0, "h", NULL, KEEPS)    /* no scope */                                    \
+    X(SCOPE_PURGE, 32, 0, "s", NULL, KEEPS)      /* removes the next part, unless it was done */   \
+    X(APIKEY_ADD, 33, 2, "hncADEj", NULL, GROWS) /* a target replaces the scope */                 \
+    X(APIKEY_ALIAS, 34, 2, "hcj", NULL, GROWS)   /* no scope, as the next five */                  \
+    X(APIKEY_REVOKE, 35, 2, "jo", NULL, KEEPS)   /* expected: empty, or its parent's id */         \
+    X(APIKEY_REMOVE, 36, 2, "jG", NULL, KEEPS)   /* deletes the target's scope */                  \
+    X(APIKEY_USED, 37, 2, "vc", NULL, GROWS)     /* value: the ids of keys */                      \
+    X(APIKEY_INDEX, 38, 2, "h", NULL, GROWS)     /* the next keys after this hash */               \
+    X(APIKEY_EXPIRE, 39, 2, "", NULL, KEEPS)     /* revokes the next keys that are due */          \
     X(CACHE_SET, 40, 0, "kvtl", NULL, GROWS)                                                       \
     X(CACHE_DELETE, 41, 0, "k", NULL, KEEPS)                                                       \
     X(CACHE_SETNX, 42, 0, "kvtl", NULL, GROWS)                                                     \
@@ -138,6 +142,8 @@
     X(CACHE_GET, 46, 2, "k", NULL, KEEPS)                                                          \
     X(CACHE_CHECK, 47, 2, "kgo", NULL, KEEPS)                                                      \
     X(CACHE_BUMP_EXACT, 48, 3, "kdtl", NULL, GROWS) /* as ATOMIC_ADD_EXACT */                      \
+    X(CACHE_TOUCH, 49, 3, "kt", NULL, GROWS)                                                       \
+    X(CACHE_DELETE_PREFIX, 120, 3, "D", NULL, KEEPS)                                               \
     X(QUEUE_NEW, 50, 0, "kl", NULL, GROWS)                                                         \
     X(QUEUE_DELETE, 51, 0, "k", NULL, KEEPS)                                                       \
     X(QUEUE_PUSH, 52, 0, "kvl", NULL, GROWS)                                                       \
@@ -154,7 +160,8 @@
     X(ATOMIC_GET, 64, 2, "k", NULL, KEEPS)                                                         \
     X(ATOMIC_CHECK, 65, 2, "kgIo", NULL, KEEPS)                                                    \
     X(ATOMIC_NEW_AT, 66, 3, "kbd", NULL, GROWS) /* delta: the first value */                       \
-    X(EVENT_PUBLISH, 70, 0, "kv", NULL, GROWS)  /* how the data are shown: ipc/events_gateway.h */ \
+    X(ATOMIC_DELETE_PREFIX, 67, 3, "D", NULL, KEEPS)                                               \
+    X(EVENT_PUBLISH, 70, 0, "kv", NULL, GROWS) /* how the data are shown: ipc/events_gateway.h */  \
     X(EVENT_PUBLISH_AT, 71, 1, "kvc", NULL, GROWS) /* with the date of the node that takes it */   \
     X(QUEUE_SET, 80, 1, "keaxl", NULL, GROWS)  /* creates the queue, or changes its settings */    \
     X(QUEUE_DELAY, 81, 1, "kvyl", NULL, GROWS) /* a push: the item can be popped after delay_ms */ \
@@ -164,6 +171,7 @@
     X(QUEUE_EXTEND, 85, 1, "kie", NULL, KEEPS)                                                     \
     X(QUEUE_WAKE, 86, 1, "", NULL, KEEPS) /* no scope: leases and delays that are over */          \
     X(QUEUE_TAKE_ONCE, 87, 1, "kwemHB", NULL, KEEPS) /* a QUEUE_TAKE that may be repeated */       \
+    X(QUEUE_NACK_REFUND, 88, 3, "kiy", NULL, KEEPS)  /* a nack that gives the attempt back */      \
     X(LOCK_ACQUIRE, 90, 1, "ktwmO", NULL, GROWS)     /* count: how many may hold it */             \
     X(LOCK_RENEW, 91, 1, "kFt", NULL, KEEPS)                                                       \
     X(LOCK_RELEASE, 92, 1, "kF", NULL, KEEPS)                                                      \
@@ -226,7 +234,7 @@ struct command {
     uint64_t body_hash;    /* of a keyed command: of the body that the client sent */
     uint64_t most_keys;    /* limits.maxIdempotencyKeys of the node that the write came from */
     struct slice target;   /* the id of an API key, or a scope: the length says which */
-    struct slice prefix;   /* of an API key */
+    struct slice prefix;   /* of an API key, or of the keys to delete */
     uint64_t withheld;     /* the rights that an API key lacks: enum token_right */
     bool is_forced;        /* a scope is deleted even if it has other API keys */
     bool overwrite;        /* atomic new: an existing counter begins again */

@@ -18,6 +18,7 @@ bool transaction_allows(int operation)
     case COMMAND_VALUE_GET:
     case COMMAND_VALUE_CHECK:
     case COMMAND_VALUE_MATCH:
+    case COMMAND_VALUE_DELETE_PREFIX:
     case COMMAND_CACHE_SET:
     case COMMAND_CACHE_DELETE:
     case COMMAND_CACHE_SETNX:
@@ -26,6 +27,8 @@ bool transaction_allows(int operation)
     case COMMAND_CACHE_BUMP_EXACT:
     case COMMAND_CACHE_GET:
     case COMMAND_CACHE_CHECK:
+    case COMMAND_CACHE_TOUCH:
+    case COMMAND_CACHE_DELETE_PREFIX:
     case COMMAND_ATOMIC_NEW:
     case COMMAND_ATOMIC_NEW_AT:
     case COMMAND_ATOMIC_ADD:
@@ -33,6 +36,7 @@ bool transaction_allows(int operation)
     case COMMAND_ATOMIC_DELETE:
     case COMMAND_ATOMIC_GET:
     case COMMAND_ATOMIC_CHECK:
+    case COMMAND_ATOMIC_DELETE_PREFIX:
     case COMMAND_QUEUE_NEW:
     case COMMAND_QUEUE_SET:
     case COMMAND_QUEUE_DELETE:
@@ -41,6 +45,7 @@ bool transaction_allows(int operation)
     case COMMAND_QUEUE_TAKE:
     case COMMAND_QUEUE_ACK:
     case COMMAND_QUEUE_NACK:
+    case COMMAND_QUEUE_NACK_REFUND:
     case COMMAND_QUEUE_EXTEND:
     case COMMAND_QUEUE_LENGTH:
     case COMMAND_QUEUE_PEEK:

@@ -36,6 +36,8 @@
  * order of the log, and LMDB fills its pages when deadlines arrive in order. The due need not be
  * unique, because the whole key follows it.
  *
+ * The highest bit of attempts says that a nack has given the last attempt back.
+ *
  * The id of a queue is the index of the entry that created it, or somewhat higher if the entry
  * created several. tail is the number of the next item, and tail - head is how many can be popped.
  * waiters is the number of waiting pops; a queue with items has none. wake_ms is at or before the

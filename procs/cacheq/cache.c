@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/cacheq/cacheq.h"
+#include "procs/worker/prefix.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -266,23 +267,61 @@ static int cache_bump(struct cacheq *cacheq, const struct worker_turn *turn,
     return 0;
 }
 
+/* The deadline is a part of the record, so the value is written again. */
+static int cache_touch(struct cacheq *cacheq, const struct worker_turn *turn,
+                       struct command *command, struct worker_result *result)
+{
+    uint8_t bytes[KEY_SCOPED_BYTES];
+    MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
+    struct cache_old old;
+    unsigned removed = 0;
+
+    int error = expiry_remove_due(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
+    if (error == 0)
+        error = cache_look_up(cacheq, turn->txn, &key, &old);
+    if (error != 0)
+        return error;
+    if (old.deadline_ms <= turn->stamp_ms) {
+        result->error = E_NOT_FOUND;
+        return 0;
+    }
+    command->value = old.data;
+    items_keep(cacheq, turn, &command->value);
+    return cache_replace(cacheq, turn, command, &key, &old);
+}
+
+/* Implements prefix_remove_fn. */
+static int cache_delete_key(void *arg, const struct worker_turn *turn,
+                            const struct command *command, struct slice name, bool *was_live)
+{
+    uint8_t bytes[KEY_SCOPED_BYTES];
+    const MDB_val key = {key_scoped(bytes, &command->scope, name), bytes};
+    uint64_t due;
+
+    int error = cache_remove(arg, turn->txn, &key, &due);
+    *was_live = cache_due_deadline_ms(due) > turn->stamp_ms;
+    if (error != 0 || due == 0)
+        return error;
+    return cache_changed(turn, *was_live ? CHANGE_DELETED : CHANGE_EXPIRED, &key, slice_of(NULL, 0),
+                         due);
+}
+
 static int cache_delete(struct cacheq *cacheq, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
 {
-    uint8_t bytes[KEY_SCOPED_BYTES];
-    const MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
     unsigned removed = 0;
-    uint64_t due;
+    bool was_live;
 
     (void)result;
     int error = expiry_remove_due(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
-    if (error == 0)
-        error = cache_remove(cacheq, turn->txn, &key, &due);
-    if (error != 0 || due == 0)
-        return error;
-    bool is_live = cache_due_deadline_ms(due) > turn->stamp_ms;
-    return cache_changed(turn, is_live ? CHANGE_DELETED : CHANGE_EXPIRED, &key, slice_of(NULL, 0),
-                         due);
+    return error != 0 ? error : cache_delete_key(cacheq, turn, command, command->key, &was_live);
+}
+
+static int cache_delete_prefix(struct cacheq *cacheq, const struct worker_turn *turn,
+                               struct command *command, struct worker_result *result)
+{
+    return prefix_delete(turn, command, cacheq->cache, cache_delete_key, cacheq,
+                         (uint8_t *)cacheq->number, result);
 }
 
 const struct cacheq_command cache_commands[] = {
@@ -292,5 +331,7 @@ const struct cacheq_command cache_commands[] = {
     {COMMAND_CACHE_CAS, cache_cas},
     {COMMAND_CACHE_BUMP, cache_bump},
     {COMMAND_CACHE_BUMP_EXACT, cache_bump},
+    {COMMAND_CACHE_TOUCH, cache_touch},
+    {COMMAND_CACHE_DELETE_PREFIX, cache_delete_prefix},
     {0, NULL},
 };

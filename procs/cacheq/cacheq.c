@@ -243,6 +243,6 @@ int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *comm
     cacheq->moved_bytes = 0;
     if (error == 0)
         error = apply(cacheq, turn, command, result);
-    result->kept_bytes = cacheq->moved_bytes;
+    result->kept_bytes += cacheq->moved_bytes;
     return error;
 }

@@ -77,6 +77,7 @@ struct queue_item {
     uint64_t number, index; /* index: of its push */
     uint32_t hand;          /* how often it was handed out with a lease */
     uint32_t attempts;      /* how many of these count */
+    bool is_refunded;       /* the last of these no longer counts, by a QUEUE_NACK_REFUND */
     struct slice data;
 };
 
@@ -160,6 +161,9 @@ int queues_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
                      const struct queue_item *item);
 
 /* items.c. These functions change the queue's record in memory, but do not store it. */
+/* attempts and is_refunded, as the one number that the map has for them. */
+uint32_t items_pack_attempts(const struct queue_item *item);
+void items_unpack_attempts(struct queue_item *item, uint32_t stored);
 uint64_t items_cost(size_t item_len);
 uint64_t items_quota_cost(size_t item_len); /* as a part of its scope's queue_bytes */
 /* The number of a new item, which is in no database yet. */

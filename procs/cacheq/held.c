@@ -37,7 +37,7 @@ static int held_write(struct cacheq *cacheq, const struct worker_turn *turn,
     uint8_t *record = stored.mv_data;
     bytes_put_u64(record, held->until_ms);
     bytes_put_u32(record + 8, item->hand);
-    bytes_put_u32(record + 12, item->attempts);
+    bytes_put_u32(record + 12, items_pack_attempts(item));
     record[16] = held->is_once ? HELD_ONCE : held->is_delayed ? HELD_DELAYED : HELD_LEASED;
     bytes_put_u64(record + 17, item->index);
     if (held->is_once)
@@ -66,11 +66,11 @@ static int held_read(uint64_t number, const MDB_val *stored, struct held_item *o
         return E_CORRUPT;
     *out = (struct held_item){.item = {.number = number,
                                        .index = bytes_get_u64(record + 17),
-                                       .hand = bytes_get_u32(record + 8),
-                                       .attempts = bytes_get_u32(record + 12)},
+                                       .hand = bytes_get_u32(record + 8)},
                               .until_ms = bytes_get_u64(record),
                               .is_delayed = record[16] == HELD_DELAYED,
                               .is_once = record[16] == HELD_ONCE};
+    items_unpack_attempts(&out->item, bytes_get_u32(record + 12));
     if (out->is_once) {
         head_len += IDEMPOTENCY_HASH_BYTES;
         if (stored->mv_size < head_len)

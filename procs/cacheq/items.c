@@ -8,6 +8,7 @@
 #include "shm/map/map_write.h"
 
 #define ITEMS_HEAD_BYTES 8
+#define ITEMS_REFUNDED (1u << 31)    /* in the stored attempts */
 #define ITEMS_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
 
 uint64_t items_cost(size_t item_len)
@@ -18,6 +19,17 @@ uint64_t items_cost(size_t item_len)
 uint64_t items_quota_cost(size_t item_len)
 {
     return usage_cost(MAP_ITEMS, QUEUE_PART_BYTES, ITEMS_HEAD_BYTES + item_len);
+}
+
+uint32_t items_pack_attempts(const struct queue_item *item)
+{
+    return item->attempts | (item->is_refunded ? ITEMS_REFUNDED : 0);
+}
+
+void items_unpack_attempts(struct queue_item *item, uint32_t stored)
+{
+    item->attempts = stored & ~ITEMS_REFUNDED;
+    item->is_refunded = (stored & ITEMS_REFUNDED) != 0;
 }
 
 uint64_t items_number(struct queue_view *queue)
@@ -42,7 +54,7 @@ static MDB_val items_key(uint8_t bytes[QUEUE_RETURNED_BYTES], const struct queue
     if (item->hand == 0)
         return key;
     bytes_put_big_u32(bytes + QUEUE_PART_BYTES, item->hand);
-    bytes_put_big_u32(bytes + QUEUE_PART_BYTES + 4, item->attempts);
+    bytes_put_big_u32(bytes + QUEUE_PART_BYTES + 4, items_pack_attempts(item));
     return (MDB_val){QUEUE_RETURNED_BYTES, bytes};
 }
 
@@ -91,8 +103,9 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
         .number = bytes_get_key_u64(place + 8),
         .index = bytes_get_u64(record),
         .hand = is_returned ? bytes_get_big_u32(place + QUEUE_PART_BYTES) : 0,
-        .attempts = is_returned ? bytes_get_big_u32(place + QUEUE_PART_BYTES + 4) : 0,
         .data = slice_of(record + ITEMS_HEAD_BYTES, stored.mv_size - ITEMS_HEAD_BYTES)};
+    if (is_returned)
+        items_unpack_attempts(out, bytes_get_big_u32(place + QUEUE_PART_BYTES + 4));
     return 0;
 }
 

@@ -62,6 +62,7 @@ static int leases_complete(struct cacheq *cacheq, const struct worker_turn *turn
     held.item.hand =
         turn->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
     held.item.attempts++;
+    held.item.is_refunded = false;
     popped.id = leases_id(cacheq, queue->id, item->number, held.item.hand);
     popped.attempt = held.item.attempts;
     popped_end(&cacheq->popped, place, &popped);
@@ -239,8 +240,37 @@ static int lease_nack(struct cacheq *cacheq, const struct worker_turn *turn,
         return error;
     if (!command->uncounted)
         return leases_fail(cacheq, turn, command, queue, &held);
-    held.item.attempts -= held.item.attempts > 0; /* 0: it was returned, and then extended */
+    if (!held.item.is_refunded && held.item.attempts > 0) /* 0: returned, and then extended */
+        held.item.attempts--;
     return queues_offer(cacheq, turn, queue, &held.item);
+}
+
+/* A nack that gives the attempt back, even if the lease has ended or another nack came first. The
+ * item remembers that until it is handed out again, so it happens once. */
+static int lease_refund(struct cacheq *cacheq, const struct worker_turn *turn,
+                        const struct command *command, struct queue_view *queue,
+                        const struct lease_id *lease, uint64_t *index)
+{
+    struct held_item held;
+
+    (void)index;
+    int error = leases_find_held(cacheq, turn, queue, lease, &held);
+    if (error == 0)
+        error = held_take(cacheq, turn, queue, &held);
+    else if (error == E_NOT_FOUND)
+        error = leases_take_returned(cacheq, turn, queue, lease, &held);
+    if (error != 0)
+        return error;
+    if (!held.item.is_refunded && held.item.attempts > 0)
+        held.item.attempts--;
+    held.item.is_refunded = true;
+    held.is_once = false;
+    if (command->delay_ms > 0) {
+        held.is_delayed = true;
+        held.until_ms = turn->stamp_ms + command->delay_ms;
+    }
+    return held.is_delayed ? held_put(cacheq, turn, queue, &held)
+                           : queues_offer(cacheq, turn, queue, &held.item);
 }
 
 /* A lease that has ended begins again, if nobody else has got the item. */
@@ -312,6 +342,12 @@ static int leases_nack(struct cacheq *cacheq, const struct worker_turn *turn,
     return leases_do(cacheq, turn, command, result, lease_nack);
 }
 
+static int leases_refund(struct cacheq *cacheq, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    return leases_do(cacheq, turn, command, result, lease_refund);
+}
+
 static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
@@ -322,7 +358,11 @@ static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 const struct cacheq_command leases_commands[] = {
-    {COMMAND_QUEUE_TAKE, leases_take},     {COMMAND_QUEUE_TAKE_ONCE, leases_take},
-    {COMMAND_QUEUE_ACK, leases_ack},       {COMMAND_QUEUE_NACK, leases_nack},
-    {COMMAND_QUEUE_EXTEND, leases_extend}, {0, NULL},
+    {COMMAND_QUEUE_TAKE, leases_take},
+    {COMMAND_QUEUE_TAKE_ONCE, leases_take},
+    {COMMAND_QUEUE_ACK, leases_ack},
+    {COMMAND_QUEUE_NACK, leases_nack},
+    {COMMAND_QUEUE_EXTEND, leases_extend},
+    {COMMAND_QUEUE_NACK_REFUND, leases_refund},
+    {0, NULL},
 };

@@ -135,7 +135,8 @@ static int queues_bury(struct cacheq *cacheq, const struct worker_turn *turn,
 
 bool queues_gives_up(const struct queue_view *queue, const struct queue_item *item)
 {
-    return queue->max_attempts != 0 && queue->dead_len > 0 && item->attempts >= queue->max_attempts;
+    return queue->max_attempts != 0 && queue->dead_len > 0 && !item->is_refunded &&
+           item->attempts >= queue->max_attempts;
 }
 
 int queues_take_back(struct cacheq *cacheq, const struct worker_turn *turn,

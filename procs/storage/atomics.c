@@ -2,6 +2,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/storage/storage.h"
+#include "procs/worker/prefix.h"
 #include "shm/map/map_write.h"
 
 static int atomics_put(const struct storage *storage, const struct worker_turn *turn,
@@ -72,25 +73,45 @@ static int atomics_add(struct storage *storage, const struct worker_turn *turn,
     return atomics_put(storage, turn, command, value, result);
 }
 
-static int atomics_delete(struct storage *storage, const struct worker_turn *turn,
-                          struct command *command, struct worker_result *result)
+/* Implements prefix_remove_fn. */
+static int atomics_remove(void *arg, const struct worker_turn *turn, const struct command *command,
+                          struct slice key, bool *was_there)
 {
+    const struct storage *storage = arg;
     uint8_t bytes[KEY_SCOPED_BYTES];
-    MDB_val where = {key_scoped(bytes, &command->scope, command->key), bytes};
-    bool was_there;
+    MDB_val where = {key_scoped(bytes, &command->scope, key), bytes};
 
-    (void)result;
-    int error = map_delete_found(turn->txn, storage->atomics, &where, &was_there);
-    if (error != 0 || !was_there)
+    int error = map_delete_found(turn->txn, storage->atomics, &where, was_there);
+    if (error != 0 || !*was_there)
         return error;
     return worker_turn_changed(turn, &(struct change){.of = CHANGE_OF_ATOMICS,
                                                       .kind = CHANGE_DELETED,
                                                       .scope = command->scope,
-                                                      .key = command->key});
+                                                      .key = key});
+}
+
+static int atomics_delete(struct storage *storage, const struct worker_turn *turn,
+                          struct command *command, struct worker_result *result)
+{
+    bool was_there;
+
+    (void)result;
+    return atomics_remove(storage, turn, command, command->key, &was_there);
+}
+
+static int atomics_delete_prefix(struct storage *storage, const struct worker_turn *turn,
+                                 struct command *command, struct worker_result *result)
+{
+    return prefix_delete(turn, command, storage->atomics, atomics_remove, storage,
+                         (uint8_t *)storage->detail, result);
 }
 
 const struct storage_command atomics_commands[] = {
-    {COMMAND_ATOMIC_NEW, atomics_new},       {COMMAND_ATOMIC_NEW_AT, atomics_new},
-    {COMMAND_ATOMIC_ADD, atomics_add},       {COMMAND_ATOMIC_ADD_EXACT, atomics_add},
-    {COMMAND_ATOMIC_DELETE, atomics_delete}, {0, NULL},
+    {COMMAND_ATOMIC_NEW, atomics_new},
+    {COMMAND_ATOMIC_NEW_AT, atomics_new},
+    {COMMAND_ATOMIC_ADD, atomics_add},
+    {COMMAND_ATOMIC_ADD_EXACT, atomics_add},
+    {COMMAND_ATOMIC_DELETE, atomics_delete},
+    {COMMAND_ATOMIC_DELETE_PREFIX, atomics_delete_prefix},
+    {0, NULL},
 };

@@ -1,6 +1,7 @@
 /* values.c - durable values. Each is stored with the index of the write that set it. */
 #include "base/error.h"
 #include "procs/storage/storage.h"
+#include "procs/worker/prefix.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_write.h"
 
@@ -81,6 +82,21 @@ static int values_batch_delete(struct storage *storage, const struct worker_turn
     while (error == 0 && command_item(command, &key, &value))
         error = values_remove(storage, turn, &command->scope, key);
     return error;
+}
+
+/* Implements prefix_remove_fn. */
+static int values_remove_found(void *arg, const struct worker_turn *turn,
+                               const struct command *command, struct slice key, bool *counts)
+{
+    *counts = true;
+    return values_remove(arg, turn, &command->scope, key);
+}
+
+static int values_delete_prefix(struct storage *storage, const struct worker_turn *turn,
+                                struct command *command, struct worker_result *result)
+{
+    return prefix_delete(turn, command, storage->values, values_remove_found, storage,
+                         (uint8_t *)storage->detail, result);
 }
 
 static int values_setnx(struct storage *storage, const struct worker_turn *turn,
@@ -172,5 +188,6 @@ const struct storage_command values_commands[] = {
     {COMMAND_VALUE_BUMP, values_bump},
     {COMMAND_VALUE_BUMP_EXACT, values_bump},
     {COMMAND_VALUE_APPEND, values_append},
+    {COMMAND_VALUE_DELETE_PREFIX, values_delete_prefix},
     {0, NULL},
 };

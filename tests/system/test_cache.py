@@ -6,6 +6,7 @@ import pytest
 
 from harness.client import Client, expect
 from harness.wait import until
+from harness.watcher import WatchSocket
 
 VALUE_MAX = 1 << 20
 
@@ -295,3 +296,31 @@ def test_bumps_that_are_refused(api):
     expect(api.cache_bump("n", 1, 0), 400, "BAD_REQUEST")
     expect(api.cache_bump("n", 1, 10**9), 400, "TTL_TOO_LONG")
     expect(api.post("/cache/bump", {"key": "n", "value": 1, "ex": 5}), 400, "BAD_REQUEST")
+
+
+def test_touch_sets_the_time_to_live_and_keeps_the_value(api):
+    touch = {"key": "k", "ttl": 600}
+    assert expect(api.post("/cache/touch", touch), 404, "NOT_FOUND").json["reason"] == "key"
+    expect(api.cache_set("k", "v", ttl=60), 200)
+    assert set(expect(api.post("/cache/touch", touch), 200).json) == {"index"}
+    entry = api.cache_get("k").json
+    assert entry["data"] == "v" and 500 < entry["ttl"] <= 600
+    expect(api.post("/cache/touch", touch | {"ttl": 0}), 400, "BAD_REQUEST")
+    expect(api.post("/cache/touch", touch | {"ttl": 10**9}), 400, "TTL_TOO_LONG")
+
+    calls = [{"call": "/cache/touch", "key": key, "ttl": 30} for key in ("k", "none")]
+    assert expect(api.post("/transaction", {"do": calls}), 404).json["call"] == 1
+    assert api.cache_get("k").json["ttl"] > 500
+    expect(api.post("/transaction", {"do": calls[:1]}), 200)
+    assert api.cache_get("k").json["ttl"] <= 30
+
+
+@pytest.mark.parametrize("size", [1, 100_000])
+def test_a_watcher_gets_the_ttl_of_a_touch(shared, api, size):
+    expect(api.cache_set("k", "v" * size, ttl=60), 200)
+    with WatchSocket(shared, api.token, {"key": "k", "of": "cache"}) as watcher:
+        watcher.wait_map({"k": "v" * size})
+        index = expect(api.post("/cache/touch", {"key": "k", "ttl": 600}), 200).index
+        until(lambda: watcher.last >= index, "the watcher gets the touch")
+        change = [change for frame in watcher.frames for change in frame["changes"]][-1]
+        assert change["value"] == "v" * size and change["ttl"] > 500

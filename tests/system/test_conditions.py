@@ -30,6 +30,8 @@ OTHERS = {
     "/cache/cas": {"key": "k", "old_value": "3", "new_value": "1"},
     "/batchset": {"items": [{"key": "k", "value": "1"}]},
     "/batchdelete": {"keys": ["k"]},
+    "/delete/prefix": {"prefix": "k"},
+    "/cache/touch": {"key": "k"},
     "/atomic/new": {"key": "k"},
     "/lock/acquire": {"key": "k"},
     "/lock/renew": {"key": "k", "fence": 1},

@@ -308,3 +308,22 @@ def test_leases_and_delays_outlast_restarts(cluster, node):
     expect(client.ack("q", leases[1]), 200)
     assert expect(client.pop("q"), 200).json["lease"] == 600
     client.close()
+
+
+def test_a_nack_that_does_not_count_gives_the_attempt_back_once(shared, api, insic):
+    api.queue_new("q", lease=60, max_attempts=2, dead="dead")
+    api.push("q", "job")
+    expect(api.nack("q", api.pop("q").json["id"]), 200)
+    ids = set()
+    for _ in range(3):
+        job = api.pop("q").json
+        assert job["attempt"] == 2 and job["id"] not in ids
+        ids.add(job["id"])
+        expect(api.nack("q", job["id"], counts="false"), 400, "BAD_REQUEST")
+        expect(api.nack("q", job["id"], counts=False), 200)
+        nack = {"call": "/queue/nack", "key": "q", "id": job["id"], "counts": False}
+        expect(api.post("/transaction", {"do": [nack]}), 200)
+    server = ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", api.token]
+    assert insic(*server, "queue", "nack", "q", api.pop("q").json["id"], "--uncounted").status == 0
+    expect(api.nack("q", api.pop("q").json["id"], counts=True), 200)
+    assert api.pop("dead").json["value"] == "job"

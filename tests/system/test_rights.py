@@ -45,13 +45,15 @@ OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS and route[
 
 
 def is_list(path):
-    return path.endswith(("/prefix", "/list", "/blobs"))
+    return path.endswith(("/iterate/prefix", "/list", "/blobs"))
 
 
 def fields(path, name):
     """A body that is valid for the call, with this name wherever a key or topic can be."""
     if path == "/check":
         return {"key": name, "exists": False}
+    if path == "/delete/prefix":
+        return {"prefix": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
     values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 1}

@@ -29,6 +29,9 @@ BODIES = {
     "/queue/push": {"key": "k", "value": "", "encoding": None, "delay": 1} | HELD,
     "/queue/pop": {"key": "k", "wait": 0, "lease": 1, "count": 1},
     "/queue/ack": {"key": "k", "ids": ["1-1-1"]},
+    "/queue/nack": {"key": "k", "id": "1-1-1", "delay": 1, "counts": False},
+    "/delete/prefix": {"prefix": "none", "of": "cache", "all": True},
+    "/cache/touch": {"key": "k", "ttl": 1},
     "/events": {"topic": "t", "data": {"any": 1}, "encoding": None} | HELD,
 }
 OTHER_BODIES = {

@@ -1,9 +1,12 @@
-/* batches.c - many durable values in one log entry: all or nothing. */
+/* batches.c - many keys in one log entry: batches of values, and deletions by prefix. */
 #include <stdio.h>
 
+#include "base/bytes.h"
+#include "base/check.h"
 #include "base/limits.h"
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/routes.h"
 #include "procs/gateway/http/json.h"
 #include "procs/gateway/request/encoding.h"
 #include "procs/gateway/request/params.h"
@@ -73,4 +76,61 @@ void call_values_batchset(struct request *request)
 void call_values_batchdelete(struct request *request)
 {
     batch_propose(request, "keys");
+}
+
+/* ---- by prefix ------------------------------------------------------------------------------- */
+
+static bool batch_take_prefix(struct request *request, const struct body_value *body,
+                              struct slice *prefix)
+{
+    bool is_all = false;
+    if (body_find(body, "all") != NULL && !params_bool(request, body, "all", &is_all))
+        return false;
+    if (!body_text(body_find(body, "prefix"), prefix)) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       body_find(body, "prefix") == NULL ? "'prefix' is missing"
+                                                         : "'prefix' must be a string");
+        return false;
+    }
+    if (prefix->len > 0)
+        return params_check_key(request, "prefix", *prefix);
+    if (is_all)
+        return params_check_reach(request, "prefix", *prefix);
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "an empty 'prefix' deletes all keys; send 'all':true to confirm that");
+    return false;
+}
+
+void call_delete_prefix(struct request *request)
+{
+    struct command command = {.scope = request->who.scope};
+    enum change_of of = CHANGE_OF_VALUES;
+    struct slice text = slice_of(NULL, 0);
+    const struct body_value *body;
+    if (!params_body(request, REPLY_BAD_REQUEST, &body))
+        return;
+    const struct body_value *named = body_find(body, "of");
+    body_text(named, &text);
+    if ((named != NULL && !params_of(request, text, &of)) ||
+        !batch_take_prefix(request, body, &command.prefix))
+        return;
+    const struct route *row = &routes_prefix_deletes[of];
+    if (request->call != NULL) /* a transaction gives each call to the worker of its row */
+        request->route = row;
+    command.operation = row->command;
+    request_need_level(request, command_level((int)command.operation));
+    CHECK(command_pack(request_command(request), &command) == 0);
+    request_propose(request, row->worker);
+}
+
+void call_deleted_prefix(struct request *request, const struct inflight_outcome *outcome)
+{
+    const uint8_t *detail = outcome->detail.data;
+    struct buf *out = request_answer(request);
+    buf_append_byte(out, '{');
+    write_say_index(request, out, outcome->index);
+    json_append_name(out, "deleted");
+    buf_printf(out, "%llu,\"more\":%s}", (unsigned long long)bytes_get_u64(detail),
+               detail[8] != 0 ? "true" : "false");
+    request_reply(request);
 }

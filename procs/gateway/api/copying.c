@@ -53,6 +53,7 @@ static read_look_fn *copying_look_for(enum command_operation operation)
     case COMMAND_VALUE_GET:
         return copying_look_at_value;
     case COMMAND_CACHE_GET:
+    case COMMAND_CACHE_TOUCH:
         return copying_look_at_cache;
     case COMMAND_QUEUE_PEEK:
         return copying_look_at_queue;

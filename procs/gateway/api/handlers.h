@@ -15,11 +15,14 @@ void call_values_append(struct request *request);
 /* batches.c */
 void call_values_batchset(struct request *request);
 void call_values_batchdelete(struct request *request);
+void call_delete_prefix(struct request *request); /* also of counters and the cache */
+void call_deleted_prefix(struct request *request, const struct inflight_outcome *outcome);
 
 /* cache.c */
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_cache_touch(struct request *request);
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
 
 /* atomics.c */
@@ -56,7 +59,8 @@ void call_queues_pop(struct request *request);
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome);
 
 /* leases.c */
-void call_queues_settle(struct request *request); /* ack, nack, extend */
+void call_queues_settle(struct request *request); /* ack, extend */
+void call_queues_nack(struct request *request);
 void call_queues_settled(struct request *request, const struct inflight_outcome *outcome);
 /* As JSON, "18-42-1": the queue, the number of the item, and how often it was handed out. */
 void lease_id_append(struct buf *out, const struct lease_id *id);

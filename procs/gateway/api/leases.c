@@ -85,6 +85,20 @@ void call_queues_settle(struct request *request)
         write_propose(request, &command);
 }
 
+void call_queues_nack(struct request *request)
+{
+    struct command command;
+    bool counts = true;
+    if (!write_take(request, &command) || !leases_take(request, &command.leases))
+        return;
+    const struct body_value *body = params_object(request);
+    if (body_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
+        return;
+    if (!counts)
+        command.operation = COMMAND_QUEUE_NACK_REFUND;
+    write_propose(request, &command);
+}
+
 void call_queues_settled(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint8_t *lost = (const uint8_t *)outcome->detail.data + LEASES_INDEX_BYTES;

@@ -110,6 +110,16 @@ const struct route routes_lock_check = {"/check",
                                         .checks_own_fields = true};
 const struct route routes_tags_check = {"/check", CHECKS, VALUES, COMMAND(VALUE_MATCH, KEY)};
 
+/* clang-format off */
+#define DELETE_PREFIX(worker, name) \
+    {"/delete/prefix", WRITES, RATE_VALUES, worker, .command = COMMAND_##name, \
+     .write = call_delete_prefix, .applied = call_deleted_prefix, ALSO("prefix", "of", "all")}
+/* clang-format on */
+const struct route routes_prefix_deletes[] = {
+    [CHANGE_OF_VALUES] = DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
+    [CHANGE_OF_ATOMICS] = DELETE_PREFIX(PROC_STORAGE, ATOMIC_DELETE_PREFIX),
+    [CHANGE_OF_CACHE] = DELETE_PREFIX(PROC_CACHEQ, CACHE_DELETE_PREFIX)};
+
 const struct route routes_table[] = {
     {"/get", READS, VALUES, .look = call_values_get, TAKES("after", "wait"),
      COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got, ALSO("key")},
@@ -119,6 +129,7 @@ const struct route routes_table[] = {
     {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, PAGES},
     {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS, IF_KEY(VALUES), IF_TAGS},
     {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY), IF_KEY(VALUES), IF_TAGS},
+    DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
     {"/batchset", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_SET, .write = call_values_batchset,
      KEEPS, ALSO("items")},
     {"/batchdelete", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_DELETE,
@@ -137,6 +148,8 @@ const struct route routes_table[] = {
     {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, PAGES, .needs_time = true},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL), IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
+    {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL), .write = call_cache_touch,
+     .not_found = "no such cache entry"},
     {"/cache/setnx", WRITES, CACHE, COMMAND(CACHE_SETNX, KEY, VALUE, TTL), EXISTS},
     {"/cache/cas", WRITES, CACHE, COMMAND(CACHE_CAS, KEY, OLD_VALUE, NEW_VALUE, TTL), DIFFERS,
      .has_two_values = true},
@@ -187,8 +200,8 @@ const struct route routes_table[] = {
      .applied = call_queues_popped, REPLACED},
     {"/queue/ack", WRITES, QUEUES, COMMAND(QUEUE_ACK, KEY), .write = call_queues_settle,
      .applied = call_queues_settled, ALSO("id", "ids")},
-    {"/queue/nack", WRITES, QUEUES, COMMAND(QUEUE_NACK, KEY, DELAY), .write = call_queues_settle,
-     .applied = call_queues_settled, ALSO("id")},
+    {"/queue/nack", WRITES, QUEUES, COMMAND(QUEUE_NACK, KEY, DELAY), .write = call_queues_nack,
+     .applied = call_queues_settled, ALSO("id", "counts")},
     {"/queue/extend", WRITES, QUEUES,
      COMMAND(QUEUE_EXTEND, KEY,
              FIELD("lease", WRITE_SECONDS, lease_ms, false, 0, LIMIT_LEASE_MS, 1)),

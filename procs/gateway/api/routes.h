@@ -26,6 +26,9 @@ extern const struct route routes_key_checks[]; /* by enum change_of */
 extern const struct route routes_lock_check;
 extern const struct route routes_tags_check; /* If-Match and If-None-Match of a value */
 
+/* The row of /delete/prefix for each "of", by enum change_of. The table has the first one. */
+extern const struct route routes_prefix_deletes[];
+
 /* The key, still percent-encoded, in the path of a request whose row has_key_in_path. */
 struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http);
 

@@ -10,6 +10,9 @@ OF_LEVEL_3 = [
     ("/bump", {"key": "n", "value": 1, "exact": True}, {}),
     ("/cache/bump", {"key": "n", "value": 1, "exact": True}, {}),
     ("/atomic/new", {"key": "n", "value": 1}, {}),
+    ("/cache/touch", {"key": "k"}, {}),
+    ("/delete/prefix", {"prefix": "none"}, {}),
+    ("/delete/prefix", {"prefix": "none", "of": "cache"}, {}),
     ("/bump", {"key": "m", "value": 1, "exact": True, "exists": False}, {}),
     ("/transaction", {"do": [{"call": "/atomic/new", "key": "m", "value": 1}]}, {}),
     ("/transaction", {"do": [{"call": "/delete", "key": "none", "exists": False}] * 501}, {}),
@@ -37,6 +40,7 @@ def test_level_2_holds_or_refuses_each_condition(make_old):
         lease = client.pop("q", lease=0.01).json["id"]
         until(lambda: client.queue_length("q").json["length"], "the lease ends")
         expect(client.nack("q", lease, delay=600), 200)
+        expect(client.nack("q", lease, counts=False), 503, "UPGRADE_PENDING")
         upgrade.cluster.wait_equal()
 
         for node in upgrade.nodes[1:]:

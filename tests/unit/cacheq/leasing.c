@@ -168,6 +168,13 @@ int give_back(const char *key, struct lease_id lease)
     return do_with(&command, lease);
 }
 
+int refund(const char *key, struct lease_id lease, uint64_t delay_ms)
+{
+    struct command command = of(COMMAND_QUEUE_NACK_REFUND, key);
+    command.delay_ms = delay_ms;
+    return do_with(&command, lease);
+}
+
 int extend(const char *key, struct lease_id lease, uint64_t lease_ms)
 {
     struct command command = of(COMMAND_QUEUE_EXTEND, key);

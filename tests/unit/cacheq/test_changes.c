@@ -65,3 +65,39 @@ Test(changes, are_not_in_snapshots)
     expect("4 cache a=2 until 101000");
     cr_assert_eq(changed_from(applier.map), 3);
 }
+
+static int apply_at_level_3(struct command command)
+{
+    cr_assert_eq(apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = 3}), 0);
+    command.scope = scope;
+    return apply(&command);
+}
+
+Test(changes, of_a_touch_have_the_value_and_the_new_deadline)
+{
+    const struct command touch = {
+        .operation = COMMAND_CACHE_TOUCH, .key = slice_text("a"), .ttl_ms = 5000};
+    cr_assert_eq(set("a", "1", 1000), 0);
+    const uint64_t used_bytes = cacheq.used_bytes;
+    cr_assert_eq(apply_at_level_3(touch), 0);
+    expect("3 cache a=1 until 101000, 5 cache a=1 until 105000");
+    cr_assert_eq(cacheq.used_bytes, used_bytes);
+    cr_assert_eq(count(cacheq.deadlines), 1);
+    now_ms += 5000;
+    cr_assert_eq(apply_at_level_3(touch), E_NOT_FOUND);
+}
+
+Test(changes, of_a_deleted_prefix_tell_expired_entries_apart)
+{
+    cr_assert_eq(set("p1", "1", 1000), 0);
+    cr_assert_eq(set("p2", "2", 2000), 0);
+    now_ms += 1000;
+    cr_assert_eq(apply_at_level_3((struct command){.operation = COMMAND_CACHE_DELETE_PREFIX,
+                                                   .prefix = slice_text("p")}),
+                 0);
+    cr_assert_eq(last_detail[0], 1, "only the live entry counts");
+    expect("3 cache p1=1 until 101000, 4 cache p2=2 until 102000, "
+           "6 cache p1 expired at 101000, 6 cache p2 deleted");
+    cr_assert_eq(cacheq.used_bytes, 0);
+    cr_assert_eq(count(cacheq.deadlines), 0);
+}

@@ -409,3 +409,48 @@ Test(leases, below_level_3_a_late_nack_delays_nothing)
     now_ms += 500;
     cr_assert_str_eq(take("q", LEASE_MS, 1), "a/3");
 }
+
+/* The item is leased for its second and last attempt. */
+static struct lease_id lease_last_attempt(void)
+{
+    cr_assert_eq(apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = 3}), 0);
+    cr_assert_eq(queue_set("q", -1, 2, "dead"), 0);
+    cr_assert_eq(push("q", "a"), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/1");
+    cr_assert_eq(nack("q", leases[0], 0), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/2");
+    return leases[0];
+}
+
+Test(leases, an_attempt_is_refunded_once_whatever_comes_between)
+{
+    const struct lease_id lease = lease_last_attempt();
+    cr_assert_eq(refund("q", lease, 0), 0);
+    cr_assert_eq(refund("q", lease, 0), 0);
+    cr_assert_str_eq(lengths("q"), "1 0 0");
+    cr_assert_eq(extend("q", lease, LEASE_MS), 0);
+    caching_move();
+    cr_assert_eq(refund("q", lease, 500), 0);
+    cr_assert_eq(refund("q", lease, 0), 0);
+    cr_assert_str_eq(lengths("q"), "0 0 1");
+    now_ms += 500;
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "a/2");
+    cr_assert(!is_same_lease(leases[0], lease));
+    cr_assert_eq(refund("q", lease, 0), E_NOT_FOUND);
+    cr_assert_eq(nack("q", leases[0], 0), 0);
+    cr_assert_str_eq(lengths("dead"), "1 0 0");
+}
+
+Test(leases, a_late_refund_counts_unless_the_item_is_dead)
+{
+    const struct lease_id lease = lease_last_attempt();
+    now_ms += LEASE_MS;
+    wake();
+    cr_assert_eq(refund("q", lease, 0), E_NOT_FOUND);
+    cr_assert_eq(push("q", "b"), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "b/1");
+    now_ms += LEASE_MS;
+    wake();
+    cr_assert_eq(refund("q", leases[0], 0), 0);
+    cr_assert_str_eq(take("q", LEASE_MS, 1), "b/1");
+}

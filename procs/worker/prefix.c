@@ -1,0 +1,60 @@
+/* prefix.c - a step of a deletion by prefix. It seeks the first key each time instead of moving on
+ * from a deleted one, where LMDB's cursors have had bugs. */
+#include "procs/worker/prefix.h"
+
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+struct prefix_first {
+    size_t key_len; /* 0: no key has the prefix */
+    size_t stored_len;
+    uint8_t key[LIMIT_KEY_BYTES];
+};
+
+static int prefix_take_first(struct slice key, const MDB_val *stored, void *arg)
+{
+    struct prefix_first *first = arg;
+
+    if (key.len == 0 || key.len > sizeof(first->key))
+        return E_CORRUPT;
+    memcpy(first->key, key.data, key.len);
+    first->key_len = key.len;
+    first->stored_len = stored->mv_size;
+    return E_CLOSED;
+}
+
+int prefix_delete(const struct worker_turn *turn, const struct command *command, MDB_dbi database,
+                  prefix_remove_fn *remove, void *arg, uint8_t detail[PREFIX_DETAIL_BYTES],
+                  struct worker_result *result)
+{
+    uint64_t deleted = 0, removed = 0, bytes = 0;
+    struct prefix_first first;
+
+    for (;; removed++) {
+        bool counts = true;
+        first.key_len = 0;
+        int error = key_scan(turn->txn, database, &command->scope, command->prefix,
+                             slice_of(NULL, 0), prefix_take_first, &first);
+        if (error != 0)
+            return error;
+        if (first.key_len == 0 || removed == PREFIX_STEP_KEYS || bytes >= PREFIX_STEP_BYTES)
+            break;
+        bytes += first.key_len + first.stored_len;
+        worker_turn_copies(turn, first.key_len + first.stored_len + PREFIX_KEY_COST_BYTES);
+        error = remove(arg, turn, command, slice_of(first.key, first.key_len), &counts);
+        if (error != 0)
+            return error;
+        deleted += counts;
+    }
+    result->kept_bytes = bytes + removed * PREFIX_KEY_COST_BYTES;
+    if (first.key_len > 0 && turn->is_transaction) {
+        result->error = E_TRANSACTION_TOO_LARGE;
+        return 0;
+    }
+    bytes_put_u64(detail, deleted);
+    detail[8] = first.key_len > 0;
+    result->detail = slice_of(detail, PREFIX_DETAIL_BYTES);
+    return 0;
+}
