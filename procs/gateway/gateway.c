@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/timerfd.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -183,6 +184,43 @@ static void gateway_on_steps_timer(void *arg)
     steps_run(&gateway->shared.steps);
 }
 
+static void gateway_on_alarm(h2o_socket_t *socket, const char *error)
+{
+    struct gateway *gateway = socket->data;
+    uint64_t count;
+    (void)error;
+    if (read(gateway->alarm_fd, &count, sizeof(count)) != (ssize_t)sizeof(count))
+        return;
+    gateway->alarm_ns = TIMER_NEVER;
+    timers_run(&gateway->timers);
+}
+
+static void gateway_open_timers(struct gateway *gateway)
+{
+    timers_init(&gateway->timers, clock_boot_ns);
+    gateway->shared.timers = &gateway->timers;
+    gateway->alarm_ns = TIMER_NEVER;
+    gateway->alarm_fd = timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
+    CHECK(gateway->alarm_fd >= 0);
+    h2o_socket_t *socket =
+        h2o_evloop_socket_create(gateway->loop, gateway->alarm_fd, H2O_SOCKET_FLAG_DONT_READ);
+    socket->data = gateway;
+    h2o_socket_read_start(socket, gateway_on_alarm);
+}
+
+/* The alarm only moves forward: to wake once in vain is cheaper than a system call in each turn. */
+static void gateway_set_alarm(struct gateway *gateway)
+{
+    uint64_t due_ns = timers_next_ns(&gateway->timers);
+    if (due_ns >= gateway->alarm_ns)
+        return;
+    gateway->alarm_ns = due_ns;
+    due_ns = due_ns > 0 ? due_ns : 1; /* zero would disarm */
+    const struct itimerspec when = {
+        .it_value = {.tv_sec = (time_t)(due_ns / NS_PER_S), .tv_nsec = (long)(due_ns % NS_PER_S)}};
+    CHECK(timerfd_settime(gateway->alarm_fd, TFD_TIMER_ABSTIME, &when, NULL) == 0);
+}
+
 static void gateway_end_turn(struct gateway *gateway)
 {
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
@@ -207,7 +245,7 @@ static void gateway_end_turn(struct gateway *gateway)
     timer_set_by(&gateway->polls_timer, polls_due_ns(gateway->shared.polls));
     subscriber_sources_end_turn(gateway);
     timer_set_by(&gateway->steps_timer, steps_due_ns(&gateway->shared.steps));
-    timers_arm(gateway->timers);
+    gateway_set_alarm(gateway);
 }
 
 /* ---- clients ---------------------------------------------------------------------------------
@@ -234,7 +272,7 @@ static void gateway_open_http(struct gateway *gateway)
 {
     gateway->http = (struct http){.process = &gateway->process,
                                   .loop = gateway->loop,
-                                  .timers = gateway->timers,
+                                  .timers = &gateway->timers,
                                   .answer = &gateway->shared.answer,
                                   .hooks = {.on_request = gateway_on_request,
                                             .streams_body = routes_streams_body,
@@ -356,13 +394,13 @@ static void gateway_open_tables(struct gateway *gateway)
     steps_init(&gateway->shared.steps, clock_boot_ns);
     gateway->shared.polls = polls_new(clock_boot_ns);
     gateway_open_views(gateway);
-    timers_add(gateway->timers, &gateway->writes_timer, gateway_on_writes_timer, gateway);
-    timers_add(gateway->timers, &gateway->uploads_timer, gateway_on_uploads_timer, gateway);
-    timers_add(gateway->timers, &gateway->reads_timer, gateway_on_reads_timer, gateway);
-    timers_add(gateway->timers, &gateway->admin_rpc_timer, gateway_on_asks_timer, gateway);
-    timers_add(gateway->timers, &gateway->blocking_timer, gateway_on_blocking_timer, gateway);
-    timers_add(gateway->timers, &gateway->polls_timer, gateway_on_polls_timer, gateway);
-    timers_add(gateway->timers, &gateway->steps_timer, gateway_on_steps_timer, gateway);
+    timer_init(&gateway->writes_timer, &gateway->timers, gateway_on_writes_timer, gateway);
+    timer_init(&gateway->uploads_timer, &gateway->timers, gateway_on_uploads_timer, gateway);
+    timer_init(&gateway->reads_timer, &gateway->timers, gateway_on_reads_timer, gateway);
+    timer_init(&gateway->admin_rpc_timer, &gateway->timers, gateway_on_asks_timer, gateway);
+    timer_init(&gateway->blocking_timer, &gateway->timers, gateway_on_blocking_timer, gateway);
+    timer_init(&gateway->polls_timer, &gateway->timers, gateway_on_polls_timer, gateway);
+    timer_init(&gateway->steps_timer, &gateway->timers, gateway_on_steps_timer, gateway);
 }
 
 static void gateway_start(struct gateway *gateway, int argc, char **argv)
@@ -374,7 +412,7 @@ static void gateway_start(struct gateway *gateway, int argc, char **argv)
         .on_stop = gateway_on_stop, .on_reload = gateway_on_reload, .arg = gateway};
     gateway->shared.started_ns = gateway_node_start_ns();
     gateway->loop = h2o_evloop_create();
-    gateway->timers = timers_new(gateway->loop);
+    gateway_open_timers(gateway);
     buf_init(&gateway->shared.answer, GATEWAY_ANSWER_BYTES);
     gather_buf_init(&gateway->shared.command, LIMIT_COMMAND_BYTES);
     gateway_open_shared(gateway);

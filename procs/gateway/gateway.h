@@ -31,7 +31,9 @@ struct gateway_view { /* reads of one state worker's map: where they send their 
 struct gateway {
     struct process process;
     h2o_loop_t *loop;
-    struct timers *timers;
+    struct timers timers;
+    int alarm_fd;      /* a timerfd, which wakes the loop for the timers ... */
+    uint64_t alarm_ns; /* ... at this time, or TIMER_NEVER */
     struct timer writes_timer, uploads_timer, reads_timer, admin_rpc_timer, blocking_timer,
         polls_timer, steps_timer;
     struct request_shared shared;

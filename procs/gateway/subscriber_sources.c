@@ -305,10 +305,10 @@ void subscriber_sources_open(struct gateway *gateway)
     }
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         subscriber_source_open(gateway, worker);
-    timers_add(gateway->timers, &gateway->subscriber_sources.timer, subscriber_sources_on_timer,
+    timer_init(&gateway->subscriber_sources.timer, &gateway->timers, subscriber_sources_on_timer,
                gateway);
     gateway->subscriber_sources.waiting = (struct subscriber_source){.gateway = gateway};
-    timers_add(gateway->timers, &gateway->subscriber_sources.waiting_timer,
+    timer_init(&gateway->subscriber_sources.waiting_timer, &gateway->timers,
                subscriber_sources_on_waiting_timer, gateway);
 }
 

@@ -13,7 +13,7 @@
 #define INSI_GATEWAY_SUBSCRIBER_SOURCES_H
 
 #include "base/proc.h"
-#include "procs/gateway/http/timers.h"
+#include "procs/gateway/loop/timers.h"
 #include "procs/gateway/request/read.h"
 
 struct gateway;

@@ -319,11 +319,11 @@ void http_open(struct http *http)
     SSL_CTX *ssl = NULL;
     if (http->process->config.tls.enabled && tls_make(&ssl, &http->process->config) != 0)
         process_exit(http->process, 1);
-    timers_add(http->timers, &http->sweep_timer, http_on_sweep_timer, http);
-    timers_add(http->timers, &http->yield_timer, http_on_yield_timer, http);
-    timers_add(http->timers, &http->accept_timer, http_on_accept_timer, http);
-    timers_add(http->timers, &http->idle_timer, http_on_idle_timer, http);
-    timers_add(http->timers, &http->stop_timer, http_on_stop_timer, http);
+    timer_init(&http->sweep_timer, http->timers, http_on_sweep_timer, http);
+    timer_init(&http->yield_timer, http->timers, http_on_yield_timer, http);
+    timer_init(&http->accept_timer, http->timers, http_on_accept_timer, http);
+    timer_init(&http->idle_timer, http->timers, http_on_idle_timer, http);
+    timer_init(&http->stop_timer, http->timers, http_on_stop_timer, http);
     h2o_linklist_init_anchor(&http->yielded);
     h2o_linklist_init_anchor(&http->answered);
     h2o_linklist_init_anchor(&http->sessions);

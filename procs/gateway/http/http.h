@@ -23,7 +23,7 @@
 #include "base/log_limit.h"
 #include "procs/gateway/http/h2o/http_framing.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/timers.h"
+#include "procs/gateway/loop/timers.h"
 #include "procs/process/process.h"
 
 #define HTTP_NEVER_MS (365ull * 24 * 3600 * 1000)

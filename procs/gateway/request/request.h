@@ -59,6 +59,7 @@ struct request {
     bool may_wait;   /* a pop, or a read, that the client lets wait */
 
     struct request_guard *guard; /* NULL until it waits */
+    struct wait *awaited;        /* NULL: none */
     struct read_wait wait;
     struct reads *waits_at;                 /* NULL: it has not waited */
     struct reads *obstacle;                 /* the map that could not be read last time */
@@ -147,6 +148,9 @@ bool request_take_replay(const struct inflight_outcome *outcome, struct inflight
 void request_show_outcome(struct request *request, const struct inflight_outcome *outcome);
 
 /* ---- for handlers ---- */
+
+/* The answer comes when this open wait has ended. If the client leaves before, it is cancelled. */
+void request_await(struct request *request, struct wait *wait);
 
 /* Ends a step of a handler that needs another one. The handler is called again after the token was
  * looked up again, and look() gets a new transaction under the lease of that moment. Only then may

@@ -14,6 +14,7 @@
 #include "procs/gateway/cluster/key_uses.h"
 #include "procs/gateway/cluster/undelivered.h"
 #include "procs/gateway/cluster/uploads.h"
+#include "procs/gateway/loop/wait.h"
 #include "procs/gateway/request/auth.h"
 #include "procs/gateway/request/read.h"
 #include "procs/gateway/request/steps.h"
@@ -30,6 +31,7 @@ struct request_shared {
     const struct process *process;
     const struct route *routes; /* the table of all calls */
     uint64_t started_ns;        /* boot time at which the node was started */
+    struct timers *timers;
     struct board *board;
     struct rate *rate;
     struct traffic *traffic;

@@ -11,6 +11,7 @@ static void request_on_gone(void *memory)
 {
     struct request_guard *guard = memory;
     struct request *request = guard->request;
+    wait_cancel(request->awaited);
     if (request->waits_at != NULL)
         read_wait_end(request->waits_at, &request->wait);
     const struct undelivered_place place = {request->who.scope, request->kept,
@@ -45,6 +46,12 @@ void request_hold(struct request *request)
         h2o_mem_alloc_shared(&request->http->pool, sizeof(*request->guard), request_on_gone);
     request->guard->request = request;
     http_await(request->http);
+}
+
+void request_await(struct request *request, struct wait *wait)
+{
+    request_hold(request);
+    wait_hold(wait, &request->awaited);
 }
 
 void request_refuse_no_leader(struct request *request, const char *why, const char *after)

@@ -1,0 +1,70 @@
+/* timers.c - timers in a binary heap. A run first moves all that are due to a list, and then fires
+ * them. So a callback may set, clear or free any timer, and a run always ends. */
+#include "procs/gateway/loop/timers.h"
+
+#include "base/clock.h"
+
+void timers_init(struct timers *timers, uint64_t (*now_ns)(void))
+{
+    *timers = (struct timers){.now_ns = now_ns};
+    TAILQ_INIT(&timers->ripe);
+}
+
+void timers_fini(struct timers *timers)
+{
+    heap_free(&timers->heap);
+}
+
+uint64_t timers_next_ns(const struct timers *timers)
+{
+    const struct heap_entry *first = heap_first(&timers->heap);
+    return first != NULL ? first->key : TIMER_NEVER;
+}
+
+void timers_run(struct timers *timers)
+{
+    const uint64_t now_ns = timers_now(timers);
+    struct timer *timer;
+    while (timers_next_ns(timers) <= now_ns) {
+        timer = heap_first(&timers->heap)->item;
+        heap_remove(&timers->heap, &timer->slot);
+        TAILQ_INSERT_TAIL(&timers->ripe, timer, ripe);
+    }
+    while ((timer = TAILQ_FIRST(&timers->ripe)) != NULL) {
+        timer_clear(timer);
+        timer->fire(timer->arg);
+    }
+}
+
+void timer_init(struct timer *timer, struct timers *timers, timer_fn *fire, void *arg)
+{
+    *timer = (struct timer){.timers = timers, .fire = fire, .arg = arg, .due_ns = TIMER_NEVER};
+}
+
+void timer_clear(struct timer *timer)
+{
+    if (timer->slot != 0)
+        heap_remove(&timer->timers->heap, &timer->slot);
+    else if (timer_is_set(timer))
+        TAILQ_REMOVE(&timer->timers->ripe, timer, ripe);
+    timer->due_ns = TIMER_NEVER;
+}
+
+void timer_set(struct timer *timer, uint64_t due_ns)
+{
+    timer_clear(timer);
+    timer->due_ns = due_ns;
+    if (due_ns != TIMER_NEVER)
+        heap_set(&timer->timers->heap, timer, &timer->slot, due_ns);
+}
+
+void timer_set_by(struct timer *timer, uint64_t due_ns)
+{
+    if (due_ns < timer->due_ns && (timer->slot != 0 || !timer_is_set(timer)))
+        timer_set(timer, due_ns);
+}
+
+void timer_set_in(struct timer *timer, uint64_t ms)
+{
+    timer_set(timer, timers_now(timer->timers) + ms * NS_PER_MS);
+}
