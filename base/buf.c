@@ -24,6 +24,7 @@ void buf_fini(struct buf *buf)
 void buf_clear(struct buf *buf)
 {
     buf->len = 0;
+    buf->error = 0;
 }
 
 void buf_shrink(struct buf *buf, size_t keep)
@@ -37,8 +38,10 @@ void buf_shrink(struct buf *buf, size_t keep)
 
 uint8_t *buf_reserve(struct buf *buf, size_t len)
 {
-    if (len > buf->max || buf->len > buf->max - len)
+    if (len > buf->max || buf->len > buf->max - len) {
+        buf->error = E_TOO_LARGE;
         return NULL;
+    }
     size_t need = buf->len + len;
     if (need > buf->cap) {
         size_t cap = buf->cap ? buf->cap : BUF_FIRST_BYTES;

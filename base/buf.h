@@ -1,8 +1,8 @@
 /* buf.h - a growable byte buffer with a maximum size.
  *
  * A buffer owns its memory and doubles it when it grows. It never exceeds its maximum: an operation
- * that would do so returns E_TOO_LARGE and leaves the buffer unchanged. The process aborts if it is
- * out of memory.
+ * that would do so returns E_TOO_LARGE and leaves the bytes unchanged. The buffer remembers that,
+ * so a row of appends needs only one check. The process aborts if it is out of memory.
  */
 #ifndef INSI_BASE_BUF_H
 #define INSI_BASE_BUF_H
@@ -16,6 +16,7 @@ struct buf {
     size_t len; /* bytes in use */
     size_t cap; /* bytes allocated */
     size_t max; /* bytes allowed */
+    int error;  /* E_TOO_LARGE if it has refused bytes since it was last cleared */
 };
 
 void buf_init(struct buf *buf, size_t max);    /* allocates nothing yet */

@@ -2,12 +2,13 @@
 #include <h2o.h>
 #include <stdlib.h>
 
-#include "procs/gateway/http/body.h"
+#include "base/utf8.h"
 #include "procs/gateway/http/chunked.h"
 #include "procs/gateway/http/form.h"
 #include "procs/gateway/http/http_text.h"
-#include "procs/gateway/http/json.h"
 #include "procs/gateway/http/query.h"
+#include "procs/gateway/json/parse.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/streams/websocket_in.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -32,6 +33,16 @@ static enum body_verdict parse(struct body *body, size_t piece)
 }
 
 static void write_value(struct buf *out, const struct body_value *value);
+
+/* Names may need escapes here, so the text gets its commas and colons without the writer. */
+static void write_string(struct buf *out, struct slice text)
+{
+    struct buf string;
+    buf_init(&string, out->max);
+    json_put_string(&string, NULL, text);
+    CHECK(string.error == 0 && buf_append(out, string.data, string.len) == 0);
+    buf_fini(&string);
+}
 
 static void write_items(struct buf *out, const struct body_value *value)
 {
@@ -67,7 +78,7 @@ static void write_value(struct buf *out, const struct body_value *value)
         CHECK(buf_printf(out, "%.17e", value->real) == 0);
         return;
     case BODY_STRING:
-        CHECK(json_append_string(out, value->text) == 0);
+        write_string(out, value->text);
         return;
     default:
         write_items(out, value);

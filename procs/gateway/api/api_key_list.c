@@ -4,13 +4,14 @@
  * The list follows the map's index. Until that is complete, which it is soon after the cluster has
  * reached level 2, the first steps scan and sort the keys (key_list.h). */
 #include <limits.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/key_list.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
 #define ADMIN_LOOK_KEYS 64    /* between two looks at the clock */
@@ -75,7 +76,8 @@ static void admin_list_begin(struct admin_list *list, const struct request *requ
     *list = (struct admin_list){.steps = request->steps, .place = *after, .limit = limit};
     key_list_init(&list->keys, after, limit);
     buf_init(&list->out, request->shared->answer.max);
-    buf_append_text(&list->out, "{\"data\":[");
+    json_begin(&list->out);
+    json_open_array(&list->out, "data");
 }
 
 /* NULL after a refusal. What a step has found that does not count is forgotten, and with it all
@@ -100,57 +102,45 @@ static struct admin_list *admin_list_of(struct request *request)
 
 /* ---- the answer ------------------------------------------------------------------------------ */
 
-/* text: NULL for null. */
-static void admin_append_text(struct buf *out, const char *name, const char *text)
-{
-    json_append_name(out, name);
-    if (text != NULL)
-        json_append_string(out, slice_text(text));
-    else
-        buf_append_text(out, "null");
-}
-
 static void admin_append_date(struct buf *out, const char *name, uint64_t date_ms)
 {
     char text[CLOCK_RFC3339_BYTES];
     clock_format_rfc3339(date_ms, text);
-    admin_append_text(out, name, date_ms != 0 ? text : NULL);
+    json_put_text(out, name, date_ms != 0 ? text : NULL);
 }
 
 static void admin_append_id(struct buf *out, const char *name, struct token_id id)
 {
     char text[TOKEN_ID_TEXT_BYTES];
     token_id_format(id, text);
-    admin_append_text(out, name, token_id_is_set(&id) ? text : NULL);
+    json_put_text(out, name, token_id_is_set(&id) ? text : NULL);
 }
 
 static void admin_append_rights(struct buf *out, unsigned rights)
 {
-    buf_append_text(out, ",\"rights\":[");
+    json_open_array(out, "rights");
     for (unsigned left = rights; left != 0; left &= left - 1)
-        buf_printf(out, "%s\"%s\"", left == rights ? "" : ",", token_right_name(left));
-    buf_append_byte(out, ']');
+        json_put_text(out, NULL, token_right_name(left));
+    json_close_array(out);
 }
 
 static void admin_append_row(struct buf *out, const struct apikey_view *key)
 {
-    char scope[2 * SCOPE_BYTES + 1];
-    hash_hex(key->scope.id, SCOPE_BYTES, scope);
-    buf_append_text(out, "{\"key_name\":");
-    if (!token_id_is_set(&key->id))
-        buf_append_text(out, "\"\",\"last_key_name\":");
-    json_append_string(out, key->name);
-    admin_append_text(out, "scope", scope);
+    const bool has_key = token_id_is_set(&key->id);
+    json_open_object(out, NULL);
+    json_put_string(out, "key_name", has_key ? key->name : slice_text(""));
+    if (!has_key)
+        json_put_string(out, "last_key_name", key->name);
+    json_put_hex(out, "scope", key->scope.id, SCOPE_BYTES);
     admin_append_date(out, "created_at", key->created_ms);
     admin_append_id(out, "id", key->id);
     admin_append_rights(out, TOKEN_ALL_RIGHTS & ~key->withheld);
-    json_append_name(out, "prefix");
-    json_append_string(out, key->prefix);
+    json_put_string(out, "prefix", key->prefix);
     admin_append_date(out, "expires_at", key->expires_ms);
     admin_append_date(out, "last_used_at", key->used_ms);
     if (token_id_is_set(&key->parent))
         admin_append_id(out, "alias_of", key->parent);
-    buf_append_byte(out, '}');
+    json_close_object(out);
 }
 
 /* Nodes below level 2 take no id here, and need none, because each scope has one key. */
@@ -158,10 +148,12 @@ static void admin_append_next(struct buf *out, const struct apikey_place *last,
                               const struct board *board)
 {
     char scope[2 * SCOPE_BYTES + 1], id[2 * TOKEN_ID_BYTES + 1] = "";
+    char text[sizeof(H2O_UINT64_LONGEST_STR "-") + sizeof(scope) + sizeof(id)];
     hash_hex(&last->scope, SCOPE_BYTES, scope);
     if (!board_knows_level(board) || board_level(board) >= command_level(COMMAND_APIKEY_ADD))
         hash_hex(&last->id, TOKEN_ID_BYTES, id);
-    buf_printf(out, ",\"next\":\"%llu-%s%s\"", (unsigned long long)last->created_ms, scope, id);
+    snprintf(text, sizeof(text), "%llu-%s%s", (unsigned long long)last->created_ms, scope, id);
+    json_put_text(out, "next", text);
 }
 
 /* ---- the steps ------------------------------------------------------------------------------- */
@@ -215,7 +207,7 @@ static int admin_write_next(struct admin_list *list, const struct map *map, MDB_
     list->place = place;
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
-    buf_append_text(&list->out, list->written++ > 0 ? "," : "");
+    list->written++;
     admin_append_row(&list->out, &key);
     return 0;
 }
@@ -260,10 +252,10 @@ int call_admin_list(struct request *request, struct map *map, MDB_txn *txn)
         request_again(request);
         return 0;
     }
-    buf_append_byte(&list->out, ']');
+    json_close_array(&list->out);
     if (list->has_more)
         admin_append_next(&list->out, &list->place, request->shared->board);
-    buf_append_byte(&list->out, '}');
+    json_end(&list->out);
     request_reply_with(request, &list->out);
     return 0;
 }

@@ -5,7 +5,7 @@
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/key_fields.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/apikeys.h"
 
@@ -34,9 +34,10 @@ static void admin_show_key(struct request *request, struct buf *out, const char 
     struct admin_new_key *fresh = request->own;
     char id[TOKEN_ID_TEXT_BYTES];
     token_id_format(token_id_of(fresh->hash), id);
-    json_append_name(out, name);
-    buf_printf(out, "\"%s\",\"index\":%llu,\"id\":\"%s\"}", fresh->key, (unsigned long long)index,
-               id);
+    json_put_text(out, name, fresh->key);
+    json_put_uint(out, "index", index);
+    json_put_text(out, "id", id);
+    json_end(out);
     request_reply(request);
     explicit_bzero(fresh->key, sizeof(fresh->key));
 }
@@ -59,8 +60,8 @@ void call_admin_create(struct request *request)
 void call_admin_created(struct request *request, const struct inflight_outcome *outcome)
 {
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key_name\":");
-    json_append_string(out, request->kept);
+    json_begin(out);
+    json_put_string(out, "key_name", request->kept);
     admin_show_key(request, out, "key", outcome->index);
 }
 
@@ -106,8 +107,19 @@ void call_alias_create(struct request *request)
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome)
 {
     struct buf *out = request_answer(request);
-    buf_append_byte(out, '{');
+    json_begin(out);
     admin_show_key(request, out, "alias", outcome->index);
+}
+
+void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases)
+{
+    json_open_array(out, "aliases");
+    for (unsigned i = 0; i < aliases->count; i++) {
+        char id[TOKEN_ID_TEXT_BYTES];
+        token_id_format(aliases->ids[i], id);
+        json_put_text(out, NULL, id);
+    }
+    json_close_array(out);
 }
 
 int call_alias_list(struct request *request, struct map *map, MDB_txn *txn)
@@ -119,13 +131,9 @@ int call_alias_list(struct request *request, struct map *map, MDB_txn *txn)
     if (error != 0)
         return error;
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"aliases\":[");
-    for (unsigned i = 0; i < aliases.count; i++) {
-        char id[TOKEN_ID_TEXT_BYTES];
-        token_id_format(aliases.ids[i], id);
-        buf_printf(out, "%s\"%s\"", i > 0 ? "," : "", id);
-    }
-    buf_append_text(out, "]}");
+    json_begin(out);
+    api_keys_put_aliases(out, &aliases);
+    json_end(out);
     request_reply(request);
     return 0;
 }

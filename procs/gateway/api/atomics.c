@@ -1,22 +1,18 @@
 /* atomics.c - counters: durable, apart from values, never below 0. */
-#include <stdio.h>
 
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
-#include "procs/gateway/api/value_answer.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
-
-#define ATOMICS_FIELDS_BYTES 80
 
 static struct buf *atomics_begin_answer(struct request *request, struct slice key, int64_t value)
 {
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
-    buf_printf(out, ",\"value\":%lld,\"text\":\"%lld\"", (long long)value, (long long)value);
+    json_begin(out);
+    json_put_string(out, "key", key);
+    json_put_counter(out, value);
     return out;
 }
 
@@ -29,8 +25,7 @@ int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
     int error = atomic_get(txn, map_database(map, MAP_ATOMICS), &request->who.scope, key, &atomic);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    buf_append_byte(atomics_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0),
-                    '}');
+    json_end(atomics_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0));
     request_reply(request);
     return 0;
 }
@@ -40,21 +35,24 @@ void call_atomics_got(struct request *request, const struct inflight_outcome *ou
 {
     struct slice text;
     int64_t value;
-    uint64_t index = value_answer_split(outcome->detail, &text);
+    uint64_t index = values_split_result(outcome->detail, &text);
     CHECK(body_parse_integer(text, &value));
-    buf_printf(atomics_begin_answer(request, request->kept, value), ",\"index\":%llu}",
-               (unsigned long long)index);
+    struct buf *out = atomics_begin_answer(request, request->kept, value);
+    json_put_uint(out, "index", index);
+    json_end(out);
     request_reply(request);
+}
+
+static void atomics_put_members(struct buf *out, const void *item)
+{
+    const struct atomic_view *atomic = item;
+    json_put_counter(out, (int64_t)atomic->value);
 }
 
 static bool atomics_list_one(struct slice key, const struct atomic_view *atomic, void *arg)
 {
-    char fields[ATOMICS_FIELDS_BYTES];
     struct page *page = arg;
-    snprintf(fields, sizeof(fields), ",\"value\":%lld,\"text\":\"%lld\"}", (long long)atomic->value,
-             (long long)atomic->value);
-    page->fields = page->with_values ? fields : NULL;
-    return page_on_key(key, &(struct value_view){0}, page);
+    return page_add(page, key, 0, page->with_values ? atomics_put_members : NULL, atomic);
 }
 
 int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn)

@@ -11,14 +11,14 @@
 #include "base/log.h"
 #include "procs/gateway/api/backup_source.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/http/response_stream.h"
 
 #define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */
 #define BACKUP_PIECE_BYTES (256u << 10)
 
 struct backup_stream { /* in the request's memory, and freed with it */
-    h2o_generator_t super;
+    struct response_stream response;
     const char *mark; /* node_paths.backup */
-    h2o_req_t *http;
     h2o_socket_t *source;
     uint64_t left; /* bytes that the client still gets */
     uint8_t *piece;
@@ -55,7 +55,7 @@ static void backup_stream_on_gone(void *memory)
     stream->source = NULL;
 }
 
-static void backup_stream_next(struct backup_stream *stream);
+static void backup_stream_next(void *arg);
 
 static void backup_stream_on_readable(h2o_socket_t *source, const char *error)
 {
@@ -75,8 +75,9 @@ static void backup_note(const char *mark)
 }
 
 /* If the source ends early, the client gets fewer bytes than announced, and notices that. */
-static void backup_stream_next(struct backup_stream *stream)
+static void backup_stream_next(void *arg)
 {
+    struct backup_stream *stream = arg;
     ssize_t got =
         recv(h2o_socket_get_fd(stream->source), stream->piece, BACKUP_PIECE_BYTES, MSG_DONTWAIT);
     if (got < 0 && (errno == EAGAIN || errno == EINTR)) {
@@ -84,31 +85,21 @@ static void backup_stream_next(struct backup_stream *stream)
         return;
     }
     if (got <= 0) {
-        stream->http->http1_is_persistent = 0;
-        h2o_send(stream->http, NULL, 0, H2O_SEND_STATE_ERROR);
+        response_stream_fail(&stream->response);
         return;
     }
-    h2o_iovec_t piece = h2o_iovec_init(stream->piece, (size_t)got);
     stream->left -= (uint64_t)got;
     if (stream->left == 0)
         backup_note(stream->mark);
-    h2o_send(stream->http, &piece, 1,
-             stream->left > 0 ? H2O_SEND_STATE_IN_PROGRESS : H2O_SEND_STATE_FINAL);
-}
-
-static void backup_stream_on_proceed(h2o_generator_t *super, h2o_req_t *http)
-{
-    (void)http;
-    backup_stream_next((struct backup_stream *)super);
+    response_stream_send(&stream->response, slice_of(stream->piece, (size_t)got),
+                         stream->left == 0);
 }
 
 static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, const char *mark)
 {
     struct backup_stream *stream =
         h2o_mem_alloc_shared(&http->pool, sizeof(*stream), backup_stream_on_gone);
-    *stream = (struct backup_stream){.super = {.proceed = backup_stream_on_proceed},
-                                     .mark = mark,
-                                     .http = http,
+    *stream = (struct backup_stream){.mark = mark,
                                      .source = h2o_evloop_socket_create(
                                          http->conn->ctx->loop, source, H2O_SOCKET_FLAG_DONT_READ),
                                      .left = bytes,
@@ -121,7 +112,7 @@ static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, cons
                    H2O_STRLIT("application/octet-stream"));
     h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CACHE_CONTROL, NULL,
                    H2O_STRLIT("no-store"));
-    h2o_start_response(http, &stream->super);
+    response_stream_begin(&stream->response, http, backup_stream_next, stream);
     backup_stream_next(stream);
 }
 

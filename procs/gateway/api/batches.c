@@ -1,5 +1,4 @@
 /* batches.c - many keys in one log entry: batches of values, and deletions by prefix. */
-#include <stdio.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -7,7 +6,7 @@
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/routes.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/encoding.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
@@ -127,10 +126,10 @@ void call_deleted_prefix(struct request *request, const struct inflight_outcome 
 {
     const uint8_t *detail = outcome->detail.data;
     struct buf *out = request_answer(request);
-    buf_append_byte(out, '{');
+    json_begin(out);
     write_say_index(request, out, outcome->index);
-    json_append_name(out, "deleted");
-    buf_printf(out, "%llu,\"more\":%s}", (unsigned long long)bytes_get_u64(detail),
-               detail[8] != 0 ? "true" : "false");
+    json_put_uint(out, "deleted", bytes_get_u64(detail));
+    json_put_bool(out, "more", detail[8] != 0);
+    json_end(out);
     request_reply(request);
 }

@@ -3,12 +3,12 @@
  * The field "key" may follow the content. So the upload begins with a provisional key, and gets the
  * real one before it is finished. Only its last entry in the log gives the content to a key.
  */
+#include "base/utf8.h"
 #include "procs/gateway/api/blobs.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/form.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/json.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 

@@ -1,16 +1,13 @@
 /* blobs.c - see blobs.h. Also deletes and lists blobs. */
 #include "procs/gateway/api/blobs.h"
 
-#include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/routes.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/blobs.h"
-
-#define BLOBS_FIELDS_BYTES (8 * (size_t)LIMIT_BLOB_TYPE_BYTES)
 
 static bool blobs_take_key(struct request *request, struct slice *key)
 {
@@ -53,24 +50,20 @@ void call_blobs_delete(struct request *request)
         write_propose(request, &command);
 }
 
+static void blobs_put_members(struct buf *out, const void *item)
+{
+    const struct blob_view *blob = item;
+    json_put_uint(out, "bytes", blob->bytes);
+    json_put_string(out, "content_type", blob->type);
+    json_put_uint(out, "index", blob->index);
+}
+
 static bool blobs_on_record(struct slice key, const struct value_view *record, void *arg)
 {
     struct page *page = arg;
     struct blob_view blob;
-    struct buf fields;
     page->error = blob_view_of(record, &blob);
-    if (page->error != 0)
-        return false;
-    buf_init(&fields, BLOBS_FIELDS_BYTES);
-    buf_printf(&fields, ",\"bytes\":%llu,\"content_type\":", (unsigned long long)blob.bytes);
-    json_append_string(&fields, blob.type);
-    buf_printf(&fields, ",\"index\":%llu}", (unsigned long long)blob.index);
-    CHECK(buf_append_byte(&fields, '\0') == 0);
-    page->fields = (const char *)fields.data;
-    bool continues = page_on_key(key, record, page);
-    page->fields = NULL;
-    buf_fini(&fields);
-    return continues;
+    return page->error == 0 && page_add(page, key, 0, blobs_put_members, &blob);
 }
 
 static int blobs_scan(struct request *request, const struct map *map, MDB_txn *txn,

@@ -1,26 +1,24 @@
 /* cache.c - cache entries: values with a deadline in cluster time. */
-#include <stdio.h>
 
-#include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/api/copying.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
-#include "procs/gateway/api/value_answer.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "shm/volatile.h"
 
-#define CACHE_MS_PER_S 1000.0
-
-static int cache_answer(struct request *request, const struct cache_view *entry, uint64_t now_ms)
+static void cache_answer(struct request *request, const struct cache_view *entry, uint64_t now_ms)
 {
-    /* Two writes may have the same deadline, but not within the time of a few steps. */
-    struct value_answer answer = {.value = entry->data, .version = entry->due};
-    snprintf(answer.after, sizeof(answer.after), ",\"ttl\":%.15g}",
-             (double)(entry->deadline_ms - now_ms) / CACHE_MS_PER_S);
-    buf_append_text(request_answer(request), "{\"data\":");
-    return value_answer_send(request, &answer);
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    /* Two writes may have the same due, but not within the time of a few steps. */
+    if (!long_answer_put_read(request, out, "data", entry->data, entry->due))
+        return;
+    json_put_seconds(out, "ttl", entry->deadline_ms - now_ms);
+    json_end(out);
+    request_reply(request);
 }
 
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
@@ -33,18 +31,17 @@ int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
     int error =
         cache_get(txn, map_database(map, MAP_CACHE), &request->who.scope, key, now_ms, &entry);
     if (error == 0)
-        return cache_answer(request, &entry, now_ms);
-    if (error != E_NOT_FOUND)
-        return error;
-    request_refuse_absent(request, key, slice_of(NULL, 0));
-    return 0;
+        cache_answer(request, &entry, now_ms);
+    else if (error == E_NOT_FOUND)
+        request_refuse_absent(request, key, slice_of(NULL, 0));
+    return error == E_NOT_FOUND ? 0 : error;
 }
 
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome)
 {
     struct cache_view entry = {0};
-    entry.deadline_ms = value_answer_split(outcome->detail, &entry.data); /* counted from now */
-    CHECK(cache_answer(request, &entry, 0) == 0);
+    entry.deadline_ms = values_split_result(outcome->detail, &entry.data); /* counted from now */
+    cache_answer(request, &entry, 0);
 }
 
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
@@ -75,12 +72,12 @@ void call_cache_touch(struct request *request)
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome)
 {
     struct slice value;
-    uint64_t ttl_ms = value_answer_split(outcome->detail, &value);
+    uint64_t ttl_ms = values_split_result(outcome->detail, &value);
     struct buf *out = request_answer(request);
-    buf_append_byte(out, '{');
+    json_begin(out);
     write_say_index(request, out, outcome->index);
-    json_append_name(out, "value");
-    json_append_string(out, value);
-    buf_printf(out, ",\"ttl\":%.15g}", (double)ttl_ms / CACHE_MS_PER_S);
+    json_put_string(out, "value", value);
+    json_put_seconds(out, "ttl", ttl_ms);
+    json_end(out);
     request_reply(request);
 }

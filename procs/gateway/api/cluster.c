@@ -1,68 +1,57 @@
 /* cluster.c - the cluster: who belongs to it, and changes of that. Raft knows and does both; this
  * file puts questions and answers into words. */
 #include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/utf8.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/standing.h"
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-/* What comes from other nodes is text, but who knows which. */
-static void cluster_append_text(struct buf *out, struct slice text)
+/* Other nodes may send any bytes. */
+static void cluster_put_text(struct buf *out, const char *name, struct slice text)
 {
-    json_append_string(out, utf8_is_valid(text) ? text : slice_text("?"));
+    json_put_string(out, name, utf8_is_valid(text) ? text : slice_text("?"));
 }
 
-static void cluster_append_release(struct buf *out, const struct msg_cluster_release *release)
+static void cluster_put_number(struct buf *out, const char *name, bool is_known, uint64_t number)
 {
-    buf_append_text(out, ",\"level\":");
-    if (release->is_known)
-        buf_printf(out, "%" PRIu64, release->level);
+    if (is_known)
+        json_put_uint(out, name, number);
     else
-        buf_append_text(out, "null");
-    buf_append_text(out, ",\"version\":");
-    if (release->version.len > 0)
-        cluster_append_text(out, release->version);
-    else
-        buf_append_text(out, "null");
+        json_put_null(out, name);
 }
 
-static void cluster_append_figure(struct buf *out, const char *name, uint64_t figure)
-{
-    buf_printf(out, ",\"%s\":", name);
-    if (figure != MSG_FIGURE_UNKNOWN)
-        buf_printf(out, "%" PRIu64, figure);
-    else
-        buf_append_text(out, "null");
-}
-
-static void cluster_append_member(struct buf *out, const struct msg_cluster_member *member,
-                                  const struct msg_cluster_release *release,
-                                  const struct msg_figures *figures)
+static void cluster_put_member(struct buf *out, const struct msg_cluster_member *member,
+                               const struct msg_cluster_release *release,
+                               const struct msg_figures *figures)
 {
     static const char *const states[] = {[MSG_MEMBER_FOLLOWER] = "follower",
                                          [MSG_MEMBER_LEADER] = "leader",
                                          [MSG_MEMBER_UNREACHABLE] = "unreachable"};
-    buf_append_text(out, "{\"id\":");
-    cluster_append_text(out, member->name);
-    buf_append_text(out, ",\"raft_address\":");
-    cluster_append_text(out, member->raft_address);
-    buf_append_text(out, ",\"http_address\":");
-    cluster_append_text(out, member->http_address);
-    buf_printf(out,
-               ",\"role\":\"%s\",\"state\":\"%s\",\"match_index\":%" PRIu64 ",\"lag\":%" PRIu64,
-               member->is_voter ? "voter" : "learner", states[member->state], member->match_index,
-               member->lag);
-    cluster_append_release(out, release);
-#define X(name) cluster_append_figure(out, #name, figures->name);
+    json_open_object(out, NULL);
+    cluster_put_text(out, "id", member->name);
+    cluster_put_text(out, "raft_address", member->raft_address);
+    cluster_put_text(out, "http_address", member->http_address);
+    json_put_text(out, "role", member->is_voter ? "voter" : "learner");
+    json_put_text(out, "state", states[member->state]);
+    json_put_uint(out, "match_index", member->match_index);
+    json_put_uint(out, "lag", member->lag);
+    cluster_put_number(out, "level", release->is_known, release->level);
+    if (release->version.len > 0)
+        cluster_put_text(out, "version", release->version);
+    else
+        json_put_null(out, "version");
+#define X(name) cluster_put_number(out, #name, figures->name != MSG_FIGURE_UNKNOWN, figures->name);
     MSG_FIGURE_LIST(X)
 #undef X
-    buf_append_byte(out, '}');
+    json_close_object(out);
 }
 
 struct cluster_worker {
@@ -79,60 +68,55 @@ static int cluster_look(struct map *map, MDB_txn *txn, void *arg)
 /* The hash is that of the state in the map. The board may show a higher index: the entries between
  * the two are of other workers, and change nothing. It is read first, so that the state is not
  * older than it. No hash: the map is not there yet. */
-static void cluster_append_worker(struct buf *out, const struct request_shared *shared,
-                                  enum proc proc)
+static void cluster_put_worker(struct buf *out, const struct request_shared *shared, enum proc proc)
 {
     struct cluster_worker worker = {0};
     uint64_t shown = board_read_applied(shared->board, proc);
     bool is_there =
         read_now(request_reads(shared, proc), READ_AT_INDEX, 0, cluster_look, &worker) == 0;
-    uint64_t applied = worker.applied_index > shown ? worker.applied_index : shown;
-    buf_printf(out, "\"%s\":{\"applied_index\":%" PRIu64 ",\"state_hash\":\"", proc_name(proc),
-               applied);
-    if (is_there)
-        buf_printf(out, "%016" PRIx64, worker.state_hash);
-    buf_append_text(out, "\"}");
+    char hash[2 * sizeof(worker.state_hash) + 1];
+    snprintf(hash, sizeof(hash), "%016" PRIx64, worker.state_hash);
+    json_open_object(out, proc_name(proc));
+    json_put_uint(out, "applied_index",
+                  worker.applied_index > shown ? worker.applied_index : shown);
+    json_put_text(out, "state_hash", is_there ? hash : "");
+    json_close_object(out);
 }
 
-static void cluster_append_node(struct buf *out, const struct request_shared *shared,
-                                uint64_t commit_index)
+static void cluster_put_node(struct buf *out, const struct request_shared *shared,
+                             uint64_t commit_index)
 {
-    buf_append_text(out, "{\"id\":");
-    json_append_string(out, slice_text(shared->process->node));
-    buf_printf(out, ",\"commit_index\":%" PRIu64 ",\"workers\":{", commit_index);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
-        if (i > 0)
-            buf_append_byte(out, ',');
-        cluster_append_worker(out, shared, (enum proc)(PROC_FIRST_WORKER + i));
-    }
-    buf_append_text(out, "}}");
+    json_open_object(out, "node");
+    json_put_text(out, "id", shared->process->node);
+    json_put_uint(out, "commit_index", commit_index);
+    json_open_object(out, "workers");
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        cluster_put_worker(out, shared, worker);
+    json_close_object(out);
+    json_close_object(out);
 }
 
 void call_cluster_shown(struct request *request, const struct ask_answer *answer)
 {
     const struct msg_cluster_answer *cluster = answer->cluster;
-    char id[2 * MSG_CLUSTER_ID_BYTES + 1];
+    const struct board *board = request->shared->board;
     struct buf *out = request_answer(request);
     if (cluster == NULL) {
         request_refuse(request, REPLY_NO_LEADER, "this node's raft process does not answer");
         return;
     }
-    hash_hex(cluster->cluster_id.data, cluster->cluster_id.len, id);
-    buf_printf(out, "{\"cluster_id\":\"%s\",\"leader\":", id);
-    cluster_append_text(out, cluster->leader);
-    buf_printf(out, ",\"term\":%" PRIu64 ",\"members\":[", cluster->term);
-    for (uint32_t i = 0; i < cluster->member_count; i++) {
-        if (i > 0)
-            buf_append_byte(out, ',');
-        cluster_append_member(out, &cluster->members[i], &cluster->releases[i],
-                              &cluster->figures[i]);
-    }
-    buf_append_text(out, "],\"node\":");
-    cluster_append_node(out, request->shared, cluster->commit_index);
-    if (board_knows_level(request->shared->board))
-        buf_printf(out, ",\"level\":%" PRIu32 "}", board_level(request->shared->board));
-    else
-        buf_append_text(out, ",\"level\":null}");
+    json_begin(out);
+    json_put_hex(out, "cluster_id", cluster->cluster_id.data, cluster->cluster_id.len);
+    cluster_put_text(out, "leader", cluster->leader);
+    json_put_uint(out, "term", cluster->term);
+    json_open_array(out, "members");
+    for (uint32_t i = 0; i < cluster->member_count; i++)
+        cluster_put_member(out, &cluster->members[i], &cluster->releases[i], &cluster->figures[i]);
+    json_close_array(out);
+    cluster_put_node(out, request->shared, cluster->commit_index);
+    const bool knows_level = board_knows_level(board);
+    cluster_put_number(out, "level", knows_level, board_level(board));
+    json_end(out);
     request_reply(request);
 }
 
@@ -184,7 +168,10 @@ static bool cluster_refuse_for_missing(struct request *request)
 void call_cluster_changed(struct request *request, const struct ask_answer *answer)
 {
     if (answer->error == 0) {
-        buf_append_text(request_answer(request), "{\"status\":\"ok\"}");
+        struct buf *out = request_answer(request);
+        json_begin(out);
+        json_put_text(out, "status", "ok");
+        json_end(out);
         request_reply(request);
         return;
     }

@@ -6,7 +6,7 @@
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
-#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/encoding.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/websocket.h"
@@ -39,7 +39,8 @@ static bool events_make_json(struct request *request, struct slice *data)
 {
     struct buf *json = h2o_mem_alloc_shared(&request->http->pool, sizeof(*json), events_free_json);
     buf_init(json, request->shared->process->config.limits.max_body_bytes);
-    if (value_json_append(json, *data) != 0) {
+    json_put_value(json, NULL, *data);
+    if (json->error != 0) {
         request_refuse(request, REPLY_PAYLOAD_TOO_LARGE,
                        "'data' is text, and larger than limits.maxBody as a JSON string");
         return false;

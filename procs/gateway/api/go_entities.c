@@ -7,6 +7,7 @@
 #include "procs/gateway/api/go_limits.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/limits.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/apikeys.h"
 
@@ -30,21 +31,21 @@ static int go_entity_fill(struct go_entity *entity, const struct apikey_view *ke
                           &entity->aliases);
 }
 
-static void go_entity_append(struct buf *out, const struct request *request,
-                             struct go_entity *entity)
+static void go_entity_put(struct buf *out, const char *name, const struct request *request,
+                          struct go_entity *entity)
 {
-    char id[TOKEN_ID_TEXT_BYTES] = "root", scope[2 * SCOPE_BYTES + 1];
+    char id[TOKEN_ID_TEXT_BYTES] = "root";
     if (token_id_is_set(&entity->id))
         token_id_format(entity->id, id);
-    hash_hex(entity->account.scope.id, SCOPE_BYTES, scope);
-    buf_printf(out, "{\"root_api_key\":\"%s\",\"key_uuid\":\"%s\",\"aliases\":[", id, id);
-    for (unsigned i = 0; i < entity->aliases.count; i++) {
-        token_id_format(entity->aliases.ids[i], id);
-        buf_printf(out, "%s\"%s\"", i > 0 ? "," : "", id);
-    }
-    buf_printf(out, "],\"data_scope_uuid\":\"%s\",\"usage\":", scope);
-    limits_append(out, request, &entity->account);
-    buf_append_byte(out, '}');
+    json_open_object(out, name);
+    json_put_text(out, "root_api_key", id);
+    json_put_text(out, "key_uuid", id);
+    api_keys_put_aliases(out, &entity->aliases);
+    json_put_hex(out, "data_scope_uuid", entity->account.scope.id, SCOPE_BYTES);
+    json_open_object(out, "usage");
+    limits_put_account(out, request, &entity->account);
+    json_close_object(out);
+    json_close_object(out);
 }
 
 /* ---- one entity ------------------------------------------------------------------------------ */
@@ -122,8 +123,7 @@ void call_go_limits_get(struct request *request)
     struct go_search *search = go_search_for(request, "api_key");
     if (search == NULL)
         return;
-    limits_append(request_answer(request), request, &search->entity.account);
-    request_reply(request);
+    limits_answer(request, &search->entity.account);
 }
 
 static void go_entity_show(struct request *request, const char *name)
@@ -132,9 +132,9 @@ static void go_entity_show(struct request *request, const char *name)
     if (search == NULL)
         return;
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"entity\":");
-    go_entity_append(out, request, &search->entity);
-    buf_append_byte(out, '}');
+    json_begin(out);
+    go_entity_put(out, "entity", request, &search->entity);
+    json_end(out);
     request_reply(request);
 }
 
@@ -160,7 +160,6 @@ struct go_list {
     struct go_entity entities[GO_STEP_ENTITIES];
     unsigned count;
     struct buf out;
-    const char *separator;
 };
 
 static bool go_list_take_count(struct request *request, const char *name, uint64_t *out)
@@ -191,9 +190,9 @@ static void go_list_begin(struct request *request)
         return;
     struct go_list *list = h2o_mem_alloc_shared(&request->http->pool, sizeof(*list), go_list_fini);
     list->before = (struct go_walk){.to_skip = offset, .to_show = limit > 0 ? limit : UINT64_MAX};
-    list->separator = "";
     buf_init(&list->out, request->shared->answer.max);
-    buf_append_text(&list->out, "{\"entities\":[");
+    json_begin(&list->out);
+    json_open_array(&list->out, "entities");
     request->own = list;
     request_again(request);
 }
@@ -253,14 +252,12 @@ int call_go_find_entities(struct request *request, struct map *map, MDB_txn *txn
 
 static void go_list_continue(struct request *request, struct go_list *list)
 {
-    for (unsigned i = 0; i < list->count; i++) {
-        buf_append_text(&list->out, list->separator);
-        go_entity_append(&list->out, request, &list->entities[i]);
-        list->separator = ",";
-    }
+    for (unsigned i = 0; i < list->count; i++)
+        go_entity_put(&list->out, NULL, request, &list->entities[i]);
     list->before = list->after;
     if (list->after.to_show == 0) {
-        buf_append_text(&list->out, "]}");
+        json_close_array(&list->out);
+        json_end(&list->out);
         request_reply_with(request, &list->out);
     } else if (list->out.len + GO_STEP_ENTITIES * GO_ENTITY_BYTES > list->out.max) {
         request_refuse(request, REPLY_BAD_REQUEST, "the list is too long; use a smaller 'limit'");

@@ -1,9 +1,8 @@
 /* go_limits.c - see go_limits.h. */
 #include "procs/gateway/api/go_limits.h"
 
-#include <inttypes.h>
-
 #include "base/bytes.h"
+#include "procs/gateway/json/write.h"
 
 /* The Go INSI always has a limit, and its clients would crash on null. */
 #define GO_LIMITS_NONE INT64_MAX
@@ -88,19 +87,14 @@ static uint64_t go_limits_allowed(const struct go_limit *limit, const struct quo
     return allowed == QUOTA_NONE ? GO_LIMITS_NONE : allowed;
 }
 
-static void go_limits_append_all(struct buf *out, const struct quota *quota,
-                                 uint64_t (*number)(const struct go_limit *, const struct quota *))
+void go_limits_put(struct buf *out, const struct quota *quota)
 {
+    json_open_object(out, "usage");
     for (size_t i = 0; i < GO_LIMITS_COUNT; i++)
-        buf_printf(out, "%c\"%s\":%" PRIu64, i == 0 ? '{' : ',', go_limits[i].name,
-                   number(&go_limits[i], quota));
-    buf_append_byte(out, '}');
-}
-
-void go_limits_append(struct buf *out, const struct quota *quota)
-{
-    buf_append_text(out, "\"usage\":");
-    go_limits_append_all(out, quota, go_limits_used);
-    buf_append_text(out, ",\"max_limits\":");
-    go_limits_append_all(out, quota, go_limits_allowed);
+        json_put_uint(out, go_limits[i].name, go_limits_used(&go_limits[i], quota));
+    json_close_object(out);
+    json_open_object(out, "max_limits");
+    for (size_t i = 0; i < GO_LIMITS_COUNT; i++)
+        json_put_uint(out, go_limits[i].name, go_limits_allowed(&go_limits[i], quota));
+    json_close_object(out);
 }

@@ -9,7 +9,7 @@
 bool go_limits_take(struct request *request, const struct body_value *body,
                     uint8_t wanted[COMMAND_LIMITS_BYTES]);
 
-/* Appends the members "usage" and "max_limits", without a comma before them. */
-void go_limits_append(struct buf *out, const struct quota *quota);
+/* Writes the members "usage" and "max_limits". */
+void go_limits_put(struct buf *out, const struct quota *quota);
 
 #endif

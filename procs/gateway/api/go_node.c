@@ -1,8 +1,9 @@
 /* go_node.c - calls of the Go INSI about this node: its request rates, and its subscribers. */
-#include <inttypes.h>
+#include <stdio.h>
 
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/metrics.h"
 
@@ -18,10 +19,13 @@ void call_go_ops(struct request *request)
     struct buf *out = request_answer(request);
     for (unsigned i = 0; i < metrics_gateways(page); i++)
         recent_add(&sum, &page->gateways[i].recent, now_ns);
-    for (unsigned i = 0; i < RECENT_SERVICES; i++)
-        buf_printf(out, "%c\"%s\":%.1f", i == 0 ? '{' : ',', names[i],
-                   (double)sum.requests[i] / RECENT_SECONDS);
-    buf_append_byte(out, '}');
+    json_begin(out);
+    for (unsigned i = 0; i < RECENT_SERVICES; i++) {
+        char rate[sizeof(H2O_UINT64_LONGEST_STR ".0")];
+        snprintf(rate, sizeof(rate), "%.1f", (double)sum.requests[i] / RECENT_SECONDS);
+        json_put_raw(out, names[i], slice_text(rate));
+    }
+    json_end(out);
     request_reply(request);
 }
 
@@ -46,8 +50,11 @@ void call_go_purged(struct request *request, const struct ask_answer *answer)
     char id[TOKEN_ID_TEXT_BYTES] = "root";
     if (!request->who.is_root)
         token_id_format(token_id_of(request->token_hash), id);
-    buf_printf(request_answer(request),
-               "{\"success\":true,\"disconnected_sessions\":%" PRIu64 ",\"key_uuid\":\"%s\"}",
-               answer->count, id);
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    json_put_bool(out, "success", true);
+    json_put_uint(out, "disconnected_sessions", answer->count);
+    json_put_text(out, "key_uuid", id);
+    json_end(out);
     request_reply(request);
 }

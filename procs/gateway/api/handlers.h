@@ -4,6 +4,7 @@
 
 #include "ipc/popped.h"
 #include "procs/gateway/request/request.h"
+#include "shm/apikeys.h"
 
 /* values.c */
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
@@ -11,6 +12,8 @@ void call_values_got(struct request *request, const struct inflight_outcome *out
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_bump(struct request *request);
 void call_values_append(struct request *request);
+/* Splits the detail of a result that is a number of 8 bytes and a value. Returns the number. */
+uint64_t values_split_result(struct slice detail, struct slice *value);
 
 /* batches.c */
 void call_values_batchset(struct request *request);
@@ -63,7 +66,7 @@ void call_queues_settle(struct request *request); /* ack, extend */
 void call_queues_nack(struct request *request);
 void call_queues_settled(struct request *request, const struct inflight_outcome *outcome);
 /* As JSON, "18-42-1": the queue, the number of the item, and how often it was handed out. */
-void lease_id_append(struct buf *out, const struct lease_id *id);
+void leases_put_id(struct buf *out, const char *name, const struct lease_id *id);
 
 /* events.c */
 void call_events_publish(struct request *request);
@@ -96,6 +99,7 @@ void call_alias_create(struct request *request);
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome);
 int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_alias_delete(struct request *request);
+void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases);
 
 /* limits.c */
 int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);

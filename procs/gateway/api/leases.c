@@ -1,19 +1,24 @@
 /* leases.c - what becomes of the items that clients popped with a lease: ack, nack, extend. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "ipc/popped.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
 #define LEASES_INDEX_BYTES 8
 #define LEASES_ID_PARTS 3
+#define LEASES_ID_TEXT_BYTES 64
 
-void lease_id_append(struct buf *out, const struct lease_id *id)
+void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
 {
-    buf_printf(out, "\"%" PRIu64 "-%" PRIu64 "-%" PRIu32 "\"", id->queue, id->number, id->hand);
+    char text[LEASES_ID_TEXT_BYTES];
+    snprintf(text, sizeof(text), "%" PRIu64 "-%" PRIu64 "-%" PRIu32, id->queue, id->number,
+             id->hand);
+    json_put_text(out, name, text);
 }
 
 static bool leases_parse(struct slice text, struct lease_id *out)
@@ -109,17 +114,16 @@ void call_queues_settled(struct request *request, const struct inflight_outcome 
         return;
     }
     struct buf *out = request_answer(request);
-    buf_append_byte(out, '{');
+    json_begin(out);
     write_say_index(request, out, bytes_get_u64(outcome->detail.data));
     if (is_list) {
-        json_append_name(out, "lost");
-        buf_append_byte(out, '[');
+        json_open_array(out, "lost");
+        for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
+            const struct lease_id id = lease_id_get(at);
+            leases_put_id(out, NULL, &id);
+        }
+        json_close_array(out);
     }
-    for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
-        const struct lease_id id = lease_id_get(at);
-        buf_append_text(out, at > lost ? "," : "");
-        lease_id_append(out, &id);
-    }
-    buf_append_text(out, is_list ? "]}" : "}");
+    json_end(out);
     request_reply(request);
 }

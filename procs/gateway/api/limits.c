@@ -1,8 +1,6 @@
 /* limits.c - sets the limits of a scope, and shows them with its use (shm/quota.h). */
 #include "procs/gateway/api/limits.h"
 
-#include <inttypes.h>
-
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
@@ -10,6 +8,7 @@
 #include "procs/gateway/api/go_limits.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/key_fields.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/apikeys.h"
 #include "shm/quota.h"
@@ -175,30 +174,40 @@ void call_limits_ended(struct request *request, const struct inflight_outcome *o
 
 /* ---- GET /limits ----------------------------------------------------------------------------- */
 
-void limits_append(struct buf *out, const struct request *request, struct limits_account *account)
+void limits_put_account(struct buf *out, const struct request *request,
+                        struct limits_account *account)
 {
     struct quota *quota = &account->quota;
-    char scope[2 * SCOPE_BYTES + 1];
 
     quota->used[QUOTA_SUBSCRIBERS] = traffic_seats_taken(request->shared->traffic, &account->scope);
-    hash_hex(account->scope.id, SCOPE_BYTES, scope);
-    buf_printf(out, "{\"scope\":\"%s\",\"limits\":", scope);
+    json_put_hex(out, "scope", account->scope.id, SCOPE_BYTES);
+    json_open_object(out, "limits");
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
-        buf_printf(out, "%c\"%s\":", kind == 0 ? '{' : ',', quota_name(kind));
         if (quota->limit[kind] == QUOTA_NONE)
-            buf_append_text(out, "null");
+            json_put_null(out, quota_name(kind));
         else
-            buf_printf(out, "%" PRIu64, quota->limit[kind]);
+            json_put_uint(out, quota_name(kind), quota->limit[kind]);
     }
-    buf_append_text(out, "},\"use\":");
+    json_close_object(out);
+    json_open_object(out, "use");
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {
         if (kind != QUOTA_REQUESTS)
-            buf_printf(out, "%c\"%s\":%" PRIu64, kind == 0 ? '{' : ',', quota_name(kind),
-                       quota->used[kind]);
+            json_put_uint(out, quota_name(kind), quota->used[kind]);
     }
-    buf_append_text(out, account->is_counting ? "},\"counting\":true," : "},");
-    go_limits_append(out, quota);
-    buf_append_byte(out, '}');
+    json_close_object(out);
+    if (account->is_counting)
+        json_put_bool(out, "counting", true);
+    go_limits_put(out, quota);
+}
+
+void limits_answer(struct request *request, struct limits_account *account)
+{
+    struct buf *out = request_answer(request);
+
+    json_begin(out);
+    limits_put_account(out, request, account);
+    json_end(out);
+    request_reply(request);
 }
 
 static int limits_take_query(struct request *request, struct map *map, MDB_txn *txn)
@@ -240,7 +249,6 @@ int call_limits_get(struct request *request, struct map *map, MDB_txn *txn)
     error = limits_add_map(&call->account, map, txn);
     if (error != 0 || map_kind(map) != MAP_EVENTS)
         return error;
-    limits_append(request_answer(request), request, &call->account);
-    request_reply(request);
+    limits_answer(request, &call->account);
     return 0;
 }

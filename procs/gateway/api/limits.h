@@ -14,8 +14,12 @@ struct limits_account { /* zeroed before first use, except for the scope */
 /* Adds the scope's use of one map. Returns E_IO or E_CORRUPT. */
 int limits_add_map(struct limits_account *account, const struct map *map, MDB_txn *txn);
 
-/* Counts the scope's subscribers, and appends the object that GET /limits shows. */
-void limits_append(struct buf *out, const struct request *request, struct limits_account *account);
+/* Counts the scope's subscribers, and writes the members that GET /limits shows. */
+void limits_put_account(struct buf *out, const struct request *request,
+                        struct limits_account *account);
+
+/* Builds an answer of those members alone. */
+void limits_answer(struct request *request, struct limits_account *account);
 
 /* The route needs call_limits_ended. wanted stays as long as the request. */
 void limits_propose(struct request *request, const struct scope *scope,

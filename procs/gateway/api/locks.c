@@ -1,21 +1,11 @@
 /* locks.c - locks and semaphores: each holder has a fence, and a time to live that it renews. */
-#include <inttypes.h>
 
+#include "shm/locks.h"
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
-#include "shm/locks.h"
-
-#define LOCKS_MS_PER_S 1000.0
-
-/* Adds "name":5.25 to an open object. */
-static void locks_say_seconds(struct buf *out, const char *name, uint64_t ms)
-{
-    json_append_name(out, name);
-    buf_printf(out, "%.15g", (double)ms / LOCKS_MS_PER_S);
-}
 
 int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
 {
@@ -29,20 +19,21 @@ int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
-    buf_append_text(out, ",\"holders\":[");
-    for (const char *between = ""; lock_holder_next(&lock.holders, &holder);) {
+    json_begin(out);
+    json_put_string(out, "key", key);
+    json_open_array(out, "holders");
+    while (lock_holder_next(&lock.holders, &holder)) {
         if (holder.deadline_ms <= now_ms)
             continue;
-        buf_printf(out, "%s{\"owner\":", between);
-        json_append_string(out, holder.owner);
-        buf_printf(out, ",\"fence\":%" PRIu64, holder.fence);
-        locks_say_seconds(out, "ttl", holder.deadline_ms - now_ms);
-        buf_append_byte(out, '}');
-        between = ",";
+        json_open_object(out, NULL);
+        json_put_string(out, "owner", holder.owner);
+        json_put_uint(out, "fence", holder.fence);
+        json_put_seconds(out, "ttl", holder.deadline_ms - now_ms);
+        json_close_object(out);
     }
-    buf_printf(out, "],\"waiting\":%" PRIu64 "}", lock.waiters);
+    json_close_array(out);
+    json_put_uint(out, "waiting", lock.waiters);
+    json_end(out);
     request_reply(request);
     return 0;
 }
@@ -94,11 +85,11 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
         return;
     }
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, request->kept);
-    buf_printf(out, ",\"fence\":%" PRIu64, outcome->index);
-    locks_say_seconds(out, "ttl", ttl_ms);
-    buf_append_byte(out, '}');
+    json_begin(out);
+    json_put_string(out, "key", request->kept);
+    json_put_uint(out, "fence", outcome->index);
+    json_put_seconds(out, "ttl", ttl_ms);
+    json_end(out);
     request_reply(request);
 }
 
@@ -118,9 +109,8 @@ void call_locks_refused(struct request *request, const struct inflight_outcome *
     uint64_t ttl_ms = bytes_get_u64(detail);
     ttl_ms -= request->age_ms < ttl_ms ? request->age_ms : ttl_ms;
     buf_init(&fields, LIMIT_MESSAGE_BYTES);
-    buf_append_text(&fields, ",\"owner\":");
-    json_append_string(&fields, slice_of(detail + 8, outcome->detail.len - 8));
-    locks_say_seconds(&fields, "ttl", ttl_ms);
+    json_put_string(&fields, "owner", slice_of(detail + 8, outcome->detail.len - 8));
+    json_put_seconds(&fields, "ttl", ttl_ms);
     request_refuse_with(request, REPLY_CONFLICT_HELD, "somebody else holds the lock",
                         buf_slice(&fields));
     buf_fini(&fields);
@@ -132,9 +122,9 @@ void call_locks_renewed(struct request *request, const struct inflight_outcome *
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
     struct buf *out = request_answer(request);
-    buf_append_byte(out, '{');
+    json_begin(out);
     write_say_index(request, out, outcome->index);
-    locks_say_seconds(out, "ttl", ttl_ms);
-    buf_append_byte(out, '}');
+    json_put_seconds(out, "ttl", ttl_ms);
+    json_end(out);
     request_reply(request);
 }

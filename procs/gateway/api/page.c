@@ -3,26 +3,11 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "procs/gateway/http/json.h"
-#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
 #define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */
 #define PAGE_LIMIT_OTHERWISE 100
-
-static int page_append_item(struct page *page, struct slice key, struct slice value)
-{
-    int error = page->count > 0 ? buf_append_byte(page->out, ',') : 0;
-    if (!page->with_values && page->fields == NULL)
-        return error != 0 ? error : json_append_string(page->out, key);
-    error = error != 0 ? error : buf_append_text(page->out, "{\"key\":");
-    error = error != 0 ? error : json_append_string(page->out, key);
-    if (page->fields != NULL)
-        return error != 0 ? error : buf_append_text(page->out, page->fields);
-    error = error != 0 ? error : buf_append_text(page->out, ",\"value\":");
-    error = error != 0 ? error : value_json_append(page->out, value);
-    return error != 0 ? error : buf_append_byte(page->out, '}');
-}
 
 static void page_note_last(struct page *page, struct slice key)
 {
@@ -52,22 +37,44 @@ bool page_on_gone(struct slice key, void *arg)
     return false;
 }
 
-bool page_on_key(struct slice key, const struct value_view *value, void *arg)
+bool page_add(struct page *page, struct slice key, size_t value_bytes, page_members_fn *put_members,
+              const void *item)
 {
-    struct page *page = arg;
+    struct buf *out = page->out;
     if (page->place.passed < page->offset) {
         page->place.passed++;
         return page_pass(page, key);
     }
-    size_t bytes = page->out->len + key.len + (page->with_values ? value->data.len : 0);
-    if (page->count == page->limit || (page->count > 0 && bytes > PAGE_BYTES)) {
+    if (page->count == page->limit ||
+        (page->count > 0 && out->len + key.len + value_bytes > PAGE_BYTES)) {
         page->has_more = true;
         return false;
     }
-    page->error = page_append_item(page, key, value->data);
+    if (put_members == NULL) {
+        json_put_string(out, NULL, key);
+    } else {
+        json_open_object(out, NULL);
+        json_put_string(out, "key", key);
+        put_members(out, item);
+        json_close_object(out);
+    }
     page_note_last(page, key);
     page->count++;
+    page->error = out->error;
     return page->error == 0;
+}
+
+static void page_put_value(struct buf *out, const void *item)
+{
+    const struct value_view *value = item;
+    json_put_value(out, "value", value->data);
+}
+
+bool page_on_key(struct slice key, const struct value_view *value, void *arg)
+{
+    struct page *page = arg;
+    return page->with_values ? page_add(page, key, value->data.len, page_put_value, value)
+                             : page_add(page, key, 0, NULL, NULL);
 }
 
 static bool page_take_offset(struct page *page, struct request *request)
@@ -137,7 +144,8 @@ bool page_begin(struct page *page, struct request *request)
         return false;
     if (request->steps > 0)
         page_resume(page, &page_places(request)[request->steps % 2]);
-    buf_append_text(page->out, "{\"data\":[");
+    json_begin(page->out);
+    json_open_array(page->out, "data");
     return true;
 }
 
@@ -151,12 +159,10 @@ int page_end(struct page *page, struct request *request, int error)
         request_again(request);
         return 0;
     }
-    buf_append_byte(page->out, ']');
-    if (page->has_more) {
-        buf_append_text(page->out, ",\"next\":");
-        json_append_string(page->out, slice_of(page->place.last, page->place.last_len));
-    }
-    buf_append_byte(page->out, '}');
+    json_close_array(page->out);
+    if (page->has_more)
+        json_put_string(page->out, "next", slice_of(page->place.last, page->place.last_len));
+    json_end(page->out);
     request_reply(request);
     return 0;
 }

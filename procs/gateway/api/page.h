@@ -27,8 +27,6 @@ struct page {
     struct slice prefix, after;
     uint64_t offset, limit;
     bool with_values;
-    const char
-        *fields;       /* of the next key, after its name: ",\"length\":3}"; NULL: as with_values */
     uint64_t until_ns; /* boot time: the step ends, unless the offset was reached */
     struct page_place place;
     uint64_t seen, gone, count; /* passed over in this step; gone, in the page; in the answer */
@@ -42,7 +40,14 @@ bool page_begin(struct page *page, struct request *request);
 /* Goes on where a step ended. The place outlives the step that begins now. */
 void page_resume(struct page *page, const struct page_place *place);
 
-/* A value_visit_fn; arg: the page. The walk passes over nothing by itself. */
+/* Offers the next key of the walk. If it belongs in the page, its item is the key alone, or an object
+ * with "key" and what put_members adds. value_bytes: an estimate of that, if it may be large. False:
+ * the walk has to end. */
+typedef void page_members_fn(struct buf *out, const void *item);
+bool page_add(struct page *page, struct slice key, size_t value_bytes, page_members_fn *put_members,
+              const void *item);
+
+/* page_add for values, as a value_visit_fn; arg: the page. */
 bool page_on_key(struct slice key, const struct value_view *value, void *arg);
 
 /* A cache_gone_fn: the page ends after PAGE_GONE_MAX, and the next one goes on behind them. It may

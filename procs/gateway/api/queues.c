@@ -1,21 +1,15 @@
 /* queues.c - queues: first in, first out, each item to one pop. */
-#include <inttypes.h>
 
 #include "base/bytes.h"
-#include "base/check.h"
 #include "base/error.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
-#include "procs/gateway/api/value_answer.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "shm/volatile.h"
-
-#define QUEUES_FIELDS_BYTES (256 + 6 * LIMIT_KEY_BYTES) /* numbers, and a name of escapes only */
-#define QUEUES_MS_PER_S 1000.0
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
@@ -37,18 +31,19 @@ static int call_queues_find(struct request *request, struct map *map, MDB_txn *t
 /* What the answers say of a queue, after its name. */
 static void queues_describe(struct buf *out, const struct queue_view *queue)
 {
-    buf_printf(out, ",\"length\":%" PRIu64 ",\"leased\":%" PRIu64 ",\"delayed\":%" PRIu64,
-               queue->tail - queue->head, queue->leased, queue->delayed);
+    json_put_uint(out, "length", queue->tail - queue->head);
+    json_put_uint(out, "leased", queue->leased);
+    json_put_uint(out, "delayed", queue->delayed);
 }
 
 static void queues_answer_length(struct request *request, struct slice key,
                                  const struct queue_view *queue)
 {
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
+    json_begin(out);
+    json_put_string(out, "key", key);
     queues_describe(out, queue);
-    buf_append_byte(out, '}');
+    json_end(out);
     request_reply(request);
 }
 
@@ -74,41 +69,43 @@ void call_queues_measured(struct request *request, const struct inflight_outcome
 
 struct queues_list {
     struct page page;
-    struct buf fields; /* of the queue that is listed next */
     const struct identity *who;
     MDB_txn *txn;
     MDB_dbi queues;
 };
 
-/* Adds the name and length of the queue for dead letters, if the token may read that queue. */
-static int queues_describe_dead(struct queues_list *list, struct slice name)
+struct queues_listed {
+    const struct queue_view *queue;
+    struct slice dead_name; /* empty: there is none, or the token may not read it */
+    struct queue_view dead;
+};
+
+static void queues_put_members(struct buf *out, const void *item)
 {
-    struct queue_view dead = {0};
-    if (name.len == 0 || !slice_begins_with(name, auth_prefix(list->who)))
-        return 0;
-    int error = queue_get(list->txn, list->queues, &list->who->scope, name, &dead);
-    if (error != 0 && error != E_QUEUE_NOT_FOUND)
-        return error;
-    buf_append_text(&list->fields, ",\"dead\":");
-    json_append_string(&list->fields, name);
-    buf_printf(&list->fields, ",\"dead_length\":%" PRIu64, dead.tail - dead.head);
-    return 0;
+    const struct queues_listed *listed = item;
+    const struct queue_view *queue = listed->queue;
+    queues_describe(out, queue);
+    if (queue->lease_ms > 0)
+        json_put_seconds(out, "lease", queue->lease_ms);
+    if (queue->max_attempts > 0)
+        json_put_uint(out, "max_attempts", queue->max_attempts);
+    if (listed->dead_name.len == 0)
+        return;
+    json_put_string(out, "dead", listed->dead_name);
+    json_put_uint(out, "dead_length", listed->dead.tail - listed->dead.head);
 }
 
 static bool queues_list_one(struct slice key, const struct queue_view *queue, void *arg)
 {
     struct queues_list *list = arg;
-    struct buf *fields = &list->fields;
-    buf_clear(fields);
-    queues_describe(fields, queue);
-    if (queue->lease_ms > 0)
-        buf_printf(fields, ",\"lease\":%.15g", (double)queue->lease_ms / QUEUES_MS_PER_S);
-    if (queue->max_attempts > 0)
-        buf_printf(fields, ",\"max_attempts\":%" PRIu64, queue->max_attempts);
-    list->page.error = queues_describe_dead(list, slice_of(queue->dead, queue->dead_len));
-    CHECK(buf_append(fields, "}", sizeof("}")) == 0);
-    list->page.fields = (const char *)fields->data;
-    return list->page.error == 0 && page_on_key(key, &(struct value_view){0}, &list->page);
+    struct queues_listed listed = {.queue = queue};
+    const struct slice dead = slice_of(queue->dead, queue->dead_len);
+    if (dead.len > 0 && slice_begins_with(dead, auth_prefix(list->who))) {
+        int error = queue_get(list->txn, list->queues, &list->who->scope, dead, &listed.dead);
+        list->page.error = error == E_QUEUE_NOT_FOUND ? 0 : error;
+        listed.dead_name = dead;
+    }
+    return list->page.error == 0 && page_add(&list->page, key, 0, queues_put_members, &listed);
 }
 
 int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
@@ -117,22 +114,21 @@ int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
         .who = &request->who, .txn = txn, .queues = map_database(map, MAP_QUEUES)};
     if (!page_begin(&list.page, request))
         return 0;
-    buf_init(&list.fields, QUEUES_FIELDS_BYTES);
     int error = queue_scan(txn, list.queues, &request->who.scope, list.page.prefix, list.page.after,
                            queues_list_one, &list);
-    buf_fini(&list.fields);
     return page_end(&list.page, request, error);
 }
 
-static int queues_answer_item(struct request *request, struct slice key,
-                              const struct value_view *item)
+static void queues_answer_item(struct request *request, struct slice key,
+                               const struct value_view *item)
 {
-    const struct value_answer answer = {.value = item->data, .version = item->index, .after = "}"};
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, key);
-    buf_append_text(out, ",\"value\":");
-    return value_answer_send(request, &answer);
+    json_begin(out);
+    json_put_string(out, "key", key);
+    if (!long_answer_put_read(request, out, "value", item->data, item->index))
+        return;
+    json_end(out);
+    request_reply(request);
 }
 
 int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
@@ -146,18 +142,17 @@ int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
         return error;
     error = queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item);
     if (error == 0)
-        return queues_answer_item(request, key, &item);
-    if (error != E_QUEUE_EMPTY)
-        return error;
-    request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", key, "' is empty");
-    return 0;
+        queues_answer_item(request, key, &item);
+    else if (error == E_QUEUE_EMPTY)
+        request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", key, "' is empty");
+    return error == E_QUEUE_EMPTY ? 0 : error;
 }
 
 void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome)
 {
     struct value_view item;
-    item.index = value_answer_split(outcome->detail, &item.data);
-    CHECK(queues_answer_item(request, request->kept, &item) == 0);
+    item.index = values_split_result(outcome->detail, &item.data);
+    queues_answer_item(request, request->kept, &item);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -214,15 +209,13 @@ void call_queues_pop(struct request *request)
 static void queues_say_item(const struct request *request, struct buf *out,
                             const struct popped *item, uint64_t index)
 {
-    buf_append_text(out, "\"value\":");
-    long_answer_add_value(request->long_answer, out, item->value);
+    long_answer_put_value(request->long_answer, out, "value", item->value);
     write_say_index(request, out, index);
     if (item->lease_ms == 0)
         return;
-    buf_append_text(out, ",\"id\":");
-    lease_id_append(out, &item->id);
-    buf_printf(out, ",\"attempt\":%" PRIu32 ",\"lease\":%.15g", item->attempt,
-               (double)item->lease_ms / QUEUES_MS_PER_S);
+    leases_put_id(out, "id", &item->id);
+    json_put_uint(out, "attempt", item->attempt);
+    json_put_seconds(out, "lease", item->lease_ms);
 }
 
 static void queues_say_items(const struct request *request, struct buf *out,
@@ -230,13 +223,13 @@ static void queues_say_items(const struct request *request, struct buf *out,
 {
     struct slice rest = outcome->detail;
     struct popped item;
-    buf_append_text(out, ",\"items\":[");
-    for (const char *opening = "{"; popped_next(&rest, &item); opening = ",{") {
-        buf_append_text(out, opening);
+    json_open_array(out, "items");
+    while (popped_next(&rest, &item)) {
+        json_open_object(out, NULL);
         queues_say_item(request, out, &item, outcome->index);
-        buf_append_byte(out, '}');
+        json_close_object(out);
     }
-    buf_append_byte(out, ']');
+    json_close_array(out);
 }
 
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome)
@@ -255,14 +248,12 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
     if (request->is_list && request->items == 1 && request->call == NULL)
         request->long_answer = long_answer_new(request->http, &request->shared->steps);
     struct buf *out = request_answer(request);
-    buf_append_text(out, "{\"key\":");
-    json_append_string(out, request->kept);
-    if (request->items == 1 && popped_next(&rest, &item)) {
-        buf_append_byte(out, ',');
+    json_begin(out);
+    json_put_string(out, "key", request->kept);
+    if (request->items == 1 && popped_next(&rest, &item))
         queues_say_item(request, out, &item, outcome->index);
-    }
     if (request->is_list)
         queues_say_items(request, out, outcome);
-    buf_append_byte(out, '}');
+    json_end(out);
     request_reply(request);
 }

@@ -5,19 +5,21 @@
 #include "base/amount.h"
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 
 /* Adds what the token may do. The name does not show that: an API key may be called "root". */
 static void system_say_access(struct buf *out, const struct identity *who)
 {
-    buf_printf(out, ",\"role\":\"%s\",\"rights\":\"", who->is_root ? "root" : "tenant");
-    for (unsigned left = who->rights; left != 0; left &= left - 1)
-        buf_printf(out, "%s%s", left == who->rights ? "" : ",", token_right_name(left));
-    buf_append_byte(out, '"');
-    if (who->prefix_len == 0)
-        return;
-    buf_append_text(out, ",\"prefix\":");
-    json_append_string(out, auth_prefix(who));
+    struct slice rights[2 * __builtin_popcount(TOKEN_ALL_RIGHTS)];
+    unsigned count = 0;
+    for (unsigned left = who->rights; left != 0; left &= left - 1) {
+        rights[count++] = slice_text(left == who->rights ? "" : ",");
+        rights[count++] = slice_text(token_right_name(left));
+    }
+    json_put_text(out, "role", who->is_root ? "root" : "tenant");
+    json_put_joined(out, "rights", rights, count);
+    if (who->prefix_len > 0)
+        json_put_string(out, "prefix", auth_prefix(who));
 }
 
 /* All fields are strings, because clients may decode the answer as a map of strings. */
@@ -30,15 +32,14 @@ void call_system_ping(struct request *request)
     if (board_read_lease(shared->board, &lease) != 0)
         lease.leader[0] = '\0';
     amount_print_duration(uptime, (clock_boot_ns() - shared->started_ns) / NS_PER_S);
-    buf_append_text(out, "{\"status\":\"ok\",\"entity\":");
-    json_append_string(out, slice_of(request->who.name, request->who.name_len));
-    buf_append_text(out, ",\"node\":");
-    json_append_string(out, slice_text(shared->process->node));
-    buf_append_text(out, ",\"leader\":");
-    json_append_string(out, slice_text(lease.leader));
-    buf_printf(out, ",\"uptime\":\"%s\"", uptime);
+    json_begin(out);
+    json_put_text(out, "status", "ok");
+    json_put_string(out, "entity", slice_of(request->who.name, request->who.name_len));
+    json_put_text(out, "node", shared->process->node);
+    json_put_text(out, "leader", lease.leader);
+    json_put_text(out, "uptime", uptime);
     system_say_access(out, &request->who);
-    buf_append_byte(out, '}');
+    json_end(out);
     request_reply(request);
 }
 
@@ -64,10 +65,13 @@ void call_system_healthz(struct request *request)
 {
     const struct board *board = request->shared->board;
     struct buf *out = request_answer(request);
+    json_begin(out);
+    json_put_text(out, "status", "ok");
     if (board_knows_level(board))
-        buf_printf(out, "{\"status\":\"ok\",\"level\":%" PRIu32 "}", board_level(board));
+        json_put_uint(out, "level", board_level(board));
     else
-        buf_append_text(out, "{\"status\":\"ok\",\"level_known\":false}");
+        json_put_bool(out, "level_known", false);
+    json_end(out);
     system_reply_with_names(request);
 }
 
@@ -89,7 +93,10 @@ int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn)
                              slice_text(proc_name(worker)), " process; see its log");
         return 0;
     }
-    buf_append_text(request_answer(request), "{\"status\":\"ok\"}");
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    json_put_text(out, "status", "ok");
+    json_end(out);
     system_reply_with_names(request);
     return 0;
 }

@@ -5,6 +5,7 @@
 #include "ipc/transaction.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/transactions.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "shm/metrics.h"
 
@@ -135,8 +136,11 @@ static int transactions_say_result(struct buf *out, const struct request *reques
     int error = transactions_next_outcome(command, results, &outcome);
     if (error != 0 || command->is_condition)
         return error;
-    if (command->route->kind == ROUTE_READ && outcome.detail.len == 0)
-        return buf_append_text(out, "null");
+    if (command->route->kind == ROUTE_READ && outcome.detail.len == 0) {
+        json_put_null(out, NULL);
+        return 0;
+    }
+    json_put_name(out, NULL);
     long_answer_begin_part(request->long_answer, out->len);
     transactions_answer_call(&call, request, place, &outcome);
     return buf_append(out, call.reply.body.base, call.reply.body.len);
@@ -149,18 +153,17 @@ static void transactions_say_results(struct request *request, uint64_t index,
     struct buf out;
     buf_init(&out, request->shared->answer.max);
     request->long_answer = long_answer_new(request->http, &request->shared->steps);
-    int error = buf_printf(&out, "{\"index\":%llu,\"results\":[", (unsigned long long)index);
-    for (unsigned i = 0; i < transaction->count && error == 0; i++) {
+    int error = 0;
+    json_begin(&out);
+    json_put_uint(&out, "index", index);
+    json_open_array(&out, "results");
+    for (unsigned i = 0; i < transaction->count && error == 0; i++)
         error = transactions_say_result(&out, request, i, results);
-        if (error == 0 && !transaction->commands[i].is_condition)
-            error = buf_append_text(&out, i + 1 < transaction->count ? "," : "]}");
-    }
-    if (error == 0) {
+    json_close_array(&out);
+    if (error == 0 && json_end(&out) == 0)
         request_reply_with(request, &out);
-    } else {
-        request->long_answer = NULL;
+    else
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
-    }
     buf_fini(&out);
 }
 

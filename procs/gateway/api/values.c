@@ -1,6 +1,7 @@
 /* values.c - durable values: one key at a time, and walks over a prefix. */
 #include <stdio.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/command.h"
@@ -8,19 +9,29 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/polls.h"
-#include "procs/gateway/api/value_answer.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "shm/map/map_ahead.h"
 
 #define VALUES_INDEX_BYTES 40
 
-static int values_answer(struct request *request, const struct value_view *value)
+uint64_t values_split_result(struct slice detail, struct slice *value)
 {
-    struct value_answer answer = {.value = value->data, .version = value->index};
-    snprintf(answer.after, sizeof(answer.after), ",\"index\":%llu}",
-             (unsigned long long)value->index);
-    buf_append_text(request_answer(request), "{\"data\":");
-    return value_answer_send(request, &answer);
+    CHECK(detail.len >= sizeof(uint64_t));
+    *value = detail;
+    return bytes_get_u64(slice_cut(value, sizeof(uint64_t)).data);
+}
+
+static void values_answer(struct request *request, const struct value_view *value)
+{
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    if (!long_answer_put_read(request, out, "data", value->data, value->index))
+        return;
+    json_put_uint(out, "index", value->index);
+    json_end(out);
+    request_reply(request);
 }
 
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
@@ -41,19 +52,20 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
         return 0;
     if (!exists) {
         char fields[VALUES_INDEX_BYTES];
-        snprintf(fields, sizeof(fields), ",\"index\":%llu", (unsigned long long)state_index);
+        snprintf(fields, sizeof(fields), "\"index\":%llu", (unsigned long long)state_index);
         request_refuse_absent(request, key, slice_text(fields));
         return 0;
     }
     map_ahead_value(value.data.data, value.data.len);
-    return values_answer(request, &value);
+    values_answer(request, &value);
+    return 0;
 }
 
 void call_values_got(struct request *request, const struct inflight_outcome *outcome)
 {
     struct value_view value;
-    value.index = value_answer_split(outcome->detail, &value.data);
-    CHECK(values_answer(request, &value) == 0);
+    value.index = values_split_result(outcome->detail, &value.data);
+    values_answer(request, &value);
 }
 
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn)

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "procs/gateway/http/json.h"
+#include "base/utf8.h"
 
 static int query_hex(char digit)
 {

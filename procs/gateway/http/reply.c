@@ -10,7 +10,8 @@
 #include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/http/response_stream.h"
+#include "procs/gateway/json/write.h"
 
 #define REPLY_COPY_BYTES (16u << 10) /* beyond, the buffer itself becomes the answer */
 #define REPLY_PIECE_BYTES (1u << 20) /* of an answer that is sent at once */
@@ -101,14 +102,13 @@ void reply_error_body(struct buf *out, enum reply_error error, const char *befor
                       struct slice about, const char *after)
 {
     const char *reason = reply_cause_of(error).reason;
-    int failed = buf_printf(out, "{\"error_type\":\"%s\",\"message\":\"", reply_error_name(error));
-    failed |= json_append_escaped(out, slice_text(before));
-    failed |= json_append_escaped(out, about);
-    failed |= json_append_escaped(out, slice_text(after));
+    const struct slice message[] = {slice_text(before), about, slice_text(after)};
+    json_begin(out);
+    json_put_text(out, "error_type", reply_error_name(error));
+    json_put_joined(out, "message", message, sizeof(message) / sizeof(message[0]));
     if (reason != NULL)
-        failed |= buf_printf(out, "\",\"reason\":\"%s", reason);
-    failed |= buf_append_text(out, "\"}");
-    CHECK(failed == 0);
+        json_put_text(out, "reason", reason);
+    CHECK(json_end(out) == 0);
 }
 
 static void reply_free_body(void *holder)
@@ -203,22 +203,17 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
 /* ---- sending ---------------------------------------------------------------------------------
  */
 
-struct reply_generator {
-    h2o_generator_t super;
-    h2o_iovec_t left;
+struct reply_pieces {
+    struct response_stream stream;
+    struct slice left;
 };
 
-/* The next piece. h2o encrypts what it is given at once, and asks for more when that has left. */
-static void reply_proceed(h2o_generator_t *super, h2o_req_t *http)
+/* h2o encrypts all that it is given at once, so it gets a large body in pieces. */
+static void reply_send_piece(void *arg)
 {
-    struct reply_generator *generator = (struct reply_generator *)super;
-    h2o_iovec_t piece = generator->left;
-    if (piece.len > REPLY_PIECE_BYTES)
-        piece.len = REPLY_PIECE_BYTES;
-    generator->left.base += piece.len;
-    generator->left.len -= piece.len;
-    h2o_send(http, &piece, 1,
-             generator->left.len > 0 ? H2O_SEND_STATE_IN_PROGRESS : H2O_SEND_STATE_FINAL);
+    struct reply_pieces *pieces = arg;
+    const struct slice piece = slice_cut(&pieces->left, REPLY_PIECE_BYTES);
+    response_stream_send(&pieces->stream, piece, pieces->left.len == 0);
 }
 
 void reply_send(struct reply *reply, h2o_req_t *http)
@@ -232,10 +227,10 @@ void reply_send(struct reply *reply, h2o_req_t *http)
         h2o_send(http, &reply->body, is_head ? 0 : 1, H2O_SEND_STATE_FINAL);
         return;
     }
-    struct reply_generator *generator = h2o_mem_alloc_pool(&http->pool, sizeof(*generator));
-    *generator = (struct reply_generator){.super.proceed = reply_proceed, .left = reply->body};
-    h2o_start_response(http, &generator->super);
-    reply_proceed(&generator->super, http);
+    struct reply_pieces *pieces = h2o_mem_alloc_pool(&http->pool, sizeof(*pieces));
+    pieces->left = slice_of(reply->body.base, reply->body.len);
+    response_stream_begin(&pieces->stream, http, reply_send_piece, pieces);
+    reply_send_piece(pieces);
 }
 
 enum reply_error reply_of_outcome(int error, const char **message)

@@ -1,6 +1,6 @@
 /* encoding.h - takes the values of a request that have "encoding":"base64" beside them.
  *
- * http/value_json.h is the opposite direction.
+ * json_put_value (json/write.h) is the opposite direction.
  */
 #ifndef INSI_GATEWAY_ENCODING_H
 #define INSI_GATEWAY_ENCODING_H

@@ -1,28 +1,39 @@
-/* long_answer.c - see long_answer.h. */
+/* long_answer.c - copies the large values of an answer, and writes them while it is sent. */
 #include "procs/gateway/request/long_answer.h"
+
+#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/response_stream.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/request.h"
 
-#define LONG_ANSWER_FROM_BYTES (128u << 10)  /* of values that are appended at once */
-#define LONG_ANSWER_PIECE_BYTES (256u << 10) /* a step ends when it has this much to send */
+#define LONG_ANSWER_READ_BYTES (1u << 20) /* the value of a read is written at once up to this */
+#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* the same for all results of a write together */
+#define LONG_ANSWER_PIECE_BYTES (256u << 10)  /* a step ends when it has this much to send */
+#define LONG_ANSWER_TRIES 4 /* then a value that others keep setting is copied at once */
 
 struct long_value { /* that was left out */
-    STAILQ_ENTRY(long_value) line;
-    size_t offset; /* of its place in the body */
-    struct value_json json;
+    TAILQ_ENTRY(long_value) link;
+    size_t offset;           /* of its place in the body */
+    struct json_pieces json; /* the measured bytes are copied */
     size_t len;
     uint8_t bytes[];
 };
 
 struct long_answer {
-    h2o_generator_t super;
-    h2o_req_t *http;
+    TAILQ_HEAD(, long_value) values; /* that are still to be sent */
+    size_t part_offset, value_bytes, extra_bytes;
+    /* of a read */
+    uint64_t version;
+    unsigned tries;
+    unsigned valid_steps; /* request->steps, if what was copied so far counts */
+    /* while it is sent */
+    struct response_stream response;
     struct steps *steps;
     struct step step;
-    STAILQ_HEAD(, long_value) values; /* that are still to be sent */
-    size_t part_offset, value_bytes, extra_bytes;
     h2o_iovec_t body; /* without those values */
     size_t sent;      /* bytes of that body */
     struct buf piece; /* h2o uses it until it asks for the next one */
@@ -30,10 +41,25 @@ struct long_answer {
 
 /* ---- building -------------------------------------------------------------------------------- */
 
+static void long_answer_drop_first(struct long_answer *answer)
+{
+    struct long_value *value = TAILQ_FIRST(&answer->values);
+    TAILQ_REMOVE(&answer->values, value, link);
+    free(value);
+}
+
+static void long_answer_drop_values(struct long_answer *answer)
+{
+    while (!TAILQ_EMPTY(&answer->values))
+        long_answer_drop_first(answer);
+    answer->extra_bytes = 0;
+}
+
 static void long_answer_on_gone(void *memory)
 {
     struct long_answer *answer = memory;
     step_end(answer->steps, &answer->step);
+    long_answer_drop_values(answer);
     buf_fini(&answer->piece);
 }
 
@@ -41,8 +67,8 @@ struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps)
 {
     struct long_answer *answer =
         h2o_mem_alloc_shared(&http->pool, sizeof(*answer), long_answer_on_gone);
-    *answer = (struct long_answer){.http = http, .steps = steps};
-    STAILQ_INIT(&answer->values);
+    *answer = (struct long_answer){.steps = steps};
+    TAILQ_INIT(&answer->values);
     return answer;
 }
 
@@ -51,24 +77,78 @@ void long_answer_begin_part(struct long_answer *answer, size_t offset)
     answer->part_offset = offset;
 }
 
-int long_answer_add_value(struct long_answer *answer, struct buf *part, struct slice value)
+static struct long_value *long_answer_add(struct long_answer *answer, size_t len)
+{
+    struct long_value *copy = mem_resize(NULL, sizeof(*copy) + len);
+    *copy = (struct long_value){.len = len};
+    TAILQ_INSERT_TAIL(&answer->values, copy, link);
+    return copy;
+}
+
+/* Copies some more of the value. When that was all, it leaves a place for it and returns true. */
+static bool long_answer_copy(struct long_answer *answer, struct long_value *copy, struct buf *part,
+                             const char *name, struct slice value, uint64_t until_ns)
+{
+    do {
+        const size_t from = copy->json.measured;
+        json_measure_piece(&copy->json, value);
+        memcpy(copy->bytes + from, (const uint8_t *)value.data + from, copy->json.measured - from);
+    } while (copy->json.measured < value.len && clock_boot_ns() < until_ns);
+    if (copy->json.measured < value.len)
+        return false;
+    json_put_name(part, name);
+    copy->offset = answer->part_offset + part->len;
+    answer->extra_bytes += json_measured_len(&copy->json);
+    return true;
+}
+
+void long_answer_put_value(struct long_answer *answer, struct buf *part, const char *name,
+                           struct slice value)
 {
     if (answer != NULL)
         answer->value_bytes += value.len;
-    if (answer == NULL || answer->value_bytes <= LONG_ANSWER_FROM_BYTES || value.len == 0)
-        return value_json_append(part, value);
-    struct long_value *kept = h2o_mem_alloc_pool(&answer->http->pool, sizeof(*kept) + value.len);
-    kept->offset = answer->part_offset + part->len;
-    kept->len = value.len;
-    memcpy(kept->bytes, value.data, value.len);
-    answer->extra_bytes += value_json_measure(&kept->json, value);
-    STAILQ_INSERT_TAIL(&answer->values, kept, line);
-    return 0;
+    if (answer == NULL || answer->value_bytes <= LONG_ANSWER_RESULT_BYTES || value.len == 0)
+        json_put_value(part, name, value);
+    else
+        long_answer_copy(answer, long_answer_add(answer, value.len), part, name, value, UINT64_MAX);
 }
 
-size_t long_answer_extra_bytes(const struct long_answer *answer)
+static bool long_answer_read_in_steps(struct request *request, struct buf *out, const char *name,
+                                      struct slice value, uint64_t version)
 {
-    return answer != NULL ? answer->extra_bytes : 0;
+    if (request->long_answer == NULL)
+        request->long_answer = long_answer_new(request->http, &request->shared->steps);
+    struct long_answer *answer = request->long_answer;
+    struct long_value *copy = TAILQ_FIRST(&answer->values);
+    if (copy == NULL || copy->json.measured == copy->len || copy->len != value.len ||
+        answer->version != version || answer->valid_steps != request->steps) {
+        long_answer_drop_values(answer);
+        copy = long_answer_add(answer, value.len);
+        answer->version = version;
+        answer->tries++;
+    }
+    uint64_t until_ns = answer->tries < LONG_ANSWER_TRIES ? clock_boot_ns() + STEP_NS : UINT64_MAX;
+    if (long_answer_copy(answer, copy, out, name, value, until_ns))
+        return true;
+    answer->valid_steps = request->steps + 1;
+    request_again(request);
+    return false;
+}
+
+bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
+                          struct slice value, uint64_t version)
+{
+    if (request->call != NULL) {
+        long_answer_put_value(request->long_answer, out, name, value);
+        return true;
+    }
+    if (value.len > LONG_ANSWER_READ_BYTES)
+        return long_answer_read_in_steps(request, out, name, value, version);
+    if (request->long_answer != NULL) /* an earlier step saw a large value */
+        long_answer_drop_values(request->long_answer);
+    buf_reserve(out, value.len); /* so that the buffer grows once */
+    json_put_value(out, name, value);
+    return true;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
@@ -76,16 +156,15 @@ size_t long_answer_extra_bytes(const struct long_answer *answer)
 /* Adds the body up to the next value to the piece, and some of that value. True: that was all. */
 static bool long_answer_continue(struct long_answer *answer)
 {
-    struct long_value *value = STAILQ_FIRST(&answer->values);
+    struct long_value *value = TAILQ_FIRST(&answer->values);
     size_t end = value != NULL ? value->offset : answer->body.len;
-    CHECK(buf_append(&answer->piece, answer->body.base + answer->sent, end - answer->sent) == 0);
+    buf_append(&answer->piece, answer->body.base + answer->sent, end - answer->sent);
     answer->sent = end;
     if (value == NULL)
         return true;
-    CHECK(value_json_continue(&value->json, &answer->piece, slice_of(value->bytes, value->len)) ==
-          0);
-    if (value->json.is_done)
-        STAILQ_REMOVE_HEAD(&answer->values, line);
+    json_write_piece(&value->json, &answer->piece, slice_of(value->bytes, value->len));
+    if (value->json.written == value->len)
+        long_answer_drop_first(answer);
     return false;
 }
 
@@ -98,39 +177,39 @@ static void long_answer_on_step(void *arg)
     do {
         is_last = long_answer_continue(answer);
     } while (!is_last && answer->piece.len < LONG_ANSWER_PIECE_BYTES && clock_boot_ns() < until_ns);
-    h2o_iovec_t piece = h2o_iovec_init(answer->piece.data, answer->piece.len);
-    h2o_send(answer->http, &piece, 1, is_last ? H2O_SEND_STATE_FINAL : H2O_SEND_STATE_IN_PROGRESS);
+    CHECK(answer->piece.error == 0);
+    response_stream_send(&answer->response, buf_slice(&answer->piece), is_last);
 }
 
-/* h2o asks again within the same turn while the client keeps up, so the piece waits in line. If
- * the line is full, it is made at once. */
-static void long_answer_proceed(h2o_generator_t *super, h2o_req_t *http)
+/* If too many steps wait already, the piece is made at once. */
+static void long_answer_on_more(void *arg)
 {
-    struct long_answer *answer = (struct long_answer *)super;
-    (void)http;
+    struct long_answer *answer = arg;
     if (step_begin(answer->steps, &answer->step) != 0)
         long_answer_on_step(answer);
 }
 
-static void long_answer_stop(h2o_generator_t *super, h2o_req_t *http)
+size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply)
 {
-    struct long_answer *answer = (struct long_answer *)super;
-    (void)http;
-    step_end(answer->steps, &answer->step);
+    return reply->body.len + (answer != NULL && reply->status == 200 ? answer->extra_bytes : 0);
 }
 
 void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http)
 {
-    if (answer == NULL || STAILQ_EMPTY(&answer->values)) {
+    const size_t bytes = long_answer_bytes(answer, reply);
+    if (bytes == reply->body.len) {
         reply_send(reply, http);
         return;
     }
-    answer->super = (h2o_generator_t){.proceed = long_answer_proceed, .stop = long_answer_stop};
+    reply_describe(reply, http);
+    http->res.content_length = bytes;
+    response_stream_begin(&answer->response, http, long_answer_on_more, answer);
+    if (http_is_head(http)) {
+        response_stream_send(&answer->response, slice_of(NULL, 0), true);
+        return;
+    }
     answer->step = (struct step){.run = long_answer_on_step, .arg = answer};
     answer->body = reply->body;
-    reply_describe(reply, http);
-    http->res.content_length += answer->extra_bytes;
-    buf_init(&answer->piece, http->res.content_length);
-    h2o_start_response(http, &answer->super);
+    buf_init(&answer->piece, bytes);
     long_answer_on_step(answer);
 }

@@ -1,30 +1,44 @@
-/* long_answer.h - an answer whose values are turned into JSON while the client reads it.
+/* long_answer.h - an answer whose large values are turned into JSON while the client reads it.
  *
- * JSON may write a byte as six. So an answer with many large values is built without them, and
- * keeps a plain copy of each. It is sent in steps (steps.h), each after the client has taken the
- * last one. Sending cannot be refused, so this suits the results of a write that was applied.
+ * JSON may write a byte as six. So such an answer is built without its large values, and keeps a
+ * plain copy of each. It is sent in steps (steps.h), each after the client has taken the last one.
+ * A refusal that replaces the answer drops those values.
  */
-#ifndef INSI_GATEWAY_LONG_ANSWER_H
-#define INSI_GATEWAY_LONG_ANSWER_H
+#ifndef INSI_GATEWAY_REQUEST_LONG_ANSWER_H
+#define INSI_GATEWAY_REQUEST_LONG_ANSWER_H
 
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/request/steps.h"
 
 struct long_answer; /* in the request's memory, and ends with it */
+struct request;
+
+/* ---- for a read, whose answer has one value ---- */
+
+/* Like json_put_value, from a look() or for a read in a transaction. A look() copies a large value
+ * in several steps, which must all see the same write of it: `version` differs for each write.
+ * False: the request needs another step, in which the handler builds its answer from the start. */
+bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
+                          struct slice value, uint64_t version);
+
+/* ---- for the results of a write, which cannot be refused any more ---- */
 
 struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps);
 
 /* The text that is built next, in a buffer of its own, will begin at this offset of the body. */
 void long_answer_begin_part(struct long_answer *answer, size_t offset);
 
-/* Like value_json_append. Once the values are too large together, it only notes where they belong.
- * answer may be NULL: then it always appends. */
-int long_answer_add_value(struct long_answer *answer, struct buf *part, struct slice value);
+/* Like json_put_value. Once the values are too large together, it only notes where they belong.
+ * answer may be NULL: then it always writes them. */
+void long_answer_put_value(struct long_answer *answer, struct buf *part, const char *name,
+                           struct slice value);
 
-/* How many bytes the values that were left out add to the body. answer may be NULL. */
-size_t long_answer_extra_bytes(const struct long_answer *answer);
+/* ---- sending; answer may be NULL ---- */
 
-/* Like reply_send, with those values. answer may be NULL. */
+/* The length of the reply's body, with the values that were left out. */
+size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply);
+
+/* Like reply_send, with those values. */
 void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http);
 
 #endif

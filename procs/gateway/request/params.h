@@ -5,7 +5,7 @@
 #ifndef INSI_GATEWAY_PARAMS_H
 #define INSI_GATEWAY_PARAMS_H
 
-#include "procs/gateway/http/body.h"
+#include "procs/gateway/json/parse.h"
 #include "procs/gateway/request/request.h"
 #include "shm/changes.h"
 

@@ -19,10 +19,10 @@
 #ifndef INSI_GATEWAY_REQUEST_H
 #define INSI_GATEWAY_REQUEST_H
 
-#include "procs/gateway/http/body.h"
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/http/reply.h"
+#include "procs/gateway/json/parse.h"
 #include "procs/gateway/request/request_shared.h"
 #include "procs/gateway/request/route.h"
 
@@ -184,7 +184,7 @@ void request_refuse_about(struct request *request, enum reply_error error, const
                           struct slice about, const char *after);
 /* 404: there is no such key. fields as below. */
 void request_refuse_absent(struct request *request, struct slice key, struct slice fields);
-/* fields: more members of the answer, such as ",\"ttl\":5". */
+/* fields: more members of the answer, such as "\"ttl\":5". */
 void request_refuse_with(struct request *request, enum reply_error error, const char *message,
                          struct slice fields);
 void request_refuse_outcome(struct request *request, int error); /* of base/error.h */

@@ -6,6 +6,7 @@
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/request_private.h"
 #include "shm/metrics.h"
@@ -55,7 +56,9 @@ void request_refuse(struct request *request, enum reply_error error, const char 
 static void request_add_fields(struct buf *out, struct slice fields)
 {
     out->len--; /* the closing brace */
-    CHECK(buf_append(out, fields.data, fields.len) == 0 && buf_append_byte(out, '}') == 0);
+    if (fields.len > 0)
+        json_put_raw(out, NULL, fields);
+    CHECK(json_end(out) == 0);
 }
 
 void request_refuse_with(struct request *request, enum reply_error error, const char *message,
@@ -79,7 +82,8 @@ void request_refuse_for_call(struct request *request, const struct request *call
 {
     struct buf *out = request_answer(request);
     buf_append(out, call->reply.body.base, call->reply.body.len - 1); /* up to the closing brace */
-    buf_printf(out, ",\"call\":%u}", place);
+    json_put_uint(out, "call", place);
+    json_end(out);
     request_seal(request, call->reply.status);
     request->reply.retry_after_s = call->reply.retry_after_s;
     request->reply.wants_authorization = call->reply.wants_authorization;
@@ -166,7 +170,7 @@ void request_send(struct request *request)
     /* An open connection would delay the end of the process. */
     if (request->shared->process->stopping)
         request->reply.closes = true;
-    size_t bytes = request->reply.body.len + long_answer_extra_bytes(request->long_answer);
+    size_t bytes = long_answer_bytes(request->long_answer, &request->reply);
     if (request->guard != NULL)
         http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, bytes);

@@ -6,8 +6,7 @@
 
 #include "base/check.h"
 #include "ipc/command.h"
-#include "procs/gateway/http/json.h"
-#include "procs/gateway/http/value_json.h"
+#include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
 /* ---- what a request says --------------------------------------------------------------------- */
@@ -171,24 +170,8 @@ void write_call(struct request *request)
 
 void write_say_index(const struct request *request, struct buf *out, uint64_t index)
 {
-    if (request->call != NULL)
-        return;
-    json_append_name(out, "index");
-    buf_printf(out, "%llu", (unsigned long long)index);
-}
-
-static int write_say(struct buf *out, enum write_result says, struct slice key,
-                     const struct inflight_outcome *outcome)
-{
-    switch (says) {
-    case WRITE_SAYS_KEY:
-        return json_append_string(out, key);
-    case WRITE_SAYS_NUMBER:
-        return buf_append(out, outcome->detail.data, outcome->detail.len);
-    default:
-        CHECK(says == WRITE_SAYS_TEXT);
-        return value_json_append(out, outcome->detail);
-    }
+    if (request->call == NULL)
+        json_put_uint(out, "index", index);
 }
 
 /* A detail is no longer than a body was, and an answer may be several times as long. */
@@ -198,16 +181,17 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
     const struct write_answer_field *first = request->route->says;
     struct buf *out = request_answer(request);
     first = first->name != NULL ? first : index;
-    int failed = buf_append_byte(out, '{');
+    json_begin(out);
     for (const struct write_answer_field *field = first; field->name != NULL; field++) {
-        if (field->says == WRITE_SAYS_INDEX) {
+        if (field->says == WRITE_SAYS_INDEX)
             write_say_index(request, out, outcome->index);
-            continue;
-        }
-        failed |= json_append_name(out, field->name);
-        failed |= write_say(out, field->says, request->kept, outcome);
+        else if (field->says == WRITE_SAYS_KEY)
+            json_put_string(out, field->name, request->kept);
+        else if (field->says == WRITE_SAYS_NUMBER)
+            json_put_raw(out, field->name, outcome->detail);
+        else
+            json_put_value(out, field->name, outcome->detail);
     }
-    failed |= buf_append_byte(out, '}');
-    CHECK(failed == 0);
+    CHECK(json_end(out) == 0);
     request_reply(request);
 }

@@ -42,7 +42,7 @@ enum write_result {
     WRITE_SAYS_INDEX,  /* of the log */
     WRITE_SAYS_KEY,    /* of the command */
     WRITE_SAYS_NUMBER, /* the detail of the result, which is a number in decimal */
-    WRITE_SAYS_TEXT    /* the detail as a value (http/value_json.h) */
+    WRITE_SAYS_TEXT    /* the detail as a value (json_put_value) */
 };
 
 struct write_answer_field {

@@ -8,6 +8,7 @@
 #include "procs/gateway/http/http.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
+#include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/http/tcp.h"
 
 #define STREAM_TEXT(number) #number
@@ -21,37 +22,29 @@
 #define STREAM_PING ": ping\n\n"
 #define STREAM_NOTE_BYTES 64
 
+_Static_assert(SUBSCRIBER_WRITE_PIECES <= RESPONSE_STREAM_PIECES, "a write fits");
+
 struct event_stream { /* in the request's memory, and freed with it */
-    h2o_generator_t super;
-    h2o_req_t *http;
+    struct response_stream response;
     struct subscriber *subscriber; /* NULL: the subscriber has ended */
     bool is_open;                  /* the head of the answer was sent */
-    bool is_writing;               /* h2o has not asked for more data yet */
-    bool is_final;                 /* nothing may be sent any more */
     struct outbox cut;             /* the frames that h2o had when the subscriber ended */
     char note[STREAM_NOTE_BYTES];  /* the first bytes, then the last ping */
 };
 
 /* ---- the end --------------------------------------------------------------------------------- */
 
-/* The stream's memory may be freed by this. */
-static void event_stream_finish(struct event_stream *stream, h2o_send_state_t state)
-{
-    stream->is_final = true;
-    stream->http->http1_is_persistent = 0;
-    h2o_send(stream->http, NULL, 0, state);
-}
-
 /* Bytes that h2o has cannot be taken back, so they are kept until the request is freed. */
 static void event_stream_cut(struct event_stream *stream)
 {
-    if (stream->is_writing)
+    struct response_stream *response = &stream->response;
+    if (response->is_writing)
         subscriber_take_written(stream->subscriber, &stream->cut);
     stream->subscriber = NULL;
-    if (stream->is_writing || stream->is_final)
-        http_abort(stream->http);
+    if (response->is_writing || response->is_over)
+        http_abort(response->http);
     else
-        event_stream_finish(stream, H2O_SEND_STATE_ERROR);
+        response_stream_fail(response);
 }
 
 static void event_stream_on_gone(void *memory)
@@ -80,16 +73,15 @@ static void event_stream_write(struct subscriber *subscriber, const struct slice
                                unsigned count)
 {
     struct event_stream *stream = subscriber->carrier;
-    h2o_iovec_t out[SUBSCRIBER_WRITE_PIECES];
-    http_pieces(out, SUBSCRIBER_WRITE_PIECES, pieces, count);
-    stream->is_writing = true;
-    h2o_send(stream->http, out, count, H2O_SEND_STATE_IN_PROGRESS);
+    response_stream_send_all(&stream->response, pieces, count);
 }
 
 static void event_stream_close(struct subscriber *subscriber, unsigned code)
 {
+    struct event_stream *stream = subscriber->carrier;
     (void)code;
-    event_stream_finish(subscriber->carrier, H2O_SEND_STATE_FINAL);
+    stream->response.http->http1_is_persistent = 0;
+    response_stream_send(&stream->response, slice_of(NULL, 0), true);
 }
 
 static void event_stream_abort(struct subscriber *subscriber)
@@ -100,7 +92,7 @@ static void event_stream_abort(struct subscriber *subscriber)
 static uint64_t event_stream_taken(struct subscriber *subscriber)
 {
     const struct event_stream *stream = subscriber->carrier;
-    return http_taken(stream->http);
+    return http_taken(stream->response.http);
 }
 
 static struct slice event_stream_ping_at(struct subscriber *subscriber, uint64_t index)
@@ -120,13 +112,11 @@ static const struct subscriber_transport event_stream_transport = {.is_stream = 
 
 /* ---- h2o's side ------------------------------------------------------------------------------ */
 
-static void event_stream_on_proceed(h2o_generator_t *super, h2o_req_t *http)
+static void event_stream_on_written(void *arg)
 {
-    struct event_stream *stream = (struct event_stream *)super;
-    (void)http;
-    stream->is_writing = false;
+    struct event_stream *stream = arg;
     if (stream->subscriber == NULL) {
-        event_stream_finish(stream, H2O_SEND_STATE_ERROR);
+        response_stream_fail(&stream->response);
     } else if (stream->is_open) {
         subscriber_written(stream->subscriber);
     } else {
@@ -154,22 +144,18 @@ void event_stream_open(h2o_req_t *http, struct subscriber *subscriber, struct sl
 {
     struct event_stream *stream =
         h2o_mem_alloc_shared(&http->pool, sizeof(*stream), event_stream_on_gone);
-    *stream = (struct event_stream){.super = {.proceed = event_stream_on_proceed},
-                                    .http = http,
-                                    .subscriber = subscriber,
-                                    .is_writing = true};
+    *stream = (struct event_stream){.subscriber = subscriber};
     subscriber->transport = &event_stream_transport;
     subscriber->carrier = stream;
     if (!http_is_version_2(http))
         tcp_limit_unsent(h2o_socket_get_fd(http_socket_of(http)), subscriber->window);
     http_watch(http, event_stream_on_left, stream);
     event_stream_describe(http, origin);
-    h2o_start_response(http, &stream->super);
+    response_stream_begin(&stream->response, http, event_stream_on_written, stream);
     char id[POSITION_TEXT_BYTES];
     position_format(subscriber->position, id);
     int len = subscriber_has_index(subscriber)
                   ? snprintf(stream->note, sizeof(stream->note), STREAM_HELLO, id)
                   : snprintf(stream->note, sizeof(stream->note), STREAM_HELLO_WITHOUT_INDEX);
-    h2o_iovec_t hello = h2o_iovec_init(stream->note, (size_t)len);
-    h2o_send(http, &hello, 1, H2O_SEND_STATE_IN_PROGRESS);
+    response_stream_send(&stream->response, slice_of(stream->note, (size_t)len), false);
 }

@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "procs/gateway/http/json.h"
+#include "procs/gateway/json/write.h"
 
 #define FRAME_FIN 0x80
 #define FRAME_LENGTH_16 126 /* two bytes with the length follow */
@@ -127,38 +127,42 @@ struct frame *frame_of_event(const struct msg_event *event)
     position_format(msg_event_position(event), id);
     frame_begin(&out, id, FRAME_JSON_BYTES + event->topic.len + event->data.len);
     size_t head_len = out.len - FRAME_HEADER_BYTES;
-    int error = buf_append_text(&out, "{\"topic\":");
-    error |= json_append_string(&out, event->topic);
-    error |= buf_append_text(&out, ",\"data\":");
-    error |= buf_append(&out, event->data.data, event->data.len);
-    error |=
-        buf_printf(&out, ",\"index\":%" PRIu64 ",\"emitted_at\":\"%s\"", event->index, emitted_at);
+    json_begin(&out);
+    json_put_string(&out, "topic", event->topic);
+    json_put_raw(&out, "data", event->data);
+    json_put_uint(&out, "index", event->index);
+    json_put_text(&out, "emitted_at", emitted_at);
     if (event->extra > 0)
-        error |= buf_printf(&out, ",\"position\":\"%s\"", id);
-    error |= buf_append_byte(&out, '}');
-    CHECK(error == 0);
+        json_put_text(&out, "position", id);
+    CHECK(json_end(&out) == 0);
     return frame_end(&out, head_len, FRAME_TEXT, event_cost(event->topic.len, event->data.len));
 }
 
-static struct frame *frame_of_range(uint64_t from, uint64_t to, const char *more)
+static struct frame *frame_of_range(uint64_t from, uint64_t to, bool is_rewind)
 {
     char id[POSITION_TEXT_BYTES];
     struct buf out;
     frame_begin(&out, position_format(position_at(to), id), FRAME_JSON_BYTES);
     size_t head_len = out.len - FRAME_HEADER_BYTES;
-    CHECK(buf_printf(&out, "{\"gap\":{\"from\":%" PRIu64 ",\"to\":%" PRIu64 "}%s}", from, to,
-                     more) == 0);
+    json_begin(&out);
+    json_open_object(&out, "gap");
+    json_put_uint(&out, "from", from);
+    json_put_uint(&out, "to", to);
+    json_close_object(&out);
+    if (is_rewind)
+        json_put_bool(&out, "rewound", true);
+    CHECK(json_end(&out) == 0);
     return frame_end(&out, head_len, FRAME_TEXT, 0);
 }
 
 struct frame *frame_of_gap(uint64_t from, uint64_t to)
 {
-    return frame_of_range(from, to, "");
+    return frame_of_range(from, to, false);
 }
 
 struct frame *frame_of_rewind(uint64_t index)
 {
-    return frame_of_range(0, index, ",\"rewound\":true");
+    return frame_of_range(0, index, true);
 }
 
 struct frame *frame_of_json(struct slice json, enum frame_id id, uint64_t index)

@@ -1,60 +1,53 @@
 /* change_json.c - see change_json.h. */
 #include "procs/gateway/watch/change_json.h"
 
-#include <inttypes.h>
-
 #include "base/bytes.h"
 #include "base/error.h"
-#include "procs/gateway/http/json.h"
-#include "procs/gateway/http/value_json.h"
-
-#define CHANGE_JSON_MS_PER_S 1000.0
+#include "procs/gateway/json/write.h"
 
 /* As /atomic/get, /get and /cache/get say it. */
-static int change_json_value(struct buf *out, const struct change *change)
+static int change_json_put_set(struct buf *out, const struct change *change, bool with_values,
+                               uint64_t now_ms)
 {
-    if (change->of == CHANGE_OF_ATOMICS) {
+    if (with_values && change->of == CHANGE_OF_ATOMICS) {
         if (change->value.len != sizeof(uint64_t))
             return E_CORRUPT;
-        int64_t number = (int64_t)bytes_get_u64(change->value.data);
-        return buf_printf(out, ",\"value\":%" PRId64 ",\"text\":\"%" PRId64 "\"", number, number);
+        json_put_counter(out, (int64_t)bytes_get_u64(change->value.data));
+    } else if (with_values) {
+        json_put_value(out, "value", change->value);
     }
-    int error = buf_append_text(out, ",\"value\":");
-    return error != 0 ? error : value_json_append(out, change->value);
-}
-
-static int change_json_ttl(struct buf *out, const struct change *change, uint64_t now_ms)
-{
-    uint64_t ttl_ms = change->deadline_ms > now_ms ? change->deadline_ms - now_ms : 0;
-    return buf_printf(out, ",\"ttl\":%.15g", (double)ttl_ms / CHANGE_JSON_MS_PER_S);
+    if (change->of == CHANGE_OF_CACHE)
+        json_put_seconds(out, "ttl",
+                         change->deadline_ms > now_ms ? change->deadline_ms - now_ms : 0);
+    return 0;
 }
 
 int change_json_add(struct buf *out, const struct change *change, bool with_values, uint64_t now_ms)
 {
-    int error = buf_append_text(out, out->len > 0 ? ",{\"key\":" : "{\"key\":");
-    if (error == 0)
-        error = json_append_string(out, change->key);
-    if (error == 0 && change->kind != CHANGE_SET)
-        error = buf_append_text(out, change->kind == CHANGE_EXPIRED
-                                         ? ",\"deleted\":true,\"expired\":true"
-                                         : ",\"deleted\":true");
-    if (error == 0 && change->kind == CHANGE_SET && with_values)
-        error = change_json_value(out, change);
-    if (error == 0 && change->kind == CHANGE_SET && change->of == CHANGE_OF_CACHE)
-        error = change_json_ttl(out, change, now_ms);
-    return error != 0 ? error : buf_append_byte(out, '}');
+    int error = 0;
+    json_open_object(out, NULL);
+    json_put_string(out, "key", change->key);
+    if (change->kind == CHANGE_SET)
+        error = change_json_put_set(out, change, with_values, now_ms);
+    else
+        json_put_bool(out, "deleted", true);
+    if (change->kind == CHANGE_EXPIRED)
+        json_put_bool(out, "expired", true);
+    json_close_object(out);
+    return error != 0 ? error : out->error;
 }
 
 int change_json_frame(struct buf *out, enum change_json_head head, uint64_t index,
                       struct slice changes)
 {
     buf_clear(out);
-    int error =
-        head == CHANGE_JSON_INDEX
-            ? buf_printf(out, "{\"index\":%" PRIu64 ",\"changes\":[", index)
-            : buf_append_text(out, head == CHANGE_JSON_RESET ? "{\"reset\":true,\"changes\":["
-                                                             : "{\"changes\":[");
-    if (error == 0)
-        error = buf_append(out, changes.data, changes.len);
-    return error != 0 ? error : buf_append_text(out, "]}");
+    json_begin(out);
+    if (head == CHANGE_JSON_INDEX)
+        json_put_uint(out, "index", index);
+    else if (head == CHANGE_JSON_RESET)
+        json_put_bool(out, "reset", true);
+    json_open_array(out, "changes");
+    json_put_raw(out, NULL, changes);
+    json_close_array(out);
+    return json_end(out);
 }

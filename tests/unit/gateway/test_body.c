@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "procs/gateway/http/body.h"
+#include "procs/gateway/json/parse.h"
 
 #define TEXT(literal) slice_of(literal, sizeof(literal) - 1)
 #define ALL SIZE_MAX

@@ -8,7 +8,7 @@
 #include "base/buf.h"
 #include "base/check.h"
 #include "base/rng.h"
-#include "procs/gateway/http/body.h"
+#include "procs/gateway/json/parse.h"
 
 #define SEEDS 200000
 #define DEPTH 4

@@ -1,8 +1,10 @@
-/* test_json.c - strings that come back byte for byte, and what is UTF-8. */
+/* test_json.c - the JSON writer, and what is UTF-8. */
 #include <criterion/criterion.h>
 #include <jansson.h>
 
-#include "procs/gateway/http/json.h"
+#include "base/error.h"
+#include "base/utf8.h"
+#include "procs/gateway/json/write.h"
 
 #define TEXT(literal) slice_of(literal, sizeof(literal) - 1)
 
@@ -11,7 +13,8 @@ static void round_trip(struct slice text)
 {
     struct buf out;
     buf_init(&out, 1 << 20);
-    cr_assert_eq(json_append_string(&out, text), 0);
+    json_put_string(&out, NULL, text);
+    cr_assert_eq(out.error, 0);
     json_t *value =
         json_loadb((const char *)out.data, out.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, NULL);
     cr_assert_not_null(value, "%.*s", (int)out.len, (char *)out.data);
@@ -83,15 +86,72 @@ Test(json, utf_8_is_told_from_what_only_looks_like_it)
         cr_expect_eq(utf8_is_valid(slice_text(cases[i].text)), cases[i].ok, "%zu", i);
 }
 
+/* The pieces have the length that was measured, and the bytes of the whole. */
+static void expect_pieces_like_whole(struct slice value)
+{
+    struct json_pieces pieces = {0};
+    struct buf out, whole;
+    buf_init(&out, 1 << 20);
+    buf_init(&whole, 1 << 20);
+    while (pieces.measured < value.len)
+        json_measure_piece(&pieces, value);
+    while (pieces.written < value.len)
+        json_write_piece(&pieces, &out, value);
+    json_put_value(&whole, NULL, value);
+    cr_expect_eq(json_measured_len(&pieces), out.len, "%u", *(const uint8_t *)value.data);
+    cr_expect(slice_equal(buf_slice(&out), buf_slice(&whole)));
+    buf_fini(&out);
+    buf_fini(&whole);
+}
+
 Test(json, the_length_of_every_escape_is_known_before)
 {
     uint8_t bytes[64 + 3]; /* a block, and a rest */
-    for (unsigned byte = 0; byte <= UINT8_MAX; byte++) {
+    for (unsigned byte = 0; byte <= UINT8_MAX; byte++)
+        expect_pieces_like_whole(slice_of(memset(bytes, (int)byte, sizeof(bytes)), sizeof(bytes)));
+}
+
+Test(json, pieces_may_end_within_a_character_and_the_last_may_be_binary)
+{
+    static uint8_t bytes[1 + 3 * 40000] = {'\n'};
+    for (size_t i = 1; i < sizeof(bytes); i += 3)
+        memcpy(bytes + i, (const uint8_t[]){0xe4, 0xb8, 0xad}, 3);
+    expect_pieces_like_whole(slice_of(bytes, sizeof(bytes)));
+    expect_pieces_like_whole(slice_of(bytes, sizeof(bytes) - 1));
+}
+
+static int write_everything(struct buf *out)
+{
+    json_begin(out);
+    json_open_array(out, "a");
+    json_open_object(out, NULL);
+    json_close_object(out);
+    json_put_text(out, NULL, "[");
+    json_put_text(out, NULL, NULL);
+    json_put_uint(out, NULL, UINT64_MAX);
+    json_put_seconds(out, NULL, 1500);
+    json_close_array(out);
+    json_put_counter(out, INT64_MIN);
+    json_put_hex(out, "h", "\x0f\xa0", 2);
+    json_put_value(out, "e", TEXT(""));
+    json_put_value(out, "v", TEXT("\xff"));
+    json_put_bool(out, "b", false);
+    return json_end(out);
+}
+
+Test(json, commas_are_right_and_a_text_that_does_not_fit_is_reported)
+{
+    static const char whole[] = "{\"a\":[{},\"[\",null,18446744073709551615,1.5],"
+                                "\"value\":-9223372036854775808,\"text\":\"-9223372036854775808\","
+                                "\"h\":\"0fa0\",\"e\":\"\",\"v\":\"/w==\",\"encoding\":\"base64\","
+                                "\"b\":false}";
+    for (size_t max = 0; max <= strlen(whole); max++) {
         struct buf out;
-        const struct slice text = slice_of(memset(bytes, (int)byte, sizeof(bytes)), sizeof(bytes));
-        buf_init(&out, 6 * sizeof(bytes));
-        cr_assert_eq(json_append_escaped(&out, text), 0);
-        cr_expect_eq(json_escaped_len(text), out.len, "%u", byte);
+        buf_init(&out, max);
+        cr_assert_eq(write_everything(&out), max < strlen(whole) ? E_TOO_LARGE : 0, "%zu", max);
+        cr_assert_eq(slice_equal(buf_slice(&out), slice_text(whole)), max == strlen(whole));
+        buf_clear(&out);
+        cr_assert_eq(out.error, 0);
         buf_fini(&out);
     }
 }

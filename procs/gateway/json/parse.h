@@ -1,4 +1,4 @@
-/* body.h - the body of a request: one JSON object, parsed where it lies, in pieces.
+/* parse.h - parses the body of a request: one JSON object, in place and in pieces.
  *
  * Strictly RFC 8259: one object and nothing after it, valid UTF-8, no lone surrogate, at most
  * LIMIT_JSON_DEPTH deep. A byte order mark before it is skipped.
@@ -10,8 +10,8 @@
  * The text is overwritten meanwhile, and must last as long as what was taken from it. Memory comes
  * from the request's pool and goes with it: nothing has to be freed.
  */
-#ifndef INSI_GATEWAY_BODY_H
-#define INSI_GATEWAY_BODY_H
+#ifndef INSI_GATEWAY_JSON_PARSE_H
+#define INSI_GATEWAY_JSON_PARSE_H
 
 #include <stdbool.h>
 #include <stdint.h>
