@@ -16,6 +16,9 @@
 #define RATE_FILE_BYTES 4096
 #define RATE_LINE_BYTES 64
 #define RATE_LATE_NS NS_PER_S
+#define RATE_BULK RATE_CLASS_COUNT          /* its cell follows those of the classes */
+#define RATE_BULK_BURST_NS (20 * NS_PER_MS) /* so that late timers cost no speed */
+#define RATE_BULK_AHEAD_NS (600 * NS_PER_S) /* a value beyond this is from an earlier boot */
 
 /* Each class has its own cache line, so that busy classes do not slow each other down. */
 struct rate_cell {
@@ -26,7 +29,7 @@ struct rate {
     struct rate_cell *cells;
 };
 
-_Static_assert(sizeof(struct rate_cell) * RATE_CLASS_COUNT <= RATE_FILE_BYTES, "one page");
+_Static_assert(sizeof(struct rate_cell) * (RATE_BULK + 1) <= RATE_FILE_BYTES, "one page");
 _Static_assert(ATOMIC_LLONG_LOCK_FREE == 2, "shared between processes");
 
 static int rate_map(struct rate *rate, int fd)
@@ -111,4 +114,18 @@ bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsign
                                                   memory_order_relaxed))
             return true;
     }
+}
+
+uint64_t rate_count_bulk(struct rate *rate, uint64_t per_second, uint32_t bytes, uint64_t now_ns)
+{
+    if (per_second == 0)
+        return 0;
+    _Atomic uint64_t *cell = &rate->cells[RATE_BULK].arrival_ns;
+    uint64_t seen = atomic_load_explicit(cell, memory_order_relaxed), next;
+    do {
+        const bool is_in_use = seen > now_ns && seen - now_ns < RATE_BULK_AHEAD_NS;
+        next = (is_in_use ? seen : now_ns) + bytes * NS_PER_S / per_second;
+    } while (!atomic_compare_exchange_weak_explicit(cell, &seen, next, memory_order_relaxed,
+                                                    memory_order_relaxed));
+    return next - now_ns > RATE_BULK_BURST_NS ? next - RATE_BULK_BURST_NS : now_ns;
 }

@@ -44,4 +44,9 @@ bool rate_allow(struct rate *rate, enum rate_class class, const struct rate_limi
 bool rate_advance(_Atomic uint64_t *cell, const struct rate_limit *limit, unsigned count,
                   uint64_t now_ns, uint64_t *wait_ns);
 
+/* Bulk work (limits.bulkRate) is delayed instead of refused. Counts these bytes after all that were
+ * counted before, and returns the time from which the limit allows them. So callers that wait for
+ * that time take turns. per_second 0: no limit, and it returns 0. */
+uint64_t rate_count_bulk(struct rate *rate, uint64_t per_second, uint32_t bytes, uint64_t now_ns);
+
 #endif

@@ -91,6 +91,7 @@ struct config {
     struct {
         uint64_t max_body_bytes, max_value_bytes, request_timeout_ms, max_idempotency_keys;
         uint64_t max_blob_bytes, idle_timeout_ms;
+        uint64_t bulk_rate; /* bytes a second; 0: no limit */
     } limits;
     struct {
         struct config_rate values, cache, atomics, queues, events, system;

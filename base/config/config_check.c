@@ -288,6 +288,9 @@ void config_check(struct config_reader *reader, const struct config *config)
                   "cache.defaultTTL", "cache.maxTTL", "must not be longer than cache.maxTTL");
     config_relate(reader, config->limits.max_value_bytes <= config->limits.max_body_bytes,
                   "limits.maxValue", "limits.maxBody", "must not be larger than limits.maxBody");
+    config_relate(reader,
+                  config->limits.bulk_rate == 0 || config->limits.bulk_rate >= LIMIT_BULK_RATE_MIN,
+                  "limits.bulkRate", "limits.bulkRate", "must be at least 1MiB, or 0 for no limit");
     config_relate(reader, config->raft.election_timeout_ms >= 2 * config->raft.heartbeat_ms,
                   "raft.electionTimeout", "raft.heartbeat",
                   "must be at least twice raft.heartbeat");

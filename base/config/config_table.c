@@ -69,6 +69,7 @@ const struct setting config_settings[] = {
      NULL},
     {"limits.maxBlob", SETTING_SIZE, AT(limits.max_blob_bytes), false, 1, LIMIT_BLOB_MAX, "1GiB",
      NULL},
+    {"limits.bulkRate", SETTING_SIZE, AT(limits.bulk_rate), false, 0, 512 * GIB, "0", NULL},
     {"limits.requestTimeout", SETTING_DURATION, AT(limits.request_timeout_ms), false, 10, 600000,
      "5s", NULL},
     {"limits.idleTimeout", SETTING_DURATION, AT(limits.idle_timeout_ms), false, 1000, MS_DAY, "75s",

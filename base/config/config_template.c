@@ -28,6 +28,7 @@ static const char config_template_settings[] =
     "  maxBody: 8MiB             # largest request body; at least 8 times maxValue\n"
     "  maxValue: 1MiB            # largest value\n"
     "  maxBlob: 1GiB             # largest blob\n"
+    "  bulkRate: 0               # bytes a second for blobs and large writes; 0: no limit\n"
     "  requestTimeout: 5s        # answer 503 after waiting this long for a leader and a quorum\n"
     "  idleTimeout: 75s          # close a connection after this long without a request\n"
     "  maxIdempotencyKeys: 1000000 # remembered for ten minutes each; above it 429\n"

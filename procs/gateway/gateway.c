@@ -40,6 +40,13 @@ static uint32_t gateway_level(void *arg)
     return board_knows_level(board) ? board_level(board) : INFLIGHT_LEVEL_UNKNOWN;
 }
 
+static uint64_t gateway_count_bulk(void *arg, size_t bytes)
+{
+    const struct gateway *gateway = arg;
+    return rate_count_bulk(gateway->shared.rate, gateway->process.config.limits.bulk_rate,
+                           (uint32_t)bytes, clock_boot_ns());
+}
+
 static int gateway_send_proposal(void *arg, struct slice entry)
 {
     const struct msg_propose msg = {entry};
@@ -144,13 +151,6 @@ static void gateway_on_writes_timer(void *arg)
         gateway_renew_session(gateway);
 }
 
-static void gateway_on_uploads_timer(void *arg)
-{
-    struct gateway *gateway = arg;
-    uploads_tick(gateway->shared.uploads);
-    blob_uploads_tick(gateway->shared.blob_uploads, gateway->shared.steps.company_ns);
-}
-
 static void gateway_on_reads_timer(void *arg)
 {
     struct gateway *gateway = arg;
@@ -176,12 +176,6 @@ static void gateway_on_asks_timer(void *arg)
     struct gateway *gateway = arg;
     admin_rpc_tick(&gateway->shared.asks);
     admin_rpc_tick(&gateway->shared.dismissals);
-}
-
-static void gateway_on_steps_timer(void *arg)
-{
-    struct gateway *gateway = arg;
-    steps_run(&gateway->shared.steps);
 }
 
 static void gateway_on_alarm(h2o_socket_t *socket, const char *error)
@@ -234,8 +228,6 @@ static void gateway_end_turn(struct gateway *gateway)
                                              ? 0
                                              : inflight_due_ns(gateway->shared.inflight));
     timer_set_by(&gateway->writes_timer, request_revocations_due_ns(&gateway->shared));
-    timer_set_by(&gateway->uploads_timer, uploads_due_ns(gateway->shared.uploads));
-    timer_set_by(&gateway->uploads_timer, blob_uploads_due_ns(gateway->shared.blob_uploads));
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         timer_set_by(&gateway->reads_timer, reads_due_ns(gateway->shared.reads[i]));
     timer_set_by(&gateway->admin_rpc_timer, admin_rpc_due_ns(&gateway->shared.asks));
@@ -244,7 +236,6 @@ static void gateway_end_turn(struct gateway *gateway)
         timer_set_by(&gateway->blocking_timer, blocking_due_ns(gateway->shared.pops[i]));
     timer_set_by(&gateway->polls_timer, polls_due_ns(gateway->shared.polls));
     subscriber_sources_end_turn(gateway);
-    timer_set_by(&gateway->steps_timer, steps_due_ns(&gateway->shared.steps));
     gateway_set_alarm(gateway);
 }
 
@@ -381,8 +372,8 @@ static void gateway_open_tables(struct gateway *gateway)
                                  .unclaimed = gateway_on_unclaimed,
                                  .arg = gateway};
     gateway->shared.inflight = inflight_new(gateway->process.start_id, &writes);
-    gateway->shared.uploads = uploads_new(gateway->shared.inflight, &writes);
-    gateway->shared.blob_uploads = blob_uploads_new(gateway->shared.inflight, &writes);
+    piece_sender_init(&gateway->shared.pieces, gateway->shared.inflight, &gateway->timers,
+                      gateway_count_bulk, gateway);
     for (pops.kind = 0; pops.kind < BLOCKING_KINDS; pops.kind++)
         gateway->shared.pops[pops.kind] = blocking_new(&pops);
     TAILQ_INIT(&gateway->shared.revocations);
@@ -391,16 +382,14 @@ static void gateway_open_tables(struct gateway *gateway)
     gateway->shared.returns.patience_ms = gateway->process.config.limits.request_timeout_ms;
     admin_rpc_init(&gateway->shared.asks, &asks);
     admin_rpc_init(&gateway->shared.dismissals, &asks);
-    steps_init(&gateway->shared.steps, clock_boot_ns);
+    steps_init(&gateway->shared.steps, &gateway->timers);
     gateway->shared.polls = polls_new(clock_boot_ns);
     gateway_open_views(gateway);
     timer_init(&gateway->writes_timer, &gateway->timers, gateway_on_writes_timer, gateway);
-    timer_init(&gateway->uploads_timer, &gateway->timers, gateway_on_uploads_timer, gateway);
     timer_init(&gateway->reads_timer, &gateway->timers, gateway_on_reads_timer, gateway);
     timer_init(&gateway->admin_rpc_timer, &gateway->timers, gateway_on_asks_timer, gateway);
     timer_init(&gateway->blocking_timer, &gateway->timers, gateway_on_blocking_timer, gateway);
     timer_init(&gateway->polls_timer, &gateway->timers, gateway_on_polls_timer, gateway);
-    timer_init(&gateway->steps_timer, &gateway->timers, gateway_on_steps_timer, gateway);
 }
 
 static void gateway_start(struct gateway *gateway, int argc, char **argv)

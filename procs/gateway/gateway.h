@@ -34,8 +34,7 @@ struct gateway {
     struct timers timers;
     int alarm_fd;      /* a timerfd, which wakes the loop for the timers ... */
     uint64_t alarm_ns; /* ... at this time, or TIMER_NEVER */
-    struct timer writes_timer, uploads_timer, reads_timer, admin_rpc_timer, blocking_timer,
-        polls_timer, steps_timer;
+    struct timer writes_timer, reads_timer, admin_rpc_timer, blocking_timer, polls_timer;
     struct request_shared shared;
     struct gateway_view views[PROC_WORKER_COUNT];
     struct subscriber_count *seats;

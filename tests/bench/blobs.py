@@ -2,7 +2,7 @@
 """A large blob on three nodes: prints a table, leaves nothing.
 
     make bench-blobs
-    python3 tests/bench/blobs.py [--mib N] [--follower] [--sync-ms N]
+    python3 tests/bench/blobs.py [--mib N] [--follower] [--sync-ms N] [--bulk-rate SIZE]
 
 curl uploads the blob, and downloads it again. The sixteen clients of large.py read and write small
 values at all nodes: beside each transfer, and beside the snapshots that the blob causes. They also
@@ -74,8 +74,8 @@ class Bench:
         return result
 
     def beside_snapshots(self):
-        """One is due five seconds after a large upload."""
-        due = time.monotonic() + 6
+        """The upload has made them due, and the last ones may still be under way."""
+        due = time.monotonic() + 1
 
         def are_made():
             return all(
@@ -93,20 +93,20 @@ def measure(table, cluster, node, content, mib):
     curl = ["curl", "-fsS", "-H", f"Authorization: {bench.token}", url]
     _, before = bench.beside_command("sleep", str(ALONE_S))
     phases = (
-        (f"upload of {mib} MiB", "60 s for 1 GiB", bench.beside_command(*curl, "-T", content)),
-        (f"download of {mib} MiB", "60 s for 1 GiB", bench.beside_command(*curl)),
-        ("until the snapshots are made", "", bench.beside_snapshots()),
+        (f"upload of {mib} MiB", bench.beside_command(*curl, "-T", content)),
+        (f"download of {mib} MiB", bench.beside_command(*curl)),
+        ("until the snapshots are made", bench.beside_snapshots()),
     )
     _, after = bench.beside_command("sleep", str(ALONE_S))
-    for name, target, (seconds, met) in phases:
-        table.add(name, seconds, "s", target=target)
+    for name, (seconds, met) in phases:
+        table.add(name, seconds, "s")
         for kind in ("get", "set"):
             p99, alone = at(met[kind], 0.99), at(before[kind] + after[kind], 0.99)
-            table.add(f"  others' {kind.upper()} p99", p99, "ms", alone, "ratio 2")
+            table.add(f"  others' {kind.upper()} p99", p99, "ms", alone)
         stolen = (before["stolen"] + after["stolen"]) / 2
         table.add(f"  stolen time (alone: {stolen:.0f} %)", met["stolen"], "%")
     for name, kib in sorted(bench.private_kib.items()):
-        table.add(f"private memory of {name}", kib / 1024, "MiB", target="64 MiB")
+        table.add(f"private memory of {name}", kib / 1024, "MiB")
     with tempfile.NamedTemporaryFile() as copy:
         subprocess.run(curl, stdout=copy, check=True)
         assert filecmp.cmp(content, copy.name, shallow=False), "the download differs"
@@ -117,9 +117,11 @@ def main():
     parser.add_argument("--mib", type=int, default=1024)
     parser.add_argument("--follower", action="store_true", help="transfer through a follower")
     parser.add_argument("--sync-ms", type=int, help="make each sync of the disk this much slower")
+    parser.add_argument("--bulk-rate", default=0, help="limits.bulkRate, such as 32MiB")
     options = parser.parse_args()
     environment = slow_syncs(options.sync_ms) if options.sync_ms else None
-    table, cluster = Table("alone"), Cluster(3, limits={"maxBlob": f"{options.mib}MiB"})
+    limits = {"maxBlob": f"{options.mib}MiB", "bulkRate": options.bulk_rate}
+    table, cluster = Table("alone"), Cluster(3, limits=limits)
     try:
         with tempfile.NamedTemporaryFile(buffering=0) as content:
             for _ in range(options.mib):

@@ -5,7 +5,6 @@ import shutil
 import signal
 import struct
 import subprocess
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -295,7 +294,7 @@ def test_pages_of_other_origins(make_cluster):
         assert "content-range, etag" in headers["access-control-expose-headers"]
 
 
-def test_an_upload_gives_way_to_writers_but_shares_their_slow_syncs(make_cluster):
+def test_an_upload_shares_the_slow_syncs_of_writers(make_cluster):
     """The upload needs some 100 syncs. With one piece at a time, it would need 1,000."""
     try:
         environment = slow_syncs(20)
@@ -304,9 +303,6 @@ def test_an_upload_gives_way_to_writers_but_shares_their_slow_syncs(make_cluster
     cluster = make_cluster(gateway={"processes": 1}).start(environment=environment)
     node, token, content = cluster.nodes[0], cluster.create_key("tenant"), LARGE * 4
     with Writers(node, token, count=4):
-        begin = time.monotonic()
         expect(node.client(token).blob("PUT", "k", content), 200)
-        seconds = time.monotonic() - begin
     metrics = Metrics(expect(node.root().call("GET", "/metrics"), 200).body.decode())
-    assert len(content) / seconds < 22 << 20
     assert metrics.get("log_fsync_duration_seconds_count") < len(content) // PIECE

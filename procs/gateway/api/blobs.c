@@ -1,13 +1,25 @@
-/* blobs.c - see blobs.h. Also deletes and lists blobs. */
-#include "procs/gateway/api/blobs.h"
+/* blobs.c - the calls of blobs: uploads, downloads, deletes and lists (docs/reference/data.md).
+ * Functions that return false have built a refusal. */
+#include <stdio.h>
 
+#include "base/clock.h"
 #include "base/error.h"
+#include "base/utf8.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/routes.h"
+#include "procs/gateway/cluster/pieces_blob.h"
+#include "procs/gateway/http/body_stream.h"
+#include "procs/gateway/http/conditions.h"
+#include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/form.h"
+#include "procs/gateway/http/http_request.h"
+#include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/unknown_fields.h"
 #include "shm/blobs.h"
+#include "shm/map/map_ahead.h"
 
 static bool blobs_take_key(struct request *request, struct slice *key)
 {
@@ -21,13 +33,18 @@ static bool blobs_take_key(struct request *request, struct slice *key)
     return false;
 }
 
-bool blobs_take(struct request *request, struct command *command)
+/* Begins a command with the token's scope, the key of the path or else of the query, and the
+ * conditions of the headers. Its slices are in the request's memory. */
+static bool blobs_take(struct request *request, struct command *command)
 {
     *command = (struct command){.operation = request->route->command, .scope = request->who.scope};
     return blobs_take_key(request, &command->key) && params_tags(request, command);
 }
 
-bool blobs_take_type(struct request *request, struct slice type, struct command *command)
+/* ---- uploads: the body goes to cluster/pieces_blob.h while it arrives ---- */
+
+/* An empty type stands for application/octet-stream. */
+static bool blobs_take_type(struct request *request, struct slice type, struct command *command)
 {
     command->content_type = type.len > 0 ? type : slice_text("application/octet-stream");
     if (type.len <= LIMIT_BLOB_TYPE_BYTES && slice_is_printable(type))
@@ -42,6 +59,532 @@ void call_blobs_stored(struct request *request, const struct inflight_outcome *o
     write_answer(request, outcome);
     request->reply.etag = outcome->index;
 }
+
+struct blob_put {          /* request->own, or its first member */
+    struct upload *upload; /* valid while the request waits for it */
+    uint64_t bytes;        /* that were pushed to it */
+};
+
+static struct upload *blob_put_upload(const struct request *request)
+{
+    return ((const struct blob_put *)request->own)->upload;
+}
+
+/* The outcome of the upload becomes the answer. `ready` gets the request. */
+static bool blob_put_begin(struct request *request, const struct command *blob,
+                           void (*ready)(void *arg))
+{
+    struct blob_put *put = request->own;
+    const struct blob_upload_params params = {
+        .blob = *blob,
+        .owner = {request->shared->process->config.limits.request_timeout_ms, request_on_outcome,
+                  request},
+        .ready = ready};
+    if (!request_may_propose(request, PROC_STORAGE))
+        return false;
+    request->may_wait = true; /* for its client, so its time says nothing about the node */
+    int error = blob_upload_begin(&request->shared->pieces, &params, &put->upload);
+    if (error != 0)
+        request_refuse_outcome(request, error);
+    else
+        request_await(request, &put->upload->wait);
+    return error == 0;
+}
+
+/* Ends the upload, and sends the refusal that was built. */
+static void blob_put_abandon(struct request *request)
+{
+    wait_cancel(&blob_put_upload(request)->wait);
+    request_send(request);
+}
+
+static bool blob_put_fits(struct request *request, uint64_t bytes)
+{
+    if (bytes <= request->shared->process->config.limits.max_blob_bytes)
+        return true;
+    request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, "the blob is larger than limits.maxBlob");
+    return false;
+}
+
+/* Begins to read the body, if it has not begun. */
+static void blob_put_start(struct request *request, void (*ready)(void *arg))
+{
+    body_stream_start(body_stream_of(request->http),
+                      blob_upload_is_one_of_few(blob_put_upload(request)), ready, request);
+}
+
+/* Pushes content, within limits.maxBlob and while the token is valid. It may take only some. */
+static bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
+{
+    struct blob_put *put = request->own;
+    if (request_token_has_ended(request)) {
+        request_refuse_outcome(request, E_SCOPE_GONE);
+        return false;
+    }
+    if (!blob_put_fits(request, put->bytes + bytes.len))
+        return false;
+    *taken = blob_upload_push(put->upload, bytes);
+    put->bytes += *taken;
+    return true;
+}
+
+static bool blob_put_check_body(struct request *request)
+{
+    const struct body_stream_fault *fault = body_stream_fault(body_stream_of(request->http));
+    if (fault != NULL && fault->error == REPLY_RATE_LIMITED)
+        request_refuse_later(request, fault->message, 0);
+    else if (fault != NULL)
+        request_refuse(request, fault->error, fault->message);
+    return fault == NULL;
+}
+
+/* ---- PUT /blobs/<key>: the body is the content ---- */
+
+/* The cluster has accepted the upload, more of the body has arrived, or the upload takes bytes. */
+static void blob_put_on_ready(void *arg)
+{
+    struct request *request = arg;
+    struct body_stream *body_stream = body_stream_of(request->http);
+    size_t taken;
+    if (blob_upload_is_finished(blob_put_upload(request)))
+        return;
+    blob_put_start(request, blob_put_on_ready);
+    if (!blob_put_check_body(request) ||
+        !blob_put_push(request, body_stream_peek(body_stream), &taken)) {
+        blob_put_abandon(request);
+        return;
+    }
+    body_stream_take(body_stream, taken);
+    if (body_stream_is_complete(body_stream) && body_stream_peek(body_stream).len == 0)
+        blob_upload_finish(blob_put_upload(request));
+}
+
+/* Such a body is not the content, and would be stored as if it were. */
+static bool blob_put_is_plain(struct request *request)
+{
+    struct slice encoding = http_header(request->http, "content-encoding");
+    if (http_header(request->http, "content-range").len == 0 &&
+        (encoding.len == 0 || slice_equal(encoding, slice_text("identity"))))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "send the whole blob as it is, without Content-Range or Content-Encoding");
+    return false;
+}
+
+void call_blobs_put(struct request *request)
+{
+    struct body_stream *body_stream = body_stream_of(request->http);
+    struct blob_put *put = h2o_mem_alloc_pool(&request->http->pool, sizeof(*put));
+    struct command blob;
+    *put = (struct blob_put){0};
+    request->own = put;
+    if (!blobs_take(request, &blob) || !blob_put_is_plain(request) ||
+        !blobs_take_type(request, http_header(request->http, "content-type"), &blob))
+        return;
+    if (body_stream_length(body_stream) != BODY_STREAM_UNKNOWN_LENGTH)
+        blob.blob_bytes = body_stream_length(body_stream);
+    if (blob_put_fits(request, blob.blob_bytes) &&
+        blob_put_begin(request, &blob, blob_put_on_ready) && !blob_upload_asks_first(put->upload))
+        blob_put_start(request, blob_put_on_ready);
+}
+
+/* ---- POST /blob/set: the body is a form ---- */
+
+/* The field "key" may follow the content. So the upload begins with a provisional key, and gets the
+ * real one before it is finished. Only its last entry in the log gives the content to a key. */
+
+#define BLOB_FORM_OTHER_BYTES (64u << 10) /* everything but the content */
+
+enum blob_form_field { BLOB_FORM_IGNORED, BLOB_FORM_KEY, BLOB_FORM_BLOB };
+
+struct blob_form { /* request->own */
+    struct blob_put put;
+    struct form form;
+    enum blob_form_field field; /* that is arriving */
+    bool has_key, has_blob;
+    size_t other_bytes;
+    struct command blob;           /* its key and content_type */
+    char key[LIMIT_KEY_BYTES + 1]; /* a key that fills it is too long */
+};
+
+static bool blob_form_refuse(struct request *request, const char *message)
+{
+    request_refuse(request, REPLY_BAD_REQUEST, message);
+    return false;
+}
+
+static bool blob_form_begin_field(struct request *request, const struct form_item *item)
+{
+    struct blob_form *own = request->own;
+    bool is_key = slice_equal(item->name, slice_text("key"));
+    if (!is_key && !slice_equal(item->name, slice_text("blob")))
+        return unknown_fields_check_field(request, item->name);
+    bool *has_field = is_key ? &own->has_key : &own->has_blob;
+    if (*has_field)
+        return blob_form_refuse(request, "the form has 'key' or 'blob' twice");
+    *has_field = true;
+    own->field = is_key ? BLOB_FORM_KEY : BLOB_FORM_BLOB;
+    if (is_key)
+        return true;
+    struct slice type = item->type;
+    if (type.len > 0)
+        type.data = h2o_strdup(&request->http->pool, type.data, type.len).base;
+    return blobs_take_type(request, type, &own->blob);
+}
+
+static bool blob_form_end_field(struct request *request)
+{
+    struct blob_form *own = request->own;
+    bool is_key = own->field == BLOB_FORM_KEY;
+    own->field = BLOB_FORM_IGNORED;
+    if (!is_key)
+        return true;
+    return params_check_key(request, "key", own->blob.key) &&
+           (utf8_is_valid(own->blob.key) || blob_form_refuse(request, "'key' must be UTF-8"));
+}
+
+static void blob_form_add_to_key(struct blob_form *own, struct slice bytes)
+{
+    struct slice part = slice_cut(&bytes, sizeof(own->key) - own->blob.key.len);
+    memcpy(own->key + own->blob.key.len, part.data, part.len);
+    own->blob.key.len += part.len;
+}
+
+/* Takes the next item, or a part of it. If *taken is 0, the client or the upload has to move. */
+static bool blob_form_take(struct request *request, struct slice input, size_t *taken, bool *is_dry)
+{
+    struct blob_form *own = request->own;
+    const struct form_item item = form_next(&own->form, input);
+    const struct slice bytes = slice_cut(&input, item.len);
+    *taken = item.len;
+    *is_dry = item.kind == FORM_INCOMPLETE;
+    if (item.kind == FORM_CONTENT && own->field == BLOB_FORM_BLOB)
+        return blob_put_push(request, bytes, taken);
+    own->other_bytes += item.len;
+    if (own->other_bytes > BLOB_FORM_OTHER_BYTES)
+        return blob_form_refuse(request, "the form has more than 64 KiB besides the field 'blob'");
+    if (item.kind == FORM_MALFORMED)
+        return blob_form_refuse(request, item.wrong);
+    if (item.kind == FORM_FIELD)
+        return blob_form_begin_field(request, &item);
+    if (item.kind == FORM_CONTENT && own->field == BLOB_FORM_KEY)
+        blob_form_add_to_key(own, bytes);
+    return item.kind != FORM_FILLER || blob_form_end_field(request);
+}
+
+static bool blob_form_finish(struct request *request)
+{
+    const struct blob_form *own = request->own;
+    size_t taken;
+    if (own->form.state != FORM_ENDED)
+        return blob_form_refuse(request, "the form ends before its last boundary");
+    if (!own->has_key || !own->has_blob)
+        return blob_form_refuse(request, "the form needs the fields 'key' and 'blob'");
+    if (!blob_put_push(request, slice_text(""), &taken)) /* the token may have ended meanwhile */
+        return false;
+    blob_upload_name(blob_put_upload(request), own->blob.key, own->blob.content_type);
+    blob_upload_finish(blob_put_upload(request));
+    return true;
+}
+
+static bool blob_form_pump(struct request *request)
+{
+    struct body_stream *body_stream = body_stream_of(request->http);
+    size_t taken;
+    bool is_dry;
+    do {
+        if (!blob_form_take(request, body_stream_peek(body_stream), &taken, &is_dry))
+            return false;
+        body_stream_take(body_stream, taken);
+    } while (taken > 0);
+    return !is_dry || !body_stream_is_complete(body_stream) || blob_form_finish(request);
+}
+
+/* More of the body has arrived, or the upload takes bytes again. */
+static void blob_form_on_ready(void *arg)
+{
+    struct request *request = arg;
+    if (blob_upload_is_finished(blob_put_upload(request)))
+        return;
+    if (!blob_put_check_body(request) || !blob_form_pump(request))
+        blob_put_abandon(request);
+}
+
+static bool blob_form_check_head(struct request *request, struct form *form)
+{
+    uint64_t length = body_stream_length(body_stream_of(request->http));
+    if (!form_begin(form, http_header(request->http, "content-type")))
+        return blob_form_refuse(request,
+                                "Content-Type must be multipart/form-data with a boundary");
+    return length == BODY_STREAM_UNKNOWN_LENGTH || length <= BLOB_FORM_OTHER_BYTES ||
+           blob_put_fits(request, length - BLOB_FORM_OTHER_BYTES);
+}
+
+void call_blobs_form(struct request *request)
+{
+    const struct command provisional = {.operation = COMMAND_BLOB_PUT,
+                                        .scope = request->who.scope,
+                                        .key = slice_text("?"),
+                                        .content_type = slice_text("?")};
+    struct blob_form *own = h2o_mem_alloc_pool(&request->http->pool, sizeof(*own));
+    *own = (struct blob_form){.blob.key = slice_of(own->key, 0)};
+    request->own = own;
+    if (blob_form_check_head(request, &own->form) &&
+        blob_put_begin(request, &provisional, blob_form_on_ready))
+        blob_put_start(request, blob_form_on_ready);
+}
+
+/* ---- downloads ---- */
+
+/* The first read is linearizable: it selects the version, and copies its first bytes. The pieces of
+ * a version never change, so the rest needs no lease. Each further step copies BLOB_READ_BYTES in a
+ * transaction of its own, when the client has taken the bytes before. If the version was removed,
+ * or the token has ended, the response ends short of its Content-Length. */
+
+#define DOWNLOAD_AHEAD_BYTES (512u << 10) /* so that the loop seldom waits for the disk */
+#define DOWNLOAD_RANGE_BYTES 72
+
+struct download { /* in the request's memory, and freed with it */
+    struct response_stream stream;
+    struct request *request;
+    struct wait pause; /* for limits.bulkRate */
+    struct step step;
+    struct blob_content content;
+    uint64_t offset, end; /* of the bytes that are not sent yet */
+    uint64_t ahead;       /* the disk was asked for everything before this offset */
+    char range[DOWNLOAD_RANGE_BYTES];
+    uint8_t *bytes;
+    size_t len; /* of the bytes at `offset` that were copied */
+};
+
+static void download_read_ahead(struct download *download, const struct map *map, MDB_txn *txn)
+{
+    struct slice piece;
+    while (download->ahead < download->end &&
+           download->ahead < download->offset + DOWNLOAD_AHEAD_BYTES &&
+           blob_piece_get(map, txn, &download->content, download->ahead, &piece) == 0) {
+        map_ahead_value(piece.data, piece.len);
+        download->ahead += piece.len;
+    }
+}
+
+static size_t download_next_len(const struct download *download)
+{
+    uint64_t left = download->end - download->offset;
+    return left < BLOB_READ_BYTES ? left : BLOB_READ_BYTES;
+}
+
+/* Copies from several pieces if need be: storage does not keep a replaced blob that one step can
+ * copy. After an error, download->len is unchanged. */
+static int download_copy(struct download *download, const struct map *map, MDB_txn *txn)
+{
+    const size_t len = download_next_len(download);
+    download_read_ahead(download, map, txn);
+    for (size_t done = 0; done < len;) {
+        struct slice piece;
+        int error = blob_piece_get(map, txn, &download->content, download->offset + done, &piece);
+        if (error != 0)
+            return error;
+        piece = slice_cut(&piece, len - done);
+        memcpy(download->bytes + done, piece.data, piece.len);
+        done += piece.len;
+    }
+    download->len = len;
+    return 0;
+}
+
+static void download_send(struct download *download)
+{
+    download->offset += download->len;
+    response_stream_send(&download->stream, slice_of(download->bytes, download->len),
+                         download->offset == download->end);
+}
+
+static int download_look(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct download *download = arg;
+    download->len = 0;
+    int error = download_copy(download, map, txn);
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+/* A map that is being rebuilt has the content again when it has reached the blob's index. */
+static void download_on_step(void *arg)
+{
+    struct download *download = arg;
+    struct request *request = download->request;
+    struct reads *reads = request_reads(request->shared, PROC_STORAGE);
+    const uint64_t index = request->reply.etag;
+    int error = read_now(reads, READ_STALE, index, download_look, download);
+    if (error == E_BUSY) {
+        request->waits_at = reads;
+        if (read_wait_begin(reads, &request->wait, READ_STALE, index) == 0)
+            return;
+    }
+    if (error != 0 || download->len == 0 || request_token_has_ended(request))
+        response_stream_fail(&download->stream);
+    else
+        download_send(download);
+}
+
+static void download_on_wake(void *arg, int error, enum read_mode mode, uint64_t index)
+{
+    struct download *download = arg;
+    (void)mode;
+    (void)index;
+    if (error != 0)
+        response_stream_fail(&download->stream);
+    else
+        download_on_step(download);
+}
+
+/* h2o would ask again and again while a fast client reads, so the download waits in line. */
+static void download_join_line(void *arg)
+{
+    struct download *download = arg;
+    struct request *request = download->request;
+    uint64_t timeout_ms = request->shared->process->config.limits.request_timeout_ms;
+    wait_end(&download->pause);
+    request->wait = (struct read_wait){.wake = download_on_wake,
+                                       .arg = download,
+                                       .deadline_ns = clock_boot_ns() + timeout_ms * NS_PER_MS};
+    if (step_begin(&request->shared->steps, &download->step) == 0)
+        request_await(request, &download->step.wait);
+    else
+        download_on_step(download);
+}
+
+static void download_cancel_pause(void *arg)
+{
+    struct download *download = arg;
+    wait_end(&download->pause);
+}
+
+/* The client has taken what was sent. The next bytes wait for limits.bulkRate. */
+static void download_on_more(void *arg)
+{
+    static const struct wait_kind kind = {.cancel = download_cancel_pause,
+                                          .expire = download_join_line};
+    struct download *download = arg;
+    const struct request_shared *shared = download->request->shared;
+    const uint64_t now_ns = timers_now(shared->timers);
+    const uint64_t due_ns = rate_count_bulk(shared->rate, shared->process->config.limits.bulk_rate,
+                                            (uint32_t)download_next_len(download), now_ns);
+    if (due_ns <= now_ns) {
+        download_join_line(download);
+        return;
+    }
+    wait_begin(&download->pause, &kind, download, shared->timers, due_ns);
+    request_await(download->request, &download->pause);
+}
+
+static void download_add_header(h2o_req_t *http, const char *name, const char *value)
+{
+    h2o_add_header_by_str(&http->pool, &http->res.headers, name, strlen(name), 1, NULL, value,
+                          strlen(value));
+}
+
+static void download_begin(struct request *request)
+{
+    struct download *download = request->own;
+    h2o_req_t *http = request->http;
+    request->reply.origin = cors_origin(&request->shared->process->config, http, false);
+    request->reply.closes = request->shared->process->stopping;
+    reply_describe(&request->reply, http);
+    download_add_header(http, "accept-ranges", "bytes");
+    download_add_header(http, "cache-control", "private, no-cache");
+    /* A page that a tenant has stored must not run with the origin of the console. */
+    download_add_header(http, "content-security-policy", "sandbox");
+    download_add_header(http, "x-content-type-options", "nosniff");
+    http_awaited(http, download->end - download->offset > HTTP_ONE_WRITE_BYTES);
+    request_count(request, request->reply.status, download->end - download->offset);
+    response_stream_begin(&download->stream, http, download_on_more, download);
+    download_send(download);
+}
+
+/* Returns the Range header, unless If-Range names another version. */
+static struct slice download_wanted_range(const h2o_req_t *http, uint64_t index)
+{
+    struct conditions_tags tags = {.len = 0};
+    struct slice condition = http_header(http, "if-range");
+    if (condition.len > 0 && !(conditions_add_tags(&tags, condition, false) &&
+                               blob_tags_match(slice_of(tags.bytes, tags.len), index)))
+        return slice_of(NULL, 0);
+    return http_header(http, "range");
+}
+
+/* Selects the bytes to send. False: it has built a refusal. */
+static bool download_select(struct download *download, const struct blob_view *blob)
+{
+    struct request *request = download->request;
+    const unsigned long long bytes = blob->bytes;
+    download->end = bytes;
+    enum conditions_range range =
+        conditions_range(download_wanted_range(request->http, blob->index), bytes,
+                         &download->offset, &download->end);
+    if (range == CONDITIONS_WHOLE)
+        return true;
+    if (range == CONDITIONS_PART) {
+        snprintf(download->range, sizeof(download->range), "bytes %llu-%llu/%llu",
+                 (unsigned long long)download->offset, (unsigned long long)download->end - 1,
+                 bytes);
+        request->reply.status = 206;
+        request->reply.body.len = download->end - download->offset;
+    } else {
+        snprintf(download->range, sizeof(download->range), "bytes */%llu", bytes);
+        request_refuse(request, REPLY_RANGE_NOT_SATISFIABLE,
+                       "the range is outside the blob; see the Content-Range header");
+    }
+    request->reply.range = download->range;
+    return range == CONDITIONS_PART;
+}
+
+static int download_prepare(struct request *request, const struct blob_view *blob, bool is_cached,
+                            const struct map *map, MDB_txn *txn)
+{
+    h2o_req_t *http = request->http;
+    struct download *download = h2o_mem_alloc_pool(&http->pool, sizeof(*download));
+    *download = (struct download){.step = {.run = download_on_step, .arg = download},
+                                  .request = request,
+                                  .content = {request->who.scope, blob->content}};
+    request->own = download;
+    request->reply =
+        (struct reply){.status = is_cached ? 304 : 200,
+                       .body.len = blob->bytes,
+                       .type = h2o_strdup(&http->pool, blob->type.data, blob->type.len).base,
+                       .etag = blob->index};
+    if (!is_cached && !http_is_head(http) && !download_select(download, blob))
+        return 0;
+    request_pause(request, download_begin);
+    if (download->offset == download->end)
+        return 0;
+    download->ahead = download->offset;
+    download->bytes = h2o_mem_alloc_pool(&http->pool, download_next_len(download));
+    int error = download_copy(download, map, txn);
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
+int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct command wanted;
+    struct blob_view blob;
+    if (!blobs_take(request, &wanted))
+        return 0;
+    int error = blob_get(map, txn, &wanted.scope, wanted.key, &blob);
+    if (error == E_NOT_FOUND)
+        request_refuse_about(request, REPLY_NOT_FOUND_KEY, "blob '", wanted.key,
+                             "' does not exist");
+    else if (error != 0)
+        return error;
+    else if (wanted.if_match.len > 0 && !blob_tags_match(wanted.if_match, blob.index))
+        request_refuse_outcome(request, E_PRECONDITION);
+    else
+        return download_prepare(request, &blob, blob_tags_match(wanted.if_none_match, blob.index),
+                                map, txn);
+    return 0;
+}
+
+/* ---- deletes and lists ---- */
 
 void call_blobs_delete(struct request *request)
 {

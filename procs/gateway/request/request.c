@@ -159,9 +159,8 @@ static void request_handle(struct request *request)
     else if (request->verdict == REQUEST_UNFINISHED)
         request_next_step(request);
     else
-        CHECK(request->awaited != NULL || request->ticket != 0 || request->upload != NULL ||
-              request->blob != NULL || request->pop != NULL || request->subscriber != NULL ||
-              request->ask.is_open);
+        CHECK(request->awaited != NULL || request->ticket != 0 || request->pop != NULL ||
+              request->subscriber != NULL || request->ask.is_open);
 }
 
 void request_run(struct request *request)

@@ -64,9 +64,6 @@ struct request {
     struct reads *waits_at;                 /* NULL: it has not waited */
     struct reads *obstacle;                 /* the map that could not be read last time */
     uint64_t ticket;                        /* of inflight.h; 0: none */
-    struct upload *upload;                  /* of uploads.h; NULL: none */
-    struct blob_upload *blob;               /* of blob_uploads.h; NULL: none */
-    uint64_t streamed_bytes;                /* that were pushed to it */
     struct pop *pop;                        /* of blocking.h; NULL: none */
     struct poll *poll;                      /* of api/polls.h; NULL: none */
     void (*pause)(struct request *request); /* of request_pause */
@@ -203,12 +200,11 @@ void request_need_level(struct request *request, uint32_t level);
 struct pack *request_command(struct request *request);
 void request_propose(struct request *request, enum proc worker);
 
-/* Begins the upload request->blob, whose outcome becomes the answer. ready gets the request. False:
+/* For a handler that proposes by itself. False: this node cannot take a write for that worker, and
  * it has built a refusal. */
-bool request_begin_blob(struct request *request, const struct command *blob,
-                        void (*ready)(void *arg));
-/* After the handler has returned: ends the upload, if any, and sends the refusal that was built. */
-void request_abandon_blob(struct request *request);
+bool request_may_propose(struct request *request, enum proc worker);
+inflight_done_fn request_on_outcome;        /* arg: the request, which is answered */
+void request_send(struct request *request); /* sends the answer that was built */
 
 /* Proposes a QUEUE_POP, QUEUE_TAKE or LOCK_ACQUIRE, which may wait. With an idempotency
  * key it becomes a QUEUE_TAKE_ONCE or LOCK_ACQUIRE_ONCE. */

@@ -151,8 +151,6 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
     unsigned number =
         route != NULL ? (unsigned)(route - request->shared->routes) : METRICS_NO_ROUTE;
     metrics_count_request(number, status, now_ns - request->began_ns);
-    if (!request->step.is_bulk)
-        steps_note_company(&request->shared->steps, now_ns);
     if (route != NULL)
         request_count_recent(request, now_ns);
     if (route != NULL && route->right != ROUTE_ANYBODY && !route->is_for_machines)

@@ -69,7 +69,4 @@ void request_refuse_no_leader(struct request *request, const char *why, const ch
 /* request_steps.c */
 void request_next_step(struct request *request); /* after REQUEST_UNFINISHED */
 
-/* request_answer.c */
-void request_send(struct request *request); /* sends the answer that was built */
-
 #endif

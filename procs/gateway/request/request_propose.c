@@ -78,13 +78,11 @@ void request_show_outcome(struct request *request, const struct inflight_outcome
         request_refuse_outcome(request, outcome->error);
 }
 
-static void request_on_outcome(void *arg, const struct inflight_outcome *outcome)
+void request_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
     struct request *request = arg;
     struct inflight_outcome first;
     request->ticket = 0;
-    request->upload = NULL;
-    request->blob = NULL;
     request->pop = NULL;
     if (outcome->error == E_QUEUE_EMPTY && request_key_has_ended(request)) {
         request_refuse_token(request);
@@ -124,18 +122,25 @@ static bool request_finds_it_broken(struct request *request, enum proc worker)
     return why != NULL;
 }
 
+bool request_may_propose(struct request *request, enum proc worker)
+{
+    return !request_is_of_outcast(request) && !request_finds_it_broken(request, worker) &&
+           !request_finds_no_room(request, worker);
+}
+
 static int request_upload(struct request *request, const struct upload_command *commands,
                           unsigned count)
 {
-    struct request_shared *shared = request->shared;
-    const struct upload_params params = {.commands = commands,
-                                         .count = count,
-                                         .level = request->level,
-                                         .patience_ms =
-                                             shared->process->config.limits.request_timeout_ms,
-                                         .done = request_on_outcome,
-                                         .arg = request};
-    return upload_begin(shared->uploads, &params, &request->upload);
+    const struct command_upload_params params = {
+        commands,
+        count,
+        request->level,
+        {request->shared->process->config.limits.request_timeout_ms, request_on_outcome, request}};
+    struct upload *upload;
+    int error = command_upload_begin(&request->shared->pieces, &params, &upload);
+    if (error == 0)
+        request_await(request, &upload->wait);
+    return error;
 }
 
 static int request_add(struct request *request, const struct upload_command *commands,
@@ -169,8 +174,8 @@ void request_propose_all(struct request *request, const struct upload_command *c
         len += gather_buf_len(commands[i].bytes);
     }
     request_hold(request);
-    int error = len > UPLOADS_FROM_BYTES ? request_upload(request, commands, count)
-                                         : request_add(request, commands, count);
+    int error = len > COMMAND_UPLOAD_FROM_BYTES ? request_upload(request, commands, count)
+                                                : request_add(request, commands, count);
     if (error != 0)
         request_refuse_outcome(request, error);
 }
@@ -180,35 +185,6 @@ void request_propose(struct request *request, enum proc worker)
     const struct upload_command command = {worker, &request->shared->command};
     if (request->call == NULL)
         request_propose_all(request, &command, 1);
-}
-
-bool request_begin_blob(struct request *request, const struct command *blob,
-                        void (*ready)(void *arg))
-{
-    const struct request_shared *shared = request->shared;
-    const struct blob_upload_params params = {.blob = *blob,
-                                              .patience_ms =
-                                                  shared->process->config.limits.request_timeout_ms,
-                                              .ready = ready,
-                                              .done = request_on_outcome,
-                                              .arg = request};
-    if (request_is_of_outcast(request) || request_finds_it_broken(request, PROC_STORAGE) ||
-        request_finds_no_room(request, PROC_STORAGE))
-        return false;
-    request->may_wait = true; /* for its client, so its time says nothing about the node */
-    request_hold(request);
-    int error = blob_upload_begin(shared->blob_uploads, &params, &request->blob);
-    if (error != 0)
-        request_refuse_outcome(request, error);
-    return error == 0;
-}
-
-void request_abandon_blob(struct request *request)
-{
-    if (request->blob != NULL)
-        blob_upload_leave(request->blob);
-    request->blob = NULL;
-    request_send(request);
 }
 
 /* The guard needs the key when the body may be freed already. */

@@ -8,12 +8,12 @@
 #include <sys/queue.h>
 
 #include "procs/gateway/cluster/admin_rpc.h"
-#include "procs/gateway/cluster/blob_uploads.h"
 #include "procs/gateway/cluster/blocking.h"
 #include "procs/gateway/cluster/inflight.h"
 #include "procs/gateway/cluster/key_uses.h"
+#include "procs/gateway/cluster/pieces_blob.h"
+#include "procs/gateway/cluster/pieces_command.h"
 #include "procs/gateway/cluster/undelivered.h"
-#include "procs/gateway/cluster/uploads.h"
 #include "procs/gateway/loop/wait.h"
 #include "procs/gateway/request/auth.h"
 #include "procs/gateway/request/read.h"
@@ -42,9 +42,8 @@ struct request_shared {
     struct key_uses key_uses;
     struct reads *reads[PROC_WORKER_COUNT]; /* of each worker's map, by PROC_WORKER_SLOT */
     struct inflight *inflight;              /* all writes except pops that wait */
-    struct uploads *uploads;                /* large writes, which go in pieces */
+    struct piece_sender pieces;             /* large writes and blobs */
     uint64_t copying_bytes;                 /* of api/copying.h */
-    struct blob_uploads *blob_uploads;
     struct blocking *pops[BLOCKING_KINDS];
     struct undelivered returns;                         /* of leased items */
     struct subscribers *subscribers[PROC_WORKER_COUNT]; /* of each worker's data */

@@ -24,10 +24,6 @@ static void request_on_gone(void *memory)
         undelivered_give_back(&request->shared->returns, &place, request->leases);
     if (request->fence != 0 && !http_was_answered(request->http))
         undelivered_release(&request->shared->returns, &place, request->fence);
-    if (request->upload != NULL)
-        upload_leave(request->upload);
-    if (request->blob != NULL)
-        blob_upload_leave(request->blob);
     if (request->pop != NULL)
         pop_leave(request->pop);
     if (request->subscriber != NULL)

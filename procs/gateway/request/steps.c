@@ -1,80 +1,61 @@
-/* steps.c - see steps.h. */
+/* steps.c - the line of long work, and its share of each turn. */
 #include "procs/gateway/request/steps.h"
 
 #include "base/check.h"
+#include "base/duty_cycle.h"
 #include "base/error.h"
-#include "procs/gateway/cluster/throttle.h"
 
-#define STEPS_SHARE 3 /* steps may take a third of the time that other work took */
-
-void steps_init(struct steps *steps, uint64_t (*now_ns)(void))
+void step_end(struct steps *steps, struct step *step)
 {
-    *steps = (struct steps){.now_ns = now_ns};
-    TAILQ_INIT(&steps->line);
-    TAILQ_INIT(&steps->resting);
+    if (!wait_is_open(&step->wait))
+        return;
+    wait_end(&step->wait);
+    TAILQ_REMOVE(&steps->line, step, line);
+    steps->count--;
 }
 
-static struct step_line *steps_line_of(struct steps *steps, const struct step *step)
+static void step_cancel(void *arg)
 {
-    return step->rests ? &steps->resting : &steps->line;
+    struct step *step = arg;
+    step_end(step->steps, step);
 }
 
 int step_begin(struct steps *steps, struct step *step)
 {
-    CHECK(!step->is_waiting);
+    static const struct wait_kind kind = {.cancel = step_cancel};
+    CHECK(!wait_is_open(&step->wait));
     if (steps->count == STEPS_MAX)
         return E_BUSY;
-    step->is_waiting = true;
-    step->rests = step->is_bulk && steps->now_ns() < steps->company_ns + THROTTLE_COMPANY_NS;
-    TAILQ_INSERT_TAIL(steps_line_of(steps, step), step, line);
+    wait_begin(&step->wait, &kind, step, steps->timer.timers, TIMER_NEVER);
+    step->steps = steps;
+    TAILQ_INSERT_TAIL(&steps->line, step, line);
     steps->count++;
+    timer_set_by(&steps->timer, 0);
     return 0;
 }
 
-void step_end(struct steps *steps, struct step *step)
+static void steps_run(void *arg)
 {
-    if (!step->is_waiting)
-        return;
-    step->is_waiting = false;
-    TAILQ_REMOVE(steps_line_of(steps, step), step, line);
-    steps->count--;
-}
-
-void steps_note_company(struct steps *steps, uint64_t now_ns)
-{
-    steps->company_ns = now_ns;
-}
-
-/* Returns the time after it. */
-static uint64_t steps_run_first(struct steps *steps, struct step_line *line)
-{
-    struct step *step = TAILQ_FIRST(line);
-    step_end(steps, step);
-    step->run(step->arg);
-    return steps->now_ns();
-}
-
-void steps_run(struct steps *steps)
-{
-    uint64_t begun_ns = steps->now_ns(), now_ns = begun_ns;
-    uint64_t room_ns = (begun_ns - steps->rested_ns) / STEPS_SHARE;
-    if (room_ns > STEPS_TURN_NS)
-        room_ns = STEPS_TURN_NS;
-    if (!TAILQ_EMPTY(&steps->resting) && now_ns >= steps->rest_until_ns) {
-        now_ns = steps_run_first(steps, &steps->resting);
-        steps->rest_until_ns = now_ns + STEPS_REST_NS;
-    }
+    struct steps *steps = arg;
+    uint64_t begun_ns = timers_now(steps->timer.timers), now_ns = begun_ns;
+    uint64_t allowed_ns = duty_cycle_work_ns(begun_ns - steps->paused_ns, DUTY_CYCLE_PARTS);
+    if (allowed_ns > STEPS_TURN_NS)
+        allowed_ns = STEPS_TURN_NS;
     while (!TAILQ_EMPTY(&steps->line)) {
-        now_ns = steps_run_first(steps, &steps->line);
-        if (now_ns - begun_ns + STEP_NS > room_ns)
+        struct step *step = TAILQ_FIRST(&steps->line);
+        step_end(steps, step);
+        step->run(step->arg);
+        now_ns = timers_now(steps->timer.timers);
+        if (now_ns - begun_ns + STEP_NS > allowed_ns)
             break;
     }
-    steps->rested_ns = now_ns;
+    steps->paused_ns = now_ns;
+    timer_set(&steps->timer, TAILQ_EMPTY(&steps->line) ? TIMER_NEVER : 0);
 }
 
-uint64_t steps_due_ns(const struct steps *steps)
+void steps_init(struct steps *steps, struct timers *timers)
 {
-    if (!TAILQ_EMPTY(&steps->line))
-        return 0;
-    return TAILQ_EMPTY(&steps->resting) ? UINT64_MAX : steps->rest_until_ns;
+    *steps = (struct steps){0};
+    TAILQ_INIT(&steps->line);
+    timer_init(&steps->timer, timers, steps_run, steps);
 }

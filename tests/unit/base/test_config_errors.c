@@ -220,6 +220,8 @@ Test(config_errors, settings_that_do_not_fit_each_other)
          "f.yaml:9: raft.electionTimeout: must be at least twice raft.heartbeat\n"},
         {GOOD "cache: {defaultTTL: 25h}\n",
          "f.yaml:7: cache.defaultTTL: must not be longer than cache.maxTTL\n"},
+        {GOOD "limits: {bulkRate: 50}\n",
+         "f.yaml:7: limits.bulkRate: must be at least 1MiB, or 0 for no limit\n"},
         {GOOD "limits: {maxBody: 2MiB, maxValue: 3MiB}\n",
          "f.yaml:7: limits.maxValue: must not be larger than limits.maxBody\n"},
         {GOOD "rateLimiters: {values: {burst: 5}}\n",

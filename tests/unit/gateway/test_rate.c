@@ -151,3 +151,15 @@ Test(rate, a_file_that_is_something_else_is_refused)
     cr_expect_eq(rate_open(&other, large), E_INVALID);
     unlink(large);
 }
+
+Test(rate, bulk_work_waits_for_all_bytes_before_it_and_saves_nothing_up)
+{
+    const uint64_t now_ns = 5000 * NS_PER_S;
+    cr_expect_eq(rate_count_bulk(rate, 0, 1 << 30, now_ns), 0);
+    cr_expect_eq(rate_count_bulk(rate, 1 << 20, 1 << 10, now_ns), now_ns);
+    const uint64_t first_ns = rate_count_bulk(rate, 1 << 20, 1 << 20, now_ns);
+    cr_expect(first_ns > now_ns + 950 * NS_PER_MS && first_ns < now_ns + NS_PER_S);
+    cr_expect_eq(rate_count_bulk(rate, 1 << 20, 1 << 20, now_ns), first_ns + NS_PER_S);
+    cr_expect_gt(rate_count_bulk(rate, 1 << 20, 1 << 20, 2 * now_ns), 2 * now_ns);
+    cr_expect_eq(rate_count_bulk(rate, 1 << 20, 1 << 10, NS_PER_S), NS_PER_S, "after a reboot");
+}

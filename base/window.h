@@ -9,8 +9,8 @@
  * Every ten seconds the window restarts at its least size, to measure the quickest time without a
  * queue.
  */
-#ifndef INSI_GATEWAY_WINDOW_H
-#define INSI_GATEWAY_WINDOW_H
+#ifndef INSI_BASE_WINDOW_H
+#define INSI_BASE_WINDOW_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -18,7 +18,6 @@
 
 struct window {
     size_t least, most;
-    uint64_t slow_ns; /* a piece that takes this much longer than the quickest is still quick */
     size_t bytes, flying_bytes;
     uint64_t quickest_ns; /* of the pieces that were sent since probed_ns */
     uint64_t probed_ns;   /* when it last restarted */
@@ -28,9 +27,10 @@ struct window {
 struct window_piece {
     size_t bytes;
     uint64_t sent_ns;
+    uint64_t slack_ns; /* if it takes this much longer than the quickest, it is still quick */
 };
 
-void window_init(struct window *window, size_t least, size_t most, uint64_t slow_ns);
+void window_init(struct window *window, size_t least, size_t most);
 bool window_is_open(const struct window *window);
 void window_on_sent(struct window *window, const struct window_piece *piece);
 /* The piece has an outcome. Only one without an error changes the size of the window. */

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/clock.h"
-#include "procs/gateway/cluster/window.h"
+#include "base/window.h"
 
 #define PIECE_BYTES (64u << 10)
 #define PIECES_MOST 64
@@ -22,7 +22,7 @@ static uint64_t sent, done, now_ns = NS_PER_S, link_free_ns, next_ns, longest_ns
 
 static void begin(void)
 {
-    window_init(&window, PIECE_BYTES, (size_t)PIECES_MOST * PIECE_BYTES, 0);
+    window_init(&window, PIECE_BYTES, (size_t)PIECES_MOST * PIECE_BYTES);
 }
 
 TestSuite(window, .init = begin);
@@ -30,7 +30,8 @@ TestSuite(window, .init = begin);
 static void send_piece(const struct way *way)
 {
     link_free_ns = (link_free_ns > now_ns ? link_free_ns : now_ns) + way->link_ns;
-    flying[sent % PIECES_MOST].piece = (struct window_piece){PIECE_BYTES, now_ns};
+    flying[sent % PIECES_MOST].piece =
+        (struct window_piece){.bytes = PIECE_BYTES, .sent_ns = now_ns};
     flying[sent % PIECES_MOST].done_ns = (link_free_ns / way->sync_ns + 2) * way->sync_ns;
     window_on_sent(&window, &flying[sent++ % PIECES_MOST].piece);
     next_ns = now_ns + way->spacing_ns;

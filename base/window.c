@@ -1,18 +1,15 @@
-/* window.c - see window.h. */
-#include "procs/gateway/cluster/window.h"
+/* window.c - grows the window by half of each quick piece, and halves it when pieces queue. */
+#include "base/window.h"
 
 #include "base/clock.h"
 
 #define WINDOW_JITTER_NS NS_PER_MS
 #define WINDOW_PROBE_NS (10 * NS_PER_S)
 
-void window_init(struct window *window, size_t least, size_t most, uint64_t slow_ns)
+void window_init(struct window *window, size_t least, size_t most)
 {
-    *window = (struct window){.least = least,
-                              .most = most,
-                              .slow_ns = slow_ns,
-                              .bytes = least,
-                              .quickest_ns = UINT64_MAX};
+    *window =
+        (struct window){.least = least, .most = most, .bytes = least, .quickest_ns = UINT64_MAX};
 }
 
 bool window_is_open(const struct window *window)
@@ -25,10 +22,10 @@ void window_on_sent(struct window *window, const struct window_piece *piece)
     window->flying_bytes += piece->bytes;
 }
 
-static bool window_is_quick(const struct window *window, uint64_t taken_ns)
+static bool window_is_quick(const struct window *window, uint64_t taken_ns, uint64_t slack_ns)
 {
     uint64_t late_ns = taken_ns - window->quickest_ns;
-    return late_ns <= window->slow_ns || late_ns <= window->quickest_ns + WINDOW_JITTER_NS;
+    return late_ns <= slack_ns || late_ns <= window->quickest_ns + WINDOW_JITTER_NS;
 }
 
 void window_on_outcome(struct window *window, const struct window_piece *piece, int error,
@@ -45,7 +42,7 @@ void window_on_outcome(struct window *window, const struct window_piece *piece, 
         window->bytes = window->least;
         window->quickest_ns = UINT64_MAX;
         window->probed_ns = now_ns;
-    } else if (window_is_quick(window, taken_ns)) {
+    } else if (window_is_quick(window, taken_ns, piece->slack_ns)) {
         window->bytes += is_used ? piece->bytes / 2 : 0;
         window->judged_ns = now_ns;
     } else if (piece->sent_ns >= window->judged_ns) {

@@ -1,5 +1,5 @@
-/* Large writes: whole at the worker whatever happens on the way, and few bytes under way at a time.
- * The worker here keeps pieces as the real one does (procs/worker/pieces.h). */
+/* Large commands and blobs: whole at the worker whatever happens on the way, and few bytes under
+ * way at a time. The worker here keeps pieces as the real one does (procs/worker/pieces.h). */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>
@@ -8,11 +8,14 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/rng.h"
+#include "base/version.h"
 #include "ipc/command.h"
-#include "procs/gateway/cluster/uploads.h"
+#include "procs/gateway/cluster/pieces_blob.h"
+#include "procs/gateway/cluster/pieces_command.h"
+#include "tests/unit/gateway/fake_time.h"
 
 #define SESSION 77
-#define PATIENCE_MS 5000
+#define TIMEOUT_MS 5000
 #define WAY_MAX 512
 #define KNOWN_MAX 32
 #define APPLIED_MAX 8192 /* sequences */
@@ -38,8 +41,8 @@ struct told {        /* a client */
 
 static struct {
     struct inflight *inflight;
-    struct uploads *uploads;
-    uint64_t now_ns, index;
+    struct piece_sender sender;
+    uint64_t index;
     uint64_t way_ns, ns_per_mib; /* how long an entry takes, and how wide the way is */
     uint64_t way_free_ns;
     struct on_its_way way[WAY_MAX];
@@ -49,6 +52,8 @@ static struct {
     int applied[APPLIED_MAX]; /* error + 1 of each sequence */
     struct buf last;          /* the last command that was applied whole */
     unsigned run_count, dropped_count, whole_count, run_proposed;
+    uint64_t bulk_rate, blob_bytes;
+    unsigned renewed_count;
     bool is_full;          /* the worker has no room for another command */
     uint32_t level;        /* of the cluster */
     uint32_t needed_level; /* by the commands */
@@ -115,6 +120,19 @@ static int apply(const struct command *command)
     case COMMAND_PIECE_DROP:
         drop_pieces(command->pieces);
         return 0;
+    case COMMAND_BLOB_PIECE:
+        fake.renewed_count += command->value.len == 0;
+        fake.blob_bytes += command->value.len;
+        return 0;
+    case COMMAND_BLOB_PUT:
+        cr_assert_eq(fake.blob_bytes + command->value.len, command->blob_bytes);
+        fake.whole_count++;
+        return 0;
+    case COMMAND_BLOB_DROP:
+        fake.dropped_count++;
+        return 0;
+    case COMMAND_BLOB_BEGIN:
+        return 0;
     case COMMAND_VALUE_CAS:
         fake.whole_count++;
         return 0;
@@ -150,7 +168,7 @@ static int wire_propose(void *arg, struct slice entry)
     cr_assert_eq(entry_decode(&decoded, entry), 0);
     fake.run_proposed += command_operation(decoded.parts[0].command) == COMMAND_PIECE_RUN;
     struct on_its_way *one = &fake.way[fake.way_count++];
-    uint64_t begin_ns = fake.way_free_ns > fake.now_ns ? fake.way_free_ns : fake.now_ns;
+    uint64_t begin_ns = fake.way_free_ns > fake_now_ns ? fake.way_free_ns : fake_now_ns;
     fake.way_free_ns = begin_ns + entry.len * fake.ns_per_mib / (1 << 20);
     *one =
         (struct on_its_way){.sequence = decoded.sequence, .due_ns = fake.way_free_ns + fake.way_ns};
@@ -180,7 +198,13 @@ static uint32_t wire_level(void *arg)
 static uint64_t wire_now(void *arg)
 {
     (void)arg;
-    return fake.now_ns;
+    return fake_now_ns;
+}
+
+static uint64_t count_bulk(void *arg, size_t bytes)
+{
+    (void)arg;
+    return fake.bulk_rate == 0 ? 0 : fake_now_ns + bytes * NS_PER_S / fake.bulk_rate;
 }
 
 static struct on_its_way take_off_the_way(unsigned at)
@@ -194,9 +218,9 @@ static struct on_its_way take_off_the_way(unsigned at)
 static void pass_ms(unsigned ms)
 {
     for (; ms > 0; ms--) {
-        fake.now_ns += NS_PER_MS;
+        fake_now_ns += NS_PER_MS;
         for (unsigned i = 0; i < fake.way_count;) {
-            if (fake.way[i].due_ns > fake.now_ns) {
+            if (fake.way[i].due_ns > fake_now_ns) {
                 i++;
                 continue;
             }
@@ -204,10 +228,9 @@ static void pass_ms(unsigned ms)
             arrive(&one);
             buf_fini(&one.bytes);
         }
-        if (inflight_due_ns(fake.inflight) <= fake.now_ns)
+        if (inflight_due_ns(fake.inflight) <= fake_now_ns)
             inflight_tick(fake.inflight);
-        if (uploads_due_ns(fake.uploads) <= fake.now_ns)
-            uploads_tick(fake.uploads);
+        fake_time_pass(0);
     }
 }
 
@@ -227,22 +250,22 @@ static void start(void)
     const struct inflight_wire wire = {
         .propose = wire_propose, .recall = wire_recall, .level = wire_level, .now_ns = wire_now};
     fake.level = 1;
-    fake.now_ns = 1000 * NS_PER_S;
+    fake_time_start();
     fake.way_ns = 2 * NS_PER_MS;
     fake.ns_per_mib = NS_PER_MS;
     fake.inflight = inflight_new(SESSION, &wire);
-    fake.uploads = uploads_new(fake.inflight, &wire);
+    piece_sender_init(&fake.sender, fake.inflight, &fake_timers, count_bulk, NULL);
     inflight_on_leader(fake.inflight, true);
     pass_ms(10);
 }
 
 static void stop(void)
 {
-    uploads_free(&fake.uploads);
+    piece_sender_fini(&fake.sender);
     inflight_free(&fake.inflight);
 }
 
-TestSuite(uploads, .init = start, .fini = stop, .timeout = 60);
+TestSuite(pieces, .init = start, .fini = stop, .timeout = 60);
 
 /* ---- clients ---- */
 
@@ -275,14 +298,10 @@ static int begin(struct buf bytes, struct told *told, struct upload **upload)
     cr_assert_eq(buf_append(&command.own, bytes.data, half), 0);
     gather_buf_lend(&command, slice_of(bytes.data + half, bytes.len - half));
     const struct upload_command part = {PROC_STORAGE, &command};
-    const struct upload_params params = {.commands = &part,
-                                         .count = 1,
-                                         .level = fake.needed_level,
-                                         .patience_ms = PATIENCE_MS,
-                                         .done = on_done,
-                                         .arg = told};
+    const struct command_upload_params params = {
+        &part, 1, fake.needed_level, {TIMEOUT_MS, on_done, told}};
     *told = (struct told){.body = bytes};
-    int error = upload_begin(fake.uploads, &params, upload);
+    int error = command_upload_begin(&fake.sender, &params, upload);
     cr_assert_eq(gather_buf_len(&command), error == 0 ? 0 : bytes.len);
     gather_buf_fini(&command);
     if (error != 0)
@@ -312,7 +331,7 @@ static void expect_told(const struct told *told, int error)
 
 /* ---- tests ---- */
 
-Test(uploads, arrive_whole_and_are_answered_once)
+Test(pieces, arrive_whole_and_are_answered_once)
 {
     struct told told;
     begin_one(5 * COMMAND_PIECE_BYTES + 3, 9, &told);
@@ -321,10 +340,10 @@ Test(uploads, arrive_whole_and_are_answered_once)
     expect_told(&told, 0);
     cr_assert_eq(told.index, fake.index);
     expect_last(5 * COMMAND_PIECE_BYTES + 3, 9);
-    cr_assert_eq(uploads_due_ns(fake.uploads), UINT64_MAX);
+    cr_assert_eq(fake.sender.timer.due_ns, TIMER_NEVER);
 }
 
-Test(uploads, any_mix_survives_lost_connections_and_other_leaders)
+Test(pieces, any_mix_survives_lost_connections_and_other_leaders)
 {
     struct told told[6];
     unsigned kinds[6];
@@ -360,7 +379,7 @@ Test(uploads, any_mix_survives_lost_connections_and_other_leaders)
 }
 
 /* 10 MB/s: what is under way delays the entries of others, so it has to be little. */
-Test(uploads, leave_room_for_others_on_a_slow_way)
+Test(pieces, leave_room_for_others_on_a_slow_way)
 {
     struct told told[2];
     fake.ns_per_mib = 100 * NS_PER_MS;
@@ -370,12 +389,12 @@ Test(uploads, leave_room_for_others_on_a_slow_way)
     fake.way_bytes_most = 0;
     pass_ms(2000);
     cr_assert_lt(fake.way_bytes_most, 2 << 20, "%zu bytes", fake.way_bytes_most);
-    pass_ms(4000); /* longer than their patience */
+    pass_ms(4000); /* longer than their timeout */
     expect_told(&told[0], 0);
     expect_told(&told[1], 0);
 }
 
-Test(uploads, take_what_a_fast_way_gives)
+Test(pieces, take_what_a_fast_way_gives)
 {
     struct told told;
     fake.way_ns = 10 * NS_PER_MS;
@@ -384,14 +403,14 @@ Test(uploads, take_what_a_fast_way_gives)
     expect_told(&told, 0);
 }
 
-Test(uploads, wait_for_room_at_the_worker_until_their_patience_ends)
+Test(pieces, wait_for_room_at_the_worker_until_their_timeout_ends)
 {
     struct told first, second;
     fake.is_full = true;
     begin_one(2 << 20, 1, &first);
-    pass_ms(PATIENCE_MS / 2);
+    pass_ms(TIMEOUT_MS / 2);
     begin_one(2 << 20, 2, &second);
-    pass_ms(PATIENCE_MS / 2 + 100);
+    pass_ms(TIMEOUT_MS / 2 + 100);
     expect_told(&first, E_BUSY);
     cr_assert_eq(second.count, 0);
     fake.is_full = false;
@@ -400,13 +419,13 @@ Test(uploads, wait_for_room_at_the_worker_until_their_patience_ends)
     expect_last(2 << 20, 2);
 }
 
-Test(uploads, without_a_leader_end_and_wrote_nothing)
+Test(pieces, without_a_leader_end_and_wrote_nothing)
 {
     struct told told;
     begin_one(8 << 20, 1, &told);
     pass_ms(5);
     lose_raft();
-    pass_ms(PATIENCE_MS - 100);
+    pass_ms(TIMEOUT_MS - 100);
     cr_assert_eq(told.count, 0);
     pass_ms(200);
     expect_told(&told, E_NO_LEADER);
@@ -417,13 +436,13 @@ Test(uploads, without_a_leader_end_and_wrote_nothing)
 }
 
 /* What it lent is gone with it. */
-Test(uploads, of_a_client_that_leaves_are_given_up_unless_they_are_there)
+Test(pieces, of_a_client_that_leaves_are_given_up_unless_they_are_there)
 {
     struct told told;
     struct upload *upload;
     cr_assert_eq(begin(make_bytes(3 << 20, 1), &told, &upload), 0);
     pass_ms(3);
-    upload_leave(upload);
+    wait_cancel(&upload->wait);
     buf_fini(&told.body);
     pass_ms(200);
     cr_assert_eq(told.count, 0);
@@ -432,14 +451,14 @@ Test(uploads, of_a_client_that_leaves_are_given_up_unless_they_are_there)
     cr_assert_eq(begin(make_bytes(100, 1), &told, &upload), 0);
     while (fake.way_count == 0 || fake.run_proposed == 0)
         pass_ms(1);
-    upload_leave(upload);
+    wait_cancel(&upload->wait);
     buf_fini(&told.body);
     pass_ms(200);
     cr_assert_eq(told.count, 0);
     expect_last(100, 1);
 }
 
-Test(uploads, are_bounded)
+Test(pieces, are_bounded)
 {
     struct told told[4];
     struct upload *upload;
@@ -467,7 +486,7 @@ static struct buf make_cas(size_t value_bytes)
     return bytes;
 }
 
-Test(uploads, go_as_one_entry_until_all_nodes_know_pieces)
+Test(pieces, go_as_one_entry_until_all_nodes_know_pieces)
 {
     struct told told;
     struct upload *upload;
@@ -479,7 +498,7 @@ Test(uploads, go_as_one_entry_until_all_nodes_know_pieces)
     cr_assert_eq(fake.run_count, 0);
 }
 
-Test(uploads, too_large_for_one_entry_wait_for_the_upgrade)
+Test(pieces, too_large_for_one_entry_wait_for_the_upgrade)
 {
     struct told told;
     struct upload *upload;
@@ -495,7 +514,7 @@ Test(uploads, too_large_for_one_entry_wait_for_the_upgrade)
     expect_told(&told, 0);
 }
 
-Test(uploads, never_run_a_command_that_the_cluster_does_not_know)
+Test(pieces, never_run_a_command_that_the_cluster_does_not_know)
 {
     struct told told;
     fake.needed_level = 2;
@@ -505,4 +524,92 @@ Test(uploads, never_run_a_command_that_the_cluster_does_not_know)
     cr_assert_eq(fake.run_proposed, 0);
     cr_assert_eq(fake.whole_count, 0);
     cr_assert_eq(fake.dropped_count, 0, "no piece was sent, so none has to be dropped");
+}
+
+/* ---- blobs ---- */
+
+struct blob_client {
+    struct told told;
+    struct upload *upload;
+    size_t left;   /* bytes that it has yet to push */
+    bool is_stuck; /* it does not finish */
+};
+
+static void blob_on_ready(void *arg)
+{
+    static const uint8_t zeros[2 * BLOB_UPLOAD_PIECE_BYTES];
+    struct blob_client *client = arg;
+    const size_t len = client->left < sizeof(zeros) ? client->left : sizeof(zeros);
+    client->left -= blob_upload_push(client->upload, slice_of(zeros, len));
+    if (client->left == 0 && !client->is_stuck)
+        blob_upload_finish(client->upload);
+}
+
+static int begin_blob(struct blob_client *client, size_t len, uint8_t scope)
+{
+    struct blob_upload_params params = {
+        .blob = {.key = slice_text("key"), .content_type = slice_text("a/b"), .blob_bytes = len},
+        .owner = {TIMEOUT_MS, on_done, client},
+        .ready = blob_on_ready};
+    memset(&params.blob.scope, scope, sizeof(params.blob.scope));
+    fake.level = INSI_LEVEL;
+    *client = (struct blob_client){.left = len};
+    return blob_upload_begin(&fake.sender, &params, &client->upload);
+}
+
+/* 10 MB/s. A small write waits for all that is on the way before it. */
+Test(pieces, of_a_blob_fill_a_slow_way_and_leave_its_queue_short)
+{
+    struct blob_client client;
+    fake.ns_per_mib = 100 * NS_PER_MS;
+    cr_assert_eq(begin_blob(&client, 30 << 20, 1), 0);
+    pass_ms(3500);
+    expect_told(&client.told, 0);
+    cr_assert_eq(fake.whole_count, 1);
+    cr_assert_leq(fake.way_bytes_most, 6 * BLOB_UPLOAD_PIECE_BYTES);
+}
+
+Test(pieces, of_both_sources_take_turns_within_the_bulk_rate)
+{
+    struct blob_client client;
+    struct told told;
+    fake.bulk_rate = 4 << 20;
+    cr_assert_eq(begin_blob(&client, 6 << 20, 1), 0);
+    begin_one(2 << 20, 1, &told);
+    pass_ms(400);
+    cr_assert_gt(fake.blob_bytes, 0);
+    pass_ms(400);
+    expect_told(&told, 0);
+    pass_ms(1000);
+    cr_assert_eq(client.told.count, 0);
+    pass_ms(400);
+    expect_told(&client.told, 0);
+}
+
+Test(pieces, a_blob_renews_itself_while_its_client_pauses_and_is_dropped_when_it_leaves)
+{
+    struct blob_client client;
+    cr_assert_eq(begin_blob(&client, 1 << 20, 1), 0);
+    client.is_stuck = true;
+    pass_ms(2 * TIMEOUT_MS + 500);
+    cr_assert_eq(fake.renewed_count, 2);
+    wait_cancel(&client.upload->wait);
+    pass_ms(100);
+    cr_assert_eq(client.told.count, 0);
+    cr_assert_eq(fake.whole_count, 0);
+    cr_assert_eq(fake.dropped_count, 1);
+    cr_assert_eq(fake.sender.timer.due_ns, TIMER_NEVER);
+}
+
+Test(pieces, blobs_of_one_scope_cannot_shut_out_the_others)
+{
+    static struct blob_client clients[BLOB_UPLOADS_MAX + 1];
+    struct told told;
+    begin_one(2 << 20, 1, &told); /* does not count */
+    for (unsigned i = 0; i < BLOB_UPLOADS_MAX; i++)
+        cr_assert_eq(begin_blob(&clients[i], 1, 1), 0);
+    cr_assert_eq(begin_blob(&clients[BLOB_UPLOADS_MAX], 1, 1), E_BUSY);
+    cr_assert_eq(begin_blob(&clients[BLOB_UPLOADS_MAX], 1, 2), 0);
+    pass_ms(200);
+    expect_told(&told, 0);
 }
