@@ -1,0 +1,355 @@
+"""An HTTP proxy between a library and the nodes. It records each request, and makes faults.
+
+It has a port for each node, and can freeze or cut that node. Rules choose what happens to single
+requests: proxy.on(is_write, drop_answer). harness/proxy.py is for the links between nodes, and
+knows no requests."""
+
+import asyncio
+import dataclasses
+import json
+import math
+import threading
+import time
+
+from fake_server import Answer, Asked
+from harness.client import BASE
+from harness.wait import until
+
+FRAMING = ("content-length", "transfer-encoding", "connection", "expect")
+
+
+@dataclasses.dataclass
+class Request(Asked):
+    node: int = 0
+    at: float = dataclasses.field(default_factory=time.monotonic)
+    status: int | None = None  # of the response, once the proxy has begun to send it
+
+    @property
+    def call(self):
+        return self.path.removeprefix(BASE)
+
+    @property
+    def key(self):
+        return self.headers.get("idempotency-key")
+
+    def has(self, call):
+        """Whether it is this call, or a transaction with it."""
+        if self.call == "/transaction":
+            return any(one["call"] == call for one in self.json["do"])
+        return self.call == call
+
+    @property
+    def cursor(self):
+        """Where a stream resumes."""
+        return self.headers.get("last-event-id") or self.query.get("after")
+
+
+class Broken(Exception):
+    """Ends the connection of the client."""
+
+
+# ---- HTTP/1.1
+
+
+async def read_head(reader):
+    first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")[:-2]
+    pairs = (line.partition(":") for line in lines)
+    return first.split(" "), {name.lower(): value.strip() for name, _, value in pairs}
+
+
+async def read_pieces(reader, headers):
+    if headers.get("transfer-encoding") != "chunked":
+        yield await reader.readexactly(int(headers.get("content-length", 0)))
+        return
+    while size := int(await reader.readuntil(b"\r\n"), 16):
+        yield (await reader.readexactly(size + 2))[:-2]
+    await reader.readuntil(b"\r\n")
+
+
+async def read_body(reader, headers):
+    return b"".join([piece async for piece in read_pieces(reader, headers)])
+
+
+def format_head(first, headers, framing):
+    lines = [f"{name}: {value}" for name, value in headers.items() if name not in FRAMING]
+    return "\r\n".join([first, *lines, framing, "", ""]).encode("latin-1")
+
+
+class Connection:
+    """One connection of a client, and the one to the node that belongs to it."""
+
+    def __init__(self, proxy, node, reader, writer):
+        self.proxy, self.node = proxy, node
+        self.reader, self.writer = reader, writer
+        self.node_reader = self.node_writer = None
+
+    async def serve(self):
+        """Reads on while a request is under way, so that the node notices a client that leaves."""
+        responding = None
+        try:
+            while True:
+                request = await self.read_request()
+                if responding:
+                    await responding
+                responding = asyncio.create_task(self.handle(request))
+        except (OSError, EOFError):
+            pass
+        finally:
+            if responding:
+                responding.cancel()
+            self.abort()
+
+    async def read_request(self):
+        (method, target, _), headers = await read_head(self.reader)
+        if "expect" in headers:
+            self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        return Request(method, target, headers, await read_body(self.reader, headers), self.node)
+
+    async def handle(self, request):
+        self.proxy.requests.append(request)
+        self.proxy.under_way += 1
+        try:
+            await self.proxy.choose_action(request)(self, request)
+        except (OSError, EOFError, Broken):
+            self.abort()
+        finally:
+            self.proxy.under_way -= 1
+
+    async def forward(self, request):
+        """Returns the node's answer. That of a stream has `pieces` to wait for."""
+        await self.proxy.thawed[self.node].wait()
+        if not self.node_writer:
+            address = self.proxy.addresses[self.node]
+            self.node_reader, self.node_writer = await asyncio.open_connection(*address)
+        sent = self.proxy.change_request(request)
+        first = f"{sent.method} {sent.target} HTTP/1.1"
+        length = f"content-length: {len(sent.body)}"
+        self.node_writer.write(format_head(first, sent.headers, length) + sent.body)
+
+        (_, status, *_), headers = await read_head(self.node_reader)
+        answer = Answer(int(status), b"", headers)
+        if headers.get("content-type", "").startswith("text/event-stream"):
+            answer.pieces = read_pieces(self.node_reader, headers)
+        elif request.method != "HEAD":
+            answer.body = await read_body(self.node_reader, headers)
+        return self.proxy.change_answer(request, answer)
+
+    async def respond(self, request, answer):
+        await self.proxy.thawed[self.node].wait()
+        request.status = answer.status
+        first = f"HTTP/1.1 {answer.status} Status"
+        if not answer.pieces:
+            length = len(answer.body) or answer.headers.get("content-length", 0)
+            head = format_head(first, answer.headers, f"content-length: {length}")
+            self.writer.write(head + answer.body[: length // 2 if answer.cut else None])
+            if answer.cut:
+                self.writer.close()
+            return
+        self.writer.write(format_head(first, answer.headers, "transfer-encoding: chunked"))
+        async for piece in answer.pieces:
+            await self.proxy.thawed[self.node].wait()
+            self.writer.write(b"%x\r\n%s\r\n" % (len(piece), piece))
+            await self.writer.drain()
+            self.proxy.pieces_passed += 1
+        self.writer.write(b"0\r\n\r\n")
+
+    def abort(self):
+        for writer in (self.writer, self.node_writer):
+            if writer:
+                writer.transport.abort()
+
+
+# ---- which requests a rule concerns
+
+
+def is_any(request):
+    return request.call != "/healthz"
+
+
+def is_write(request):
+    return request.method not in ("GET", "HEAD")
+
+
+def is_stream(request):
+    return request.call in ("/watch", "/events/stream")
+
+
+def has(call):
+    return lambda request: request.has(call)
+
+
+# ---- what happens to them
+
+
+async def relay(connection, request):
+    await connection.respond(request, await connection.forward(request))
+
+
+async def drop_answer(connection, request):
+    """The node carries out the request, but the connection breaks."""
+    await connection.forward(request)
+    raise Broken
+
+
+async def cut_answer(connection, request):
+    """The connection ends in the middle of the body."""
+    answer = await connection.forward(request)
+    await connection.respond(request, dataclasses.replace(answer, cut=True))
+
+
+async def swallow(connection, request):
+    """Neither the node nor the client hears anything."""
+    await asyncio.Event().wait()
+
+
+def reply(answer):
+    """The node does not get the request, and the client gets this answer of fake_server.py."""
+    headers = {"content-type": "application/json", **answer.headers}
+    scripted = dataclasses.replace(answer, headers=headers)
+    return lambda connection, request: connection.respond(request, scripted)
+
+
+def delay(request_by=0, answer_by=0):
+    async def act(connection, request):
+        await asyncio.sleep(request_by)
+        answer = await connection.forward(request)
+        await asyncio.sleep(answer_by)
+        await connection.respond(request, answer)
+
+    return act
+
+
+@dataclasses.dataclass
+class Rule:
+    concerns: object
+    action: object
+    times: float
+    used: int = 0
+
+
+class Proxy:
+    """change_request and change_answer apply to all that passes. `requests` has what the clients
+    sent, before any change."""
+
+    def __init__(self, nodes):
+        self.addresses = [(node.http_host, node.http_port) for node in nodes]
+        self.requests, self.rules, self.failures = [], [], []
+        self.under_way = 0  # requests
+        self.pieces_passed = 0  # of all streams
+        self.change_request = lambda request: request
+        self.change_answer = lambda request, answer: answer
+        self.thawed = [asyncio.Event() for _ in nodes]
+        self.is_cut = [False for _ in nodes]
+        self.connections = {}  # with their tasks
+        self.loop = asyncio.new_event_loop()
+        self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
+        self.thread.start()
+        self.servers = [self._run(self._listen(node)) for node in range(len(nodes))]
+        ports = [server.sockets[0].getsockname()[1] for server in self.servers]
+        self.urls = [f"http://127.0.0.1:{port}" for port in ports]
+        self.heal()
+
+    def _run(self, coroutine):
+        return asyncio.run_coroutine_threadsafe(coroutine, self.loop).result()
+
+    async def _listen(self, node):
+        async def accept(reader, writer):
+            connection = Connection(self, node, reader, writer)
+            if self.is_cut[node]:
+                connection.abort()
+                return
+            self.connections[connection] = asyncio.current_task()
+            try:
+                await connection.serve()
+            finally:
+                del self.connections[connection]
+
+        self.loop.set_exception_handler(lambda _, context: self.failures.append(context))
+        return await asyncio.start_server(accept, "127.0.0.1", 0, backlog=1024)
+
+    def choose_action(self, request):
+        for rule in self.rules:
+            if rule.used < rule.times and rule.concerns(request):
+                rule.used += 1
+                return rule.action
+        return relay
+
+    def on(self, concerns, action, times=1):
+        """Adds a rule. The oldest one that concerns a request, and is not used up, decides."""
+        rule = Rule(concerns, action, times)
+        self.rules.append(rule)
+        return rule
+
+    def always(self, concerns, action):
+        return self.on(concerns, action, math.inf)
+
+    def seen(self, concerns=is_any):
+        return [request for request in self.requests[:] if concerns(request)]
+
+    def wait_for(self, concerns, count=1, timeout=30):
+        """Returns the request with this number, from 1, among those that it concerns."""
+        what = f"the proxy has seen {count} such requests"
+        return until(lambda: self.seen(concerns)[count - 1 :], what, timeout, 0.02)[0]
+
+    def wait_for_stream(self, count=1):
+        """Waits until so many streams have begun, and returns the request of the last."""
+        return self.wait_for(lambda request: is_stream(request) and request.status == 200, count)
+
+    async def _set(self, nodes, is_frozen=False, is_cut=False):
+        for node in nodes or range(len(self.addresses)):
+            self.is_cut[node] = is_cut
+            if is_frozen:
+                self.thawed[node].clear()
+            else:
+                self.thawed[node].set()
+        for connection in self.connections:
+            if self.is_cut[connection.node]:
+                connection.abort()
+
+    def freeze(self, *nodes):
+        """These nodes, or all, accept connections and keep them, but nothing passes."""
+        self._run(self._set(nodes, is_frozen=True))
+
+    def cut(self, *nodes):
+        """The connections to these nodes, or all, break; new ones too."""
+        self._run(self._set(nodes, is_cut=True))
+
+    def heal(self):
+        """Ends all faults and rules."""
+        self.rules = []
+        self._run(self._set(()))
+
+    async def _close(self):
+        for server in self.servers:
+            server.close()
+        await self._set((), is_cut=True)
+        await asyncio.gather(*self.connections.values(), return_exceptions=True)
+
+    def close(self):
+        self._run(self._close())
+        self.loop.call_soon_threadsafe(self.loop.stop)
+        self.thread.join()
+        self.loop.close()
+        assert not self.failures, "the proxy itself has failed"
+
+
+def without_header(request, name):
+    headers = {other: value for other, value in request.headers.items() if other != name}
+    return dataclasses.replace(request, headers=headers)
+
+
+def without_parameter(request, name):
+    path, _, query = request.target.partition("?")
+    kept = "&".join(pair for pair in query.split("&") if pair.partition("=")[0] != name)
+    return dataclasses.replace(request, target=f"{path}?{kept}" if kept else path)
+
+
+def without_cursor(request):
+    if not is_stream(request):
+        return request
+    return without_header(without_parameter(request, "after"), "last-event-id")
+
+
+def with_json(message, body):
+    """A request or an answer with another body."""
+    return dataclasses.replace(message, body=json.dumps(body).encode())

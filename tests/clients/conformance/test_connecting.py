@@ -1,0 +1,141 @@
+"""Endpoints, tokens and TLS, and nodes of release 0.3.0."""
+
+import json
+import subprocess
+
+import pytest
+
+from fake_server import Answer, FakeServer
+from harness import binaries
+from harness.certificates import Authority
+from harness.client import BASE, expect
+
+from . import reading
+from .driver import NAMES
+from .proxy import is_any, reply, with_json, without_header, without_parameter
+
+
+def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, token, api):
+    proxy.cut(0)
+    driver = get_driver(name, INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token)
+    driver.connect()("set", key="k", value="1")
+    assert reading.values(api) == {"k": "1"}
+
+
+def test_an_endpoint_may_have_the_base_path(connect, proxy, api):
+    expect(api.set("k", "1"), 200)
+    for end in ("/", BASE, f"{BASE}/"):
+        assert connect(endpoints=[proxy.urls[0] + end])("get", key="k")["value"] == "1"
+
+
+@pytest.mark.parametrize("answering", ["a node", "another server"])
+def test_a_wrong_path_does_not_read_as_a_missing_key(connect, proxy, tmp_path, answering):
+    if answering == "another server":
+        proxy.always(is_any, reply(Answer(404, b"<h1>404</h1>", {"content-type": "text/html"})))
+    db = connect(endpoints=[f"{proxy.urls[0]}/wrong"], timeout=5)
+    for op in ("get", "cache.get", "counter.get", "blobs.stat"):
+        db.fails(op, key="k")
+    db.fails("cache.touch", key="k", ttl=1)
+    db.fails("blobs.get", key="k", file=str(tmp_path / "copy"))
+    db.open("queue", name="jobs").fails("queue.pop")
+
+
+def test_a_redirect_is_not_followed(connect, proxy, servers):
+    elsewhere = servers.enter_context(FakeServer())
+    proxy.always(is_any, reply(Answer(307, b"{}", {"location": f"{elsewhere.url}{BASE}/set"})))
+    db = connect(timeout=1)
+    db.fails("get", key="k")
+    db.fails("set", key="k", value="1")
+    assert not elsewhere.asked
+
+
+def test_tls_with_a_private_ca_and_a_backup(make_cluster, get_driver, tmp_path):
+    tls = Authority(tmp_path / "ours").sign()
+    other_ca = Authority(tmp_path / "other", "another CA").path("ca.crt")
+    cluster = make_cluster(tls=tls).start()
+    options = {
+        "endpoints": [f"https://localhost:{cluster.nodes[0].http_port}"],
+        "token": cluster.settings.root_token(),
+    }
+    for name in NAMES:
+        db = get_driver(name, NODE_EXTRA_CA_CERTS=tls["ca"]).connect(ca=tls["ca"], **options)
+        mirror = db.open("mirror", prefix=name)
+        assert mirror("mirror.read") == {}
+        db("set", key=name, value="private")
+        assert db("get", key=name)["value"] == "private"
+
+        backup = tmp_path / f"backup-{name}"
+        db("admin.backup", file=str(backup))
+        subprocess.run([binaries.INSIC, "backup", "--verify", backup], check=True)
+
+        for trust in ({}, {"ca": other_ca}):
+            stranger = get_driver(name).connect(timeout=1, **trust, **options)
+            stranger.fails("set", key=name, value="intercepted")
+        assert db("get", key=name)["value"] == "private"
+
+
+# ---- release 0.3.0, as docs/operations/upgrade.md describes it
+
+CONDITIONS = {"exists", "old_value", "index", "lock", "fence"}
+IGNORED_BY_0_3 = {
+    **dict.fromkeys(["/set", "/delete", "/append", "/atomic/add", "/atomic/delete"], CONDITIONS),
+    **dict.fromkeys(["/cache/set", "/cache/delete", "/queue/push", "/events"], CONDITIONS),
+    **dict.fromkeys(["/bump", "/cache/bump"], CONDITIONS | {"exact"}),
+    "/atomic/new": {"value"},
+    "/queue/nack": {"counts"},
+}
+
+
+def request_to_0_3(request):
+    def known(call, body):
+        ignored = IGNORED_BY_0_3.get(call, ())
+        return {name: value for name, value in body.items() if name not in ignored}
+
+    request = without_parameter(without_header(request, "prefer"), "ping")
+    if request.call == "/transaction":
+        return with_json(request, {"do": [known(one["call"], one) for one in request.json["do"]]})
+    if request.method == "POST":
+        return with_json(request, known(request.call, request.json))
+    return request
+
+
+def answer_of_0_3(request, answer):
+    answer.headers.pop("ping-interval", None)
+    if answer.pieces or not answer.body:
+        return answer
+    body = json.loads(answer.body)
+    body.pop("reason", None)
+    if request.call == "/queue/pop" and request.json.get("count") == 1:
+        body.pop("items", None)
+    if request.call == "/healthz":
+        body["level"] = 2
+    return with_json(answer, body)
+
+
+def test_nodes_of_0_3_0_hold_the_same_promises(db, api, proxy):
+    proxy.change_request, proxy.change_answer = request_to_0_3, answer_of_0_3
+    assert db("get", key="k") is None
+    assert db("cache.get", key="k") is None
+    db("create", key="k", value="1")
+    db.fails("create", "Conflict", key="k", value="2")
+
+    update = db.start("update", key="k")
+    ask = update.next()
+    expect(api.set("k", "2"), 200)
+    ask.answer(value="stale")
+    update.next().answer(value="3")
+    update.result()
+    assert db.open("mirror", prefix="")("mirror.read") == {"k": "3"}
+
+    db("counter.set", key="stock", amount="5")
+    assert reading.counter(api, "stock") == 5
+    db.fails("counter.take", "Insufficient", key="stock", amount="6")
+    take = {"op": "take", "key": "stock", "amount": "3"}
+    db.fails("tx", "Insufficient", calls=[take, take])
+    db.fails("tx", "Conflict", calls=[take, {"op": "create", "key": "k", "value": "x"}])
+
+    jobs = db.open("queue", name="jobs")
+    for value in "ab":
+        jobs("queue.push", value=value)
+    assert jobs("queue.pop")["value"] == "a"
+    assert jobs.start("queue.work", concurrency=1).next().value == "b"

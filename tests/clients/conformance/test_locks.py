@@ -1,0 +1,145 @@
+"""Locks, and waits that are longer than a node allows."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import time
+
+import pytest
+
+from fake_server import answer
+from harness import timing
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import NAMES, PATIENCE
+from .proxy import delay, drop_answer, has, reply, swallow
+
+TTL = 4  # where a test waits for renewals; a shorter one is lost on a busy machine
+
+
+def expect_lost(lock):
+    """Somebody else has the lock now, so its last holder must have stopped believing in it."""
+    begun = time.monotonic()
+    if not lock("lock.lost"):
+        until(lambda: lock("lock.lost"), f"{lock} signals its loss", PATIENCE)
+        timing.expect_below(time.monotonic() - begun, 0, f"seconds in which {lock} had a rival")
+
+
+def test_a_lock_has_one_holder_and_a_semaphore_its_limit(db, api):
+    lock = db.open("lock", key="l", ttl=300, owner="ada")
+    (holder,) = reading.holders(api, "l")
+    assert (holder["owner"], holder["fence"]) == ("ada", lock.result()["fence"])
+    assert holder["ttl"] > 250
+    assert lock("lock.lost") is False
+    begun = time.monotonic()
+    db.fails("lock", "Conflict", key="l", wait=0.3)
+    assert time.monotonic() - begun > 0.29
+    lock("lock.release")
+    assert not reading.holders(api, "l")
+
+    for _ in range(2):
+        db("lock", key="l", limit=2, wait=0)
+    db.fails("lock", "Conflict", key="l", limit=2, wait=0)
+
+
+def test_lost_answers_do_not_lock_a_client_out_of_its_own_lock(db, api, proxy):
+    rules = [proxy.on(has(call), drop_answer) for call in ("/lock/acquire", "/lock/release")]
+    lock = db.open("lock", key="l", ttl=300, wait=0)
+    assert [holder["fence"] for holder in reading.holders(api, "l")] == [lock.result()["fence"]]
+    lock("lock.release")
+    assert not reading.holders(api, "l")
+    assert [rule.used for rule in rules] == [1, 1]
+
+
+@pytest.mark.slow
+@pytest.mark.timing
+def test_a_lock_is_renewed_at_a_third_of_its_ttl_also_if_a_renewal_hangs(db, api, proxy):
+    ttl = 6
+    proxy.on(has("/lock/renew"), swallow)
+    lock = db.open("lock", key="l", ttl=ttl)
+    expect(api.acquire("l", wait=ttl + 0.5), 409, "CONFLICT")
+    assert lock("lock.lost") is False
+
+    (acquire,), renewals = proxy.seen(has("/lock/acquire")), proxy.seen(has("/lock/renew"))
+    assert {renewal.json.get("ttl") for renewal in renewals} == {ttl}
+    first, second, third = (renewal.at for renewal in renewals[:3])
+    timing.expect_below(abs(first - acquire.at - ttl / 3), 0.7, "seconds off a third of the ttl")
+    timing.expect_below(second - first, ttl / 4 + 0.7, "seconds that a renewal may hang")
+    timing.expect_below(third - second, ttl / 3 + 0.7, "seconds between renewals")
+
+
+@pytest.mark.timing
+def test_a_lock_is_lost_as_soon_as_a_node_says_so(db, api):
+    lock = db.open("lock", key="l", ttl=6)
+    begun = time.monotonic()
+    expect(api.release("l", lock.result()["fence"]), 200)
+    until(lambda: lock("lock.lost"), "the lock signals its loss", PATIENCE, 0.05)
+    timing.expect_below(time.monotonic() - begun, 4, "seconds until the signal")
+
+
+@pytest.mark.slow
+@pytest.mark.timing
+@pytest.mark.parametrize("last_answer", ["/lock/acquire", "/lock/renew"])
+def test_two_holders_never_both_believe_in_their_lock(
+    db, name, get_driver, proxy, make_proxy, three, token, last_answer
+):
+    """The last answer is late, so a client that counts from there believes for too long."""
+    other = get_driver(NAMES[(NAMES.index(name) + 1) % len(NAMES)])
+    rival = other.connect(endpoints=make_proxy(three).urls, token=token)
+    proxy.on(has(last_answer), delay(request_by=0.15, answer_by=0.6))
+    proxy.always(has("/lock/renew"), swallow)
+
+    lock = db.open("lock", key="l", ttl=TTL)
+    taken = rival("lock", key="l", ttl=300, wait=30)
+    expect_lost(lock)
+    assert taken["fence"] > lock.result()["fence"]
+    calls = [{"op": "holds", "lock": lock}, {"op": "set", "key": "k", "value": "x"}]
+    db.fails("tx", "LockLost", calls=calls)
+
+
+@pytest.mark.slow
+def test_a_lock_is_held_after_a_wait_that_was_longer_than_its_ttl(db, api, proxy):
+    expect(api.acquire("l", ttl=TTL + 0.5), 200)
+    stopping = answer(409, error_type="CONFLICT", message="held", reason="held", owner="", ttl=1)
+    proxy.on(has("/lock/acquire"), reply(stopping))  # a node that stops ends waits in this way
+    lock = db.open("lock", key="l", ttl=TTL, wait=30)
+    assert lock("lock.lost") is False
+    expect(api.acquire("l", wait=TTL + 0.5), 409, "CONFLICT")
+    assert lock("lock.lost") is False
+
+
+@pytest.mark.slow
+def test_a_wait_of_more_than_a_minute_keeps_its_place_in_the_line(everyone, api, proxy, three):
+    def wait_behind(key):
+        with contextlib.closing(three.nodes[0].client(api.token, timeout=90)) as rival:
+            return rival.acquire(key, wait=60)
+
+    def attempts(call, key):
+        sent = proxy.seen(lambda request: request.call == call and request.json["key"] == key)
+        return [request for request in sent if request.json.get("wait")]
+
+    fences = {key: expect(api.acquire(key, ttl=600), 200).json["fence"] for key in NAMES}
+    locks, pops = [], []
+    with concurrent.futures.ThreadPoolExecutor(len(NAMES)) as threads:
+        for key, db in zip(NAMES, everyone, strict=True):
+            pops.append(db.open("queue", name=key).start("queue.pop", wait=600))
+            locks.append(db.start("lock", key=key, wait=600))
+            until(lambda key=key: reading.waiting(api, key) == 1, f"{key} waits", PATIENCE)
+            threads.submit(wait_behind, key)
+            until(lambda key=key: reading.waiting(api, key) == 2, "a rival waits", PATIENCE)
+
+        for call, key in itertools.product(("/lock/acquire", "/queue/pop"), NAMES):
+            what = f"{key} repeats {call}"
+            until(lambda call=call, key=key: len(attempts(call, key)) > 1, what, 70, 0.2)
+            first, second, *_ = attempts(call, key)
+            assert (second.key, second.body) == (first.key, first.body), key
+            assert second.at - first.at < first.json["wait"], key
+
+        for key, lock, pop in zip(NAMES, locks, pops, strict=True):
+            expect(api.release(key, fences[key]), 200)
+            lock.result()
+            lock("lock.release")
+            expect(api.push(key, "x"), 200)
+            assert pop.result() == {"value": "x", "attempt": 1}

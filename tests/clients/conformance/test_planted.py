@@ -1,0 +1,32 @@
+"""The suite finds faults. The proxy plants them, by taking from requests what a library has sent."""
+
+import pytest
+
+from . import test_retries, test_streams
+from .driver import NAMES
+from .proxy import without_cursor, without_header
+from .test_storm import storm  # noqa: F401 - a fixture
+
+
+def without_key(request):
+    return without_header(request, "idempotency-key")
+
+
+def test_a_missing_idempotency_key_is_found(db, proxy, api):
+    proxy.change_request = without_key
+    with pytest.raises(AssertionError, match="has happened again"):
+        test_retries.test_a_write_whose_answers_are_lost_happens_once(db, proxy, api)
+
+
+def test_a_cursor_that_is_not_kept_is_found(db, api, proxy):
+    proxy.change_request = without_cursor
+    with pytest.raises(AssertionError, match="an event is missing"):
+        test_streams.test_a_subscriber_misses_nothing_while_it_is_away(db, api, proxy)
+
+
+@pytest.mark.slow
+def test_the_storm_finds_a_missing_idempotency_key(storm):  # noqa: F811
+    proxy, run = storm
+    proxy.change_request = without_key
+    with pytest.raises(AssertionError, match="did not happen exactly once"):
+        run(NAMES[-1:], jobs=100, rounds=1, has_contest=False)

@@ -1,0 +1,227 @@
+"""Which node a library asks, what it repeats, and what it reports when it gives up."""
+
+import random
+import re
+import time
+
+import pytest
+
+from fake_server import NO_LEADER, Answer, ClosedPort, answer, refusal
+from harness import binaries, timing
+from harness.client import expect
+
+from . import reading
+from .driver import Failed
+from .proxy import cut_answer, drop_answer, has, is_any, is_write, reply
+
+UNKNOWN = refusal(503, "OUTCOME_UNKNOWN")
+
+
+def rate_limited(seconds):
+    limited = refusal(429, "RATE_LIMITED")
+    limited.headers["retry-after"] = str(seconds)
+    return limited
+
+
+def nodes_of_calls(db, proxy):
+    """Makes some calls, and returns the nodes that got them."""
+    begin = len(proxy.requests)
+    for _ in range(3):
+        db("set", key="k", value="1")
+        db("get", key="k")
+    return {request.node for request in proxy.requests[begin:] if is_any(request)}
+
+
+@pytest.mark.parametrize("fault", ["cut", "503", pytest.param("frozen", marks=pytest.mark.slow)])
+def test_a_client_stays_with_one_node_until_that_fails(db, proxy, api, fault):
+    (first,) = nodes_of_calls(db, proxy)
+    if fault == "cut":
+        proxy.cut(first)
+    elif fault == "frozen":
+        proxy.freeze(first)
+    else:
+        proxy.always(lambda request: request.node == first, reply(NO_LEADER))
+
+    # Calls that fail together must not move on once each.
+    adds = [db.start("counter.add", key="n", amount="1") for _ in range(3)]
+    assert sorted(add.result() for add in adds) == ["1", "2", "3"]
+    proxy.heal()
+    (second,) = nodes_of_calls(db, proxy)
+    assert second != first
+    assert reading.counter(api, "n") == 3
+
+
+def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
+    jobs = db.open("queue", name="jobs")
+    jobs("queue.length")
+    writes = [
+        (db, "counter.add", {"key": "n", "amount": "5"}),
+        (db, "counter.take", {"key": "n", "amount": "1"}),
+        (db, "tx", {"calls": [{"op": "add", "key": "n", "amount": "10"}]}),
+        (db, "call", {"path": "/atomic/add", "body": {"key": "n", "delta": 100}}),
+        (db, "create", {"key": "k", "value": "a"}),
+        (db, "cas", {"key": "k", "old": "a", "value": "b"}),
+        (db, "append", {"key": "k", "value": "c"}),
+        (db, "append", {"key": "k", "value": "c"}),
+        (db, "cache.add", {"key": "c", "amount": "1"}),
+        (db, "rate_limit", {"key": "c", "limit": 5, "per": 600}),
+        (db, "publish", {"topic": "t", "data": 1}),
+        (jobs, "queue.push", {"value": "x"}),
+    ]
+    for target, op, arguments in writes:
+        begin = len(proxy.seen(is_write))
+        for fault in (drop_answer, cut_answer):
+            proxy.on(lambda request: is_write(request) and not request.has("/queue/new"), fault)
+        target(op, **arguments)
+        assert reading.counter(api, "n") in (5, 4, 14, 114), f"{op} has happened again"
+        attempts = [one for one in proxy.seen(is_write)[begin:] if not one.has("/queue/new")]
+        assert len(attempts) >= 3
+        assert len({(attempt.key, attempt.body) for attempt in attempts}) == 1, attempts
+        assert attempts[0].key, op
+
+    assert reading.counter(api, "n") == 114
+    assert reading.values(api) == {"k": "bcc"}
+    assert api.cache_get("c").data == "2"
+    assert reading.items(api, "jobs") == (1, 0, 0)
+
+
+def test_a_read_is_repeated(db, proxy, api):
+    expect(api.set("k", "1"), 200)
+    for fault in (drop_answer, cut_answer, reply(NO_LEADER)):
+        proxy.on(is_any, fault)
+    assert db("get", key="k")["value"] == "1"
+
+
+def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, three, tmp_path):
+    expect(api.queue_new("jobs"), 200)
+    for value in "ab":
+        expect(api.push("jobs", value), 200)
+    source = tmp_path / "source"
+    source.write_text("content")
+    root = connect(token=three.settings.root_token())
+    for client, op, arguments in (
+        (db, "call", {"path": "/queue/pop", "body": {"key": "jobs"}}),
+        (db, "blobs.put", {"key": "b", "file": str(source)}),
+        (root, "admin.create_key", {"name": "once"}),
+    ):
+        client("get", key="k")  # HTTP libraries repeat by themselves on a connection that was used
+        begin = len(proxy.seen(is_write))
+        proxy.on(is_write, drop_answer)
+        client.fails(op, "OutcomeUnknown", **arguments)
+        assert len(proxy.seen(is_write)) == begin + 1
+    assert reading.items(api, "jobs") == (1, 0, 0)
+
+
+def test_a_blob_is_not_refused_for_its_own_success(db, proxy, api, tmp_path):
+    source = tmp_path / "source"
+    source.write_text("content")
+    proxy.on(is_write, drop_answer)
+    try:
+        db("blobs.put", key="b", file=str(source), if_absent=True)
+    except Failed as error:
+        assert error.is_a("OutcomeUnknown"), error
+    assert api.blob("GET", "b").body == b"content"
+
+
+def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path):
+    content, copy = random.randbytes(300_000), tmp_path / "copy"
+    expect(api.blob("PUT", "b", content), 200)
+    rule = proxy.on(
+        lambda request: request.method == "GET" and "/blobs/" in request.path, cut_answer
+    )
+    download = db.start("blobs.get", key="b", file=str(copy))
+    try:
+        assert download.result() is True
+    except Failed:
+        assert rule.used
+    else:
+        assert copy.read_bytes() == content
+
+
+def test_retry_after_is_obeyed(db, proxy):
+    proxy.on(is_write, reply(rate_limited(1)))
+    db("set", key="k", value="1")
+    first, second, *_ = proxy.seen(is_write)
+    assert second.at - first.at > 0.99
+    assert (second.key, second.body) == (first.key, first.body)
+
+
+def test_every_other_error_has_its_type_and_is_not_repeated(db, proxy):
+    with open(f"{binaries.SOURCE}/docs/reference/http.md", encoding="utf-8") as page:
+        rows = re.findall(r"^\| (\d{3}) \| ([A-Z_, ]+) \|", page.read(), re.MULTILINE)
+    errors = [
+        (int(status), error_type)
+        for status, types in rows
+        for error_type in types.split(", ")
+        if status not in ("429", "503")
+    ]
+    assert len(errors) > 20
+    for number, (status, error_type) in enumerate(errors, 1):
+        proxy.on(is_write, reply(refusal(status, error_type, "the server's words")))
+        error = db.fails("call", error_type, path="/set", body={"key": "k", "value": "1"})
+        assert "the server's words" in error.message
+        assert len(proxy.seen(is_write)) == number
+
+    proxy.on(is_write, reply(answer(409, error_type="OF_A_LATER_RELEASE", message="news")))
+    assert "news" in db.fails("set", key="k", value="1").message
+
+
+@pytest.mark.timing
+def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
+    proxy.always(is_any, reply(NO_LEADER))
+    db = connect(timeout=3)
+    begun = time.monotonic()
+    calls = [db.start("set", key="k", value="1"), db.start("get", key="k")]
+    for call in calls:
+        call.error("Unavailable")
+    timing.expect_below(time.monotonic() - begun, 4, "seconds until it gives up")
+    assert {request.node for request in proxy.seen(has("/set"))} == {0, 1, 2}
+    assert len(proxy.seen(has("/set"))) < 60
+
+
+def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three):
+    closed = servers.enter_context(ClosedPort())
+    connect(endpoints=[closed.url], timeout=0.5).fails("set", "Unavailable", key="k", value="1")
+
+    # So even a write without an idempotency key goes to the next node.
+    endpoints = [closed.url, proxy.urls[0]]
+    connect(endpoints=endpoints, token=three.settings.root_token())("admin.create_key", name="k")
+
+
+def test_one_unknown_outcome_outweighs_all_later_refusals(connect, proxy):
+    firsts = [drop_answer, reply(UNKNOWN), reply(Answer(504, b"a load balancer's page"))]
+    laters = [
+        NO_LEADER,
+        rate_limited(1),
+        refusal(507, "STORAGE_FULL"),
+        refusal(401, "AUTHENTICATION_FAILED"),
+    ]
+    writes = []
+    for first in firsts:
+        for later in laters:
+            key = f"k{len(writes)}"
+
+            def concerns(request, key=key):
+                return is_write(request) and request.json["key"] == key
+
+            proxy.on(concerns, first)
+            proxy.always(concerns, reply(later))
+            db = connect(timeout=4)
+            db("get", key=key)  # HTTP libraries repeat by themselves on a connection that was used
+            writes.append(db.start("set", key=key, value="1"))
+    for write in writes:
+        write.error("OutcomeUnknown")
+
+
+def test_silence_is_an_unknown_outcome_only_for_a_write(connect, proxy):
+    db = connect(timeout=2)
+    proxy.freeze()
+    write, read = db.start("set", key="k", value="1"), db.start("get", key="k")
+    write.error("OutcomeUnknown")
+    read.error("Unavailable")
+
+
+def test_a_replayed_refusal_is_a_known_outcome(db, proxy, api):
+    expect(api.set("k", "1"), 200)
+    proxy.on(is_write, drop_answer)
+    db.fails("create", "Conflict", key="k", value="2")

@@ -1,0 +1,87 @@
+"""The programs of examples/shop, each alone and all on one stock."""
+
+import signal
+import subprocess
+
+import pytest
+
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import NAMES, PATIENCE, command, environment
+from .proxy import drop_answer, has
+
+SHOPS = sorted({"python" if name == "asyncio" else name for name in NAMES})
+
+
+@pytest.fixture
+def start(proxy, token, servers):
+    def run(shop, *arguments):
+        process = subprocess.Popen(
+            command("shop", shop, *arguments),
+            env=environment(INSI_ENDPOINT=",".join(proxy.urls), INSI_API_KEY=token),
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        servers.enter_context(process)
+        servers.callback(process.kill)
+        return process
+
+    return run
+
+
+def outcome(process):
+    output, _ = process.communicate(timeout=PATIENCE)
+    return process.returncode, output.strip()
+
+
+def wait_line(process, wanted):
+    """The test's own time limit ends the wait for a shop that is silent."""
+    assert f"{wanted}\n" in process.stdout, f"the shop has ended without printing {wanted}"
+
+
+def wait_revenue(api, total):
+    until(lambda: reading.counter(api, "revenue") >= total, "all is billed", PATIENCE, 0.05)
+    assert reading.counter(api, "revenue") == total
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", SHOPS)
+def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
+    assert outcome(start(shop, "restock", 5)) == (0, "5 in stock")
+    proxy.on(has("/queue/push"), drop_answer)
+    assert outcome(start(shop, "order", 9, 2)) == (0, "order 9 accepted")
+    assert outcome(start(shop, "order", 9, 2)) == (1, "order 9 exists")
+    assert outcome(start(shop, "order", 10, 4)) == (1, "sold out")
+
+    proxy.on(has("/queue/ack"), drop_answer)
+    serving = start(shop, "serve")
+    wait_line(serving, "open")
+    wait_revenue(api, 20)
+    expect(api.set("cfg/price", "7"), 200)
+    assert outcome(start(shop, "order", 10, 3)) == (0, "order 10 accepted")
+    wait_revenue(api, 41)
+    wait_line(serving, "revenue: 41")
+    serving.send_signal(signal.SIGTERM)
+    assert serving.wait(PATIENCE) == 0
+
+    assert reading.values(api, "order:") == {"order:9": "2", "order:10": "3"}
+    assert reading.values(api, "invoice:") == {"invoice:9": "20", "invoice:10": "21"}
+    assert (reading.counter(api, "stock"), reading.items(api, "invoices")) == (0, (0, 0, 0))
+
+
+@pytest.mark.slow
+def test_all_shops_sell_one_stock(start, api):
+    servers = [start(shop, "serve") for shop in SHOPS]
+    for serving in servers:
+        wait_line(serving, "open")
+    stock = 2 * len(SHOPS) - 1
+    expect(api.atomic_add("stock", stock), 200)
+    orders = [start(shop, "order", number, 1) for number, shop in enumerate(SHOPS * 2)]
+    assert sorted(outcome(order)[0] for order in orders) == [0] * stock + [1]
+    wait_revenue(api, 10 * stock)
+    for serving in servers:
+        serving.send_signal(signal.SIGINT)
+    assert [serving.wait(PATIENCE) for serving in servers] == [0] * len(servers)
+    assert list(reading.values(api, "invoice:").values()) == ["10"] * stock
