@@ -112,7 +112,7 @@ static void feed_clear(struct feed *feed)
 void feed_init(struct feed *feed)
 {
     *feed = (struct feed){0};
-    topics_init(&feed->topics);
+    prefix_index_init(&feed->topics);
     buf_init(&feed->recipients, (size_t)EVENT_RECIPIENTS_MAX * EVENT_RECIPIENT_BYTES);
 }
 

@@ -35,7 +35,7 @@ struct feed {
     struct link *link;
     bool is_broken;
     struct table subscribers;
-    struct topics topics;
+    struct prefix_index topics;
     struct position live;  /* live subscribers have been sent everything up to it */
     struct position sweep; /* subscribers in the sweep have been sent everything up to it */
     uint64_t told_index;   /* index of the last EVENT_REACHED */

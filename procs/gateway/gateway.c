@@ -289,6 +289,8 @@ static void gateway_on_reload(void *arg)
 {
     struct gateway *gateway = arg;
     http_reload(&gateway->http);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        subscribers_on_reload(gateway->shared.subscribers[i]);
 }
 
 /* ---- start -----------------------------------------------------------------------------------

@@ -32,12 +32,6 @@ static struct feed *subscriber_source_feed(const struct subscriber_source *audie
     return audience->gateway->shared.feeds[PROC_WORKER_SLOT(audience->worker)];
 }
 
-static uint64_t subscriber_source_now(void *arg)
-{
-    (void)arg;
-    return clock_boot_ns();
-}
-
 /* ---- API keys -------------------------------------------------------------------------------- */
 
 struct subscriber_source_look {
@@ -93,7 +87,7 @@ static void subscriber_sources_on_waiting_timer(void *arg)
     struct request_shared *shared = &gateway->shared;
     if (subscriber_source_look_at_keys(&gateway->subscriber_sources.waiting,
                                        &shared->waiting_keys) ||
-        LIST_EMPTY(&shared->waiting_keys.gone))
+        TAILQ_EMPTY(&shared->waiting_keys.gone))
         return;
     for (unsigned i = 0; i < BLOCKING_KINDS; i++)
         blocking_end_left(shared->pops[i], request_key_has_ended);
@@ -158,6 +152,8 @@ static void subscriber_source_check(struct subscriber_source *audience, uint64_t
         subscriber_source_cut_off(audience, true, "not_member", why);
         return;
     }
+    if (subscriber_source_feed(audience) != NULL)
+        feed_wake(subscriber_source_feed(audience));
     if (!audience->probe.is_waiting)
         subscriber_source_begin_probe(audience, reads, now_ns);
     bool is_behind = read_wait_has_index(&audience->probe) && reads_leader_is_known(reads);
@@ -209,12 +205,10 @@ static int subscriber_source_wait_applied(void *arg, uint64_t index)
 static void subscriber_source_open_feed(struct subscriber_source *audience)
 {
     struct request_shared *shared = &audience->gateway->shared;
-    const struct feed_wire wire = {.wait_applied = subscriber_source_wait_applied,
-                                   .now_ns = subscriber_source_now,
-                                   .arg = audience};
+    const struct feed_wire wire = {.wait_applied = subscriber_source_wait_applied, .arg = audience};
     shared->feeds[PROC_WORKER_SLOT(audience->worker)] =
         feed_new(audience->worker, request_reads(shared, audience->worker), shared->board,
-                 subscriber_source_subscribers(audience), &wire);
+                 &audience->gateway->timers, subscriber_source_subscribers(audience), &wire);
     subscribers_on_up(subscriber_source_subscribers(audience));
 }
 
@@ -228,26 +222,18 @@ static void subscriber_sources_on_timer(void *arg)
         struct subscriber_source *audience = &gateway->subscriber_sources.of[i];
         if (subscriber_source_has_clients(audience) && audience->probe_ns <= now_ns)
             subscriber_source_check(audience, now_ns);
-        subscribers_tick(gateway->shared.subscribers[i]);
-        if (gateway->shared.feeds[i] != NULL)
-            feed_tick(gateway->shared.feeds[i]);
     }
-    links_resume_events(gateway);
 }
 
 void subscriber_sources_end_turn(struct gateway *gateway)
 {
     struct timer *timer = &gateway->subscriber_sources.timer;
     const struct subscriber_keys *keys = &gateway->shared.waiting_keys;
-    if (keys->count > 0)
+    if (keys->table.count > 0)
         timer_set_by(&gateway->subscriber_sources.waiting_timer,
                      keys->is_looking ? 0 : clock_boot_ns() + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
         timer_set_by(timer, subscriber_source_plan_check(&gateway->subscriber_sources.of[i]));
-        timer_set_by(timer, subscribers_due_ns(gateway->shared.subscribers[i]));
-        if (gateway->shared.feeds[i] != NULL)
-            timer_set_by(timer, feed_due_ns(gateway->shared.feeds[i]));
-    }
 }
 
 void subscriber_source_on_worker_up(struct gateway *gateway, enum proc worker)
@@ -262,15 +248,19 @@ void subscriber_source_on_applied(struct gateway *gateway, enum proc worker)
         feed_on_applied(gateway->shared.feeds[PROC_WORKER_SLOT(worker)]);
 }
 
-/* At once, and not when the timer fires, which would cost watchers a turn of the loop. */
 void subscriber_source_on_batch_end(struct gateway *gateway, enum proc worker)
 {
     struct feed *feed = gateway->shared.feeds[PROC_WORKER_SLOT(worker)];
-    if (feed != NULL && feed_due_ns(feed) <= clock_boot_ns())
-        feed_tick(feed);
+    if (feed != NULL)
+        feed_wake(feed);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
+
+static void subscriber_source_on_turn(void *arg)
+{
+    links_resume_events(((struct subscriber_source *)arg)->gateway);
+}
 
 static void subscriber_source_open(struct gateway *gateway, enum proc worker)
 {
@@ -282,10 +272,10 @@ static void subscriber_source_open(struct gateway *gateway, enum proc worker)
     struct subscribers_wire wire = worker == PROC_EVENTS ? events_link_wire : of_watchers;
     *audience = (struct subscriber_source){.gateway = gateway, .worker = worker};
     wire.look_at_keys = subscriber_source_look_at_keys;
-    wire.now_ns = subscriber_source_now;
+    wire.on_turn = subscriber_source_on_turn;
     wire.arg = audience;
     gateway->shared.subscribers[PROC_WORKER_SLOT(worker)] =
-        subscribers_new(&gateway->process.config, gateway->seats, &wire);
+        subscribers_new(&gateway->process.config, gateway->seats, &gateway->timers, &wire);
     if (worker != PROC_EVENTS)
         subscriber_source_open_feed(audience);
 }

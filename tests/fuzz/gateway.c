@@ -9,7 +9,7 @@
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/streams/websocket_in.h"
+#include "procs/gateway/streams/websocket.h"
 #include "tests/fuzz/fuzz.h"
 
 #define ROOM_BYTES (16ul << 20)

@@ -178,12 +178,10 @@ static void events_subscribe(struct request *request, struct subscriber_params *
 void call_events_subscribe(struct request *request)
 {
     struct subscriber_params params = {0};
-    bool with_positions;
     if (!subscribing_check_socket(request, "use /events/stream otherwise") ||
         !events_take_params(request, &params) ||
-        !params_flag(request, "positions", &with_positions))
+        !params_flag(request, "positions", &params.wants_positions))
         return;
-    params.position_end = with_positions ? "}" : NULL;
     events_subscribe(request, &params);
 }
 

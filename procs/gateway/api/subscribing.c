@@ -5,7 +5,7 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/origin.h"
 #include "procs/gateway/request/params.h"
-#include "procs/gateway/streams/event_stream.h"
+#include "procs/gateway/streams/sse.h"
 #include "procs/gateway/streams/websocket.h"
 
 #define SUBSCRIBING_PING_MIN_MS 1000
@@ -77,6 +77,6 @@ bool subscribing_take_last(struct request *request, bool is_of_events,
 
 void subscribing_open_stream(struct request *request, struct subscriber *subscriber)
 {
-    event_stream_open(request->http, subscriber,
-                      cors_origin(&request->shared->process->config, request->http, true));
+    sse_open(request->http, subscriber,
+             cors_origin(&request->shared->process->config, request->http, true));
 }

@@ -61,7 +61,7 @@ void call_watch(struct request *request)
 {
     uint8_t topic[FEED_PATTERN_BYTES];
     struct feed_pattern pattern;
-    struct subscriber_params params = {.position_end = ",\"changes\":[]}"};
+    struct subscriber_params params = {.wants_positions = true};
     if ((!request_is_for_stream(request) &&
          !subscribing_check_socket(request, "without 'Upgrade' the answer is a stream")) ||
         !watch_take_pattern(request, &pattern) || !watch_take_after(request, &params) ||

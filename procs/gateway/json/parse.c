@@ -8,8 +8,7 @@
 #include <string.h>
 
 #include "base/base64.h"
-#include "base/check.h"
-#include "base/token.h"
+#include "base/slice_set.h"
 #include "base/utf8.h"
 #include "procs/gateway/json/scan.h"
 
@@ -225,42 +224,15 @@ static bool body_few_differ(const struct body_value *first, const struct body_va
     return true;
 }
 
-/* Multiply and fold: each step mixes eight bytes into a product of 128 bits. */
-static uint64_t body_hash(struct slice text)
-{
-    static uint64_t secret[2];
-    const char *at = text.data;
-    if (secret[0] == 0)
-        token_random(secret, sizeof(secret));
-    uint64_t hash = secret[0] ^ text.len;
-    for (size_t left = text.len; left > 0;) {
-        uint64_t word = 0;
-        size_t len = left < sizeof(word) ? left : sizeof(word);
-        memcpy(&word, at, len);
-        __uint128_t product = (__uint128_t)(hash ^ word) * (secret[1] | 1);
-        hash = (uint64_t)product ^ (uint64_t)(product >> 64);
-        at += len;
-        left -= len;
-    }
-    return hash;
-}
-
 static bool body_many_differ(const struct body_value *first, const struct body_value *end,
                              unsigned count)
 {
-    size_t room = 1;
-    while (room < 2 * (size_t)count)
-        room *= 2;
-    const struct body_value **table = mem_alloc(room * sizeof(*table));
+    struct slice_set names;
     bool differ = true;
-    for (const struct body_value *name = first; name < end && differ; name = body_next_name(name)) {
-        size_t place = body_hash(name->text) & (room - 1);
-        while (table[place] != NULL && !slice_equal(table[place]->text, name->text))
-            place = (place + 1) & (room - 1);
-        differ = table[place] == NULL;
-        table[place] = name;
-    }
-    free(table);
+    slice_set_init(&names, count);
+    for (const struct body_value *name = first; name < end && differ; name = body_next_name(name))
+        differ = slice_set_add(&names, name->text);
+    slice_set_fini(&names);
     return differ;
 }
 

@@ -1,4 +1,4 @@
-/* frames.c - see frames.h. */
+/* frames.c - builds frames, shares them, and queues them in outboxes. */
 #include "procs/gateway/streams/frames.h"
 
 #include <inttypes.h>
@@ -9,7 +9,6 @@
 #include "base/clock.h"
 #include "procs/gateway/json/write.h"
 
-#define FRAME_FIN 0x80
 #define FRAME_LENGTH_16 126 /* two bytes with the length follow */
 #define FRAME_LENGTH_64 127 /* eight bytes with the length follow */
 #define FRAME_HEADER_BYTES 10
@@ -17,6 +16,10 @@
 #define FRAME_JSON_BYTES 160 /* of the JSON, without topic and data */
 #define FRAME_MAX_BYTES (2 * (size_t)LIMIT_ENTRY_BYTES) /* escaping can make a topic longer */
 #define FRAME_ESCAPED_GROWTH 3                          /* the two bytes of U+0085 become six */
+
+#define OUTBOX_FIRST_ROOM 8
+#define OUTBOX_KEEP_ROOM 64 /* room that an empty outbox may keep */
+#define OUTBOX_CREDIT_STEPS 4
 
 struct frame {
     uint32_t references;
@@ -241,4 +244,100 @@ void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PI
 {
     out[0] = slice_of(frame->bytes, frame->head_len);
     out[1] = slice_of(frame->bytes + frame->text_at, frame->text_len + sizeof(frame_tail) - 1);
+}
+
+/* ---- the outbox ------------------------------------------------------------------------------ */
+
+static struct frame **outbox_at(const struct outbox *outbox, unsigned number)
+{
+    return &outbox->ring[(outbox->first + number) & (outbox->room - 1)];
+}
+
+void outbox_fini(struct outbox *outbox)
+{
+    outbox->gathered = 0;
+    outbox_drop(outbox);
+    free(outbox->ring);
+    *outbox = (struct outbox){0};
+}
+
+static void outbox_grow(struct outbox *outbox)
+{
+    unsigned room = outbox->room > 0 ? 2 * outbox->room : OUTBOX_FIRST_ROOM;
+    struct frame **ring = mem_alloc(room * sizeof(struct frame *));
+    CHECK(room > outbox->room);
+    for (unsigned i = 0; i < outbox->count; i++)
+        ring[i] = *outbox_at(outbox, i);
+    free(outbox->ring);
+    outbox->ring = ring;
+    outbox->room = room;
+    outbox->first = 0;
+}
+
+void outbox_add(struct outbox *outbox, struct frame *frame)
+{
+    if (outbox->count == outbox->room)
+        outbox_grow(outbox);
+    *outbox_at(outbox, outbox->count++) = frame_ref(frame);
+    outbox->queued += frame_cost(frame);
+}
+
+unsigned outbox_gather(struct outbox *outbox, struct frame **out, unsigned max, uint64_t bytes)
+{
+    uint64_t sum = 0;
+    unsigned count = 0;
+    CHECK(outbox->gathered == 0);
+    while (count < outbox->count && count < max) {
+        struct frame *frame = *outbox_at(outbox, count);
+        sum += frame_cost(frame);
+        if (count > 0 && sum > bytes)
+            break;
+        out[count++] = frame;
+    }
+    outbox->gathered = count;
+    return count;
+}
+
+/* Frees the memory that a burst has taken. */
+static void outbox_shrink(struct outbox *outbox)
+{
+    if (outbox->count > 0 || outbox->room <= OUTBOX_KEEP_ROOM)
+        return;
+    free(outbox->ring);
+    outbox->ring = NULL;
+    outbox->first = outbox->room = 0;
+}
+
+void outbox_written(struct outbox *outbox)
+{
+    for (unsigned i = 0; i < outbox->gathered; i++) {
+        struct frame **frame = outbox_at(outbox, i);
+        outbox->queued -= frame_cost(*frame);
+        outbox->due += frame_cost(*frame);
+        frame_unref(frame);
+    }
+    outbox->first += outbox->gathered;
+    outbox->count -= outbox->gathered;
+    outbox->gathered = 0;
+    outbox_shrink(outbox);
+}
+
+uint64_t outbox_take_credit(struct outbox *outbox, uint64_t window)
+{
+    uint64_t due = outbox->due;
+    if (due == 0 || due < window / OUTBOX_CREDIT_STEPS)
+        return 0;
+    outbox->due = 0;
+    return due;
+}
+
+void outbox_drop(struct outbox *outbox)
+{
+    for (unsigned i = outbox->gathered; i < outbox->count; i++) {
+        struct frame **frame = outbox_at(outbox, i);
+        outbox->queued -= frame_cost(*frame);
+        frame_unref(frame);
+    }
+    outbox->count = outbox->gathered;
+    outbox_shrink(outbox);
 }

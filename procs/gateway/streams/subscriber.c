@@ -1,7 +1,8 @@
-/* subscriber.c - see subscribers.h: one subscriber. */
-#include "procs/gateway/streams/subscribers_private.h"
+/* subscriber.c - the life of one subscriber: its place, its subscription, writes, pings, its end. */
+#include "procs/gateway/streams/subscriber.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -9,6 +10,7 @@
 #include "base/log.h"
 #include "shm/metrics.h"
 
+#define SUBSCRIBERS_FIRST_ROOM 16
 #define SUBSCRIBER_SLOW_TELL_S 60
 
 static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
@@ -31,7 +33,80 @@ static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
 {
     struct subscribers *subscribers = subscriber->subscribers;
     subscriber->deadline_ns = subscribers_now(subscribers) + ms * NS_PER_MS;
-    subscribers_look_by(&subscribers->late_ns, subscriber->deadline_ns);
+    subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
+}
+
+/* ---- places and counts ----------------------------------------------------------------------- */
+
+static void subscribers_take_place(struct subscribers *subscribers, struct subscriber *subscriber)
+{
+    if (subscribers->first_free == subscribers->place_room) {
+        unsigned old_room = subscribers->place_room;
+        subscribers->places = mem_grow(subscribers->places, &subscribers->place_room,
+                                       sizeof(*subscribers->places), SUBSCRIBERS_FIRST_ROOM);
+        for (unsigned i = old_room; i < subscribers->place_room; i++)
+            subscribers->places[i] = (struct subscriber_place){.next_free = i + 1};
+        subscribers->first_free = old_room;
+    }
+    subscriber->place = subscribers->first_free;
+    struct subscriber_place *place = &subscribers->places[subscriber->place];
+    subscribers->first_free = place->next_free;
+    place->subscriber = subscriber;
+}
+
+static void subscribers_free_place(struct subscribers *subscribers, struct subscriber *subscriber)
+{
+    struct subscriber_place *place = &subscribers->places[subscriber->place];
+    place->subscriber = NULL;
+    place->next_free = subscribers->first_free;
+    subscribers->first_free = subscriber->place;
+}
+
+static void subscribers_number(struct subscriber *subscriber)
+{
+    struct subscriber_place *place = &subscriber->subscribers->places[subscriber->place];
+    place->uses++;
+    CHECK(place->uses > 0);
+    subscriber->number = (uint64_t)place->uses << 32 | subscriber->place;
+}
+
+/* Several instances share the gauge of watchers. */
+static void subscribers_set_count(struct subscribers *subscribers, unsigned count)
+{
+    struct metric_gauge *gauge =
+        subscribers->wire.is_of_watchers ? &metrics->watchers : &metrics->subscribers;
+    metric_set(gauge, metric_get(&gauge->value) + count - subscribers->count);
+    subscribers->count = count;
+}
+
+static void subscriber_forget_key(struct subscriber *subscriber)
+{
+    if (subscriber->key == NULL)
+        return;
+    TAILQ_REMOVE(&subscriber->key->subscribers, subscriber, same_key);
+    subscriber_key_release(&subscriber->subscribers->keys, &subscriber->key);
+}
+
+void subscriber_free(struct subscriber *subscriber)
+{
+    struct subscribers *subscribers = subscriber->subscribers;
+    bool is_open = subscriber->state == SUBSCRIBER_OPEN;
+    TAILQ_REMOVE(is_open ? &subscribers->open : &subscribers->passing, subscriber, all);
+    if (subscriber->is_touched)
+        TAILQ_REMOVE(&subscribers->touched, subscriber, touched);
+    if (subscriber->is_full)
+        TAILQ_REMOVE(&subscribers->full, subscriber, full);
+    heap_remove(&subscribers->pings, &subscriber->ping_slot);
+    outbox_fini(&subscriber->outbox);
+    frame_unref(&subscriber->urgent);
+    frame_unref(&subscriber->urgent_written);
+    subscriber_forget_key(subscriber);
+    subscribers_free_place(subscribers, subscriber);
+    traffic_give_back(subscriber->seat);
+    subscriber_count_give_back(subscribers->seats);
+    subscribers_set_count(subscribers, subscribers->count - 1);
+    free(subscriber->topic);
+    free(subscriber);
 }
 
 /* ---- the subscription ------------------------------------------------------------------------ */
@@ -56,7 +131,7 @@ void subscriber_subscribe(struct subscriber *subscriber)
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
     subscriber->is_subscribed = error == 0;
     if (error == E_BUSY)
-        subscribers_look_by(&subscribers->retry_ns,
+        subscribers_look_by(subscribers, &subscribers->retry_ns,
                             subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
 }
 
@@ -98,7 +173,8 @@ static void subscriber_set_full(struct subscriber *subscriber, bool is_full)
     TAILQ_INSERT_TAIL(&subscribers->full, subscriber, full);
     subscriber->full_since_ns = now_ns;
     subscriber->taken_full = subscriber->transport->taken(subscriber);
-    subscribers_look_by(&subscribers->stall_ns, now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS);
+    subscribers_look_by(subscribers, &subscribers->stall_ns,
+                        now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS);
 }
 
 void subscriber_look_full(struct subscriber *subscriber)
@@ -222,6 +298,59 @@ void subscriber_send_first(struct subscriber *subscriber, struct frame *frame)
 
 /* ---- its life -------------------------------------------------------------------------------- */
 
+static struct subscriber *subscriber_new(struct subscribers *subscribers,
+                                         const struct subscriber_params *params)
+{
+    struct subscriber *subscriber = mem_alloc(sizeof(*subscriber));
+    subscriber->subscribers = subscribers;
+    subscriber->scope = params->scope;
+    subscriber->topic = mem_copy(params->topic.data, params->topic.len);
+    subscriber->topic_len = (uint32_t)params->topic.len;
+    subscriber->from_now = params->from_now;
+    subscriber->rewinds = params->rewinds;
+    subscriber->is_stale = params->is_stale;
+    subscriber->ping_ms = params->ping_ms;
+    subscriber->position = (struct position){params->after, params->after_extra};
+    subscriber->wants_positions = params->wants_positions;
+    subscriber->window = subscribers->config->sessions.send_buffer_bytes;
+    subscriber->deadline_ns = params->deadline_ns;
+    subscriber->placed = params->placed;
+    subscriber->arg = params->arg;
+    if (params->token_hash != NULL) {
+        subscriber->key = subscriber_key_take(&subscribers->keys, params->token_hash);
+        TAILQ_INSERT_HEAD(&subscriber->key->subscribers, subscriber, same_key);
+    }
+    return subscriber;
+}
+
+int subscriber_begin(struct subscribers *subscribers, const struct subscriber_params *params,
+                     struct subscriber **out)
+{
+    *out = NULL;
+    if (subscribers->is_stopping)
+        return E_CLOSED;
+    if (!subscriber_count_take(subscribers->seats, subscribers->config->sessions.max_connections))
+        return E_BUSY;
+    struct traffic_seat *seat = NULL;
+    if (params->traffic != NULL &&
+        !traffic_take_seat(params->traffic, &params->scope, params->most_in_scope, &seat)) {
+        subscriber_count_give_back(subscribers->seats);
+        return E_QUOTA_EXCEEDED;
+    }
+    struct subscriber *subscriber = subscriber_new(subscribers, params);
+    subscriber->seat = seat;
+    subscribers_take_place(subscribers, subscriber);
+    TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
+    subscribers_set_count(subscribers, subscribers->count + 1);
+    subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
+    if (subscriber->key != NULL)
+        subscribers_look_by(subscribers, &subscribers->keys_ns,
+                            subscribers_now(subscribers) + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
+    subscriber_subscribe(subscriber);
+    *out = subscriber;
+    return 0;
+}
+
 void subscriber_placed(struct subscriber *subscriber, int error)
 {
     subscriber_placed_fn *placed = subscriber->placed;
@@ -322,8 +451,10 @@ void subscriber_close(struct subscriber *subscriber, unsigned code)
 
 void subscriber_close_soon(struct subscriber *subscriber, unsigned code)
 {
-    if (subscriber_begin_to_close(subscriber, code))
-        subscriber_set_touched(subscriber, true);
+    if (!subscriber_begin_to_close(subscriber, code))
+        return;
+    subscriber_set_touched(subscriber, true);
+    timer_set_by(&subscriber->subscribers->timer, 0);
 }
 
 void subscriber_goodbye_sent(struct subscriber *subscriber)
@@ -379,8 +510,10 @@ uint64_t subscriber_ping_interval_ms(const struct subscriber *subscriber)
 
 void subscriber_plan_ping(struct subscriber *subscriber)
 {
-    heap_set(&subscriber->subscribers->pings, subscriber, &subscriber->ping_slot,
-             subscriber->pinged_ns + subscriber_ping_interval_ms(subscriber) * NS_PER_MS);
+    struct subscribers *subscribers = subscriber->subscribers;
+    uint64_t due_ns = subscriber->pinged_ns + subscriber_ping_interval_ms(subscriber) * NS_PER_MS;
+    heap_set(&subscribers->pings, subscriber, &subscriber->ping_slot, due_ns);
+    timer_set_by(&subscribers->timer, due_ns);
 }
 
 /* If bytes wait for the client, it shows that it lives by taking them. A ping would only wait

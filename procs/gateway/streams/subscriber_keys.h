@@ -9,27 +9,27 @@
 #include <sys/queue.h>
 
 #include "base/hash.h"
+#include "base/table.h"
 
 struct subscriber;
 
 struct subscriber_key { /* shared by the subscribers that came with it */
+    struct table_entry entry;
     uint8_t hash[SHA256_BYTES];
     unsigned users;
-    unsigned place; /* in the table */
-    uint64_t round; /* in which it was looked at last */
-    /* subscribers that end when the key is deleted (subscribers.c) */
-    LIST_HEAD(subscriber_key_subscribers, subscriber) subscribers;
-    LIST_ENTRY(subscriber_key) gone;
-    bool is_gone; /* the key was deleted */
+    uint64_t round; /* in which it was checked last */
+    TAILQ_ENTRY(subscriber_key) in_order, gone;
+    TAILQ_HEAD(, subscriber) subscribers; /* that end when the key is deleted */
+    bool is_gone;                         /* the key was deleted */
 };
 
+TAILQ_HEAD(subscriber_key_list, subscriber_key);
+
 struct subscriber_keys { /* zeroed before first use */
-    struct subscriber_key **keys;
-    unsigned count, room;
-    LIST_HEAD(subscriber_key_list, subscriber_key)
-    gone; /* deleted, and there are still subscribers */
+    struct table table;
+    struct subscriber_key_list in_order; /* those that this round has not checked come first */
+    struct subscriber_key_list gone;     /* deleted, and there are still subscribers */
     uint64_t round;
-    unsigned at; /* in this round */
     bool is_looking;
 };
 

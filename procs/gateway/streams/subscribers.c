@@ -1,25 +1,19 @@
-/* subscribers.c - see subscribers.h: all subscribers, their places and their times. */
-#include "procs/gateway/streams/subscribers_private.h"
+/* subscribers.c - serves all subscribers in turns, and handles the messages of the events worker. */
+#include "procs/gateway/streams/subscribers.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "shm/metrics.h"
 
-#define SUBSCRIBERS_FIRST_ROOM 16
 #define SUBSCRIBERS_WINDOW_PARTS 4
 #define SUBSCRIBERS_LOOK 16 /* subscribers to serve before it looks at the clock again */
 
-uint64_t subscribers_now(const struct subscribers *subscribers)
-{
-    return subscribers->wire.now_ns(subscribers->wire.arg);
-}
+/* ---- turns ----------------------------------------------------------------------------------- */
 
-void subscribers_begin_turn(struct subscribers *subscribers)
+static void subscribers_begin_turn(struct subscribers *subscribers)
 {
     uint64_t now_ns = subscribers_now(subscribers), room_ns = SUBSCRIBERS_TURN_NS;
     if (subscribers->is_unfinished && now_ns - subscribers->rested_ns > room_ns)
@@ -29,154 +23,30 @@ void subscribers_begin_turn(struct subscribers *subscribers)
     subscribers->done = 0;
 }
 
-bool subscribers_have_time(struct subscribers *subscribers)
+static bool subscribers_have_time(struct subscribers *subscribers)
 {
     return subscribers->done++ % SUBSCRIBERS_LOOK != 0 ||
            subscribers_now(subscribers) < subscribers->until_ns;
 }
 
-void subscribers_look_by(uint64_t *when, uint64_t due_ns)
+static void subscribers_pump(struct subscribers *subscribers)
 {
-    if (due_ns < *when)
-        *when = due_ns;
-}
-
-/* ---- places ---------------------------------------------------------------------------------- */
-
-static void subscribers_take_place(struct subscribers *subscribers, struct subscriber *subscriber)
-{
-    if (subscribers->first_free == subscribers->place_room) {
-        unsigned old_room = subscribers->place_room;
-        subscribers->places = mem_grow(subscribers->places, &subscribers->place_room,
-                                       sizeof(*subscribers->places), SUBSCRIBERS_FIRST_ROOM);
-        for (unsigned i = old_room; i < subscribers->place_room; i++)
-            subscribers->places[i] = (struct subscriber_place){.next_free = i + 1};
-        subscribers->first_free = old_room;
+    const struct subscribers_wire *wire = &subscribers->wire;
+    struct subscriber *subscriber;
+    while ((subscriber = TAILQ_FIRST(&subscribers->touched)) != NULL &&
+           subscribers_have_time(subscribers))
+        subscriber_pump(subscriber);
+    subscribers->is_unfinished = subscriber != NULL;
+    if (subscribers->is_unfinished) {
+        subscribers->rested_ns = subscribers_now(subscribers);
+        timer_set_by(&subscribers->timer, 0);
     }
-    subscriber->place = subscribers->first_free;
-    struct subscriber_place *place = &subscribers->places[subscriber->place];
-    subscribers->first_free = place->next_free;
-    place->subscriber = subscriber;
+    if (!subscribers_are_behind(subscribers) && subscribers->link_due >= EVENT_LINK_CREDIT_BYTES &&
+        wire->credit(wire->arg, 0, subscribers->link_due) == 0)
+        subscribers->link_due = 0;
 }
 
-static void subscribers_free_place(struct subscribers *subscribers, struct subscriber *subscriber)
-{
-    struct subscriber_place *place = &subscribers->places[subscriber->place];
-    place->subscriber = NULL;
-    place->next_free = subscribers->first_free;
-    subscribers->first_free = subscriber->place;
-}
-
-void subscribers_number(struct subscriber *subscriber)
-{
-    struct subscriber_place *place = &subscriber->subscribers->places[subscriber->place];
-    place->uses++;
-    CHECK(place->uses > 0);
-    subscriber->number = (uint64_t)place->uses << 32 | subscriber->place;
-}
-
-struct subscriber *subscribers_find(const struct subscribers *subscribers, uint64_t number)
-{
-    uint64_t place = number & UINT32_MAX;
-    if (place >= subscribers->place_room)
-        return NULL;
-    struct subscriber *subscriber = subscribers->places[place].subscriber;
-    return subscriber != NULL && subscriber->number == number ? subscriber : NULL;
-}
-
-/* ---- coming and going ------------------------------------------------------------------------ */
-
-static struct subscriber *subscriber_new(struct subscribers *subscribers,
-                                         const struct subscriber_params *params)
-{
-    struct subscriber *subscriber = mem_alloc(sizeof(*subscriber));
-    subscriber->subscribers = subscribers;
-    subscriber->scope = params->scope;
-    subscriber->topic = mem_copy(params->topic.data, params->topic.len);
-    subscriber->topic_len = (uint32_t)params->topic.len;
-    subscriber->from_now = params->from_now;
-    subscriber->rewinds = params->rewinds;
-    subscriber->is_stale = params->is_stale;
-    subscriber->ping_ms = params->ping_ms;
-    subscriber->position = (struct position){params->after, params->after_extra};
-    subscriber->position_end = params->position_end;
-    subscriber->window = subscribers->config->sessions.send_buffer_bytes;
-    subscriber->deadline_ns = params->deadline_ns;
-    subscriber->placed = params->placed;
-    subscriber->arg = params->arg;
-    if (params->token_hash != NULL) {
-        subscriber->key = subscriber_key_take(&subscribers->keys, params->token_hash);
-        LIST_INSERT_HEAD(&subscriber->key->subscribers, subscriber, same_key);
-    }
-    return subscriber;
-}
-
-/* Several instances share the gauge of watchers. */
-static void subscribers_set_count(struct subscribers *subscribers, unsigned count)
-{
-    struct metric_gauge *gauge =
-        subscribers->wire.is_of_watchers ? &metrics->watchers : &metrics->subscribers;
-    metric_set(gauge, metric_get(&gauge->value) + count - subscribers->count);
-    subscribers->count = count;
-}
-
-int subscriber_begin(struct subscribers *subscribers, const struct subscriber_params *params,
-                     struct subscriber **out)
-{
-    *out = NULL;
-    if (subscribers->is_stopping)
-        return E_CLOSED;
-    if (!subscriber_count_take(subscribers->seats, subscribers->config->sessions.max_connections))
-        return E_BUSY;
-    struct traffic_seat *seat = NULL;
-    if (params->traffic != NULL &&
-        !traffic_take_seat(params->traffic, &params->scope, params->most_in_scope, &seat)) {
-        subscriber_count_give_back(subscribers->seats);
-        return E_QUOTA_EXCEEDED;
-    }
-    struct subscriber *subscriber = subscriber_new(subscribers, params);
-    subscriber->seat = seat;
-    subscribers_take_place(subscribers, subscriber);
-    TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
-    subscribers_set_count(subscribers, subscribers->count + 1);
-    subscribers_look_by(&subscribers->late_ns, subscriber->deadline_ns);
-    if (subscriber->key != NULL)
-        subscribers_look_by(&subscribers->keys_ns,
-                            subscribers_now(subscribers) + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
-    subscriber_subscribe(subscriber);
-    *out = subscriber;
-    return 0;
-}
-
-void subscriber_forget_key(struct subscriber *subscriber)
-{
-    if (subscriber->key == NULL)
-        return;
-    LIST_REMOVE(subscriber, same_key);
-    subscriber_key_release(&subscriber->subscribers->keys, &subscriber->key);
-}
-
-void subscriber_free(struct subscriber *subscriber)
-{
-    struct subscribers *subscribers = subscriber->subscribers;
-    bool is_open = subscriber->state == SUBSCRIBER_OPEN;
-    TAILQ_REMOVE(is_open ? &subscribers->open : &subscribers->passing, subscriber, all);
-    if (subscriber->is_touched)
-        TAILQ_REMOVE(&subscribers->touched, subscriber, touched);
-    if (subscriber->is_full)
-        TAILQ_REMOVE(&subscribers->full, subscriber, full);
-    heap_remove(&subscribers->pings, &subscriber->ping_slot);
-    outbox_fini(&subscriber->outbox);
-    frame_unref(&subscriber->urgent);
-    frame_unref(&subscriber->urgent_written);
-    subscriber_forget_key(subscriber);
-    subscribers_free_place(subscribers, subscriber);
-    traffic_give_back(subscriber->seat);
-    subscriber_count_give_back(subscribers->seats);
-    subscribers_set_count(subscribers, subscribers->count - 1);
-    free(subscriber->topic);
-    free(subscriber);
-}
+/* ---- closing all ----------------------------------------------------------------------------- */
 
 /* call may free its subscriber, but no other one. */
 static void subscribers_each(struct subscribers *subscribers,
@@ -256,7 +126,7 @@ static void subscriber_end_late(struct subscriber *subscriber)
     if (subscriber->state == SUBSCRIBER_OPEN)
         return;
     if (subscriber->deadline_ns > subscribers_now(subscribers))
-        subscribers_look_by(&subscribers->late_ns, subscriber->deadline_ns);
+        subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
     else if (subscriber->state == SUBSCRIBER_PLACING)
         subscriber_placed(subscriber, E_TIMEOUT);
     else
@@ -267,7 +137,7 @@ static uint64_t subscribers_ping_due(const struct subscribers *subscribers)
 {
     const struct heap_entry *first = heap_first(&subscribers->pings);
     if (first == NULL)
-        return SUBSCRIBERS_NEVER;
+        return TIMER_NEVER;
     return subscribers->ping_interval_ms == subscribers->config->sessions.ping_interval_ms
                ? first->key
                : 0;
@@ -299,27 +169,27 @@ static void subscribers_look_at_stalls(struct subscribers *subscribers, uint64_t
         }
     }
     subscribers->stall_ns = TAILQ_EMPTY(&subscribers->full)
-                                ? SUBSCRIBERS_NEVER
+                                ? TIMER_NEVER
                                 : now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS;
 }
 
 static void subscribers_look_at_keys(struct subscribers *subscribers, uint64_t now_ns)
 {
     const struct subscribers_wire *wire = &subscribers->wire;
-    if (subscribers->keys.count > 0 && wire->look_at_keys(wire->arg, &subscribers->keys))
+    if (subscribers->keys.table.count > 0 && wire->look_at_keys(wire->arg, &subscribers->keys))
         subscribers->keys_ns = now_ns;
     else
-        subscribers->keys_ns = subscribers->keys.count > 0
+        subscribers->keys_ns = subscribers->keys.table.count > 0
                                    ? now_ns + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS
-                                   : SUBSCRIBERS_NEVER;
+                                   : TIMER_NEVER;
 }
 
 static void subscribers_close_revoked(struct subscribers *subscribers)
 {
     struct subscriber_key *key;
-    while ((key = LIST_FIRST(&subscribers->keys.gone)) != NULL &&
+    while ((key = TAILQ_FIRST(&subscribers->keys.gone)) != NULL &&
            subscribers_have_time(subscribers))
-        subscriber_close_soon(LIST_FIRST(&key->subscribers), SUBSCRIBER_CODE_REVOKED);
+        subscriber_close_soon(TAILQ_FIRST(&key->subscribers), SUBSCRIBER_CODE_REVOKED);
 }
 
 static void subscriber_subscribe_if_not(struct subscriber *subscriber)
@@ -328,15 +198,33 @@ static void subscriber_subscribe_if_not(struct subscriber *subscriber)
         subscriber_subscribe(subscriber);
 }
 
-void subscribers_tick(struct subscribers *subscribers)
+static uint64_t subscribers_due_ns(const struct subscribers *subscribers)
 {
+    /* Those in line may all have left. Then the next turn finds out that nobody is behind. */
+    bool has_work = subscribers->is_unfinished || !TAILQ_EMPTY(&subscribers->touched);
+    const uint64_t dues[] = {subscribers->late_ns,
+                             subscribers->retry_ns,
+                             subscribers->stall_ns,
+                             subscribers->keys_ns,
+                             TAILQ_EMPTY(&subscribers->keys.gone) ? TIMER_NEVER : 0,
+                             has_work ? 0 : TIMER_NEVER,
+                             subscribers_ping_due(subscribers)};
+    uint64_t due_ns = TIMER_NEVER;
+    for (unsigned i = 0; i < sizeof(dues) / sizeof(dues[0]); i++)
+        due_ns = dues[i] < due_ns ? dues[i] : due_ns;
+    return due_ns;
+}
+
+static void subscribers_on_timer(void *arg)
+{
+    struct subscribers *subscribers = arg;
     uint64_t now_ns = subscribers_now(subscribers);
     if (subscribers->late_ns <= now_ns) {
-        subscribers->late_ns = SUBSCRIBERS_NEVER;
+        subscribers->late_ns = TIMER_NEVER;
         subscribers_each(subscribers, subscriber_end_late);
     }
     if (subscribers->retry_ns <= now_ns) {
-        subscribers->retry_ns = SUBSCRIBERS_NEVER;
+        subscribers->retry_ns = TIMER_NEVER;
         if (subscribers->link_is_up)
             subscribers_each(subscribers, subscriber_subscribe_if_not);
     }
@@ -348,41 +236,33 @@ void subscribers_tick(struct subscribers *subscribers)
     subscribers_close_revoked(subscribers);
     subscribers_ping(subscribers, now_ns);
     subscribers_pump(subscribers);
+    timer_set(&subscribers->timer, subscribers_due_ns(subscribers));
+    if (subscribers->wire.on_turn != NULL)
+        subscribers->wire.on_turn(subscribers->wire.arg);
 }
 
-uint64_t subscribers_due_ns(const struct subscribers *subscribers)
+void subscribers_on_reload(struct subscribers *subscribers)
 {
-    /* Those in line may all have left. Then the next turn finds out that nobody is behind. */
-    bool has_work = subscribers->is_unfinished || !TAILQ_EMPTY(&subscribers->touched);
-    const uint64_t dues[] = {subscribers->late_ns,
-                             subscribers->retry_ns,
-                             subscribers->stall_ns,
-                             subscribers->keys_ns,
-                             LIST_EMPTY(&subscribers->keys.gone) ? SUBSCRIBERS_NEVER : 0,
-                             has_work ? 0 : SUBSCRIBERS_NEVER,
-                             subscribers_ping_due(subscribers)};
-    uint64_t due_ns = SUBSCRIBERS_NEVER;
-    for (unsigned i = 0; i < sizeof(dues) / sizeof(dues[0]); i++)
-        due_ns = dues[i] < due_ns ? dues[i] : due_ns;
-    return due_ns;
+    timer_set_by(&subscribers->timer, subscribers_ping_due(subscribers));
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
 struct subscribers *subscribers_new(const struct config *config, struct subscriber_count *seats,
-                                    const struct subscribers_wire *wire)
+                                    struct timers *timers, const struct subscribers_wire *wire)
 {
     struct subscribers *subscribers = mem_alloc(sizeof(*subscribers));
     subscribers->config = config;
     subscribers->seats = seats;
     subscribers->wire = *wire;
+    timer_init(&subscribers->timer, timers, subscribers_on_timer, subscribers);
     subscribers->ping_interval_ms = config->sessions.ping_interval_ms;
     TAILQ_INIT(&subscribers->open);
     TAILQ_INIT(&subscribers->passing);
     TAILQ_INIT(&subscribers->touched);
     TAILQ_INIT(&subscribers->full);
     subscribers->late_ns = subscribers->stall_ns = subscribers->keys_ns = subscribers->retry_ns =
-        SUBSCRIBERS_NEVER;
+        TIMER_NEVER;
     return subscribers;
 }
 
@@ -399,8 +279,217 @@ void subscribers_free(struct subscribers **subscribers)
         return;
     subscribers_each(*subscribers, subscriber_end);
     subscriber_keys_fini(&(*subscribers)->keys);
+    timer_clear(&(*subscribers)->timer);
     heap_free(&(*subscribers)->pings);
     free((*subscribers)->places);
     free(*subscribers);
     *subscribers = NULL;
+}
+
+/* ---- the link -------------------------------------------------------------------------------- */
+
+static void subscribers_subscribe_all(struct subscriber_list *list)
+{
+    struct subscriber *subscriber;
+    TAILQ_FOREACH (subscriber, list, all) {
+        if (subscriber->state != SUBSCRIBER_CLOSING)
+            subscriber_subscribe(subscriber);
+    }
+}
+
+void subscribers_on_up(struct subscribers *subscribers)
+{
+    subscribers->link_is_up = true;
+    subscribers->reached = 0;
+    subscribers->link_due = 0;
+    subscribers->retry_ns = TIMER_NEVER;
+    subscribers_subscribe_all(&subscribers->passing);
+    subscribers_subscribe_all(&subscribers->open);
+}
+
+static void subscriber_raise_position(struct subscriber *subscriber, uint64_t index)
+{
+    subscriber->position = position_max(subscriber->position, position_at(index));
+}
+
+static void subscribers_note_down(struct subscriber_list *list, uint64_t reached)
+{
+    struct subscriber *subscriber;
+    TAILQ_FOREACH (subscriber, list, all) {
+        if (subscriber->is_subscribed && subscriber->is_live)
+            subscriber_raise_position(subscriber, reached);
+        subscriber->is_subscribed = subscriber->is_live = false;
+        subscriber->outbox.due = 0;
+        subscriber_look_full(subscriber);
+    }
+}
+
+void subscribers_on_down(struct subscribers *subscribers)
+{
+    subscribers->link_is_up = false;
+    subscribers_note_down(&subscribers->passing, subscribers->reached);
+    subscribers_note_down(&subscribers->open, subscribers->reached);
+    timer_set_by(&subscribers->timer,
+                 subscribers_due_ns(subscribers)); /* a batch may be cut short */
+}
+
+static struct subscriber *subscribers_find(const struct subscribers *subscribers, uint64_t number)
+{
+    uint64_t place = number & UINT32_MAX;
+    if (place >= subscribers->place_room)
+        return NULL;
+    struct subscriber *subscriber = subscribers->places[place].subscriber;
+    return subscriber != NULL && subscriber->number == number ? subscriber : NULL;
+}
+
+/* Returns NULL also for a subscriber that the gateway has unsubscribed, whose last messages may
+ * still arrive. */
+static struct subscriber *subscribers_find_subscribed(const struct subscribers *subscribers,
+                                                      uint64_t number)
+{
+    struct subscriber *subscriber = subscribers_find(subscribers, number);
+    return subscriber != NULL && subscriber->is_subscribed ? subscriber : NULL;
+}
+
+/* ---- subscriptions --------------------------------------------------------------------------- */
+
+static void subscribers_on_refused(struct subscriber *subscriber)
+{
+    subscriber->is_subscribed = false;
+    if (subscriber->state == SUBSCRIBER_PLACING)
+        subscriber_placed(subscriber, E_BUSY);
+    else
+        subscriber_close(subscriber, SUBSCRIBER_CODE_RESTART);
+}
+
+/* Follows the answer to the request, which still names the old position. So a client that loses its
+ * connection before the gap comes back with that position, and gets the gap then. */
+static void subscribers_rewind(struct subscribers *subscribers, const struct msg_subscribed *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    struct frame *frame = frame_of_rewind(msg->index);
+    subscriber->position = position_at(msg->index);
+    subscriber_add(subscriber, frame);
+    frame_unref(&frame);
+}
+
+void subscribers_on_subscribed(struct subscribers *subscribers, const struct msg_subscribed *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    if (msg->error != 0) {
+        subscribers_on_refused(subscriber);
+        return;
+    }
+    if (subscriber->from_now && !subscriber->is_known && !subscribers->wire.is_of_watchers)
+        subscriber->is_live = true; /* a watcher may be live already */
+    subscriber->is_known = true;
+    subscriber_raise_position(subscriber, msg->index);
+    if (subscriber->state != SUBSCRIBER_PLACING)
+        return;
+    bool rewinds = subscriber->rewinds;
+    subscriber_placed(subscriber, 0);
+    if (rewinds)
+        subscribers_rewind(subscribers, msg);
+}
+
+void subscribers_on_gap(struct subscribers *subscribers, const struct msg_event_gap *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    struct frame *frame = frame_of_gap(msg->from, msg->to);
+    subscriber_raise_position(subscriber, msg->to);
+    subscriber_add(subscriber, frame);
+    frame_unref(&frame);
+}
+
+void subscribers_on_outrun(struct subscribers *subscribers, const struct msg_event_place *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    subscriber->is_subscribed = false;
+    subscriber_close(subscriber, SUBSCRIBER_CODE_SLOW);
+}
+
+void subscribers_on_dismissed(struct subscribers *subscribers, const struct msg_event_place *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    subscriber->is_subscribed = false;
+    subscriber_close_soon(subscriber, SUBSCRIBER_CODE_NORMAL);
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
+
+void subscribers_on_event(struct subscribers *subscribers, const struct msg_event *msg)
+{
+    struct frame *frame = NULL;
+    size_t count = msg_event_recipient_count(msg);
+    subscribers->link_due += event_message_cost(msg);
+    for (size_t i = 0; i < count; i++) {
+        struct subscriber *subscriber =
+            subscribers_find_subscribed(subscribers, msg_event_recipient(msg, i));
+        if (subscriber == NULL)
+            continue;
+        if (frame == NULL)
+            frame = frame_of_event(msg);
+        subscriber->position = position_max(subscriber->position, msg_event_position(msg));
+        subscriber_add(subscriber, frame);
+    }
+    frame_unref(&frame);
+}
+
+void subscribers_on_frame(struct subscribers *subscribers, uint64_t number, struct frame *frame,
+                          uint64_t index)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, number);
+    if (subscriber == NULL)
+        return;
+    if (frame_forgets_index(frame)) {
+        subscriber->position = position_at(0);
+        subscriber->is_live = false;
+    }
+    subscriber_raise_position(subscriber, index);
+    subscriber_add(subscriber, frame);
+}
+
+/* If subscribers still wait from an earlier batch, the timer serves them. */
+void subscribers_on_batch_end(struct subscribers *subscribers)
+{
+    if (subscribers->is_unfinished)
+        return;
+    subscribers_begin_turn(subscribers);
+    subscribers_pump(subscribers);
+}
+
+/* ---- how far it is --------------------------------------------------------------------------- */
+
+void subscribers_on_reached(struct subscribers *subscribers, const struct msg_event_reached *msg)
+{
+    subscribers->reached = msg->index;
+}
+
+void subscribers_on_caught_up(struct subscribers *subscribers, const struct msg_event_place *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    subscriber_raise_position(subscriber, msg->index);
+    subscriber->is_live = true;
+}
+
+/* The index of the message covers everything that was reached while the subscriber was live. */
+void subscribers_on_behind(struct subscribers *subscribers, const struct msg_event_place *msg)
+{
+    struct subscriber *subscriber = subscribers_find_subscribed(subscribers, msg->subscriber);
+    if (subscriber == NULL)
+        return;
+    subscriber_raise_position(subscriber, msg->index);
+    subscriber->is_live = false;
 }

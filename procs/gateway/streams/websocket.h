@@ -1,18 +1,18 @@
 /* websocket.h - a subscriber with a WebSocket (RFC 6455), after an Upgrade of HTTP/1.1.
  *
  * h2o makes the handshake, hands over the socket, and frees its own memory of the connection.
- * websocket_in.h reads what the client sends. This module writes whole frames, in the order in
- * which the subscriber passes them on.
+ * This module writes whole frames, in the order in which
+ * the subscriber passes them on.
  *
  * The end. Both sides send a close, whoever begins. The server ends the connection when the
  * client's close has arrived, when the client has closed its side, or after a time limit.
  */
-#ifndef INSI_GATEWAY_WEBSOCKET_H
-#define INSI_GATEWAY_WEBSOCKET_H
+#ifndef INSI_GATEWAY_STREAMS_WEBSOCKET_H
+#define INSI_GATEWAY_STREAMS_WEBSOCKET_H
 
 #include <h2o.h>
 
-#include "procs/gateway/streams/subscribers.h"
+#include "procs/gateway/streams/subscriber.h"
 
 enum websocket_offer {
     WEBSOCKET_OFFERED,
@@ -29,5 +29,33 @@ enum websocket_offer websocket_look(const h2o_req_t *http);
 
 /* Answers the handshake; the request's memory ends with that. The subscriber is OPENING. */
 void websocket_open(h2o_req_t *http, struct subscriber *subscriber);
+
+/* ---- what a client sends --------------------------------------------------------------------- */
+
+/* This part reads the frames that the client of a WebSocket sends, with wslay.
+ *
+ * A subscriber only needs to send pongs and a close. Its messages are checked (masks, lengths,
+ * fragments, UTF-8) and dropped; one of more than WEBSOCKET_MESSAGE_BYTES is an error. wslay takes
+ * about 9 KiB for a client, and most clients send something only twice a minute. So this memory
+ * exists only while a frame or message is incomplete.
+ */
+#define WEBSOCKET_MESSAGE_BYTES 4096
+#define WEBSOCKET_PING_BYTES 125
+#define WEBSOCKET_CODE_BYTES 2 /* of a close, the high byte first */
+
+struct websocket_in;
+
+struct websocket_news {
+    bool has_ping; /* of several the last: the others need no answer (RFC 6455, 5.5.3) */
+    uint8_t ping[WEBSOCKET_PING_BYTES];
+    uint8_t ping_len;
+    bool is_over;    /* ignore everything that follows */
+    bool was_closed; /* by the client's close; else it broke the protocol */
+    unsigned code;   /* what to close with; 0: a close without one */
+};
+
+/* Takes all the bytes. *in is NULL before the first call, and whenever nothing is incomplete. */
+void websocket_in_take(struct websocket_in **in, struct slice bytes, struct websocket_news *news);
+void websocket_in_free(struct websocket_in **in); /* NULL is fine */
 
 #endif

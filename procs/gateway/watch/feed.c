@@ -1,34 +1,322 @@
-/* feed.c - see feed.h: its life, and what it is asked. */
-#include "procs/gateway/watch/feed_private.h"
+/* feed.c - starts watchers, and decides in each turn which steps the feed does for them. */
+#include "procs/gateway/watch/feed.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "procs/gateway/request/steps.h"
+#include "procs/gateway/watch/reader.h"
+#include "procs/gateway/watch/walk.h"
 
-/* ---- patterns -------------------------------------------------------------------------------- */
+#define START_LOOK 16 /* watchers to start before it looks at the clock again */
 
-#define FEED_OF_MASK 3
-#define FEED_IS_PREFIX 4
-#define FEED_WITH_VALUES 8
+#define FEED_RETRY_MS 1000      /* after an error */
+#define FEED_LOOK_NS 1000000ull /* between two looks at changes that concern nobody */
+#define FEED_KEEP_BYTES (64u << 10)
 
-size_t feed_pattern_encode(uint8_t out[FEED_PATTERN_BYTES], const struct feed_pattern *pattern)
+/* ---- where watchers begin -------------------------------------------------------------------- */
+
+/* Like a linearizable read (read.h), a watcher begins with everything that anybody knew of when it
+ * asked. All that arrive while one question is under way share the next one. */
+
+static int feed_look_start(const struct feed_state *state, void *arg)
 {
-    CHECK(pattern->key.len < FEED_PATTERN_BYTES);
-    out[0] = (uint8_t)(pattern->of | (pattern->is_prefix ? FEED_IS_PREFIX : 0) |
-                       (pattern->with_values ? FEED_WITH_VALUES : 0));
-    if (pattern->key.len > 0)
-        memcpy(out + 1, pattern->key.data, pattern->key.len);
-    return 1 + pattern->key.len;
+    uint64_t *index = arg;
+    *index = state->index;
+    return 0;
 }
 
-struct feed_pattern feed_pattern_decode(struct slice topic)
+static void feed_on_start_known(void *arg, int error, enum read_mode mode, uint64_t index)
 {
-    const uint8_t *bytes = topic.data;
-    CHECK(topic.len > 0);
-    return (struct feed_pattern){.of = bytes[0] & FEED_OF_MASK,
-                                 .is_prefix = (bytes[0] & FEED_IS_PREFIX) != 0,
-                                 .with_values = (bytes[0] & FEED_WITH_VALUES) != 0,
-                                 .key = slice_of(bytes + 1, topic.len - 1)};
+    struct feed *feed = arg;
+    if (error == 0)
+        error = feed_read(feed, mode, index, feed_look_start, &feed->start_index);
+    feed->is_start_known = error == 0; /* else the next turn asks again */
+    timer_set_by(&feed->timer, 0);
+}
+
+static void feed_mark_asked(struct feed *feed)
+{
+    struct watcher *watcher;
+    TAILQ_FOREACH (watcher, &feed->queues[WATCHER_STARTING], queue)
+        watcher->is_asked = true;
+}
+
+static int feed_ask_for_start(struct feed *feed)
+{
+    int error = E_BUSY;
+    feed_mark_asked(feed);
+    if (!feed_is_of_cache(feed) || board_has_cluster_time(feed->board))
+        error = feed_read(feed, READ_LINEARIZABLE, 0, feed_look_start, &feed->start_index);
+    feed->is_start_known = error == 0;
+    if (error != E_BUSY)
+        return error;
+    feed->start_wait = (struct read_wait){.wake = feed_on_start_known,
+                                          .arg = feed,
+                                          .deadline_ns = FEED_NEVER,
+                                          .needs_time = feed_is_of_cache(feed)};
+    return read_wait_begin(feed->reads, &feed->start_wait, READ_LINEARIZABLE, 0);
+}
+
+struct feed_starting {
+    uint64_t index, from;
+};
+
+static int feed_look_retained(const struct feed_state *state, void *arg)
+{
+    struct feed_starting *starting = arg;
+    *starting = (struct feed_starting){state->index, state->from};
+    return 0;
+}
+
+/* The watcher may have ended when this returns. */
+static void feed_start_one(struct feed *feed, struct watcher *watcher, uint64_t from)
+{
+    const bool resumes = !watcher->is_from_now && watcher->position >= from &&
+                         watcher->position <= feed->start_index;
+    const struct msg_subscribed answer = {.subscriber = watcher->number,
+                                          .index = resumes ? watcher->position : 0};
+    if (resumes)
+        feed_settle(feed, watcher);
+    else
+        feed_begin_walk(feed, watcher, feed->start_index);
+    subscribers_on_subscribed(feed->subscribers, &answer);
+}
+
+/* Those that are left when the time is over start in the next turn. */
+static void feed_start_asked(struct feed *feed, uint64_t from, uint64_t until_ns)
+{
+    struct watcher *watcher;
+    for (unsigned i = 1;
+         (watcher = TAILQ_FIRST(&feed->queues[WATCHER_STARTING])) != NULL && watcher->is_asked;
+         i++) {
+        feed_start_one(feed, watcher, from);
+        if (i % START_LOOK == 0 && feed_now(feed) >= until_ns)
+            return;
+    }
+    feed->is_start_known = false;
+}
+
+static int feed_start(struct feed *feed, uint64_t until_ns)
+{
+    struct feed_starting starting;
+    int error = 0;
+    if (feed->start_wait.is_waiting)
+        return 0;
+    if (!feed->is_start_known)
+        error = feed_ask_for_start(feed);
+    if (error != 0 || !feed->is_start_known)
+        return error;
+    error = feed_read(feed, READ_STALE, 0, feed_look_retained, &starting);
+    if (error != 0 || starting.index < feed->start_index)
+        return error != 0 ? error : E_BUSY;
+    feed_start_asked(feed, starting.from, until_ns);
+    return 0;
+}
+
+/* ---- what there is to do --------------------------------------------------------------------- */
+
+static bool feed_has(const struct feed *feed, enum watcher_state state)
+{
+    return !TAILQ_EMPTY(&feed->queues[state]);
+}
+
+static bool feed_has_news(const struct feed *feed)
+{
+    const struct reader *live = &feed->readers[READER_LIVE];
+    return live->members > 0 && board_read_applied(feed->board, feed->worker) > live->index;
+}
+
+static bool feed_has_expired(const struct feed *feed)
+{
+    uint64_t now_ms = feed_cluster_time_ms(feed);
+    return now_ms != 0 && feed->readers[READER_LIVE].members > 0 && feed->next_expiry_ms <= now_ms;
+}
+
+static bool feed_has_walk(const struct feed *feed)
+{
+    return feed_has(feed, WATCHER_WALKING) || feed_has(feed, WATCHER_PASSING);
+}
+
+static bool feed_has_sweep(const struct feed *feed)
+{
+    return feed_has(feed, WATCHER_SWEEPING) || feed_has(feed, WATCHER_WAITING);
+}
+
+static bool feed_can_start(const struct feed *feed)
+{
+    return feed_has(feed, WATCHER_STARTING) && !feed->start_wait.is_waiting;
+}
+
+/* Whether the worker has to be asked to report the next change. If there is one already, the feed
+ * looks for itself. */
+static bool feed_must_await(const struct feed *feed)
+{
+    const struct reader *live = &feed->readers[READER_LIVE];
+    return live->members > 0 && feed->awaited <= live->index && !feed_has_news(feed);
+}
+
+static uint64_t feed_expiry_ns(const struct feed *feed)
+{
+    uint64_t now_ms = feed_cluster_time_ms(feed);
+    if (now_ms == 0 || feed->readers[READER_LIVE].members == 0 ||
+        feed->next_expiry_ms == FEED_NEVER)
+        return FEED_NEVER;
+    return feed->next_expiry_ms <= now_ms
+               ? 0
+               : feed_now(feed) + (feed->next_expiry_ms - now_ms) * NS_PER_MS;
+}
+
+static uint64_t feed_due_ns(const struct feed *feed)
+{
+    if (feed->retry_ns != 0)
+        return feed->retry_ns;
+    if (feed_has(feed, WATCHER_WOKEN) || feed_can_start(feed) || feed_has_sweep(feed) ||
+        feed_has_walk(feed) || feed_must_await(feed))
+        return 0;
+    uint64_t due_ns = feed_expiry_ns(feed);
+    return feed_has_news(feed) && feed->look_ns < due_ns ? feed->look_ns : due_ns;
+}
+
+/* Call after everything that may give the feed more to do. */
+static void feed_plan(struct feed *feed)
+{
+    timer_set_by(&feed->timer, feed_due_ns(feed));
+}
+
+/* ---- a turn ---------------------------------------------------------------------------------- */
+
+/* One step of each kind. Returns an error as read_now does. */
+static int feed_do_steps(struct feed *feed, uint64_t now_ns)
+{
+    const uint64_t until_ns = now_ns + STEP_NS;
+    int error = 0;
+    if (feed_can_start(feed))
+        error = feed_start(feed, until_ns);
+    if (error == 0 &&
+        (feed_has_expired(feed) || (feed_has_news(feed) && now_ns >= feed->look_ns))) {
+        feed->is_useful = false;
+        error = feed_read_live(feed, until_ns);
+        feed->look_ns = feed->is_useful ? 0 : now_ns + FEED_LOOK_NS;
+    }
+    if (error == 0 && feed_has_sweep(feed))
+        error = feed_read_sweep(feed, feed_now(feed) + STEP_NS);
+    if (error == 0 && feed_has(feed, WATCHER_WALKING))
+        error = feed_step_walk(feed, TAILQ_FIRST(&feed->queues[WATCHER_WALKING]),
+                               feed_now(feed) + STEP_NS);
+    if (error == 0 && feed_has(feed, WATCHER_PASSING))
+        error = feed_step_walk(feed, TAILQ_FIRST(&feed->queues[WATCHER_PASSING]),
+                               feed_now(feed) + STEP_NS);
+    return error;
+}
+
+static bool feed_has_steps(const struct feed *feed, uint64_t now_ns)
+{
+    return feed_can_start(feed) || (feed_has_news(feed) && now_ns >= feed->look_ns) ||
+           feed_has_expired(feed) || feed_has_sweep(feed) || feed_has_walk(feed);
+}
+
+/* An error other than E_BUSY is one of the map. It was logged, and its worker has to act on it. */
+static void feed_rest(struct feed *feed, int error)
+{
+    const uint64_t ms = error == E_BUSY ? READ_RETRY_MS : FEED_RETRY_MS;
+    feed->retry_ns = feed_now(feed) + ms * NS_PER_MS;
+}
+
+/* If the worker is not connected, feed_on_worker_up follows. */
+static void feed_await(struct feed *feed)
+{
+    const uint64_t next_index = feed->readers[READER_LIVE].index + 1;
+    if (!feed_must_await(feed))
+        return;
+    if (feed->wait_applied(feed->arg, next_index) == 0)
+        feed->awaited = next_index;
+    else
+        feed_rest(feed, E_BUSY);
+}
+
+/* Returns what is left of the list, which is empty. */
+static void *feed_shrink_list(void *list, unsigned *room, size_t item_bytes)
+{
+    if (*room * item_bytes <= FEED_KEEP_BYTES)
+        return list;
+    free(list);
+    *room = 0;
+    return NULL;
+}
+
+/* One entry of the log can change a million keys. */
+static void feed_shrink(struct feed *feed)
+{
+    feed->changes = feed_shrink_list(feed->changes, &feed->change_room, sizeof(feed->changes[0]));
+    feed->matches = feed_shrink_list(feed->matches, &feed->match_room, sizeof(feed->matches[0]));
+    feed->merged = feed_shrink_list(feed->merged, &feed->merged_room, sizeof(feed->merged[0]));
+    feed->deliveries =
+        feed_shrink_list(feed->deliveries, &feed->delivery_room, sizeof(feed->deliveries[0]));
+    feed_look_at_first_step(feed);
+    buf_clear(&feed->items);
+    buf_shrink(&feed->items, FEED_KEEP_BYTES);
+    buf_clear(&feed->json);
+    buf_shrink(&feed->json, FEED_KEEP_BYTES);
+}
+
+/* An owner may begin and end other long polls. */
+static void feed_call_polls(struct feed *feed)
+{
+    struct watcher *watcher;
+    while ((watcher = TAILQ_FIRST(&feed->queues[WATCHER_WOKEN])) != NULL) {
+        struct feed_poll *poll = watcher->poll;
+        feed_poll_end(feed, poll);
+        poll->changed(poll->arg);
+    }
+}
+
+/* While the subscribers are behind, the feed lets them have the turn. */
+static void feed_on_timer(void *arg)
+{
+    struct feed *feed = arg;
+    const uint64_t now_ns = feed_now(feed);
+    if (feed->retry_ns > now_ns) {
+        timer_set(&feed->timer, feed->retry_ns);
+        return;
+    }
+    feed->retry_ns = 0;
+    if (feed_has_steps(feed, now_ns) && !subscribers_are_behind(feed->subscribers)) {
+        int error = feed_do_steps(feed, now_ns);
+        if (error != 0)
+            feed_rest(feed, error);
+        feed_shrink(feed);
+        subscribers_on_batch_end(feed->subscribers);
+    }
+    feed_call_polls(feed);
+    feed_await(feed);
+    timer_set(&feed->timer, feed_due_ns(feed));
+}
+
+/* ---- what the worker says -------------------------------------------------------------------- */
+
+void feed_on_worker_up(struct feed *feed)
+{
+    feed->awaited = 0;
+    feed->retry_ns = 0;
+    feed_plan(feed);
+}
+
+void feed_on_applied(struct feed *feed)
+{
+    feed->awaited = 0;
+    feed->retry_ns = 0;
+}
+
+/* At once, and not when the timer fires, which would cost watchers a turn of the loop. */
+void feed_wake(struct feed *feed)
+{
+    if (feed_due_ns(feed) <= feed_now(feed))
+        feed_on_timer(feed);
+    else
+        feed_plan(feed);
 }
 
 /* ---- watchers -------------------------------------------------------------------------------- */
@@ -47,6 +335,7 @@ int feed_subscribe(struct feed *feed, const struct msg_subscribe *msg)
     table_add(&feed->watchers, &watcher->entry, table_hash_number(watcher->number));
     watcher->state = WATCHER_STARTING;
     TAILQ_INSERT_TAIL(&feed->queues[WATCHER_STARTING], watcher, queue);
+    feed_plan(feed);
     return 0;
 }
 
@@ -65,22 +354,52 @@ void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes)
     if (watcher == NULL)
         return;
     watcher->unpaid -= bytes < watcher->unpaid ? bytes : watcher->unpaid;
-    if (watcher->state == WATCHER_PARKED)
+    if (watcher->state == WATCHER_PARKED) {
         feed_settle(feed, watcher);
+        feed_plan(feed);
+    }
     feed_look_at_first_step(feed);
+}
+
+/* ---- long polls: watchers without a window, which the first change ends ---------------------- */
+
+void feed_poll_begin(struct feed *feed, struct feed_poll *poll)
+{
+    const struct feed_pattern pattern = {.of = poll->of, .key = poll->key};
+    CHECK(poll->watcher == NULL);
+    struct watcher *watcher = mem_alloc(sizeof(*watcher));
+    watcher->poll = poll;
+    watcher->position = poll->after;
+    watcher->expired_due = expiry_due_now(feed);
+    watcher->group = groups_join(&feed->groups, &poll->scope, &pattern);
+    watcher->state = WATCHER_WAITING;
+    TAILQ_INSERT_TAIL(&feed->queues[WATCHER_WAITING], watcher, queue);
+    poll->watcher = watcher;
+    feed_settle(feed, watcher);
+    feed_plan(feed);
+}
+
+void feed_poll_end(struct feed *feed, struct feed_poll *poll)
+{
+    if (poll->watcher != NULL)
+        feed_remove(feed, poll->watcher);
+    poll->watcher = NULL;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
 struct feed *feed_new(enum proc worker, struct reads *reads, const struct board *board,
-                      struct subscribers *watchers, const struct feed_wire *wire)
+                      struct timers *timers, struct subscribers *watchers,
+                      const struct feed_wire *wire)
 {
     struct feed *feed = mem_alloc(sizeof(*feed));
     feed->worker = worker;
     feed->reads = reads;
     feed->board = board;
     feed->subscribers = watchers;
-    feed->wire = *wire;
+    feed->wait_applied = wire->wait_applied;
+    feed->arg = wire->arg;
+    timer_init(&feed->timer, timers, feed_on_timer, feed);
     groups_init(&feed->groups);
     for (unsigned i = 0; i < WATCHER_STATE_COUNT; i++)
         TAILQ_INIT(&feed->queues[i]);
@@ -116,6 +435,6 @@ void feed_free(struct feed **feed)
     free(old->deliveries);
     buf_fini(&old->items);
     buf_fini(&old->json);
-    key_set_fini(&old->keys);
+    timer_clear(&old->timer);
     free(old);
 }

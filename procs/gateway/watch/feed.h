@@ -26,18 +26,7 @@
 
 #include "procs/gateway/request/read.h"
 #include "procs/gateway/streams/subscribers.h"
-#include "shm/changes.h"
-
-/* What a watcher asks for. The subscriber's topic contains it (feed_pattern_encode). */
-struct feed_pattern {
-    enum change_of of;
-    bool is_prefix; /* else one key */
-    bool with_values;
-    struct slice key; /* borrowed; a prefix may be empty */
-};
-#define FEED_PATTERN_BYTES EVENT_PATTERN_BYTES
-size_t feed_pattern_encode(uint8_t out[FEED_PATTERN_BYTES], const struct feed_pattern *pattern);
-struct feed_pattern feed_pattern_decode(struct slice topic);
+#include "procs/gateway/watch/groups.h"
 
 struct feed;
 struct watcher;
@@ -45,13 +34,13 @@ struct watcher;
 struct feed_wire {
     /* Asks the worker to report when it has applied this index: 0, E_PEER_DOWN, E_BUSY. */
     int (*wait_applied)(void *arg, uint64_t index);
-    uint64_t (*now_ns)(void *arg);
     void *arg;
 };
 
 /* Everything is borrowed. worker: PROC_STORAGE (values, atomics) or PROC_CACHEQ (the cache). */
 struct feed *feed_new(enum proc worker, struct reads *reads, const struct board *board,
-                      struct subscribers *watchers, const struct feed_wire *wire);
+                      struct timers *timers, struct subscribers *watchers,
+                      const struct feed_wire *wire);
 void feed_free(struct feed **feed);
 
 /* ---- the wire of the watchers (struct subscribers_wire) ---- */
@@ -77,13 +66,14 @@ struct feed_poll { /* embedded by its owner, zeroed before first use */
 void feed_poll_begin(struct feed *feed, struct feed_poll *poll);
 void feed_poll_end(struct feed *feed, struct feed_poll *poll); /* may be called if it is not open */
 
-/* ---- the loop ---- */
+/* ---- what the worker says ---- */
 
 void feed_on_worker_up(struct feed *feed);
-void feed_on_applied(struct feed *feed); /* the worker has applied more: APPLIED_AT */
-/* Does a few steps of 0.25 ms (steps.h), writes to the sockets, and calls the owners of long polls.
- * To be called when feed_due_ns has passed, which every other call can change. */
-void feed_tick(struct feed *feed);
-uint64_t feed_due_ns(const struct feed *feed); /* UINT64_MAX: never */
+void feed_on_applied(struct feed *feed); /* it has applied more: APPLIED_AT */
+
+/* Does at once what is due, which may write to the watchers' sockets. Call it after each batch of
+ * the worker's messages. Also call it now and then: nobody reports that the board shows entries of
+ * other workers, or that cluster time is known again. */
+void feed_wake(struct feed *feed);
 
 #endif

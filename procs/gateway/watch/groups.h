@@ -1,41 +1,47 @@
 /* groups.h - watchers of the same keys, and the groups that a change concerns.
  *
- * Watchers of the same scope, kind of data, and key or prefix, with or without values, share a
- * group, and so each frame. A change costs one look-up for its scope, and one for each length of
- * prefix that is watched there. So it does not matter how many watchers it does not concern. The
- * hash has a random key, so that clients cannot choose keys that collide.
+ * Watchers with the same scope and pattern share a group, and so each frame. The cost of a change
+ * does not depend on the number of watchers that it does not concern (base/prefix_index.h).
  */
-#ifndef INSI_GATEWAY_GROUPS_H
-#define INSI_GATEWAY_GROUPS_H
+#ifndef INSI_GATEWAY_WATCH_GROUPS_H
+#define INSI_GATEWAY_WATCH_GROUPS_H
 
-#include "procs/gateway/watch/feed.h"
-#include "procs/gateway/watch/watchers.h"
+#include <sys/queue.h>
+
+#include "base/prefix_index.h"
+#include "ipc/events_gateway.h"
+#include "shm/changes.h"
+
+/* What a watcher asks for. The subscriber's topic contains it (feed_pattern_encode). */
+struct feed_pattern {
+    enum change_of of;
+    bool is_prefix; /* else one key */
+    bool with_values;
+    struct slice key; /* borrowed; a prefix may be empty */
+};
+#define FEED_PATTERN_BYTES EVENT_PATTERN_BYTES
+size_t feed_pattern_encode(uint8_t out[FEED_PATTERN_BYTES], const struct feed_pattern *pattern);
+struct feed_pattern feed_pattern_decode(struct slice topic);
 
 enum reader_kind { READER_LIVE, READER_SWEEP, READER_COUNT };
 
-struct group_part { /* the watchers of a group that one reader serves (feed_private.h) */
+struct group_part { /* the watchers of a group that one reader serves (reader.h) */
     struct group *group;
-    LIST_HEAD(, watcher) members;
+    TAILQ_HEAD(, watcher) members;
     unsigned walkers; /* members with a walk */
-    bool is_merging;  /* in this step, see feed_merge.c */
+    bool is_merging;  /* in this step, see reader.c */
 };
 
-struct group_scope;
-
 struct group {
-    struct table_entry entry;
-    struct group_scope *scope;
+    struct prefix_entry keys; /* its scope, and its key or prefix */
     enum change_of of;
-    bool is_prefix, with_values;
+    bool with_values;
     unsigned watchers; /* in any state */
     struct group_part parts[READER_COUNT];
-    size_t len;
-    uint8_t text[]; /* the key or prefix */
 };
 
 struct groups {
-    uint64_t seed[2];
-    struct table groups, scopes;
+    struct prefix_index indexes[CHANGE_OF_CACHE + 1][2]; /* by `of` and with_values */
 };
 
 void groups_init(struct groups *groups);
@@ -44,11 +50,9 @@ void groups_free(struct groups *groups);
 struct group *groups_join(struct groups *groups, const struct scope *scope,
                           const struct feed_pattern *pattern);
 void groups_leave(struct groups *groups, struct group *group); /* the last one frees it */
-const struct scope *group_scope(const struct group *group);
 
-/* Calls found for each group that watches this key. */
-typedef void group_found_fn(struct group *group, void *arg);
+/* Calls found with the `keys` of each group that watches this key. */
 void groups_match(const struct groups *groups, enum change_of of, const struct scope *scope,
-                  struct slice key, group_found_fn *found, void *arg);
+                  struct slice key, prefix_visit_fn *found, void *arg);
 
 #endif

@@ -1,17 +1,20 @@
-/* watchers.h - the watchers of a feed (feed.h), by number, and how far each has been served. */
-#ifndef INSI_GATEWAY_WATCHERS_H
-#define INSI_GATEWAY_WATCHERS_H
+/* watchers.h - the state of a feed (feed.h): its watchers, and how far each has been served.
+ *
+ * reader.h brings them changes, and walk.h the state. Each step of those reads the map in one
+ * transaction and collects frames. The frames leave when the read has succeeded, and only then do
+ * the positions move on.
+ */
+#ifndef INSI_GATEWAY_WATCH_WATCHERS_H
+#define INSI_GATEWAY_WATCH_WATCHERS_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <sys/queue.h>
 
-#include "base/limits.h"
 #include "base/table.h"
+#include "procs/gateway/request/read.h"
+#include "procs/gateway/streams/subscribers.h"
+#include "procs/gateway/watch/groups.h"
 
 struct feed_poll;
-struct group;
 
 enum watcher_state {
     WATCHER_STARTING, /* until the node knows an index that every earlier write is below */
@@ -47,8 +50,8 @@ struct watcher {
     bool is_asked;           /* STARTING: the answer that is awaited counts for it */
     struct walk *walk;       /* NULL: it needs none */
     struct group *group;
-    LIST_ENTRY(watcher) members; /* of the group's part, if live or in a sweep */
-    TAILQ_ENTRY(watcher) queue;  /* of its state */
+    TAILQ_ENTRY(watcher) members; /* of the group's part, if live or in a sweep */
+    TAILQ_ENTRY(watcher) queue;   /* of its state */
 };
 
 TAILQ_HEAD(watcher_queue, watcher);
@@ -57,5 +60,126 @@ static inline struct watcher *watchers_find(const struct table *all, uint64_t nu
 {
     return (struct watcher *)table_first(all, table_hash_number(number));
 }
+
+#define FEED_NEVER UINT64_MAX
+#define FEED_JSON_BYTES (6 * (size_t)LIMIT_ENTRY_BYTES) /* without the head: \u0001 is one byte */
+#define FEED_HEAD_BYTES 256
+#define FEED_STEP_BYTES (1u << 20) /* of the frames that a step builds; it ends a whole index */
+
+struct reader {
+    enum reader_kind kind;
+    unsigned members;
+    uint64_t index;       /* members have been sent everything up to it */
+    uint64_t expired_due; /* they were told of all cache entries that expired up to here */
+};
+
+struct delivery {
+    struct group_part *part;
+    struct frame *frame; /* NULL: they get the state again */
+    struct frame *bare;  /* the same without index, for members with a walk; NULL: there is none */
+    uint64_t after;      /* members have been sent everything up to here */
+    uint64_t index;      /* then they have this; FEED_NEVER: the frame has no index */
+};
+
+struct feed_match { /* a change concerns a group */
+    struct group *group;
+    unsigned change;  /* its place in the list */
+    bool is_replaced; /* by a later change of the same index */
+};
+
+struct feed_merged { /* a change of a part that is merging (reader.c) */
+    struct group_part *part;
+    uint64_t index;
+    struct slice key; /* borrowed from the map */
+};
+
+struct feed {
+    enum proc worker;
+    struct reads *reads;
+    const struct board *board;
+    struct subscribers *subscribers;
+    int (*wait_applied)(void *arg, uint64_t index); /* of its wire */
+    void *arg;
+    struct timer timer;
+
+    struct table watchers; /* without long polls */
+    struct watcher_queue queues[WATCHER_STATE_COUNT];
+    struct groups groups;
+    struct reader readers[READER_COUNT];
+
+    /* where new watchers begin */
+    struct read_wait start_wait;
+    bool is_start_known;  /* the answer has arrived for the watchers that were asked for */
+    uint64_t start_index; /* the answer */
+
+    struct frame *first_step; /* of the last walk that began, while somebody has to get it */
+
+    uint64_t next_expiry_ms; /* the next deadline in the cache; FEED_NEVER: there is none */
+
+    /* turns */
+    bool is_useful;    /* the last live step brought somebody something */
+    uint64_t awaited;  /* the worker reports when it has applied this; 0: it was not asked */
+    uint64_t look_ns;  /* when to look for changes that may not concern anybody */
+    uint64_t retry_ns; /* the map cannot be read until then; 0: it can */
+
+    /* of the current step; kept to reuse their memory */
+    struct change *changes;
+    struct feed_match *matches;
+    struct feed_merged *merged;
+    struct delivery *deliveries;
+    unsigned change_count, change_room, match_count, match_room, merged_count, merged_room;
+    unsigned delivery_count, delivery_room;
+    struct buf items, json;
+};
+
+static inline uint64_t feed_now(const struct feed *feed)
+{
+    return timers_now(feed->timer.timers);
+}
+
+static inline bool feed_is_of_cache(const struct feed *feed)
+{
+    return feed->worker == PROC_CACHEQ;
+}
+
+/* ---- reading the map ---- */
+
+uint64_t feed_cluster_time_ms(const struct feed *feed); /* 0: unknown, or nothing has deadlines */
+uint64_t expiry_due_of(uint64_t now_ms); /* the last due of what has expired; now_ms may be 0 */
+uint64_t expiry_due_now(const struct feed *feed);
+
+struct feed_state { /* what a transaction sees */
+    const struct map *map;
+    MDB_txn *txn;
+    uint64_t index;  /* everything up to it */
+    uint64_t from;   /* changes after it are retained */
+    uint64_t now_ms; /* feed_cluster_time_ms */
+};
+typedef int feed_look_fn(const struct feed_state *state, void *arg);
+
+/* As read_now. */
+int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_look_fn *look,
+              void *arg);
+
+/* ---- the states of watchers ---- */
+
+uint64_t feed_place(const struct feed *feed, const struct watcher *watcher);
+/* The watcher has been sent everything up to `position`. */
+void feed_set_state(struct feed *feed, struct watcher *watcher, enum watcher_state state,
+                    uint64_t position);
+void feed_settle(struct feed *feed, struct watcher *watcher); /* it has a position */
+/* If nobody is live yet, this is where the live changes begin. */
+void feed_begin_live(struct feed *feed, uint64_t index, uint64_t expired_due);
+void feed_go_live(struct feed *feed, struct watcher *watcher);
+/* The changes that it needs are not retained. */
+void feed_reset(struct feed *feed, struct watcher *watcher, uint64_t state_index);
+void feed_begin_walk(struct feed *feed, struct watcher *watcher, uint64_t state_index);
+void feed_remove(struct feed *feed, struct watcher *watcher); /* and frees it */
+/* Sends what a step has collected. */
+void feed_deliver(struct feed *feed);
+void feed_park(struct feed *feed, struct watcher *watcher, uint64_t position);
+bool feed_has_window(const struct watcher *watcher);
+void feed_forget_step(struct feed *feed); /* drops what a step has collected */
+void feed_send(struct feed *feed, struct watcher *watcher, struct frame *frame, uint64_t index);
 
 #endif

@@ -55,6 +55,11 @@ static uint64_t now(void *arg)
     return feeding.now_ns;
 }
 
+static uint64_t feeding_now(void)
+{
+    return now(NULL);
+}
+
 static void feeding_open_map(void)
 {
     MDB_txn *txn;
@@ -298,12 +303,11 @@ static struct subscriber_count *seats;
 void feeding_start(enum map_kind kind)
 {
     static const struct read_wire read_wire = {.ask = on_ask, .await = on_await, .now_ns = now};
-    static const struct feed_wire feed_wire = {.wait_applied = on_wait_applied, .now_ns = now};
+    static const struct feed_wire feed_wire = {.wait_applied = on_wait_applied};
     static const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                                  .unsubscribe = on_unsubscribe,
                                                  .credit = on_credit,
-                                                 .look_at_keys = on_look_at_keys,
-                                                 .now_ns = now};
+                                                 .look_at_keys = on_look_at_keys};
     char path[128];
     feeding.kind = kind;
     feeding.worker = kind == MAP_VOLATILE ? PROC_CACHEQ : PROC_STORAGE;
@@ -325,9 +329,10 @@ void feeding_start(enum map_kind kind)
     feeding.config.sessions.send_buffer_bytes = FEEDING_WINDOW;
     feeding.config.sessions.ping_interval_ms = 60000;
     feeding.reads = reads_new(feeding.board, feeding.folder, kind, feeding.worker, &read_wire);
-    feeding.subscribers = subscribers_new(&feeding.config, seats, &wire);
-    feeding.feed =
-        feed_new(feeding.worker, feeding.reads, feeding.board, feeding.subscribers, &feed_wire);
+    timers_init(&feeding.timers, feeding_now);
+    feeding.subscribers = subscribers_new(&feeding.config, seats, &feeding.timers, &wire);
+    feeding.feed = feed_new(feeding.worker, feeding.reads, feeding.board, &feeding.timers,
+                            feeding.subscribers, &feed_wire);
     subscribers_on_up(feeding.subscribers);
     reads_on_leader(feeding.reads, true);
     feeding_pass_time(0);
@@ -340,6 +345,7 @@ void feeding_stop(void)
     subscribers_free(&feeding.subscribers);
     feed_free(&feeding.feed);
     reads_free(&feeding.reads);
+    timers_fini(&feeding.timers);
     changes_free(&feeding.changes);
     map_close(&feeding.writer);
     board_close(&feeding.board);
@@ -358,12 +364,13 @@ void feeding_turn(void)
     if (feeding.awaited != 0 && feeding.awaited <= feeding.map_index) {
         feeding.awaited = 0;
         feed_on_applied(feeding.feed);
+        feed_wake(feeding.feed);
+    } else if (feeding.probed_ms != feeding.time_ms) { /* as the gateway's probe does */
+        feeding.probed_ms = feeding.time_ms;
+        feed_wake(feeding.feed);
     }
     feeding.now_ns += 100000;
-    if (subscribers_due_ns(feeding.subscribers) <= feeding.now_ns)
-        subscribers_tick(feeding.subscribers);
-    if (feed_due_ns(feeding.feed) <= feeding.now_ns)
-        feed_tick(feeding.feed);
+    timers_run(&feeding.timers);
     reads_flush(feeding.reads);
 }
 

@@ -27,6 +27,8 @@ extern struct feeding {
     struct feed *feed;
     struct config config;
     struct rng rng;
+    struct timers timers;
+    uint64_t probed_ms;       /* time_ms at the last feed_wake */
     uint64_t now_ns, call_ns; /* call_ns: what looking at the clock takes */
     uint64_t call_ms;         /* the same in cluster time */
     uint64_t question;        /* of a read, for raft; 0: none */

@@ -47,18 +47,12 @@ static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
     return false;
 }
 
-static uint64_t on_now(void *arg)
-{
-    (void)arg;
-    return subscribing.now_ns;
-}
-
 void subscribing_write(struct subscriber *subscriber, const struct slice *pieces, unsigned count)
 {
     struct client *client = subscriber->carrier;
     client->writes++;
     client->is_writing = true;
-    subscribing.now_ns += subscribing.write_ns;
+    fake_now_ns += subscribing.write_ns;
     for (unsigned i = 0; i < count; i++) {
         if (slice_equal(pieces[i], subscriber->transport->ping))
             client->pings++;
@@ -71,7 +65,7 @@ void subscribing_close(struct subscriber *subscriber, unsigned code)
 {
     struct client *client = subscriber->carrier;
     client->code = code;
-    subscribing.now_ns += subscribing.write_ns;
+    fake_now_ns += subscribing.write_ns;
 }
 
 void subscribing_abort(struct subscriber *subscriber)
@@ -103,22 +97,22 @@ void subscribing_start(void)
     static const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                                  .unsubscribe = on_unsubscribe,
                                                  .credit = on_credit,
-                                                 .look_at_keys = on_look_at_keys,
-                                                 .now_ns = on_now};
+                                                 .look_at_keys = on_look_at_keys};
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/seats", folder);
     cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);
     subscribing.config.sessions.max_connections = 100;
     subscribing.config.sessions.send_buffer_bytes = WINDOW;
     subscribing.config.sessions.ping_interval_ms = 60000;
-    subscribing.now_ns = 1000 * NS_PER_S;
-    subscribing.subscribers = subscribers_new(&subscribing.config, seats, &wire);
+    fake_time_start();
+    subscribing.subscribers = subscribers_new(&subscribing.config, seats, &fake_timers, &wire);
     subscribers_on_up(subscribing.subscribers);
 }
 
 void subscribing_stop(void)
 {
     subscribers_free(&subscribing.subscribers);
+    timers_fini(&fake_timers);
     cr_assert_eq(subscriber_count_taken(seats), 0);
     subscriber_count_close(&seats);
     unlink(path);
@@ -140,7 +134,7 @@ void subscribing_begin(struct client *client, const uint8_t *key, bool from_now,
                                              .from_now = from_now,
                                              .after = after,
                                              .ping_ms = subscribing.ping_ms,
-                                             .deadline_ns = subscribing.now_ns + 5000 * MS,
+                                             .deadline_ns = fake_now_ns + 5000 * MS,
                                              .placed = on_placed,
                                              .arg = client};
     *client = (struct client){.placed = -1};
@@ -189,12 +183,12 @@ void subscribing_wrote(struct client *client)
 
 void subscribing_pass_ms(uint64_t ms)
 {
-    uint64_t end_ns = subscribing.now_ns + ms * MS;
-    for (uint64_t due_ns; (due_ns = subscribers_due_ns(subscribing.subscribers)) <= end_ns;) {
-        subscribing.now_ns = due_ns > subscribing.now_ns ? due_ns : subscribing.now_ns;
-        subscribers_tick(subscribing.subscribers);
+    uint64_t end_ns = fake_now_ns + ms * MS;
+    for (uint64_t due_ns; (due_ns = fake_time_next_ns()) <= end_ns;) {
+        fake_now_ns = due_ns > fake_now_ns ? due_ns : fake_now_ns;
+        timers_run(&fake_timers);
     }
-    subscribing.now_ns = end_ns;
+    fake_now_ns = end_ns;
 }
 
 void subscribing_place(void (*on_place)(struct subscribers *, const struct msg_event_place *),

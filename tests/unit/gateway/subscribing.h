@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "procs/gateway/streams/subscribers.h"
+#include "tests/unit/gateway/fake_time.h"
 
 #define MS NS_PER_MS
 #define WINDOW 2000
@@ -16,7 +17,6 @@
 extern struct subscribing {
     struct config config;
     struct subscribers *subscribers;
-    uint64_t now_ns;
     uint64_t ping_ms; /* what the next client asks for */
     /* the worker */
     struct msg_subscribe asked; /* the last one */

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "feeding.h"
-#include "procs/gateway/watch/feed_private.h"
+#include "procs/gateway/watch/watchers.h"
 
 static struct watching client;
 static const struct feed_pattern all_a = {.is_prefix = true, .with_values = true, .key = {"a/", 2}};
@@ -330,10 +330,10 @@ Test(feed, asks_nobody_when_nobody_watches)
 {
     settle();
     cr_assert_eq(feeding.awaited, 0);
-    cr_assert_eq(feed_due_ns(feeding.feed), UINT64_MAX);
+    cr_assert_eq(feeding.feed->timer.due_ns, UINT64_MAX);
     watching_begin(&client, &all_a);
-    cr_assert_eq(feed_due_ns(feeding.feed), 0);
+    cr_assert_eq(feeding.feed->timer.due_ns, 0);
     settle();
     cr_assert_eq(feeding.awaited, feeding.last_index + 1);
-    cr_assert_eq(feed_due_ns(feeding.feed), UINT64_MAX);
+    cr_assert_eq(feeding.feed->timer.due_ns, UINT64_MAX);
 }

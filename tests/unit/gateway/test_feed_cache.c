@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "feeding.h"
+#include "procs/gateway/watch/watchers.h"
 
 #define SEEDS 5
 #define STEPS 1000
@@ -45,15 +46,17 @@ Test(feed_cache, tells_of_an_entry_that_expires_at_its_deadline_and_once)
     feeding_set(1);
     feeding_set(2);
     settle();
-    uint64_t due_ns = feed_due_ns(feeding.feed);
+    uint64_t due_ns = feeding.feed->timer.due_ns;
     cr_assert_float_eq((double)(due_ns - feeding.now_ns) / NS_PER_S, 1000, 5);
+    const uint64_t told_due = feeding.feed->readers[READER_LIVE].expired_due;
     client.frames = client.changes = 0;
     feeding_pass_time(1001000);
-    cr_assert_eq(feed_due_ns(feeding.feed), 0);
+    feed_wake(feeding.feed);
+    cr_assert_gt(feeding.feed->readers[READER_LIVE].expired_due, told_due);
     settle();
     cr_assert_eq(client.changes, 2);
     cr_assert_eq(client.map[1], 0);
-    cr_assert_eq(feed_due_ns(feeding.feed), UINT64_MAX);
+    cr_assert_eq(feeding.feed->timer.due_ns, UINT64_MAX);
     feeding_delete(1); /* the worker removes it */
     feeding_delete(2);
     settle();

@@ -4,9 +4,8 @@
 
 #include "base/bytes.h"
 #include "base/rng.h"
-#include "procs/gateway/watch/change_json.h"
+#include "procs/gateway/watch/change.h"
 #include "procs/gateway/watch/groups.h"
-#include "procs/gateway/watch/key_set.h"
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
@@ -51,8 +50,9 @@ struct member {
 
 static struct member members[GROUPS];
 
-static void on_found(struct group *group, void *arg)
+static void on_found(struct prefix_entry *keys, void *arg)
 {
+    const struct group *group = (const struct group *)keys;
     (void)arg;
     for (unsigned i = 0; i < GROUPS; i++)
         members[i].is_found |= members[i].group == group;
@@ -116,18 +116,4 @@ Test(feed_parts, a_key_finds_all_groups_that_watch_it)
             groups_leave(&groups, members[i].group);
     }
     groups_free(&groups);
-}
-
-Test(feed_parts, a_set_has_each_key_once)
-{
-    static char keys[10000][8];
-    struct key_set set = {0};
-    for (unsigned round = 0; round < 3; round++) {
-        key_set_clear(&set);
-        for (unsigned i = 0; i < 10000; i++) {
-            snprintf(keys[i], sizeof(keys[i]), "%u", i % 7000);
-            cr_assert_eq(key_set_add(&set, slice_text(keys[i])), i < 7000);
-        }
-    }
-    key_set_fini(&set);
 }

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "procs/gateway/streams/outbox.h"
+#include "procs/gateway/streams/frames.h"
 
 /* Escaping makes a value up to six times as long. */
 Test(frames, of_watchers_can_be_longer_than_any_value)

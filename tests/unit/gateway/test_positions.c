@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "procs/gateway/streams/subscribers.h"
+#include "tests/unit/gateway/fake_time.h"
 
 #define PING_MS 1000
 
@@ -14,7 +15,7 @@ static struct config config;
 static struct subscriber_count *seats;
 static struct subscribers *subscribers;
 static struct subscriber *subscriber;
-static uint64_t now_ns, number;
+static uint64_t number;
 static struct position asked; /* by the last SUBSCRIBE */
 static unsigned pings;
 static uint64_t told; /* by the last ping; 0: nothing */
@@ -49,12 +50,6 @@ static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
     return false;
 }
 
-static uint64_t on_now(void *arg)
-{
-    (void)arg;
-    return now_ns;
-}
-
 static struct slice on_ping_at(struct subscriber *unused, uint64_t index)
 {
     (void)unused;
@@ -77,7 +72,7 @@ static void on_abort(struct subscriber *unused)
 static uint64_t on_taken(struct subscriber *unused)
 {
     (void)unused;
-    return now_ns; /* it lives */
+    return fake_now_ns; /* it lives */
 }
 
 static void on_placed(void *arg, int error)
@@ -99,7 +94,6 @@ static void start(bool is_of_watchers, uint64_t index)
                                           .unsubscribe = on_unsubscribe,
                                           .credit = on_credit,
                                           .look_at_keys = on_look_at_keys,
-                                          .now_ns = on_now,
                                           .is_of_watchers = is_of_watchers};
     const struct subscriber_params params = {
         .topic = slice_text("t"), .from_now = true, .deadline_ns = UINT64_MAX, .placed = on_placed};
@@ -109,7 +103,8 @@ static void start(bool is_of_watchers, uint64_t index)
     config.sessions.max_connections = 1;
     config.sessions.send_buffer_bytes = 2000;
     config.sessions.ping_interval_ms = PING_MS;
-    subscribers = subscribers_new(&config, seats, &wire);
+    fake_time_start();
+    subscribers = subscribers_new(&config, seats, &fake_timers, &wire);
     subscribers_on_up(subscribers);
     cr_assert_eq(subscriber_begin(subscribers, &params, &subscriber), 0);
     subscribers_on_subscribed(subscribers, &(struct msg_subscribed){number, index, 0});
@@ -120,6 +115,7 @@ static void start(bool is_of_watchers, uint64_t index)
 static void stop(void)
 {
     subscribers_free(&subscribers);
+    timers_fini(&fake_timers);
     subscriber_count_close(&seats);
     unlink(path);
     rmdir(folder);
@@ -132,8 +128,8 @@ static uint64_t ping(void)
 {
     unsigned before = pings;
     told = 0;
-    now_ns += (PING_MS + 1) * NS_PER_MS;
-    subscribers_tick(subscribers);
+    fake_now_ns += (PING_MS + 1) * NS_PER_MS;
+    timers_run(&fake_timers);
     cr_assert_eq(pings, before + 1);
     subscriber_written(subscriber);
     return told;

@@ -324,6 +324,7 @@ Test(subscriber, each_has_its_own_interval_of_pings_up_to_the_setting)
     cr_assert(clients[2].pings == 8 && clients[3].pings == 12);
 
     subscribing.config.sessions.ping_interval_ms = 500; /* a reload counts at once */
+    subscribers_on_reload(subscribing.subscribers);
     pass_seconds(clients, 4, 1);
     cr_assert(clients[0].pings == 4 && clients[3].pings == 14);
 }
@@ -376,8 +377,8 @@ Test(subscriber, a_deleted_key_ends_those_that_came_with_it)
     cr_assert_eq(ours.code, 0);
     subscriber_lost(open.subscriber);
     subscribing_pass_ms(SUBSCRIBER_KEYS_LOOK_MS + 10);
-    cr_assert_gt(subscribers_due_ns(subscribing.subscribers),
-                 subscribing.now_ns + UINT64_C(10) * SUBSCRIBER_KEYS_LOOK_MS * MS); /* no need */
+    cr_assert_gt(fake_time_next_ns(),
+                 fake_now_ns + UINT64_C(10) * SUBSCRIBER_KEYS_LOOK_MS * MS); /* no need */
 }
 
 Test(subscriber, a_stop_ends_all_and_lets_nobody_in)

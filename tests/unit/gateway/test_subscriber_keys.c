@@ -1,4 +1,4 @@
-/* test_session_keys.c - the API keys that subscribers came with: one for all that share it. */
+/* test_subscriber_keys.c - the API keys that subscribers came with: one for all that share it. */
 #include <criterion/criterion.h>
 #include <string.h>
 
@@ -19,7 +19,7 @@ Test(subscriber_keys, many_keys_are_told_apart_and_forgotten)
         cr_assert_eq(taken[i], subscriber_key_take(&keys, hash));
         cr_assert_eq(taken[i]->users, 2);
     }
-    cr_assert_eq(keys.count, 300);
+    cr_assert_eq(keys.table.count, 300);
     for (unsigned i = 0; i < 300; i++) {
         unsigned which = i * 7 % 300;
         struct subscriber_key *again = taken[which];
@@ -34,7 +34,7 @@ Test(subscriber_keys, many_keys_are_told_apart_and_forgotten)
     subscriber_keys_fini(&keys);
 }
 
-/* Keys come and go in the middle of a round, and others move in the table for it. */
+/* Keys come and go in the middle of a round. */
 Test(subscriber_keys, a_round_looks_at_every_key_once)
 {
     struct subscriber_keys keys = {0};

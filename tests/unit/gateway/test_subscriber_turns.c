@@ -55,8 +55,8 @@ Test(subscriber_turns, an_event_for_many_is_written_in_several_turns)
     emit_to_many(12); /* leaves with the first one where that has not left yet */
     cr_assert_eq(written_to(), MANY_A_TURN);
     for (unsigned turn = 2; turn <= 4; turn++) {
-        cr_assert_leq(subscribers_due_ns(subscribing.subscribers), subscribing.now_ns);
-        subscribers_tick(subscribing.subscribers);
+        cr_assert_leq(fake_time_next_ns(), fake_now_ns);
+        timers_run(&fake_timers);
         cr_assert_eq(written_to(), turn < 4 ? turn * MANY_A_TURN : MANY);
     }
     cr_assert_eq(many[0].frames, 1);
@@ -77,7 +77,7 @@ Test(subscriber_turns, under_load_events_leave_together_when_it_is_a_subscribers
                 subscribing_wrote(&many[i]);
         }
         cr_assert_eq(written_to(), (turn - 1) * MANY_A_TURN);
-        subscribers_tick(subscribing.subscribers);
+        timers_run(&fake_timers);
     }
     cr_assert(many[MANY - 1].writes == 1 && many[MANY - 1].frames == 4);
     cr_assert(many[0].writes == 2 && many[0].frames == 4);
@@ -92,10 +92,10 @@ Test(subscriber_turns, the_worker_waits_when_a_full_write_waits_for_the_first_in
         emit_to_many(11 + i);
     }
     cr_assert(subscribers_are_behind(subscribing.subscribers));
-    subscribers_tick(subscribing.subscribers);
+    timers_run(&fake_timers);
     cr_assert(subscribers_are_behind(subscribing.subscribers)); /* the next in line has as much */
     for (unsigned i = 0; i < 2; i++)
-        subscribers_tick(subscribing.subscribers);
+        timers_run(&fake_timers);
     cr_assert_eq(written_to(), MANY);
     cr_assert_not(subscribers_are_behind(subscribing.subscribers));
 }
@@ -120,18 +120,18 @@ Test(subscriber_turns, the_worker_does_not_wait_for_subscribers_that_have_left)
         if (!many[i].is_writing)
             subscriber_lost(many[i].subscriber);
     }
-    cr_assert_leq(subscribers_due_ns(subscribing.subscribers), subscribing.now_ns);
-    subscribers_tick(subscribing.subscribers);
+    cr_assert_leq(fake_time_next_ns(), fake_now_ns);
+    timers_run(&fake_timers);
     cr_assert_not(subscribers_are_behind(subscribing.subscribers));
-    cr_assert_gt(subscribers_due_ns(subscribing.subscribers), subscribing.now_ns);
+    cr_assert_gt(fake_time_next_ns(), fake_now_ns);
 }
 
 Test(subscriber_turns, a_busy_loop_lets_those_behind_have_as_much_time_as_all_others)
 {
     open_many(NULL);
     emit_to_many(11);
-    subscribing.now_ns += 2 * SUBSCRIBERS_TURN_NS; /* other things */
-    subscribers_tick(subscribing.subscribers);
+    fake_now_ns += 2 * SUBSCRIBERS_TURN_NS; /* other things */
+    timers_run(&fake_timers);
     cr_assert_eq(written_to(), 3 * MANY_A_TURN);
 }
 
@@ -140,11 +140,11 @@ Test(subscriber_turns, many_of_a_deleted_key_end_in_several_turns)
     static const uint8_t key[SHA256_BYTES] = {1};
     open_many(key);
     subscribing.keys_are_gone = true;
-    subscribing.now_ns += UINT64_C(2) * SUBSCRIBER_KEYS_LOOK_MS * MS;
+    fake_now_ns += UINT64_C(2) * SUBSCRIBER_KEYS_LOOK_MS * MS;
     for (unsigned turns = 0; told() < MANY; turns++) {
         unsigned before = told();
-        cr_assert_leq(subscribers_due_ns(subscribing.subscribers), subscribing.now_ns);
-        subscribers_tick(subscribing.subscribers);
+        cr_assert_leq(fake_time_next_ns(), fake_now_ns);
+        timers_run(&fake_timers);
         cr_assert_leq(told(), before + MANY_A_TURN + MANY_A_LOOK);
         cr_assert_lt(turns, 10);
     }

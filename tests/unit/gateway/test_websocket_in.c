@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "procs/gateway/streams/websocket_in.h"
+#include "procs/gateway/streams/websocket.h"
 
 static struct websocket_in *in;
 

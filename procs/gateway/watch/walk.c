@@ -1,27 +1,23 @@
-/* feed_walk.c - see feed_private.h: sends a watcher the state, in short steps.
- *
- * Each step sees another state. So from the first step on, the watcher also gets the live changes,
- * in frames without an index. They may concern keys that it gets later, which does no harm. When
- * all keys were sent, and the live changes have reached the state that the last step saw, the last
- * thing that the client got about each key is right. Then it gets an index.
- */
-#include "procs/gateway/watch/feed_private.h"
+/* walk.c - one step of a walk: reads the next keys, and sends them in one frame. */
+#include "procs/gateway/watch/walk.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/gateway/watch/change_json.h"
-#include "procs/gateway/watch/current.h"
+#include "procs/gateway/watch/change.h"
+#include "procs/gateway/watch/reader.h"
 
 #define WALK_STEP_BYTES (64u << 10)
+#define WALK_LOOK 16 /* keys between two looks at the clock */
 
 struct walking { /* a step */
     struct feed *feed;
     const struct watcher *watcher;
     const struct feed_state *state;
     struct walk next; /* what becomes of the walk when the step counts */
-    struct reading clock;
+    uint64_t until_ns;
+    unsigned seen;        /* keys */
     uint64_t expired_due; /* it was not sent what had expired by then */
     bool is_old;          /* the map is older than what was sent */
     bool is_cut;          /* there are further keys */
@@ -36,10 +32,11 @@ static int walking_on_key(struct slice key, const MDB_val *stored, void *arg)
     struct walk *walk = &walking->next;
     const struct group *group = walking->watcher->group;
     struct change change = {.of = group->of, .key = key};
-    walking->is_cut = feed->items.len >= WALK_STEP_BYTES || reading_is_over(&walking->clock);
+    walking->is_cut = feed->items.len >= WALK_STEP_BYTES ||
+                      (++walking->seen % WALK_LOOK == 0 && feed_now(feed) >= walking->until_ns);
     if (walking->is_cut)
         return E_CLOSED;
-    int error = current_of_record(&change, stored, walking->state->now_ms);
+    int error = change_of_record(&change, stored, walking->state->now_ms);
     if (error == 0 && change.kind == CHANGE_SET)
         error = change_json_add(&feed->items, &change, group->with_values, walking->state->now_ms);
     CHECK(key.len <= sizeof(walk->passed));
@@ -53,13 +50,14 @@ static int walking_read(struct walking *walking)
     const struct feed_state *state = walking->state;
     const struct group *group = walking->watcher->group;
     const struct walk *before = walking->watcher->walk;
-    const struct slice text = slice_of(group->text, group->len);
-    const MDB_dbi database = current_database(state->map, group->of);
+    const struct slice text = group->keys.text;
+    const struct scope *scope = prefix_entry_scope(&group->keys);
+    const MDB_dbi database = change_database(state->map, group->of);
     MDB_val stored;
-    if (group->is_prefix)
-        return key_scan(state->txn, database, group_scope(group), text,
+    if (group->keys.is_prefix)
+        return key_scan(state->txn, database, scope, text,
                         slice_of(before->passed, before->passed_len), walking_on_key, walking);
-    int error = key_find(state->txn, database, group_scope(group), text, &stored);
+    int error = key_find(state->txn, database, scope, text, &stored);
     return error == 0 ? walking_on_key(text, &stored, walking) : error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -161,10 +159,8 @@ static void feed_give_up(struct feed *feed, struct watcher *watcher)
 
 static int feed_read_step(struct feed *feed, struct watcher *watcher, uint64_t until_ns)
 {
-    struct walking walking = {.feed = feed,
-                              .watcher = watcher,
-                              .next = *watcher->walk,
-                              .clock = {.feed = feed, .until_ns = until_ns}};
+    struct walking walking = {
+        .feed = feed, .watcher = watcher, .next = *watcher->walk, .until_ns = until_ns};
     int error = feed_read(feed, READ_STALE, 0, walking_look, &walking);
     if (error == E_TOO_LARGE)
         feed_give_up(feed, watcher);

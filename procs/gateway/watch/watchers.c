@@ -1,9 +1,75 @@
-/* feed_places.c - see feed_private.h: which state each watcher is in, and what it is sent. */
-#include "procs/gateway/watch/feed_private.h"
+/* watchers.c - reads the map for a feed, moves watchers between their states, and sends frames. */
+#include "procs/gateway/watch/watchers.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
+#include "shm/volatile.h"
+
+#define EXPIRY_LAST_INDEX UINT16_MAX /* a due has 16 bits of an index */
+
+/* ---- reading the map ------------------------------------------------------------------------- */
+
+uint64_t feed_cluster_time_ms(const struct feed *feed)
+{
+    return feed_is_of_cache(feed) && board_has_cluster_time(feed->board)
+               ? board_cluster_time_ms(feed->board)
+               : 0;
+}
+
+struct feed_looking {
+    struct feed *feed;
+    uint64_t generation, applied_index; /* before the transaction */
+    feed_look_fn *look;
+    void *arg;
+};
+
+/* The board also counts entries that concern other workers, so it may be ahead of the map. What it
+ * said before the transaction holds for this map, unless the worker has begun to replace it. */
+static int feed_on_map(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct feed_looking *looking = arg;
+    const struct feed *feed = looking->feed;
+    struct feed_state state = {.map = map, .txn = txn};
+    int error = changes_retained(map, txn, &state.from, &state.index);
+    if (error != 0)
+        return error;
+    if (looking->applied_index > state.index &&
+        board_read_applied(feed->board, feed->worker) >= looking->applied_index &&
+        board_read_generation(feed->board, feed->worker) == looking->generation)
+        state.index = looking->applied_index;
+    state.now_ms = feed_cluster_time_ms(feed);
+    return looking->look(&state, looking->arg);
+}
+
+/* A map that is being rebuilt is older than what watchers know, so the feed waits until it shows
+ * everything again. */
+int feed_read(struct feed *feed, enum read_mode mode, uint64_t index, feed_look_fn *look, void *arg)
+{
+    const uint64_t shown_index = board_read_shown(feed->board, feed->worker);
+    struct feed_looking looking = {.feed = feed,
+                                   .generation = board_read_generation(feed->board, feed->worker),
+                                   .look = look,
+                                   .arg = arg};
+    looking.applied_index = board_read_applied(feed->board, feed->worker);
+    int error = read_now(feed->reads, mode == READ_STALE ? READ_AT_INDEX : mode,
+                         index > shown_index ? index : shown_index, feed_on_map, &looking);
+    if (error != 0)
+        feed_forget_step(feed);
+    return error;
+}
+
+uint64_t expiry_due_of(uint64_t now_ms)
+{
+    return now_ms != 0 ? cache_due(now_ms, EXPIRY_LAST_INDEX) : 0;
+}
+
+uint64_t expiry_due_now(const struct feed *feed)
+{
+    return expiry_due_of(feed_cluster_time_ms(feed));
+}
+
+/* ---- positions ------------------------------------------------------------------------------- */
 
 static struct reader *feed_reader(struct feed *feed, enum watcher_state state)
 {
@@ -23,15 +89,16 @@ uint64_t feed_place(const struct feed *feed, const struct watcher *watcher)
 static void feed_join_reader(struct reader *reader, struct watcher *watcher)
 {
     struct group_part *part = &watcher->group->parts[reader->kind];
-    LIST_INSERT_HEAD(&part->members, watcher, members);
+    TAILQ_INSERT_HEAD(&part->members, watcher, members);
     part->walkers += watcher->walk != NULL;
     reader->members++;
 }
 
 static void feed_leave_reader(struct reader *reader, struct watcher *watcher)
 {
-    LIST_REMOVE(watcher, members);
-    watcher->group->parts[reader->kind].walkers -= watcher->walk != NULL;
+    struct group_part *part = &watcher->group->parts[reader->kind];
+    TAILQ_REMOVE(&part->members, watcher, members);
+    part->walkers -= watcher->walk != NULL;
     reader->members--;
     /* Even if it knew more when it joined: entries that were applied late may have come since. */
     watcher->expired_due = reader->expired_due;
@@ -144,6 +211,11 @@ void feed_begin_walk(struct feed *feed, struct watcher *watcher, uint64_t state_
     feed_settle(feed, watcher);
 }
 
+static void feed_wake_poll(struct feed *feed, struct watcher *watcher)
+{
+    feed_set_state(feed, watcher, WATCHER_WOKEN, watcher->position);
+}
+
 void feed_reset(struct feed *feed, struct watcher *watcher, uint64_t state_index)
 {
     if (watcher->poll != NULL) {
@@ -204,8 +276,8 @@ void feed_deliver(struct feed *feed)
     for (unsigned i = 0; i < feed->delivery_count; i++) {
         struct delivery *delivery = &feed->deliveries[i];
         struct watcher *next;
-        for (struct watcher *at = LIST_FIRST(&delivery->part->members); at != NULL; at = next) {
-            next = LIST_NEXT(at, members);
+        for (struct watcher *at = TAILQ_FIRST(&delivery->part->members); at != NULL; at = next) {
+            next = TAILQ_NEXT(at, members);
             feed_deliver_to(feed, at, delivery);
         }
     }

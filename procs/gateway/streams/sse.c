@@ -1,5 +1,5 @@
-/* event_stream.c - see event_stream.h. */
-#include "procs/gateway/streams/event_stream.h"
+/* sse.c - passes a subscriber's frames to a streamed response, and ends either with the other. */
+#include "procs/gateway/streams/sse.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,31 +11,31 @@
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/http/tcp.h"
 
-#define STREAM_TEXT(number) #number
-#define STREAM_NUMBER(number) STREAM_TEXT(number)
+#define SSE_TEXT(number) #number
+#define SSE_NUMBER(number) SSE_TEXT(number)
 
 /* An id without data is not an event. It is the index from which a browser or insic resumes, even
  * if it loses the connection before the first event, or has had none for long. */
-#define STREAM_RETRY "retry: " STREAM_NUMBER(STREAM_RETRY_MS) "\n\n"
-#define STREAM_HELLO "id: %s\n" STREAM_RETRY
-#define STREAM_HELLO_WITHOUT_INDEX "id:\n" STREAM_RETRY
-#define STREAM_PING ": ping\n\n"
-#define STREAM_NOTE_BYTES 64
+#define SSE_RETRY "retry: " SSE_NUMBER(SSE_RETRY_MS) "\n\n"
+#define SSE_HELLO "id: %s\n" SSE_RETRY
+#define SSE_HELLO_WITHOUT_INDEX "id:\n" SSE_RETRY
+#define SSE_PING ": ping\n\n"
+#define SSE_NOTE_BYTES 64
 
 _Static_assert(SUBSCRIBER_WRITE_PIECES <= RESPONSE_STREAM_PIECES, "a write fits");
 
-struct event_stream { /* in the request's memory, and freed with it */
+struct sse { /* in the request's memory, and freed with it */
     struct response_stream response;
     struct subscriber *subscriber; /* NULL: the subscriber has ended */
     bool is_open;                  /* the head of the answer was sent */
     struct outbox cut;             /* the frames that h2o had when the subscriber ended */
-    char note[STREAM_NOTE_BYTES];  /* the first bytes, then the last ping */
+    char note[SSE_NOTE_BYTES];     /* the first bytes, then the last ping */
 };
 
 /* ---- the end --------------------------------------------------------------------------------- */
 
 /* Bytes that h2o has cannot be taken back, so they are kept until the request is freed. */
-static void event_stream_cut(struct event_stream *stream)
+static void sse_cut(struct sse *stream)
 {
     struct response_stream *response = &stream->response;
     if (response->is_writing)
@@ -47,9 +47,9 @@ static void event_stream_cut(struct event_stream *stream)
         response_stream_fail(response);
 }
 
-static void event_stream_on_gone(void *memory)
+static void sse_on_gone(void *memory)
 {
-    struct event_stream *stream = memory;
+    struct sse *stream = memory;
     struct subscriber *subscriber = stream->subscriber;
     stream->subscriber = NULL;
     outbox_fini(&stream->cut);
@@ -57,64 +57,63 @@ static void event_stream_on_gone(void *memory)
         subscriber_lost(subscriber);
 }
 
-static void event_stream_on_left(void *arg)
+static void sse_on_left(void *arg)
 {
-    struct event_stream *stream = arg;
+    struct sse *stream = arg;
     struct subscriber *subscriber = stream->subscriber;
     if (subscriber == NULL)
         return;
-    event_stream_cut(stream);
+    sse_cut(stream);
     subscriber_lost(subscriber);
 }
 
 /* ---- the subscriber's transport -------------------------------------------------------------- */
 
-static void event_stream_write(struct subscriber *subscriber, const struct slice *pieces,
-                               unsigned count)
+static void sse_write(struct subscriber *subscriber, const struct slice *pieces, unsigned count)
 {
-    struct event_stream *stream = subscriber->carrier;
+    struct sse *stream = subscriber->carrier;
     response_stream_send_all(&stream->response, pieces, count);
 }
 
-static void event_stream_close(struct subscriber *subscriber, unsigned code)
+static void sse_close(struct subscriber *subscriber, unsigned code)
 {
-    struct event_stream *stream = subscriber->carrier;
+    struct sse *stream = subscriber->carrier;
     (void)code;
     stream->response.http->http1_is_persistent = 0;
     response_stream_send(&stream->response, slice_of(NULL, 0), true);
 }
 
-static void event_stream_abort(struct subscriber *subscriber)
+static void sse_abort(struct subscriber *subscriber)
 {
-    event_stream_cut(subscriber->carrier);
+    sse_cut(subscriber->carrier);
 }
 
-static uint64_t event_stream_taken(struct subscriber *subscriber)
+static uint64_t sse_taken(struct subscriber *subscriber)
 {
-    const struct event_stream *stream = subscriber->carrier;
+    const struct sse *stream = subscriber->carrier;
     return http_taken(stream->response.http);
 }
 
-static struct slice event_stream_ping_at(struct subscriber *subscriber, uint64_t index)
+static struct slice sse_ping_at(struct subscriber *subscriber, uint64_t index)
 {
-    struct event_stream *stream = subscriber->carrier;
-    int len = snprintf(stream->note, sizeof(stream->note), "id: %" PRIu64 "\n" STREAM_PING, index);
+    struct sse *stream = subscriber->carrier;
+    int len = snprintf(stream->note, sizeof(stream->note), "id: %" PRIu64 "\n" SSE_PING, index);
     return slice_of(stream->note, (size_t)len);
 }
 
-static const struct subscriber_transport event_stream_transport = {.is_stream = true,
-                                                                   .ping = {STREAM_PING, 8},
-                                                                   .ping_at = event_stream_ping_at,
-                                                                   .write = event_stream_write,
-                                                                   .close = event_stream_close,
-                                                                   .abort = event_stream_abort,
-                                                                   .taken = event_stream_taken};
+static const struct subscriber_transport sse_transport = {.is_stream = true,
+                                                          .ping = {SSE_PING, 8},
+                                                          .ping_at = sse_ping_at,
+                                                          .write = sse_write,
+                                                          .close = sse_close,
+                                                          .abort = sse_abort,
+                                                          .taken = sse_taken};
 
 /* ---- h2o's side ------------------------------------------------------------------------------ */
 
-static void event_stream_on_written(void *arg)
+static void sse_on_written(void *arg)
 {
-    struct event_stream *stream = arg;
+    struct sse *stream = arg;
     if (stream->subscriber == NULL) {
         response_stream_fail(&stream->response);
     } else if (stream->is_open) {
@@ -125,7 +124,7 @@ static void event_stream_on_written(void *arg)
     }
 }
 
-static void event_stream_describe(h2o_req_t *http, struct slice origin)
+static void sse_describe(h2o_req_t *http, struct slice origin)
 {
     h2o_headers_t *headers = &http->res.headers;
     http->res.status = 200;
@@ -140,22 +139,21 @@ static void event_stream_describe(h2o_req_t *http, struct slice origin)
     cors_describe(http, origin, NULL);
 }
 
-void event_stream_open(h2o_req_t *http, struct subscriber *subscriber, struct slice origin)
+void sse_open(h2o_req_t *http, struct subscriber *subscriber, struct slice origin)
 {
-    struct event_stream *stream =
-        h2o_mem_alloc_shared(&http->pool, sizeof(*stream), event_stream_on_gone);
-    *stream = (struct event_stream){.subscriber = subscriber};
-    subscriber->transport = &event_stream_transport;
+    struct sse *stream = h2o_mem_alloc_shared(&http->pool, sizeof(*stream), sse_on_gone);
+    *stream = (struct sse){.subscriber = subscriber};
+    subscriber->transport = &sse_transport;
     subscriber->carrier = stream;
     if (!http_is_version_2(http))
         tcp_limit_unsent(h2o_socket_get_fd(http_socket_of(http)), subscriber->window);
-    http_watch(http, event_stream_on_left, stream);
-    event_stream_describe(http, origin);
-    response_stream_begin(&stream->response, http, event_stream_on_written, stream);
+    http_watch(http, sse_on_left, stream);
+    sse_describe(http, origin);
+    response_stream_begin(&stream->response, http, sse_on_written, stream);
     char id[POSITION_TEXT_BYTES];
     position_format(subscriber->position, id);
     int len = subscriber_has_index(subscriber)
-                  ? snprintf(stream->note, sizeof(stream->note), STREAM_HELLO, id)
-                  : snprintf(stream->note, sizeof(stream->note), STREAM_HELLO_WITHOUT_INDEX);
+                  ? snprintf(stream->note, sizeof(stream->note), SSE_HELLO, id)
+                  : snprintf(stream->note, sizeof(stream->note), SSE_HELLO_WITHOUT_INDEX);
     response_stream_send(&stream->response, slice_of(stream->note, (size_t)len), false);
 }

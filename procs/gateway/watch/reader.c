@@ -1,26 +1,61 @@
-/* feed_read.c - see feed_private.h: reads changes, and makes one frame for each index and group. */
-#include "procs/gateway/watch/feed_private.h"
+/* reader.c - one step of a reader: collects changes and expirations, and makes frames of them. */
+#include "procs/gateway/watch/reader.h"
 
 #include <stdlib.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/gateway/watch/change_json.h"
-#include "procs/gateway/watch/current.h"
+#include "base/slice_set.h"
+#include "procs/gateway/watch/change.h"
+#include "shm/map/map_error.h"
+#include "shm/volatile.h"
 
 #define READING_FIRST 64
-#define READING_LOOK 16 /* indexes between two looks at the clock */
+#define READING_LOOK 16     /* indexes between two looks at the clock */
+#define MERGE_NS 5000000ull /* reading may take so much longer than a step */
+#define MERGE_LOOK 16       /* indexes between two looks at the clock */
+#define MERGE_FIRST 64
+#define MERGE_BYTES (16u << 20) /* a frame that is larger gets no further key */
+#define EXPIRY_DUE_BYTES 8
+
+struct reading { /* a step of a reader */
+    struct feed *feed;
+    struct reader *reader;
+    const struct feed_state *state;
+    uint64_t until_ns;
+    uint64_t state_index; /* of the transaction */
+    uint64_t index;       /* of the collected changes; FEED_NEVER: expirations */
+    uint64_t done_index;  /* everything up to it was read */
+    uint64_t expired_due; /* of the reader, when the step counts */
+    bool has_expired;     /* that is everything that has expired by now */
+    uint64_t bytes;       /* of the frames */
+    struct slice key;     /* for reading_on_group */
+    unsigned looks;
+    bool is_done;     /* what follows is read only for parts that are merging */
+    bool is_too_long; /* and that takes too long */
+};
 
 /* ---- collecting ------------------------------------------------------------------------------ */
 
-static void reading_on_group(struct group *group, void *arg)
+static void merge_add(struct reading *reading, struct group_part *part, struct slice key)
 {
+    struct feed *feed = reading->feed;
+    if (feed->merged_count == feed->merged_room)
+        feed->merged =
+            mem_grow(feed->merged, &feed->merged_room, sizeof(feed->merged[0]), MERGE_FIRST);
+    feed->merged[feed->merged_count++] = (struct feed_merged){part, reading->index, key};
+}
+
+static void reading_on_group(struct prefix_entry *keys, void *arg)
+{
+    struct group *group = (struct group *)keys;
     struct reading *reading = arg;
     struct feed *feed = reading->feed;
     struct group_part *part = &group->parts[reading->reader->kind];
     if (part->is_merging)
         merge_add(reading, part, reading->key);
-    if (part->is_merging || reading->is_done || LIST_EMPTY(&part->members))
+    if (part->is_merging || reading->is_done || TAILQ_EMPTY(&part->members))
         return;
     if (feed->match_count == feed->match_room)
         feed->matches =
@@ -29,7 +64,8 @@ static void reading_on_group(struct group *group, void *arg)
         (struct feed_match){.group = group, .change = feed->change_count};
 }
 
-void reading_add(struct reading *reading, const struct change *change)
+/* Collects the change, if somebody watches it. */
+static void reading_add(struct reading *reading, const struct change *change)
 {
     struct feed *feed = reading->feed;
     unsigned old_count = feed->match_count;
@@ -43,7 +79,7 @@ void reading_add(struct reading *reading, const struct change *change)
     feed->changes[feed->change_count++] = *change;
 }
 
-bool reading_is_over(struct reading *reading)
+static bool reading_is_over(struct reading *reading)
 {
     return reading->bytes >= FEED_STEP_BYTES ||
            (++reading->looks % READING_LOOK == 0 && feed_now(reading->feed) >= reading->until_ns);
@@ -65,8 +101,9 @@ static struct delivery *reading_add_delivery(struct feed *feed)
     return &feed->deliveries[feed->delivery_count++];
 }
 
-void reading_collect(struct reading *reading, struct group_part *part, uint64_t after,
-                     uint64_t index)
+/* Makes a frame of feed->items and collects it. `after` and `index` as in a delivery. */
+static void reading_collect(struct reading *reading, struct group_part *part, uint64_t after,
+                            uint64_t index)
 {
     struct feed *feed = reading->feed;
     struct delivery *delivery = reading_add_delivery(feed);
@@ -80,6 +117,110 @@ void reading_collect(struct reading *reading, struct group_part *part, uint64_t 
     if (part->walkers > 0 && index != FEED_NEVER)
         delivery->bare = reading_make_frame(feed, CHANGE_JSON_PLAIN, FRAME_ID_FORGOTTEN, 0);
     reading->bytes += delivery->frame != NULL ? frame_cost(delivery->frame) : 0;
+}
+
+/* ---- merging --------------------------------------------------------------------------------- */
+
+/* A change may say CHANGE_VALUE_IN_MAP, while the map has a later value.
+ *
+ * The client's map can be right again only at the index of the state that the transaction sees. So
+ * its group gets one frame for everything up to there: each key that has changed, as it is now. The
+ * frame has that index. A client that loses its connection before has an index at which its map is
+ * right, too.
+ *
+ * This concerns only the watchers that lack the replaced value. Others of the group may be past it,
+ * and need a frame for each index. They get those from the next sweep (feed_deliver).
+ *
+ * If a group would have to wait too long for this frame, or it became too large, the group gets the
+ * state again, in steps: large values that were replaced are not retained.
+ */
+
+static bool merge_is_needed(const struct reading *reading, const struct group_part *part)
+{
+    const struct watcher *watcher;
+    TAILQ_FOREACH (watcher, &part->members, members) {
+        if (watcher->position < reading->index)
+            return true;
+    }
+    return false;
+}
+
+static void merge_begin(struct reading *reading, const struct feed_match *matches, unsigned count,
+                        struct group_part *part)
+{
+    if (!merge_is_needed(reading, part))
+        return;
+    part->is_merging = true;
+    for (unsigned i = 0; i < count; i++)
+        merge_add(reading, part, reading->feed->changes[matches[i].change].key);
+}
+
+static bool merge_is_too_long(struct reading *reading)
+{
+    if (++reading->looks % MERGE_LOOK == 0)
+        reading->is_too_long = feed_now(reading->feed) >= reading->until_ns + MERGE_NS;
+    return reading->is_too_long;
+}
+
+/* The changes of a part in a row, the first one first. */
+static int merge_order(const void *a, const void *b)
+{
+    const struct feed_merged *one = a, *other = b;
+    if (one->part != other->part)
+        return one->part < other->part ? -1 : 1;
+    return (one->index > other->index) - (one->index < other->index);
+}
+
+static int merge_add_to_frame(struct reading *reading, const struct group *group, struct slice key)
+{
+    const struct feed_state *state = reading->state;
+    struct change now = {.of = group->of, .scope = *prefix_entry_scope(&group->keys), .key = key};
+    if (reading->feed->items.len >= MERGE_BYTES)
+        return E_TOO_LARGE;
+    int error = change_find(state->map, state->txn, &now, state->now_ms);
+    return error != 0
+               ? error
+               : change_json_add(&reading->feed->items, &now, group->with_values, state->now_ms);
+}
+
+static int merge_collect(struct reading *reading, const struct feed_merged *merged, unsigned count)
+{
+    struct feed *feed = reading->feed;
+    struct slice_set keys;
+    int error = reading->is_too_long ? E_TOO_LARGE : 0;
+    buf_clear(&feed->items);
+    slice_set_init(&keys, count);
+    for (unsigned i = 0; i < count && error == 0; i++) {
+        if (slice_set_add(&keys, merged[i].key))
+            error = merge_add_to_frame(reading, merged->part->group, merged[i].key);
+    }
+    slice_set_fini(&keys);
+    if (error == E_TOO_LARGE)
+        buf_clear(&feed->items); /* they get the state */
+    else if (error != 0)
+        return error;
+    reading_collect(reading, merged->part, merged->index - 1, reading->state->index);
+    return 0;
+}
+
+static int merge_end(struct reading *reading)
+{
+    struct feed *feed = reading->feed;
+    unsigned count;
+    int error = 0;
+    if (feed->merged_count > 1)
+        qsort(feed->merged, feed->merged_count, sizeof(feed->merged[0]), merge_order);
+    for (unsigned i = 0; i < feed->merged_count; i += count) {
+        struct group_part *part = feed->merged[i].part;
+        count = 1;
+        while (i + count < feed->merged_count && feed->merged[i + count].part == part)
+            count++;
+        part->is_merging = false;
+        if (error == 0)
+            error = merge_collect(reading, feed->merged + i, count);
+    }
+    feed->merged_count = 0;
+    return error;
 }
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -102,12 +243,14 @@ static int reading_order(const void *a, const void *b)
 /* Only the last change of a key counts. */
 static void reading_mark_replaced(struct feed *feed, struct reading_run *run)
 {
+    struct slice_set keys;
     if (run->count == 1)
         return;
-    key_set_clear(&feed->keys);
+    slice_set_init(&keys, run->count);
     for (unsigned i = run->count; i-- > 0;)
         run->matches[i].is_replaced =
-            !key_set_add(&feed->keys, feed->changes[run->matches[i].change].key);
+            !slice_set_add(&keys, feed->changes[run->matches[i].change].key);
+    slice_set_fini(&keys);
 }
 
 /* E_NOT_FOUND: the value was replaced. */
@@ -117,7 +260,7 @@ static int reading_add_to_frame(struct reading *reading, const struct group *gro
     const struct feed_state *state = reading->state;
     int error = 0;
     if (change->kind == CHANGE_VALUE_IN_MAP && group->with_values)
-        error = current_complete(state->map, state->txn, change);
+        error = change_complete(state->map, state->txn, change);
     if (error != 0)
         return error;
     struct change said = *change;
@@ -191,7 +334,8 @@ static int reading_end_run(struct reading *reading, struct reading_run *run,
     return 0;
 }
 
-int reading_end_index(struct reading *reading)
+/* Makes frames of the changes that were collected. */
+static int reading_end_index(struct reading *reading)
 {
     struct feed *feed = reading->feed;
     struct reading_run run = {0}, last[2] = {0}; /* without and with values */
@@ -209,6 +353,88 @@ int reading_end_index(struct reading *reading)
     }
     feed->match_count = feed->change_count = 0;
     return error;
+}
+
+/* ---- cache entries that expire --------------------------------------------------------------- */
+
+/* The worker removes expired entries some time after their deadlines, which gives a CHANGE_EXPIRED.
+ * Watchers are told at the deadline, so the feed goes through the map's database "deadlines" as
+ * time passes. Each reader remembers how far it is there (expired_due). It continues only in a
+ * transaction in which it has read all changes. So the client's map is that of the transaction, and
+ * the client was told of every entry whose removal it will not see.
+ */
+
+/* Whether the watchers were told that the entry expired, or, if it was set, should be told now. */
+static bool expiry_was_told(const struct reading *reading, const struct change *change)
+{
+    const struct reader *reader = reading->reader;
+    const bool is_live = reader->kind == READER_LIVE;
+    if (change->kind == CHANGE_EXPIRED)
+        return is_live && expiry_due_of(change->deadline_ms) <= reader->expired_due;
+    return is_live ? cache_due(change->deadline_ms, change->index) <= reader->expired_due
+                   : change->deadline_ms <= reading->state->now_ms;
+}
+
+/* The next deadline is that of the live watchers. A sweep may learn of an entry first. */
+static void expiry_note_next(const struct reading *reading, uint64_t deadline_ms)
+{
+    if (reading->reader->kind == READER_LIVE)
+        reading->feed->next_expiry_ms = deadline_ms;
+}
+
+/* A step ends only between different dues, because the reader remembers a due. */
+static int expiry_on_record(struct reading *reading, uint64_t until_due, const MDB_val *key)
+{
+    const uint8_t *bytes = key->mv_data;
+    if (key->mv_size <= EXPIRY_DUE_BYTES + SCOPE_BYTES)
+        return E_CORRUPT;
+    uint64_t due = bytes_get_key_u64(bytes);
+    if (due > until_due || (due != reading->expired_due && reading_is_over(reading))) {
+        reading->has_expired = due > until_due;
+        expiry_note_next(reading, cache_due_deadline_ms(due));
+        return E_CLOSED;
+    }
+    reading->expired_due = due;
+    struct change change = {.of = CHANGE_OF_CACHE,
+                            .kind = CHANGE_EXPIRED,
+                            .key = slice_of(bytes + EXPIRY_DUE_BYTES + SCOPE_BYTES,
+                                            key->mv_size - EXPIRY_DUE_BYTES - SCOPE_BYTES),
+                            .deadline_ms = cache_due_deadline_ms(due)};
+    memcpy(change.scope.id, bytes + EXPIRY_DUE_BYTES, SCOPE_BYTES);
+    reading_add(reading, &change);
+    return 0;
+}
+
+/* Collects what has expired, after all changes of the transaction. */
+static int expiry_read(struct reading *reading)
+{
+    const struct feed_state *state = reading->state;
+    const uint64_t until_due = expiry_due_of(state->now_ms);
+    uint8_t start[EXPIRY_DUE_BYTES];
+    MDB_val key = {sizeof(start), start}, stored;
+    MDB_cursor *cursor;
+    reading->index = FEED_NEVER;
+    reading->has_expired = true;
+    expiry_note_next(reading, FEED_NEVER);
+    bytes_put_key_u64(start, reading->expired_due + 1);
+    int error = map_error_unless_done(
+        "cursor", mdb_cursor_open(state->txn, map_database(state->map, MAP_DEADLINES), &cursor));
+    if (error != 0)
+        return error;
+    int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
+    while (found == 0 && error == 0) {
+        error = expiry_on_record(reading, until_due, &key);
+        if (error == 0)
+            found = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT);
+    }
+    mdb_cursor_close(cursor);
+    if (error == 0 && found != MDB_NOTFOUND)
+        error = map_error_unless_done("cursor", found);
+    if (error != 0 && error != E_CLOSED)
+        return error;
+    if (reading->has_expired && reading->expired_due < until_due)
+        reading->expired_due = until_due;
+    return reading_end_index(reading);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
