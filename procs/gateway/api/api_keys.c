@@ -61,7 +61,7 @@ void call_admin_created(struct request *request, const struct inflight_outcome *
 {
     struct buf *out = request_answer(request);
     json_begin(out);
-    json_put_string(out, "key_name", request->kept);
+    json_put_string(out, "key_name", request->write.key);
     admin_show_key(request, out, "key", outcome->index);
 }
 

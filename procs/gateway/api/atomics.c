@@ -37,7 +37,7 @@ void call_atomics_got(struct request *request, const struct inflight_outcome *ou
     int64_t value;
     uint64_t index = values_split_result(outcome->detail, &text);
     CHECK(body_parse_integer(text, &value));
-    struct buf *out = atomics_begin_answer(request, request->kept, value);
+    struct buf *out = atomics_begin_answer(request, request->write.key, value);
     json_put_uint(out, "index", index);
     json_end(out);
     request_reply(request);

@@ -36,14 +36,6 @@ static uint64_t backup_index(const struct board *board)
     return index;
 }
 
-void call_backup_begin(struct request *request)
-{
-    request->ask.kind = ASK_BACKUP;
-    request->ask.index = backup_index(request->shared->board);
-    request->deadline_ns = clock_boot_ns() + BACKUP_WAIT_NS;
-    request_ask(request);
-}
-
 /* ---- sending -----------------------------------------------------------------------------------
  */
 
@@ -133,14 +125,14 @@ static void backup_refuse(struct request *request, int error)
                        "this node could not read its snapshot; see its log");
 }
 
-void call_backup_ready(struct request *request, const struct ask_answer *answer)
+static void backup_on_snapshot(struct request *request, const struct admin_result *answer)
 {
     const char *snapshots = request->shared->process->paths.snapshots;
     uint64_t bytes;
     int source, error = answer->error;
     error = error ? error : backup_source_open(snapshots, answer->index, &source, &bytes);
     if (error == E_NOT_FOUND) { /* two newer snapshots were made in the meantime */
-        request_ask(request);
+        request_rpc(request, request->own, backup_on_snapshot);
         return;
     }
     if (error != 0) {
@@ -150,4 +142,14 @@ void call_backup_ready(struct request *request, const struct ask_answer *answer)
     http_awaited(request->http, true);
     request_count(request, 200, bytes);
     backup_stream_open(request->http, source, bytes, request->shared->process->paths.backup);
+}
+
+void call_backup_begin(struct request *request)
+{
+    struct admin_call *call = h2o_mem_alloc_pool(&request->http->pool, sizeof(*call));
+    *call = (struct admin_call){.kind = ADMIN_CALL_BACKUP,
+                                .index = backup_index(request->shared->board)};
+    request->own = call;
+    request->deadline_ns = clock_boot_ns() + BACKUP_WAIT_NS;
+    request_rpc(request, call, backup_on_snapshot);
 }

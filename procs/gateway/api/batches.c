@@ -42,8 +42,8 @@ static bool batch_encode(struct request *request, const struct body_value *array
     if (operation == COMMAND_VALUE_BATCH_SET && !batch_decode_values(request, array))
         return false;
     struct pack *pack = request_command(request);
-    request->items = body_count(array);
-    command_batch_begin(pack, operation, &request->who.scope, request->items);
+    request->write.items = body_count(array);
+    command_batch_begin(pack, operation, &request->who.scope, request->write.items);
     const struct body_value *end = body_next(array);
     for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
         struct slice key, value;

@@ -23,7 +23,7 @@
 
 static bool blobs_take_key(struct request *request, struct slice *key)
 {
-    if (!request->route->has_key_in_path)
+    if (!route_has(request->route, ROUTE_KEY_IN_PATH))
         return params_query_key(request, "key", key);
     struct slice text = routes_key_in_path(request->route, request->http);
     if (query_decode_path(text, h2o_mem_alloc_pool(&request->http->pool, text.len + 1), key))

@@ -108,13 +108,13 @@ void call_check_failed(struct request *request, const struct inflight_outcome *o
 {
     const uint64_t conditions = checks_find_conditions(request->route, request->call);
     if (conditions == TRANSACTION_IF_ABSENT)
-        request_refuse_about(request, REPLY_CONFLICT_EXISTS, "key '", request->kept,
+        request_refuse_about(request, REPLY_CONFLICT_EXISTS, "key '", request->write.key,
                              "' already exists");
     else if (conditions == TRANSACTION_IF_PRESENT || outcome->error == E_KEY_MISSING)
-        request_refuse_about(request, REPLY_CONFLICT_MISSING, "key '", request->kept,
+        request_refuse_about(request, REPLY_CONFLICT_MISSING, "key '", request->write.key,
                              "' does not exist");
     else
-        request_refuse_about(request, REPLY_CONFLICT_DIFFERS, "key '", request->kept,
+        request_refuse_about(request, REPLY_CONFLICT_DIFFERS, "key '", request->write.key,
                              "' does not have the expected value or index");
 }
 
@@ -132,18 +132,18 @@ void call_check_lock(struct request *request)
 static bool checks_names_lock(const struct request *request)
 {
     const struct body_value *object = params_object(request);
-    return request->route->write_if != NULL &&
+    return route_conditions(request->route)->handle != NULL &&
            (body_find(object, "lock") != NULL || body_find(object, "fence") != NULL);
 }
 
 static bool checks_names_tags(const struct request *request)
 {
-    return request->route->takes_tags && http_has_tags(request->http);
+    return route_conditions(request->route)->takes_tags && http_has_tags(request->http);
 }
 
 static bool checks_names_key(const struct request *request)
 {
-    const struct route *check = request->route->key_check;
+    const struct route *check = route_conditions(request->route)->key_check;
     return check != NULL && checks_find_conditions(check, params_object(request)) != 0;
 }
 
@@ -161,7 +161,7 @@ static struct command *checks_add(struct checks *checks, const struct route *rou
 
 bool checks_take_all(struct request *call, struct checks *out)
 {
-    const struct route *key_check = call->route->key_check;
+    const struct route *key_check = route_conditions(call->route)->key_check;
     out->count = 0;
     if (checks_names_lock(call) &&
         !write_take_fields(call, &routes_lock_check, checks_add(out, &routes_lock_check)))

@@ -96,7 +96,7 @@ static void cluster_put_node(struct buf *out, const struct request_shared *share
     json_close_object(out);
 }
 
-void call_cluster_shown(struct request *request, const struct ask_answer *answer)
+static void cluster_on_members(struct request *request, const struct admin_result *answer)
 {
     const struct msg_cluster_answer *cluster = answer->cluster;
     const struct board *board = request->shared->board;
@@ -122,7 +122,7 @@ void call_cluster_shown(struct request *request, const struct ask_answer *answer
 
 void call_cluster_show(struct request *request)
 {
-    request_ask(request);
+    request_rpc(request, &(struct admin_call){.kind = ADMIN_CALL_CLUSTER}, cluster_on_members);
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -165,7 +165,7 @@ static bool cluster_refuse_for_missing(struct request *request)
     return true;
 }
 
-void call_cluster_changed(struct request *request, const struct ask_answer *answer)
+static void cluster_on_changed(struct request *request, const struct admin_result *answer)
 {
     if (answer->error == 0) {
         struct buf *out = request_answer(request);
@@ -212,16 +212,14 @@ static bool cluster_take_text(struct request *request, const struct body_value *
 
 static void cluster_change(struct request *request, enum msg_change_kind kind)
 {
-    struct msg_change *change = &request->ask.change;
+    struct admin_call call = {.kind = ADMIN_CALL_CHANGE, .change.kind = kind};
     const struct body_value *body;
-    if (!params_body(request, REPLY_BAD_REQUEST, &body))
-        return;
-    *change = (struct msg_change){.kind = kind};
-    request->ask.kind = ASK_CHANGE;
-    if (cluster_take_text(request, body, "id", LIMIT_NODE_ID_BYTES, &change->name) &&
-        (kind != MSG_CHANGE_JOIN || cluster_take_text(request, body, "raft_address",
-                                                      MSG_ADDRESS_BYTES, &change->raft_address)))
-        request_ask(request);
+    if (params_body(request, REPLY_BAD_REQUEST, &body) &&
+        cluster_take_text(request, body, "id", LIMIT_NODE_ID_BYTES, &call.change.name) &&
+        (kind != MSG_CHANGE_JOIN ||
+         cluster_take_text(request, body, "raft_address", MSG_ADDRESS_BYTES,
+                           &call.change.raft_address)))
+        request_rpc(request, &call, cluster_on_changed);
 }
 
 void call_cluster_join(struct request *request)
@@ -237,16 +235,6 @@ static bool cluster_take_parameter(struct request *request, const char *name, si
     return cluster_check_text(request, name, *out, max);
 }
 
-void call_cluster_join_by_query(struct request *request)
-{
-    struct msg_change *change = &request->ask.change;
-    *change = (struct msg_change){.kind = MSG_CHANGE_JOIN};
-    request->ask.kind = ASK_CLUSTER;
-    if (cluster_take_parameter(request, "followerId", LIMIT_NODE_ID_BYTES, &change->name) &&
-        cluster_take_parameter(request, "followerAddr", MSG_ADDRESS_BYTES, &change->raft_address))
-        request_ask(request);
-}
-
 static bool cluster_has_member(const struct msg_cluster_answer *cluster,
                                const struct msg_change *join)
 {
@@ -259,16 +247,27 @@ static bool cluster_has_member(const struct msg_cluster_answer *cluster,
     return false;
 }
 
+static void cluster_join_if_absent(struct request *request, const struct admin_result *answer)
+{
+    const struct admin_call *join = request->own;
+    if (answer->cluster == NULL || cluster_has_member(answer->cluster, &join->change))
+        cluster_on_changed(request, answer);
+    else
+        request_rpc(request, join, cluster_on_changed);
+}
+
 /* Go clients expect 200 for a node that is a member already, and most nodes join by themselves. So
  * the first question is who the members are. */
-void call_cluster_join_if_absent(struct request *request, const struct ask_answer *answer)
+void call_cluster_join_by_query(struct request *request)
 {
-    if (answer->cluster == NULL || cluster_has_member(answer->cluster, &request->ask.change)) {
-        call_cluster_changed(request, answer);
-        return;
-    }
-    request->ask.kind = ASK_CHANGE;
-    request_ask(request);
+    struct admin_call *join = h2o_mem_alloc_pool(&request->http->pool, sizeof(*join));
+    struct msg_change *change = &join->change;
+    *join = (struct admin_call){.kind = ADMIN_CALL_CHANGE, .change.kind = MSG_CHANGE_JOIN};
+    request->own = join;
+    if (cluster_take_parameter(request, "followerId", LIMIT_NODE_ID_BYTES, &change->name) &&
+        cluster_take_parameter(request, "followerAddr", MSG_ADDRESS_BYTES, &change->raft_address))
+        request_rpc(request, &(struct admin_call){.kind = ADMIN_CALL_CLUSTER},
+                    cluster_join_if_absent);
 }
 
 void call_cluster_remove(struct request *request)

@@ -145,7 +145,7 @@ static uint64_t events_log_end(const struct request *request)
 {
     const struct board *board = request->shared->board;
     struct board_lease lease;
-    uint64_t index = request->index;
+    uint64_t index = request->read.index;
     if (board_read_lease(board, &lease) == 0)
         index = MAX(index, lease.commit_index);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
@@ -170,7 +170,7 @@ static void events_subscribe(struct request *request, struct subscriber_params *
     }
     if (may_rewind && position_is_before(position_at(events_log_end(request)), after))
         params->rewinds = params->from_now = true;
-    request_subscribe(request, PROC_EVENTS, params);
+    subscribing_enter(request, PROC_EVENTS, params);
 }
 
 /* ---- WebSockets ------------------------------------------------------------------------------ */
@@ -185,11 +185,6 @@ void call_events_subscribe(struct request *request)
     events_subscribe(request, &params);
 }
 
-void call_events_subscribed(struct request *request, struct subscriber *subscriber)
-{
-    websocket_open(request->http, subscriber);
-}
-
 /* ---- streams --------------------------------------------------------------------------------- */
 
 void call_events_stream(struct request *request)
@@ -197,9 +192,4 @@ void call_events_stream(struct request *request)
     struct subscriber_params params = {0};
     if (events_take_params(request, &params) && subscribing_take_last(request, true, &params))
         events_subscribe(request, &params);
-}
-
-void call_events_streamed(struct request *request, struct subscriber *subscriber)
-{
-    subscribing_open_stream(request, subscriber);
 }

@@ -29,19 +29,7 @@ void call_go_ops(struct request *request)
     request_reply(request);
 }
 
-/* Only the events worker knows the subscribers of all gateway processes. */
-void call_go_purge(struct request *request)
-{
-    const struct body_value *body; /* has no fields, so only a strict request needs it parsed */
-    if (request->is_strict && request->http->entity.len > 0 &&
-        !params_body(request, REPLY_BAD_REQUEST, &body))
-        return;
-    request->ask.kind = ASK_DISMISS;
-    request->ask.owner = event_owner(request->who.is_root ? NULL : request->token_hash);
-    request_ask(request);
-}
-
-void call_go_purged(struct request *request, const struct ask_answer *answer)
+static void go_on_purged(struct request *request, const struct admin_result *answer)
 {
     if (answer->error != 0) {
         request_refuse(request, REPLY_NO_LEADER, "this node's events process does not answer");
@@ -57,4 +45,17 @@ void call_go_purged(struct request *request, const struct ask_answer *answer)
     json_put_text(out, "key_uuid", id);
     json_end(out);
     request_reply(request);
+}
+
+/* Only the events worker knows the subscribers of all gateway processes. */
+void call_go_purge(struct request *request)
+{
+    const struct body_value *body; /* has no fields, so only a strict request needs it parsed */
+    if (request->is_strict && request->http->entity.len > 0 &&
+        !params_body(request, REPLY_BAD_REQUEST, &body))
+        return;
+    const struct admin_call call = {
+        .kind = ADMIN_CALL_DISMISS,
+        .owner = event_owner(request->who.is_root ? NULL : request->token_hash)};
+    request_rpc(request, &call, go_on_purged);
 }

@@ -71,14 +71,11 @@ void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
 /* events.c */
 void call_events_publish(struct request *request);
 void call_events_subscribe(struct request *request);
-void call_events_subscribed(struct request *request, struct subscriber *subscriber);
 void call_events_stream(struct request *request);
-void call_events_streamed(struct request *request, struct subscriber *subscriber);
 
 /* transactions.c, transactions_answer.c */
 void call_transaction(struct request *request);
 bool call_transaction_of_one(struct request *request); /* a write with conditions */
-void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome);
 
 /* checks.c */
 void call_check_key(struct request *request);
@@ -88,7 +85,6 @@ void call_check_lock(struct request *request);
 /* watch.c */
 enum proc call_watch_worker(const struct request *request);
 void call_watch(struct request *request);
-void call_watch_begun(struct request *request, struct subscriber *subscriber);
 
 /* api_keys.c */
 void call_admin_create(struct request *request);
@@ -104,7 +100,6 @@ void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases)
 /* limits.c */
 int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);
 void call_limits_set(struct request *request);
-void call_limits_ended(struct request *request, const struct inflight_outcome *outcome);
 int call_limits_get(struct request *request, struct map *map, MDB_txn *txn);
 
 /* api_key_list.c */
@@ -112,17 +107,13 @@ int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);
 
 /* cluster.c */
 void call_cluster_show(struct request *request);
-void call_cluster_shown(struct request *request, const struct ask_answer *answer);
 void call_cluster_join(struct request *request);
 void call_cluster_join_by_query(struct request *request);
-void call_cluster_join_if_absent(struct request *request, const struct ask_answer *answer);
 void call_cluster_remove(struct request *request);
 void call_cluster_transfer(struct request *request);
-void call_cluster_changed(struct request *request, const struct ask_answer *answer);
 
 /* backup.c */
 void call_backup_begin(struct request *request);
-void call_backup_ready(struct request *request, const struct ask_answer *answer);
 
 /* console.c */
 bool call_console_has(struct slice path);
@@ -143,7 +134,6 @@ void call_go_entities(struct request *request);
 /* go_node.c */
 void call_go_ops(struct request *request);
 void call_go_purge(struct request *request);
-void call_go_purged(struct request *request, const struct ask_answer *answer);
 
 /* system.c */
 void call_system_ping(struct request *request);

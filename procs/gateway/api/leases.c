@@ -77,8 +77,8 @@ static bool leases_take(struct request *request, struct slice *out)
         if (!leases_take_one(request, value, ids + (size_t)i * LEASE_ID_BYTES))
             return false;
     }
-    request->is_list = all != NULL;
-    request->items = count;
+    request->write.is_list = all != NULL;
+    request->write.items = count;
     *out = slice_of(ids, (size_t)count * LEASE_ID_BYTES);
     return true;
 }
@@ -108,7 +108,7 @@ void call_queues_settled(struct request *request, const struct inflight_outcome 
 {
     const uint8_t *lost = (const uint8_t *)outcome->detail.data + LEASES_INDEX_BYTES;
     const uint8_t *end = (const uint8_t *)outcome->detail.data + outcome->detail.len;
-    bool is_list = request->is_list;
+    bool is_list = request->write.is_list;
     if (!is_list && lost < end) {
         request_refuse_outcome(request, E_LEASE_LOST);
         return;

@@ -128,6 +128,18 @@ static bool limits_take_body(struct request *request)
     return key_fields_take_scope(request, scope != NULL ? scope : &missing, &call->target);
 }
 
+static void limits_on_outcome(struct request *request, const struct inflight_outcome *outcome)
+{
+    const struct inflight_outcome *cause = outcome->parts != NULL ? outcome->parts : outcome;
+
+    for (unsigned i = 1; outcome->parts != NULL && i < PROC_WORKER_COUNT; i++)
+        cause = cause->error == E_ABORTED ? &outcome->parts[i] : cause;
+    if (cause->error == E_SCOPE_GONE)
+        request_refuse_outcome(request, E_NOT_FOUND);
+    else
+        request_show_outcome(request, cause);
+}
+
 /* Each worker needs the limits in its own map. In a transaction, all get them or none. */
 void limits_propose(struct request *request, const struct scope *scope,
                     const uint8_t wanted[COMMAND_LIMITS_BYTES])
@@ -145,7 +157,7 @@ void limits_propose(struct request *request, const struct scope *scope,
     pack_init_gather(&pack, &list);
     pack_gather(&pack, packed);
     transaction_pack(request_command(request), scope, 0, &list);
-    request_propose_all(request, parts, PROC_WORKER_COUNT);
+    request_propose_all(request, parts, PROC_WORKER_COUNT, limits_on_outcome);
     gather_buf_fini(&list);
 }
 
@@ -158,18 +170,6 @@ void call_limits_set(struct request *request)
         limits_propose(request, &call->account.scope, call->wanted);
     else if (limits_take_body(request))
         request_again(request);
-}
-
-void call_limits_ended(struct request *request, const struct inflight_outcome *outcome)
-{
-    const struct inflight_outcome *cause = outcome->parts != NULL ? outcome->parts : outcome;
-
-    for (unsigned i = 1; outcome->parts != NULL && i < PROC_WORKER_COUNT; i++)
-        cause = cause->error == E_ABORTED ? &outcome->parts[i] : cause;
-    if (cause->error == E_SCOPE_GONE)
-        request_refuse_outcome(request, E_NOT_FOUND);
-    else
-        request_show_outcome(request, cause);
 }
 
 /* ---- GET /limits ----------------------------------------------------------------------------- */

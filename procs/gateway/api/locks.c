@@ -51,7 +51,7 @@ void call_locks_acquire(struct request *request)
     bool may_wait = command.wait_ms > 0;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
-    if (request->key.len == 0 || may_wait) {
+    if (request->idempotency_key.len == 0 || may_wait) {
         request_pop(request, &command);
         return;
     }
@@ -66,12 +66,12 @@ static bool locks_take_ttl(struct request *request, const struct inflight_outcom
                            uint64_t *ttl_ms)
 {
     *ttl_ms = bytes_get_u64(outcome->detail.data);
-    bool is_lost = request->age_ms >= *ttl_ms && request->call == NULL;
+    bool is_lost = request->write.age_ms >= *ttl_ms && request->call == NULL;
     if (is_lost)
         request_refuse(request, REPLY_LOCK_LOST,
                        "the first request with this key succeeded, but the time to live is over");
     else
-        *ttl_ms -= request->age_ms < *ttl_ms ? request->age_ms : *ttl_ms;
+        *ttl_ms -= request->write.age_ms < *ttl_ms ? request->write.age_ms : *ttl_ms;
     return !is_lost;
 }
 
@@ -86,7 +86,7 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     }
     struct buf *out = request_answer(request);
     json_begin(out);
-    json_put_string(out, "key", request->kept);
+    json_put_string(out, "key", request->write.key);
     json_put_uint(out, "fence", outcome->index);
     json_put_seconds(out, "ttl", ttl_ms);
     json_end(out);
@@ -107,7 +107,7 @@ void call_locks_refused(struct request *request, const struct inflight_outcome *
         return;
     }
     uint64_t ttl_ms = bytes_get_u64(detail);
-    ttl_ms -= request->age_ms < ttl_ms ? request->age_ms : ttl_ms;
+    ttl_ms -= request->write.age_ms < ttl_ms ? request->write.age_ms : ttl_ms;
     buf_init(&fields, LIMIT_MESSAGE_BYTES);
     json_put_string(&fields, "owner", slice_of(detail + 8, outcome->detail.len - 8));
     json_put_seconds(&fields, "ttl", ttl_ms);

@@ -92,8 +92,8 @@ static bool page_take_limit(struct page *page, struct request *request)
 {
     struct slice text;
     page->limit = PAGE_LIMIT_OTHERWISE;
-    if (request->route->pages_as_go && query_find(&request->query, "limit", &text) &&
-        slice_equal(text, slice_text("0")))
+    if (route_has(request->route, ROUTE_PAGES_AS_GO) &&
+        query_find(&request->query, "limit", &text) && slice_equal(text, slice_text("0")))
         return true;
     return params_limit(request, PAGE_LIMIT_OTHERWISE, &page->limit);
 }
@@ -106,7 +106,7 @@ static bool page_take_query(struct page *page, struct request *request)
     if (query_find(&request->query, "prefix", &page->prefix) && page->prefix.len > 0 &&
         !params_check_form(request, "prefix", page->prefix))
         return false;
-    if (request->route->pages_as_go && page->prefix.len > 0 &&
+    if (route_has(request->route, ROUTE_PAGES_AS_GO) && page->prefix.len > 0 &&
         ((const char *)page->prefix.data)[page->prefix.len - 1] == '*')
         page->prefix.len--;
     if (!params_narrow(request, "prefix", &page->prefix))

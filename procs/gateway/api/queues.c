@@ -64,7 +64,7 @@ void call_queues_measured(struct request *request, const struct inflight_outcome
     const struct queue_view queue = {.tail = bytes_get_u64(numbers),
                                      .leased = bytes_get_u64(numbers + sizeof(uint64_t)),
                                      .delayed = bytes_get_u64(numbers + 2 * sizeof(uint64_t))};
-    queues_answer_length(request, request->kept, &queue);
+    queues_answer_length(request, request->write.key, &queue);
 }
 
 struct queues_list {
@@ -152,7 +152,7 @@ void call_queues_peeked(struct request *request, const struct inflight_outcome *
 {
     struct value_view item;
     item.index = values_split_result(outcome->detail, &item.data);
-    queues_answer_item(request, request->kept, &item);
+    queues_answer_item(request, request->write.key, &item);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
@@ -196,13 +196,14 @@ void call_queues_pop(struct request *request)
     if (!write_take(request, &command))
         return;
     const struct body_value *body = params_object(request);
-    request->is_list = body_find(body, "count") != NULL;
-    bool is_new = request->call != NULL || request->is_list || body_find(body, "lease") != NULL;
+    request->write.is_list = body_find(body, "count") != NULL;
+    bool is_new =
+        request->call != NULL || request->write.is_list || body_find(body, "lease") != NULL;
     if (!is_new && board_level(request->shared->board) < command_level(COMMAND_QUEUE_TAKE))
         command.operation = COMMAND_QUEUE_POP;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
-    request->items = (unsigned)command.count;
+    request->write.items = (unsigned)command.count;
     request_pop(request, &command);
 }
 
@@ -236,23 +237,23 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
 {
     struct slice rest = outcome->detail;
     struct popped item;
-    if (!request->takes && request->call == NULL) {
+    if (!request->write.takes && request->call == NULL) {
         write_answer(request, outcome);
         return;
     }
-    if (request->takes && !request_hand_over(request, rest)) {
+    if (request->write.takes && !request_hand_over(request, rest)) {
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }
     /* With "count":1 the item is there twice, which may be more than one buffer holds. */
-    if (request->is_list && request->items == 1 && request->call == NULL)
+    if (request->write.is_list && request->write.items == 1 && request->call == NULL)
         request->long_answer = long_answer_new(request->http, &request->shared->steps);
     struct buf *out = request_answer(request);
     json_begin(out);
-    json_put_string(out, "key", request->kept);
-    if (request->items == 1 && popped_next(&rest, &item))
+    json_put_string(out, "key", request->write.key);
+    if (request->write.items == 1 && popped_next(&rest, &item))
         queues_say_item(request, out, &item, outcome->index);
-    if (request->is_list)
+    if (request->write.is_list)
         queues_say_items(request, out, outcome);
     json_end(out);
     request_reply(request);

@@ -30,6 +30,7 @@
 #define EVENTS RATE_EVENTS, PROC_EVENTS
 #define SYSTEM RATE_SYSTEM, PROC_STORAGE
 #define UNLIMITED ROUTE_UNLIMITED, PROC_STORAGE
+#define MEMBERS SYSTEM, ROUTES_CHANGE_MS, ROUTE_CHANGES_CLUSTER
 
 /* clang-format off */
 /* The command of a write, and the JSON fields that fill it (request/write.h). */
@@ -59,15 +60,17 @@
 #define ADDED .is_added = true
 
 /* The conditions of a write: a lock; a lock and its own key; If-Match and If-None-Match. */
-#define IF_LOCK .write_if = call_transaction_of_one
-#define IF_KEY(of) IF_LOCK, .key_check = &routes_conditions[CHANGE_OF_##of]
-#define IF_TAGS .takes_tags = true
+#define CONDITIONS(...) .conditions = &(const struct route_conditions){__VA_ARGS__}
+#define IF_LOCK CONDITIONS(.handle = call_transaction_of_one)
+#define IF_KEY(of, ...) CONDITIONS(.handle = call_transaction_of_one, \
+                                   .key_check = &routes_conditions[CHANGE_OF_##of], __VA_ARGS__)
+#define TAGS .takes_tags = true
 
 /* The data that the call writes never expires. */
-#define KEEPS .keeps_for_ever = true
+#define KEEPS .flags = ROUTE_KEEPS_FOR_EVER
 
-/* The function reads all maps before each step of write(). */
-#define FINDS(function) .looks_first = true, .of_all = true, .look = (function)
+/* The function reads all maps before each step of handle(). */
+#define FINDS(function) .flags = ROUTE_ALL_MAPS, .look = (function)
 
 /* Optional parameters of the query, and all other parameters and fields
  * (request/unknown_fields.h). */
@@ -83,7 +86,7 @@
 #define TEXT(name) {name, WRITE_SAYS_TEXT}
 
 /* What E_CONFLICT means. */
-#define CONFLICT(name, message) .reason = REPLY_CONFLICT_##name, .conflict = (message)
+#define CONFLICT(name, message) .conflict = {REPLY_CONFLICT_##name, (message)}
 #define EXISTS CONFLICT(EXISTS, "the key already exists")
 #define DIFFERS CONFLICT(DIFFERS, "the key does not have the expected value")
 #define BELOW_ZERO CONFLICT(BELOW_ZERO, "the counter would fall below 0")
@@ -91,7 +94,7 @@
     CONFLICT(REPLACED, "a request with the same Idempotency-Key waits instead of this one")
 
 /* The rows of the checks of a key, by enum change_of. name: the field with the expected value. */
-#define KEY_CHECK(...) {"/check", CHECKS, __VA_ARGS__, .write = call_check_key, \
+#define KEY_CHECK(...) {"/check", CHECKS, __VA_ARGS__, .handle = call_check_key, \
                         .refused = call_check_failed}
 #define KEY_CHECKS(name) { \
     [CHANGE_OF_VALUES] = KEY_CHECK(VALUES, COMMAND(VALUE_CHECK, KEY, IF_VALUE(name), IF_INDEX)), \
@@ -106,14 +109,14 @@ const struct route routes_lock_check = {"/check",
                                         CHECKS,
                                         VALUES,
                                         COMMAND(LOCK_CHECK, FIELD("lock", WRITE_KEY, key), FENCE),
-                                        .write = call_check_lock,
-                                        .checks_own_fields = true};
+                                        .handle = call_check_lock,
+                                        .flags = ROUTE_OWN_FIELDS};
 const struct route routes_tags_check = {"/check", CHECKS, VALUES, COMMAND(VALUE_MATCH, KEY)};
 
 /* clang-format off */
 #define DELETE_PREFIX(worker, name) \
     {"/delete/prefix", WRITES, RATE_VALUES, worker, .command = COMMAND_##name, \
-     .write = call_delete_prefix, .applied = call_deleted_prefix, ALSO("prefix", "of", "all")}
+     .handle = call_delete_prefix, .applied = call_deleted_prefix, ALSO("prefix", "of", "all")}
 /* clang-format on */
 const struct route routes_prefix_deletes[] = {
     [CHANGE_OF_VALUES] = DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
@@ -123,89 +126,90 @@ const struct route routes_prefix_deletes[] = {
 const struct route routes_table[] = {
     {"/get", READS, VALUES, .look = call_values_get, TAKES("after", "wait"),
      COMMAND(VALUE_GET, KEY, WAIT), .applied = call_values_got, ALSO("key")},
-    {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .subscribe = call_watch,
-     TAKES("prefix", "key", "of", "after", "values"), .subscribed = call_watch_begun,
-     .worker_of = call_watch_worker, .is_stream = true, ALSO("ping")},
+    {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .handle = call_watch,
+     TAKES("prefix", "key", "of", "after", "values"), .worker_of = call_watch_worker,
+     .flags = ROUTE_EVENT_STREAM, ALSO("ping")},
     {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, PAGES},
-    {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS, IF_KEY(VALUES), IF_TAGS},
-    {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY), IF_KEY(VALUES), IF_TAGS},
+    {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS, IF_KEY(VALUES, TAGS)},
+    {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY), IF_KEY(VALUES, TAGS)},
     DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
-    {"/batchset", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_SET, .write = call_values_batchset,
-     KEEPS, ALSO("items")},
+    {"/batchset", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_SET,
+     .handle = call_values_batchset, KEEPS, ALSO("items")},
     {"/batchdelete", WRITES, VALUES, .command = COMMAND_VALUE_BATCH_DELETE,
-     .write = call_values_batchdelete, ALSO("keys")},
+     .handle = call_values_batchdelete, ALSO("keys")},
     {"/setnx", WRITES, VALUES, COMMAND(VALUE_SETNX, KEY, VALUE), KEEPS, EXISTS},
-    {"/cas", WRITES, VALUES, COMMAND(VALUE_CAS, KEY, OLD_VALUE, NEW_VALUE), KEEPS, DIFFERS,
-     .has_two_values = true},
+    {"/cas", WRITES, VALUES, COMMAND(VALUE_CAS, KEY, OLD_VALUE, NEW_VALUE), DIFFERS,
+     .flags = ROUTE_KEEPS_FOR_EVER | ROUTE_TWO_VALUES},
     {"/bump", WRITES, VALUES, COMMAND(VALUE_BUMP, KEY, CHANGE("value"), EXACT(ADDED)),
-     ANSWER(ITS_INDEX, TEXT("value")), KEEPS, .write = call_values_bump, BELOW_ZERO,
+     ANSWER(ITS_INDEX, TEXT("value")), KEEPS, .handle = call_values_bump, BELOW_ZERO,
      IF_KEY(VALUES)},
     {"/append", WRITES, VALUES, COMMAND(VALUE_APPEND, KEY, VALUE),
-     ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, .write = call_values_append, IF_KEY(VALUES)},
+     ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, .handle = call_values_append, IF_KEY(VALUES)},
 
-    {"/cache/get", READS, CACHE, .look = call_cache_look, .needs_time = true,
+    {"/cache/get", READS, CACHE, .look = call_cache_look, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY), .applied = call_cache_got, ALSO("key")},
-    {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, PAGES, .needs_time = true},
+    {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, PAGES,
+     .flags = ROUTE_NEEDS_TIME},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL), IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
-    {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL), .write = call_cache_touch,
+    {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL), .handle = call_cache_touch,
      .not_found = "no such cache entry"},
     {"/cache/setnx", WRITES, CACHE, COMMAND(CACHE_SETNX, KEY, VALUE, TTL), EXISTS},
     {"/cache/cas", WRITES, CACHE, COMMAND(CACHE_CAS, KEY, OLD_VALUE, NEW_VALUE, TTL), DIFFERS,
-     .has_two_values = true},
+     .flags = ROUTE_TWO_VALUES},
     {"/cache/bump", WRITES, CACHE, COMMAND(CACHE_BUMP, KEY, CHANGE("value"), TTL, EXACT(ADDED)),
-     .applied = call_cache_bumped, .write = call_values_bump, BELOW_ZERO, IF_KEY(CACHE)},
+     .applied = call_cache_bumped, .handle = call_values_bump, BELOW_ZERO, IF_KEY(CACHE)},
 
     {"/atomic/get", READS, ATOMICS, .look = call_atomics_get, COMMAND(ATOMIC_GET, KEY),
      .applied = call_atomics_got, ALSO("key")},
     {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_atomics_iterate, PAGES},
     {"/atomic/add", WRITES, ATOMICS, COMMAND(ATOMIC_ADD, KEY, CHANGE("delta"), EXACT()),
      ANSWER(ITS_KEY, NUMBER("new_value"), TEXT("text"), ITS_INDEX), KEEPS,
-     .write = call_values_bump, BELOW_ZERO, IF_KEY(ATOMICS)},
+     .handle = call_values_bump, BELOW_ZERO, IF_KEY(ATOMICS)},
     {"/atomic/new", WRITES, ATOMICS,
      COMMAND(ATOMIC_NEW, KEY, OPTIONAL("overwrite", WRITE_FLAG, overwrite, false),
              OPTIONAL("value", WRITE_INTEGER, delta, 0, ADDED)),
-     .write = call_atomics_new, CONFLICT(EXISTS, "the counter already exists"), KEEPS},
+     .handle = call_atomics_new, CONFLICT(EXISTS, "the counter already exists"), KEEPS},
     {"/atomic/delete", WRITES, ATOMICS, COMMAND(ATOMIC_DELETE, KEY), IF_KEY(ATOMICS)},
 
     {"/lock/acquire", WRITES, VALUES,
      COMMAND(LOCK_ACQUIRE, KEY, LOCK_TTL, WAIT, OPTIONAL("owner", WRITE_STRING, value, 0),
              OPTIONAL("limit", WRITE_COUNT, count, 1, LIMIT_BATCH_ITEMS, 1)),
-     .write = call_locks_acquire, .applied = call_locks_acquired, .refused = call_locks_refused,
+     .handle = call_locks_acquire, .applied = call_locks_acquired, .refused = call_locks_refused,
      REPLACED},
     {"/lock/renew", WRITES, VALUES, COMMAND(LOCK_RENEW, KEY, FENCE, LOCK_TTL),
      .applied = call_locks_renewed},
     {"/lock/release", WRITES, VALUES, COMMAND(LOCK_RELEASE, KEY, FENCE)},
-    {"/lock/get", READS, VALUES, .look = call_locks_get, .needs_time = true, ALSO("key")},
+    {"/lock/get", READS, VALUES, .look = call_locks_get, .flags = ROUTE_NEEDS_TIME, ALSO("key")},
 
-    {"/blobs/", READS, VALUES, .has_key_in_path = true, .look = call_blobs_get},
-    {"/blobs/", "PUT", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .has_key_in_path = true,
-     .streams_body = true, .command = COMMAND_BLOB_PUT, .write = call_blobs_put,
-     .applied = call_blobs_stored, IF_TAGS},
-    {"/blobs/", "DELETE", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .has_key_in_path = true,
-     .command = COMMAND_BLOB_DELETE, .write = call_blobs_delete, IF_TAGS},
+    {"/blobs/", READS, VALUES, .flags = ROUTE_KEY_IN_PATH, .look = call_blobs_get},
+    {"/blobs/", "PUT", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES,
+     .flags = ROUTE_KEY_IN_PATH | ROUTE_STREAMS_BODY, .command = COMMAND_BLOB_PUT,
+     .handle = call_blobs_put, .applied = call_blobs_stored, CONDITIONS(TAGS)},
+    {"/blobs/", "DELETE", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES, .flags = ROUTE_KEY_IN_PATH,
+     .command = COMMAND_BLOB_DELETE, .handle = call_blobs_delete, CONDITIONS(TAGS)},
     {"/blobs", READS, VALUES, .look = call_blobs_list, TAKES("prefix", "limit", "after"),
      ALSO("offset")},
-    {"/blob/set", WRITES, VALUES, .streams_body = true, .command = COMMAND_BLOB_PUT,
-     .write = call_blobs_form, .applied = call_blobs_stored},
+    {"/blob/set", WRITES, VALUES, .flags = ROUTE_STREAMS_BODY, .command = COMMAND_BLOB_PUT,
+     .handle = call_blobs_form, .applied = call_blobs_stored},
     {"/blob/get", READS, VALUES, .look = call_blobs_get, ALSO("key")},
     {"/blob/delete", WRITES, VALUES, COMMAND(BLOB_DELETE, KEY)},
-    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate, .pages_as_go = true,
+    {"/blob/iterate/prefix", READS, VALUES, .look = call_blobs_iterate, .flags = ROUTE_PAGES_AS_GO,
      TAKES("prefix", "limit", "after", "offset")},
 
     {"/queue/push", WRITES, QUEUES, COMMAND(QUEUE_PUSH, KEY, VALUE, DELAY), KEEPS,
-     ANSWER(ITS_KEY, NUMBER("new_length"), ITS_INDEX), .write = call_queues_push, IF_LOCK},
+     ANSWER(ITS_KEY, NUMBER("new_length"), ITS_INDEX), .handle = call_queues_push, IF_LOCK},
     {"/queue/pop", POPS, QUEUES, COMMAND(QUEUE_TAKE, KEY, WAIT, LEASE, COUNT),
-     ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .write = call_queues_pop,
+     ANSWER(ITS_KEY, TEXT("value"), ITS_INDEX), .handle = call_queues_pop,
      .applied = call_queues_popped, REPLACED},
-    {"/queue/ack", WRITES, QUEUES, COMMAND(QUEUE_ACK, KEY), .write = call_queues_settle,
+    {"/queue/ack", WRITES, QUEUES, COMMAND(QUEUE_ACK, KEY), .handle = call_queues_settle,
      .applied = call_queues_settled, ALSO("id", "ids")},
-    {"/queue/nack", WRITES, QUEUES, COMMAND(QUEUE_NACK, KEY, DELAY), .write = call_queues_nack,
+    {"/queue/nack", WRITES, QUEUES, COMMAND(QUEUE_NACK, KEY, DELAY), .handle = call_queues_nack,
      .applied = call_queues_settled, ALSO("id", "counts")},
     {"/queue/extend", WRITES, QUEUES,
      COMMAND(QUEUE_EXTEND, KEY,
              FIELD("lease", WRITE_SECONDS, lease_ms, false, 0, LIMIT_LEASE_MS, 1)),
-     .write = call_queues_settle, .applied = call_queues_settled, ALSO("id")},
+     .handle = call_queues_settle, .applied = call_queues_settled, ALSO("id")},
     {"/queue/length", READS, QUEUES, .look = call_queues_length, COMMAND(QUEUE_LENGTH, KEY),
      .applied = call_queues_measured, ALSO("key")},
     {"/queue/peek", READS, QUEUES, .look = call_queues_peek, COMMAND(QUEUE_PEEK, KEY),
@@ -213,83 +217,74 @@ const struct route routes_table[] = {
     {"/queue/list", READS, QUEUES, .look = call_queues_list, TAKES("prefix", "limit", "after"),
      ALSO("offset")},
     {"/queue/new", WRITES, QUEUES, COMMAND(QUEUE_NEW, KEY, LEASE, MAX_ATTEMPTS, DEAD),
-     .write = call_queues_new},
+     .handle = call_queues_new},
     {"/queue/delete", WRITES, QUEUES, COMMAND(QUEUE_DELETE, KEY)},
 
-    {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .write = call_events_publish,
+    {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
      ALSO("topic", "data", "encoding"), .raw_field = "data", IF_LOCK},
-    {"/events/subscribe", SUBSCRIBES, EVENTS, .subscribe = call_events_subscribe,
-     TAKES("after", "positions"), .subscribed = call_events_subscribed,
-     ALSO("topic", "ping", "rewind")},
-    {"/events/stream", SUBSCRIBES, EVENTS, .subscribe = call_events_stream, TAKES("after"),
-     .subscribed = call_events_streamed, .is_stream = true, ALSO("topic", "ping", "rewind")},
+    {"/events/subscribe", SUBSCRIBES, EVENTS, .handle = call_events_subscribe,
+     TAKES("after", "positions"), ALSO("topic", "ping", "rewind")},
+    {"/events/stream", SUBSCRIBES, EVENTS, .handle = call_events_stream, TAKES("after"),
+     .flags = ROUTE_EVENT_STREAM, ALSO("topic", "ping", "rewind")},
 
     {"/transaction", "POST", ROUTE_WRITE, ROUTE_BY_CALL, UNLIMITED, .command = COMMAND_TRANSACTION,
-     .write = call_transaction, .ended = call_transaction_ended, ALSO("do")},
+     .handle = call_transaction, ALSO("do")},
 
-    {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .answer = call_system_ping},
-    {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .write = call_alias_create,
+    {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .handle = call_system_ping},
+    {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
      .applied = call_alias_created, .not_found = "this API key has just ended",
      CONFLICT(EXISTS, "this API key has 100 aliases; delete one first")},
     {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .look = call_alias_list},
-    {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .write = call_alias_delete,
-     .revokes = true, .not_found = "this API key has no such alias", ALSO("alias")},
-    {"/admin/api/create", ROOT_WRITES, SYSTEM, .write = call_admin_create,
+    {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_delete,
+     .flags = ROUTE_REVOKES, .not_found = "this API key has no such alias", ALSO("alias")},
+    {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_admin_create,
      .applied = call_admin_created, .not_found = "'scope' names no API key and no scope",
      ALSO("key_name", "scope", "rights", "prefix", "expires_in")},
-    {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .write = call_admin_revoke, .revokes = true,
+    {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .handle = call_admin_revoke, .flags = ROUTE_REVOKES,
      .not_found = "no such API key", ALSO("id", "key")},
-    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .write = call_admin_delete,
+    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_admin_delete,
      .not_found = "no such API key or scope",
      CONFLICT(EXISTS, "other API keys use this scope: revoke a key to keep the data, or send "
                       "'data':true to delete the data and all its keys"),
      ALSO("id", "key", "scope", "data")},
     {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_admin_list, TAKES("limit", "after")},
-    {"/admin/limits", ROOT_WRITES, SYSTEM, .looks_first = true, .look = call_limits_find_scope,
-     .write = call_limits_set, .ended = call_limits_ended, .not_found = "no such API key or scope",
-     .checks_own_fields = true},
-    {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .of_all = true, .look = call_limits_get,
-     TAKES("scope"), .not_found = "no such API key or scope"},
-    {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_cluster_show,
-     .asked = call_cluster_shown},
-    {"/admin/cluster/join", ROOT_WRITES, SYSTEM, ROUTES_CHANGE_MS, .write = call_cluster_join,
-     .asked = call_cluster_changed, ALSO("id", "raft_address")},
-    {"/admin/cluster/remove", ROOT_WRITES, SYSTEM, ROUTES_CHANGE_MS, .write = call_cluster_remove,
-     .asked = call_cluster_changed, ALSO("id")},
-    {"/admin/cluster/transfer", ROOT_WRITES, SYSTEM, ROUTES_CHANGE_MS,
-     .write = call_cluster_transfer, .asked = call_cluster_changed, ALSO("id")},
-    {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .subscribe = call_backup_begin,
-     .asked = call_backup_ready},
+    {"/admin/limits", ROOT_WRITES, SYSTEM, .look = call_limits_find_scope,
+     .handle = call_limits_set, .not_found = "no such API key or scope", .flags = ROUTE_OWN_FIELDS},
+    {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .flags = ROUTE_ALL_MAPS,
+     .look = call_limits_get, TAKES("scope"), .not_found = "no such API key or scope"},
+    {"/admin/cluster", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .handle = call_cluster_show},
+    {"/admin/cluster/join", ROOT_WRITES, MEMBERS, .handle = call_cluster_join,
+     ALSO("id", "raft_address")},
+    {"/admin/cluster/remove", ROOT_WRITES, MEMBERS, .handle = call_cluster_remove, ALSO("id")},
+    {"/admin/cluster/transfer", ROOT_WRITES, MEMBERS, .handle = call_cluster_transfer, ALSO("id")},
+    {"/admin/backup", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, .handle = call_backup_begin},
 
     /* For clients of the Go INSI (docs/reference/go.md). /join is of the kind that has a query, but
      * does not answer HEAD. */
     {"/join", "GET", ROUTE_SUBSCRIBE, ROUTE_ROOT, SYSTEM, ROUTES_CHANGE_MS,
-     .subscribe = call_cluster_join_by_query, .asked = call_cluster_join_if_absent,
-     ALSO("followerId", "followerAddr")},
-    {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .answer = call_go_ops},
-    {"/admin/limits/set", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_limits_set,
-     .ended = call_limits_ended, .not_found = "no such API key", ALSO("api_key", "limits")},
-    {"/admin/limits/get", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_limits_get,
+     .handle = call_cluster_join_by_query, ALSO("followerId", "followerAddr")},
+    {"/admin/metrics/ops", "GET", ROUTE_LOCAL, ROUTE_ROOT, SYSTEM, .handle = call_go_ops},
+    {"/admin/limits/set", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_limits_set,
+     .not_found = "no such API key", ALSO("api_key", "limits")},
+    {"/admin/limits/get", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_limits_get,
      ALSO("api_key")},
-    {"/admin/insight/entity", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .write = call_go_entity,
+    {"/admin/insight/entity", ROOT_WRITES, SYSTEM, FINDS(call_go_find), .handle = call_go_entity,
      ALSO("root_api_key")},
     {"/admin/insight/entity_by_alias", ROOT_WRITES, SYSTEM, FINDS(call_go_find),
-     .write = call_go_entity_by_alias, ALSO("alias")},
+     .handle = call_go_entity_by_alias, ALSO("alias")},
     {"/admin/insight/entities", ROOT_WRITES, SYSTEM, FINDS(call_go_find_entities),
-     .write = call_go_entities, ALSO("offset", "limit")},
-    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .answer = call_go_purge,
-     .asked = call_go_purged},
-    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .answer = call_go_purge,
-     .asked = call_go_purged},
+     .handle = call_go_entities, ALSO("offset", "limit")},
+    {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
+    {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
 
-    {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .answer = call_system_healthz,
-     .is_for_machines = true},
-    {"/readyz", "GET", ROUTE_READ, ROUTE_ANYBODY, UNLIMITED, 500, .of_both = true,
-     .needs_time = true, .look = call_system_readyz, .is_for_machines = true},
-    {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .answer = call_metrics,
-     .is_for_machines = true},
-    {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .answer = call_console,
-     .has_file = call_console_has},
+    {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_system_healthz,
+     .flags = ROUTE_FOR_MACHINES},
+    {"/readyz", "GET", ROUTE_READ, ROUTE_ANYBODY, UNLIMITED, 500,
+     .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .look = call_system_readyz},
+    {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .handle = call_metrics,
+     .flags = ROUTE_FOR_MACHINES},
+    {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_console,
+     .flags = ROUTE_CONSOLE},
 };
 const unsigned routes_count = sizeof(routes_table) / sizeof(routes_table[0]);
 _Static_assert(sizeof(routes_table) / sizeof(routes_table[0]) <= METRICS_ROUTES,
@@ -313,7 +308,8 @@ bool routes_streams_body(struct slice method, struct slice target)
     for (unsigned i = 0; i < routes_count; i++) {
         const struct route *route = &routes_table[i];
         struct slice rest = target;
-        if (route->streams_body && slice_equal(method, slice_text(route->method)) &&
+        if (route_has(route, ROUTE_STREAMS_BODY) &&
+            slice_equal(method, slice_text(route->method)) &&
             slice_equal(slice_cut(&rest, strlen(route->path)), slice_text(route->path)))
             return true;
     }
@@ -334,7 +330,7 @@ static bool routes_method_fits(const struct route *route, struct slice method)
 
 static const char *routes_methods(const struct route *route)
 {
-    if (route->has_key_in_path)
+    if (route_has(route, ROUTE_KEY_IN_PATH))
         return "GET, HEAD, PUT, DELETE";
     return routes_answers_head(route) ? "GET, HEAD" : route->method;
 }
@@ -342,7 +338,8 @@ static const char *routes_methods(const struct route *route)
 static bool routes_path_fits(const struct route *route, struct slice path)
 {
     const struct slice own = slice_text(route->path);
-    return route->has_key_in_path ? slice_begins_with(path, own) : slice_equal(path, own);
+    return route_has(route, ROUTE_KEY_IN_PATH) ? slice_begins_with(path, own)
+                                               : slice_equal(path, own);
 }
 
 struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http)
@@ -356,10 +353,10 @@ struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http
 static bool routes_serves(const struct route *route, struct slice path, bool is_below,
                           enum http_port port)
 {
-    if (route->has_file != NULL)
-        return !is_below && port == HTTP_PUBLIC && route->has_file(path);
+    if (route_has(route, ROUTE_CONSOLE))
+        return !is_below && port == HTTP_PUBLIC && call_console_has(path);
     return routes_path_fits(route, path) &&
-           (route->is_for_machines || (is_below && port == HTTP_PUBLIC));
+           (route_has(route, ROUTE_FOR_MACHINES) || (is_below && port == HTTP_PUBLIC));
 }
 
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow)

@@ -1,14 +1,19 @@
 /* subscribing.c - see subscribing.h. */
 #include "procs/gateway/api/subscribing.h"
 
+#include <stdio.h>
+
+#include "base/error.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/origin.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/sse.h"
 #include "procs/gateway/streams/websocket.h"
+#include "shm/metrics.h"
 
 #define SUBSCRIBING_PING_MIN_MS 1000
+#define SUBSCRIBING_SECONDS_BYTES 24
 
 static bool subscribing_check_origin(struct request *request)
 {
@@ -75,8 +80,115 @@ bool subscribing_take_last(struct request *request, bool is_of_events,
     return false;
 }
 
-void subscribing_open_stream(struct request *request, struct subscriber *subscriber)
+/* ---- from a request to a subscriber ---------------------------------------------------------- */
+
+struct subscribing {  /* until the worker or the feed knows the subscriber */
+    struct wait wait; /* without a deadline, because the subscriber has one */
+    struct request *request;
+    struct subscriber *subscriber;
+};
+
+/* A stale request does not wait for a leader. Its subscription may, and gets the same answer. */
+static void subscribing_refuse_late(struct request *request)
 {
-    sse_open(request->http, subscriber,
-             cors_origin(&request->shared->process->config, request->http, true));
+    const struct reads *reads = request_reads(request->shared, PROC_STORAGE);
+    if (request_is_of_outcast(request))
+        return;
+    if (reads_leader_is_known(reads))
+        request_refuse(request, REPLY_NO_LEADER,
+                       "this node could not begin the subscription in time; subscribe again");
+    else
+        request_refuse_no_leader(request, reads_obstacle(reads), "");
+}
+
+static void subscribing_refuse(struct request *request, int error)
+{
+    const char *message;
+    enum reply_error type;
+    switch (error) {
+    case E_BUSY:
+        request_refuse(request, REPLY_TOO_MANY_SESSIONS,
+                       "this node has reached sessions.maxConnections; try another node");
+        break;
+    case E_QUOTA_EXCEEDED:
+        metric_add(&metrics->quota_refused_subscribers_total, 1);
+        request_refuse(request, REPLY_TOO_MANY_SESSIONS,
+                       "the scope has reached its limit of subscribers on this node");
+        break;
+    case E_CLOSED:
+        request_refuse(request, REPLY_NO_LEADER, "this process is shutting down; subscribe again");
+        break;
+    case E_TIMEOUT:
+        subscribing_refuse_late(request);
+        break;
+    default:
+        type = reply_of_outcome(error, &message);
+        request_refuse(request, type, message);
+        break;
+    }
+}
+
+/* Older releases ignore `ping`. By this header a client knows that it can rely on its interval. */
+static void subscribing_describe_pings(h2o_req_t *http, const struct subscriber *subscriber)
+{
+    char *text = h2o_mem_alloc_pool(&http->pool, SUBSCRIBING_SECONDS_BYTES);
+    int len = snprintf(text, SUBSCRIBING_SECONDS_BYTES, "%.15g",
+                       (double)subscriber_ping_interval_ms(subscriber) / 1000);
+    h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("ping-interval"), 0, NULL,
+                          text, (size_t)len);
+}
+
+static void subscribing_on_placed(void *arg, int error)
+{
+    struct subscribing *subscribing = arg;
+    struct request *request = subscribing->request;
+    const bool is_stream = request_is_for_stream(request);
+    wait_end(&subscribing->wait);
+    if (error != 0) {
+        subscribing_refuse(request, error);
+        request_send(request);
+        return;
+    }
+    http_awaited(request->http, true);
+    request_count(request, is_stream ? 200 : 101, 0);
+    subscribing_describe_pings(request->http, subscribing->subscriber);
+    if (is_stream) /* pages of another host may read it if they are allowed to subscribe */
+        sse_open(request->http, subscribing->subscriber,
+                 cors_origin(&request->shared->process->config, request->http, true));
+    else
+        websocket_open(request->http, subscribing->subscriber);
+}
+
+static void subscribing_cancel(void *arg)
+{
+    struct subscribing *subscribing = arg;
+    wait_end(&subscribing->wait);
+    subscriber_leave(subscribing->subscriber);
+}
+
+void subscribing_enter(struct request *request, enum proc worker, struct subscriber_params *params)
+{
+    static const struct wait_kind kind = {.cancel = subscribing_cancel};
+    struct request_shared *shared = request->shared;
+    if (request_is_of_outcast(request))
+        return;
+    struct subscribing *subscribing =
+        h2o_mem_alloc_pool(&request->http->pool, sizeof(*subscribing));
+    *subscribing = (struct subscribing){.request = request};
+    params->is_stale = request->is_stale;
+    params->scope = request->who.scope;
+    params->token_hash = request->who.is_root ? NULL : request->token_hash;
+    params->deadline_ns = request->deadline_ns;
+    params->traffic = shared->traffic;
+    params->most_in_scope = request->who.most_subscribers;
+    params->placed = subscribing_on_placed;
+    params->arg = subscribing;
+    int error =
+        subscriber_begin(request_subscribers(shared, worker), params, &subscribing->subscriber);
+    if (error != 0) {
+        subscribing_refuse(request, error);
+        return;
+    }
+    wait_begin(&subscribing->wait, &kind, subscribing, shared->timers, TIMER_NEVER);
+    request_await(request, &subscribing->wait);
 }

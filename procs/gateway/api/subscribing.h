@@ -21,7 +21,8 @@ bool subscribing_take_ping(struct request *request, struct subscriber_params *pa
 bool subscribing_take_last(struct request *request, bool is_of_events,
                            struct subscriber_params *params);
 
-/* Begins the stream. Pages of another host may read it if they are allowed to subscribe. */
-void subscribing_open_stream(struct request *request, struct subscriber *subscriber);
+/* Completes params with the request's scope, token and deadline, and subscribes to this worker's
+ * data. The request then becomes a stream or a WebSocket, or is refused. */
+void subscribing_enter(struct request *request, enum proc worker, struct subscriber_params *params);
 
 #endif

@@ -134,7 +134,7 @@ static bool transactions_add_checks(struct transaction *transaction, struct requ
         request_need_level(call, command_level((int)command->operation));
         const struct transaction_command check = {.route = checks.list[i].route,
                                                   .object = call->call,
-                                                  .kept = command->key,
+                                                  .key = command->key,
                                                   .is_condition = true};
         transactions_append(transaction, check, &packed);
         gather_buf_fini(&packed);
@@ -147,7 +147,7 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
 {
     const struct route *route = call->route;
     const unsigned slot = PROC_WORKER_SLOT(route->worker);
-    transaction->items += call->items;
+    transaction->items += call->write.items;
     if (transaction->items > TRANSACTIONS_ITEMS) {
         request_refuse(call, REPLY_BATCH_TOO_LARGE,
                        "the batches, ids and pops of the transaction have more than 5000 items");
@@ -162,11 +162,11 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
     }
     const struct transaction_command command = {.route = route,
                                                 .object = call->call,
-                                                .kept = call->kept,
-                                                .items = call->items,
-                                                .is_list = call->is_list};
+                                                .key = call->write.key,
+                                                .items = call->write.items,
+                                                .is_list = call->write.is_list};
     transactions_append(transaction, command, &call->shared->command);
-    transaction->copied_bytes += copying_estimate(call, call->kept);
+    transaction->copied_bytes += copying_estimate(call, call->write.key);
     transaction->rated[route->rate_class]++;
     transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
     transaction->calls++;
@@ -189,7 +189,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
             transactions_refuse(request, &call, transaction->calls);
             return false;
         }
-        request_need_level(request, call.level);
+        request_need_level(request, call.write.level);
         transaction->next = body_next(transaction->next);
         if (transaction->next == transaction->end)
             return true;
@@ -258,9 +258,9 @@ static void transactions_propose(struct request *request, struct transaction *tr
     unsigned count = 0;
     request_need_level(request, command_level(COMMAND_TRANSACTION));
     if (!transaction->writes)
-        request->key = slice_of(NULL, 0);
+        request->idempotency_key = slice_of(NULL, 0);
     /* Another body may concern other workers. One worker must see both to find the key reused. */
-    if (request->key.len > 0)
+    if (request->idempotency_key.len > 0)
         transaction->workers |= PROC_WORKER_BIT(request->route->worker);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         struct gather_buf *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
@@ -271,7 +271,7 @@ static void transactions_propose(struct request *request, struct transaction *tr
         transactions_make_part(request, worker, list);
         parts[count++] = (struct upload_command){worker, list};
     }
-    request_propose_all(request, parts, count);
+    request_propose_all(request, parts, count, transactions_answer);
     if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write)
         return;
     metric_size(&metrics->transaction_calls, transaction->calls);
@@ -303,7 +303,6 @@ bool call_transaction_of_one(struct request *request)
         if (!checks_are_named(request))
             return false;
         request->own = transaction = transactions_new(request, body, body_next(body), 1);
-        request->ended = call_transaction_ended;
         transaction->is_one_write = true;
     }
     if (transactions_take_calls(request, transaction) &&

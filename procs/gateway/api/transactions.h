@@ -16,7 +16,7 @@
 struct transaction_command {
     const struct route *route;
     const struct body_value *object;
-    struct slice kept;
+    struct slice key;
     unsigned place; /* of the call in the client's list */
     unsigned items;
     bool is_list;
@@ -37,6 +37,9 @@ struct transaction {                            /* request->own */
     unsigned calls, count; /* that are packed; count: of commands */
     struct transaction_command commands[];
 };
+
+/* Builds the answer to the outcome of the entry. */
+void transactions_answer(struct request *request, const struct inflight_outcome *outcome);
 
 /* Refuses the request with the refusal of the call at this place. */
 void transactions_refuse(struct request *request, const struct request *call, unsigned place);

@@ -110,9 +110,9 @@ static void transactions_answer_call(struct request *call, const struct request 
     const struct transaction *transaction = request->own;
     const struct transaction_command *taken = &transaction->commands[place];
     request_init_call(call, request, taken->route, taken->object);
-    call->kept = taken->kept;
-    call->items = taken->items;
-    call->is_list = taken->is_list;
+    call->write.key = taken->key;
+    call->write.items = taken->items;
+    call->write.is_list = taken->is_list;
     request_show_outcome(call, outcome);
 }
 
@@ -175,7 +175,7 @@ static void transactions_say_write(struct request *request, struct part_result *
     int error = 0;
     for (unsigned i = 0; i < transaction->count && error == 0; i++)
         error = transactions_next_outcome(&transaction->commands[i], results, &outcome);
-    request->kept = transaction->commands[transaction->count - 1].kept;
+    request->write.key = transaction->commands[transaction->count - 1].key;
     if (error == 0)
         request_show_outcome(request, &outcome);
     else
@@ -193,7 +193,7 @@ void transactions_refuse(struct request *request, const struct request *call, un
     request->verdict = REQUEST_ANSWERED;
 }
 
-void call_transaction_ended(struct request *request, const struct inflight_outcome *outcome)
+void transactions_answer(struct request *request, const struct inflight_outcome *outcome)
 {
     struct part_result results[PROC_WORKER_COUNT];
     const struct part_result *first = &results[0];
@@ -207,7 +207,7 @@ void call_transaction_ended(struct request *request, const struct inflight_outco
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
         return;
     }
-    request->age_ms = first->age_ms;
+    request->write.age_ms = first->age_ms;
     if (first->outcome.error == 0 && transaction->is_one_write) {
         transactions_say_write(request, results);
     } else if (first->outcome.error == 0) {

@@ -68,13 +68,5 @@ void call_watch(struct request *request)
         !subscribing_take_ping(request, &params))
         return;
     params.topic = slice_of(topic, feed_pattern_encode(topic, &pattern));
-    request_subscribe(request, request->worker, &params);
-}
-
-void call_watch_begun(struct request *request, struct subscriber *subscriber)
-{
-    if (request_is_for_stream(request))
-        subscribing_open_stream(request, subscriber);
-    else
-        websocket_open(request->http, subscriber);
+    subscribing_enter(request, request->read.worker, &params);
 }

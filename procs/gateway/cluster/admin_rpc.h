@@ -22,9 +22,14 @@
 #define ADMIN_RPC_MAX 64       /* open at a time; above that: E_BUSY */
 #define ADMIN_RPC_RETRY_MS 100 /* after the link accepted no more */
 
-enum ask_kind { ASK_CLUSTER, ASK_CHANGE, ASK_BACKUP, ASK_DISMISS };
+enum admin_call_kind {
+    ADMIN_CALL_CLUSTER,
+    ADMIN_CALL_CHANGE,
+    ADMIN_CALL_BACKUP,
+    ADMIN_CALL_DISMISS
+};
 
-struct ask_answer { /* borrowed during the call */
+struct admin_result { /* borrowed during the call */
     /* 0, an error of msg_change_answer or msg_backup_answer, E_NO_LEADER or E_OUTCOME_UNKNOWN */
     int error;
     const struct msg_cluster_answer *cluster; /* the answer to a CLUSTER_ASK, or NULL */
@@ -34,11 +39,11 @@ struct ask_answer { /* borrowed during the call */
 };
 
 /* Called once, unless ask_end comes first, but never from within ask_begin. */
-typedef void ask_done_fn(void *arg, const struct ask_answer *answer);
+typedef void ask_done_fn(void *arg, const struct admin_result *answer);
 
-struct ask { /* embedded by its owner, zeroed before first use */
+struct admin_call { /* embedded by its owner, zeroed before first use */
     /* set by the owner; the strings of the change must stay until the question has ended */
-    enum ask_kind kind;
+    enum admin_call_kind kind;
     struct msg_change change; /* ask_begin sets its id */
     uint64_t index;           /* the snapshot for a backup has to contain this entry */
     uint64_t owner;           /* whose subscribers to dismiss */
@@ -46,7 +51,7 @@ struct ask { /* embedded by its owner, zeroed before first use */
     ask_done_fn *done;
     void *arg;
     /* of admin_rpc.c */
-    struct ask *next;
+    struct admin_call *next;
     uint64_t id;
     bool is_open, is_sent;
 };
@@ -62,7 +67,7 @@ struct admin_rpc_wire { /* each returns 0, E_PEER_DOWN, E_BUSY */
 
 struct admin_rpc {
     struct admin_rpc_wire wire;
-    struct ask *first; /* in order of arrival */
+    struct admin_call *first; /* in order of arrival */
     unsigned count;
     uint64_t ids;
     uint64_t retry_ns; /* 0: nothing to repeat */
@@ -70,8 +75,8 @@ struct admin_rpc {
 
 void admin_rpc_init(struct admin_rpc *asks, const struct admin_rpc_wire *wire);
 
-int ask_begin(struct admin_rpc *asks, struct ask *ask);
-void ask_end(struct admin_rpc *asks, struct ask *ask); /* may be called if it is not open */
+int ask_begin(struct admin_rpc *asks, struct admin_call *ask);
+void ask_end(struct admin_rpc *asks, struct admin_call *ask); /* may be called if it is not open */
 
 void admin_rpc_on_up(struct admin_rpc *asks);
 void admin_rpc_on_down(struct admin_rpc *asks);

@@ -23,8 +23,8 @@ static bool encoding_check_name(struct request *request, const struct body_value
 static bool encoding_decode_piece(struct request *request, const struct body_value *value,
                                   const char *name)
 {
-    if (request->decoded_bytes >= ENCODING_STEP_BYTES) {
-        request->decoded_bytes = 0;
+    if (request->write.decoded_bytes >= ENCODING_STEP_BYTES) {
+        request->write.decoded_bytes = 0;
         request_again(request);
         return false;
     }
@@ -34,7 +34,7 @@ static bool encoding_decode_piece(struct request *request, const struct body_val
                              "'=', without line breaks");
         return false;
     }
-    request->decoded_bytes +=
+    request->write.decoded_bytes +=
         value->text.len < BODY_DECODE_BYTES ? value->text.len : BODY_DECODE_BYTES;
     return true;
 }
@@ -52,7 +52,7 @@ bool encoding_decode(struct request *request, const struct body_value *encoding,
             return false;
     }
     if (board_level(request->shared->board) < ENCODING_LEVEL && !utf8_is_valid(value->text)) {
-        request->has_bytes = true;
+        request->write.has_bytes = true;
         request_need_level(request, ENCODING_LEVEL);
     }
     return true;

@@ -14,20 +14,20 @@
 
 static bool request_reads_storage(const struct request *request)
 {
-    return request->route->looks_first ||
-           (request->route->kind == ROUTE_READ && request->route->worker != PROC_CACHEQ);
+    return request->route->look != NULL && request->route->worker != PROC_CACHEQ;
 }
 
 static bool request_reads_cacheq(const struct request *request)
 {
-    return request->route->of_all ||
+    return route_has(request->route, ROUTE_ALL_MAPS) ||
            (request->route->kind == ROUTE_READ &&
-            (request->route->worker == PROC_CACHEQ || request->route->of_both));
+            (request->route->worker == PROC_CACHEQ || route_has(request->route, ROUTE_BOTH_MAPS)));
 }
 
 static bool request_lacks_time(const struct request *request)
 {
-    return request->route->needs_time && !board_has_cluster_time(request->shared->board);
+    return route_has(request->route, ROUTE_NEEDS_TIME) &&
+           !board_has_cluster_time(request->shared->board);
 }
 
 /* Runs in a read transaction of storage's map: looks up the token, then reads the data if it is in
@@ -61,15 +61,15 @@ static int request_look_there(struct map *map, MDB_txn *txn, void *arg)
 static int request_read(struct request *request, enum proc worker, read_look_fn *look)
 {
     struct reads *reads = request_reads(request->shared, worker);
-    uint64_t index = request->index;
-    if (request->mode == READ_STALE && reads_are_rebuilding(reads) &&
+    uint64_t index = request->read.index;
+    if (request->read.mode == READ_STALE && reads_are_rebuilding(reads) &&
         (reads_leader_is_known(reads) ||
          board_caught_up(request->shared->board) == BOARD_INDEX_UNKNOWN))
-        request->mode = READ_LINEARIZABLE;
-    if (worker == request->worker && request->shared_index > index)
-        index = request->shared_index;
+        request->read.mode = READ_LINEARIZABLE;
+    if (worker == request->read.worker && request->read.shared_index > index)
+        index = request->read.shared_index;
     request->obstacle = reads;
-    return read_now(reads, request->mode, index, look, request);
+    return read_now(reads, request->read.mode, index, look, request);
 }
 
 /* Level, cluster time and date decide which command a write becomes. A node that has just started
@@ -81,8 +81,8 @@ static int request_check_informed(struct request *request)
         (board_knows_level(board) && board_has_cluster_time(board)))
         return 0;
     request->obstacle = request_reads(request->shared, PROC_STORAGE);
-    if (request->mode == READ_STALE)
-        request->mode = READ_LINEARIZABLE;
+    if (request->read.mode == READ_STALE)
+        request->read.mode = READ_LINEARIZABLE;
     return E_BUSY;
 }
 
@@ -98,12 +98,12 @@ static int request_decide(struct request *request)
     else
         request_admit(request);
     if (error == 0 && request_reads_cacheq(request) &&
-        (request->verdict == REQUEST_ADMITTED || route->of_both))
+        (request->verdict == REQUEST_ADMITTED || route_has(route, ROUTE_BOTH_MAPS)))
         error = request_read(request, PROC_CACHEQ, request_look_there);
-    if (error == 0 && route->of_all && request->verdict == REQUEST_ADMITTED)
+    if (error == 0 && route_has(route, ROUTE_ALL_MAPS) && request->verdict == REQUEST_ADMITTED)
         error = request_read(request, PROC_EVENTS, request_look_there);
     if (error == 0 && route->kind == ROUTE_SUBSCRIBE && request->verdict == REQUEST_ADMITTED)
-        error = request_read(request, request->worker, reads_look_at_nothing);
+        error = request_read(request, request->read.worker, reads_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED && request_checks_dead(request))
         error = request_read(request, PROC_CACHEQ, reads_look_at_nothing);
     if (error == 0 && request->verdict == REQUEST_ADMITTED)
@@ -123,7 +123,7 @@ static bool request_may_miss_key(const struct request *request)
 /* Whether a verdict that comes from a stale read needs a linearizable one. */
 static bool request_is_in_doubt(const struct request *request)
 {
-    if (request->mode != READ_STALE)
+    if (request->read.mode != READ_STALE)
         return false;
     return (request->verdict == REQUEST_UNKNOWN_TOKEN && request_may_miss_key(request)) ||
            (request->verdict == REQUEST_ADMITTED && request_needs_fresh_maps(request));
@@ -132,9 +132,10 @@ static bool request_is_in_doubt(const struct request *request)
 static void request_write(struct request *request)
 {
     const struct route *route = request->route;
-    if (request->call == NULL && route->write_if != NULL && route->write_if(request))
+    if (request->call == NULL && route_conditions(route)->handle != NULL &&
+        route_conditions(route)->handle(request))
         return;
-    (route->write != NULL ? route->write : write_call)(request);
+    (route->handle != NULL ? route->handle : write_call)(request);
 }
 
 /* The last step, when the reads have succeeded. */
@@ -150,17 +151,15 @@ static void request_handle(struct request *request)
         request_refuse_token(request);
     else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_WRITE)
         request_write(request);
-    else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_LOCAL)
-        request->route->answer(request);
-    else if (request->verdict == REQUEST_ADMITTED && request->route->kind == ROUTE_SUBSCRIBE)
-        request->route->subscribe(request);
+    else if (request->verdict == REQUEST_ADMITTED && request->route->handle != NULL)
+        request->route->handle(request);
     if (request->verdict == REQUEST_ANSWERED)
         request_send(request);
     else if (request->verdict == REQUEST_UNFINISHED)
         request_next_step(request);
     else
         CHECK(request->awaited != NULL || request->ticket != 0 || request->pop != NULL ||
-              request->subscriber != NULL || request->ask.is_open);
+              request->ask.is_open);
 }
 
 void request_run(struct request *request)
@@ -169,7 +168,7 @@ void request_run(struct request *request)
     for (unsigned tries = 0;; tries++) {
         error = request_decide(request);
         if (error == 0 && request_is_in_doubt(request))
-            request->mode = READ_LINEARIZABLE;
+            request->read.mode = READ_LINEARIZABLE;
         else if (error != E_BUSY || tries >= REQUEST_TRIES)
             break;
     }
@@ -191,8 +190,8 @@ void request_run(struct request *request)
 
 void request_set_deadline(struct request *request)
 {
-    uint64_t patience_ms = request->route->patience_ms != 0
-                               ? request->route->patience_ms
+    uint64_t patience_ms = request->route->timeout_ms != 0
+                               ? request->route->timeout_ms
                                : request->shared->process->config.limits.request_timeout_ms;
     request->deadline_ns = clock_boot_ns() + patience_ms * NS_PER_MS;
 }
@@ -213,13 +212,11 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
         return;
     }
     request_set_deadline(request);
-    request->ended = route->ended;
-    request->worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
+    request->read.worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
     if (route->right == ROUTE_MAY_READ || route->right == ROUTE_MAY_SUBSCRIBE)
-        request->shared_index = board_read_shared(shared->board, request->worker);
-    bool is_linearizable =
-        route->looks_first || route->kind == ROUTE_READ || route->kind == ROUTE_SUBSCRIBE;
-    request->mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
+        request->read.shared_index = board_read_shared(shared->board, request->read.worker);
+    bool is_linearizable = route->look != NULL || route->kind == ROUTE_SUBSCRIBE;
+    request->read.mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
     request_run(request);
 }
 
@@ -237,7 +234,7 @@ void request_init_call(struct request *call, const struct request *request,
     call->who = request->who;
     call->is_strict = request->is_strict;
     call->long_answer = request->long_answer;
-    call->age_ms = request->age_ms;
+    call->write.age_ms = request->write.age_ms;
     call->is_counted = true; /* the transaction counts all its calls at once */
 }
 

@@ -35,6 +35,9 @@ enum request_verdict {
     REQUEST_ANSWERED    /* the answer is built */
 };
 
+typedef void request_outcome_fn(struct request *request, const struct inflight_outcome *outcome);
+typedef void request_rpc_fn(struct request *request, const struct admin_result *result);
+
 struct request {
     struct request_shared *shared;
     h2o_req_t *http;
@@ -47,10 +50,12 @@ struct request {
     struct subscriber_key *followed_key; /* in shared->waiting_keys; NULL: none */
     uint64_t deadline_ns;
 
-    enum read_mode mode;
-    uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
-    enum proc worker;      /* whose data it reads */
-    uint64_t shared_index; /* the last transaction that this data must show (read.h) */
+    struct {
+        enum read_mode mode;
+        uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
+        enum proc worker;      /* whose data it reads */
+        uint64_t shared_index; /* the last transaction that this data must show (read.h) */
+    } read;
     enum request_verdict verdict;
     bool is_stale;   /* consistency=stale */
     bool is_strict;  /* Prefer: handling=strict */
@@ -67,19 +72,22 @@ struct request {
     struct pop *pop;                        /* of blocking.h; NULL: none */
     struct poll *poll;                      /* of api/polls.h; NULL: none */
     void (*pause)(struct request *request); /* of request_pause */
-    bool takes;                    /* what it gets of `kept` goes back if the client leaves */
-    struct slice leases;           /* of that queue, in the answer: returned if it is not sent */
-    uint64_t fence;                /* the same for that lock; 0: none */
-    struct subscriber *subscriber; /* of subscribers.h, until the worker has it; NULL: none */
-    struct ask ask;                /* of admin_rpc.h; the handler fills it in */
-    struct step step;              /* of steps.h: the handler's next step */
-    unsigned steps;                /* steps of the handler whose results are valid */
+    struct slice leases;   /* of that queue, in the answer: returned if it is not sent */
+    uint64_t fence;        /* the same for that lock; 0: none */
+    struct admin_call ask; /* of admin_rpc.h; the handler fills it in */
+    struct step step;      /* of steps.h: the handler's next step */
+    unsigned steps;        /* steps of the handler whose results are valid */
 
-    size_t decoded_bytes; /* from base64, in this step (encoding.h) */
-    bool has_bytes; /* a value is not UTF-8, and the cluster's level may be too low for that */
-    uint32_t level; /* that the cluster needs for this write */
-    /* That of the row, unless its handler replaces it. */
-    void (*ended)(struct request *request, const struct inflight_outcome *outcome);
+    struct {
+        struct slice key;
+        bool is_list, takes, has_bytes;
+        unsigned items;
+        uint64_t age_ms;
+        size_t decoded_bytes;
+        uint32_t level;
+        request_outcome_fn *ended;
+    } write;
+    request_rpc_fn *called;
 
     TAILQ_ENTRY(request) revocation; /* in shared->revocations, ... */
     uint64_t revoked_ns;             /* ... until this time; 0: it is not in that list */
@@ -87,13 +95,9 @@ struct request {
     struct reply reply;
     struct long_answer *long_answer; /* the values that the reply leaves out; NULL: none */
 
-    void *own;          /* for the handler, in the request's memory */
-    struct slice kept;  /* the key of the command; in the body, or a copy */
-    bool is_list;       /* the answer has a list, even of one item */
-    unsigned items;     /* how many a batch, a list of ids or a pop asks for */
-    struct slice key;   /* the client's idempotency key; empty: none */
-    uint64_t body_hash; /* with a key: of the body as it arrived */
-    uint64_t age_ms;    /* of what the log answered, if that was to an earlier request */
+    void *own;                    /* for the handler, in the request's memory */
+    struct slice idempotency_key; /* the client's idempotency key; empty: none */
+    uint64_t body_hash;           /* with a key: of the body as it arrived */
     struct query query;
     struct body body; /* of a write */
 };
@@ -135,7 +139,7 @@ bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigne
 void request_pack_key(const struct request *request, struct pack *pack);
 /* Proposes one entry with a command for each of some workers. */
 void request_propose_all(struct request *request, const struct upload_command *commands,
-                         unsigned count);
+                         unsigned count, request_outcome_fn *ended);
 
 /* *first: what the client gets. True: it is the answer to an earlier request with the same key,
  * and *age_ms is set. */
@@ -216,15 +220,12 @@ bool request_hand_over(struct request *request, struct slice popped);
 /* The same for the lock `kept`, which is released. */
 bool request_hand_over_lock(struct request *request, uint64_t fence);
 
-/* Creates a subscriber to this worker's data, with the request's scope, token and deadline. The
- * handler sets the other members of the wish. The route's subscribed() passes the subscriber to its
- * transport. */
-void request_subscribe(struct request *request, enum proc worker,
-                       const struct subscriber_params *params);
 /* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */
 bool request_is_for_stream(const struct request *request);
 
-/* Sends request->ask (admin_rpc.h). The route's asked() gets the answer. */
-void request_ask(struct request *request);
+/* Sends a copy of the call (admin_rpc.h). done builds or sends the answer. */
+void request_rpc(struct request *request, const struct admin_call *call, request_rpc_fn *done);
+void request_send(struct request *request); /* sends the answer that was built */
+void request_refuse_no_leader(struct request *request, const char *why, const char *after);
 
 #endif

@@ -9,6 +9,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/request_private.h"
+#include "procs/gateway/streams/websocket.h"
 #include "shm/metrics.h"
 
 #define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
@@ -124,7 +125,7 @@ static void request_let_page_retry(struct request *request)
 /* For the rates and latencies that operators see at a glance: only what clients do with data. */
 static void request_count_recent(const struct request *request, uint64_t now_ns)
 {
-    bool is_write = request_writes_data(request->route);
+    bool is_write = route_writes_data(request->route);
     bool is_read = request->route->right == ROUTE_MAY_READ && request->route->kind == ROUTE_READ;
     if ((is_write || is_read) && !request->may_wait)
         metrics_count_recent(is_write ? RECENT_WRITES : RECENT_READS, now_ns,
@@ -153,7 +154,7 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
     metrics_count_request(number, status, now_ns - request->began_ns);
     if (route != NULL)
         request_count_recent(request, now_ns);
-    if (route != NULL && route->right != ROUTE_ANYBODY && !route->is_for_machines)
+    if (route != NULL && route->right != ROUTE_ANYBODY && !route_has(route, ROUTE_FOR_MACHINES))
         metrics_count_service(request_service(route), now_ns);
     if (request->who.name_len > 0)
         metrics_count_scope(&request->who.scope, body_stream_arrived_bytes(request->http),
@@ -173,4 +174,10 @@ void request_send(struct request *request)
         http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, bytes);
     long_answer_send(request->long_answer, &request->reply, request->http);
+}
+
+bool request_is_for_stream(const struct request *request)
+{
+    return request->route != NULL && route_has(request->route, ROUTE_EVENT_STREAM) &&
+           !websocket_is_wanted(request->http);
 }

@@ -89,7 +89,7 @@ void request_note_key(struct request *request)
 {
     if (!request_has_apikey(request))
         return;
-    if (request->mode != READ_STALE && request->began_ns > request->shared->keys_fresh_ns)
+    if (request->read.mode != READ_STALE && request->began_ns > request->shared->keys_fresh_ns)
         request->shared->keys_fresh_ns = request->began_ns;
     request_note_hour(request);
 }

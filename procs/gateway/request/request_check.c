@@ -56,7 +56,7 @@ static bool request_take_query(struct request *request)
 /* A write that ignored these headers would drop a condition. */
 static bool request_check_tags(struct request *request)
 {
-    if (request->route->takes_tags || !request_writes_data(request->route) ||
+    if (route_conditions(request->route)->takes_tags || !route_writes_data(request->route) ||
         !http_has_tags(request->http))
         return true;
     request_refuse(
@@ -92,7 +92,8 @@ bool request_check(struct request *request, const char *allow)
     } else if (!request_headers_fit(request->http)) {
         request_refuse(request, REPLY_BAD_REQUEST, HTTP_HEAD_TOO_LONG);
     } else if (request->http->entity.len >
-               config->limits.max_body_bytes * (request->route->has_two_values ? 2 : 1)) {
+               config->limits.max_body_bytes *
+                   (route_has(request->route, ROUTE_TWO_VALUES) ? 2 : 1)) {
         request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, HTTP_BODY_TOO_LARGE);
     } else if (request->route->kind == ROUTE_SUBSCRIBE && !request_take_query(request)) {
         return false; /* it may hold the token */

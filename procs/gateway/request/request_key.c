@@ -12,7 +12,8 @@
 /* Admin calls, PUT and DELETE take no key, and ignore the header like any other. */
 static bool request_may_have_key(const struct route *route)
 {
-    return request_writes_data(route) && !route->has_key_in_path && !route->streams_body;
+    return route_writes_data(route) && !route_has(route, ROUTE_KEY_IN_PATH) &&
+           !route_has(route, ROUTE_STREAMS_BODY);
 }
 
 static bool request_key_is_valid(struct slice key)
@@ -45,12 +46,12 @@ bool request_take_key(struct request *request)
         const h2o_header_t *header = &headers->entries[i];
         if (!h2o_memis(header->name->base, header->name->len, H2O_STRLIT(KEY_HEADER)))
             continue;
-        request->key = slice_of(header->value.base, header->value.len);
+        request->idempotency_key = slice_of(header->value.base, header->value.len);
         count++;
     }
     if (count == 0)
         return true;
-    if (count > 1 || !request_key_is_valid(request->key)) {
+    if (count > 1 || !request_key_is_valid(request->idempotency_key)) {
         request_refuse(request, REPLY_BAD_REQUEST,
                        "Idempotency-Key must be one header of 1 to 128 printable characters");
         return false;
@@ -73,8 +74,8 @@ void request_hash_key(const struct request *request, uint8_t out[IDEMPOTENCY_HAS
     memcpy(bytes, request->who.scope.id, SCOPE_BYTES);
     memcpy(bytes + len, request->route->path, path_len);
     len += path_len;
-    memcpy(bytes + len, request->key.data, request->key.len);
-    len += request->key.len;
+    memcpy(bytes + len, request->idempotency_key.data, request->idempotency_key.len);
+    len += request->idempotency_key.len;
     if (request->who.rights != TOKEN_ALL_RIGHTS || request->who.prefix_len > 0) {
         bytes[len++] = '\0';
         bytes[len++] = (uint8_t)request->who.rights;
@@ -88,7 +89,7 @@ void request_hash_key(const struct request *request, uint8_t out[IDEMPOTENCY_HAS
 void request_pack_key(const struct request *request, struct pack *pack)
 {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
-    if (request->key.len == 0)
+    if (request->idempotency_key.len == 0)
         return;
     request_hash_key(request, hash);
     const struct command command = {

@@ -8,7 +8,6 @@
  *   request_wait.c       waiting, and the end of it
  *   request_steps.c      handlers that take several steps
  *   request_propose.c    commands, pops that wait, and questions to raft
- *   request_subscribe.c  requests that become subscribers
  *   request_answer.c     building and sending answers
  */
 #ifndef INSI_GATEWAY_REQUEST_PRIVATE_H
@@ -16,17 +15,10 @@
 
 #include "procs/gateway/request/request.h"
 
-static inline bool request_writes_data(const struct route *route)
-{
-    return route->kind == ROUTE_WRITE &&
-           (route->right == ROUTE_MAY_WRITE || route->right == ROUTE_MAY_TAKE ||
-            route->right == ROUTE_MAY_PUBLISH || route->right == ROUTE_BY_CALL);
-}
-
 /* Changes of the cluster are questions to raft instead. */
 static inline bool request_proposes(const struct route *route)
 {
-    return route->kind == ROUTE_WRITE && route->asked == NULL;
+    return route->kind == ROUTE_WRITE && !route_has(route, ROUTE_CHANGES_CLUSTER);
 }
 
 /* request.c */
@@ -64,7 +56,6 @@ void request_hold(struct request *request);
 /* Waits until the map exists, until a linearizable read is possible, or until the worker has
  * reached the read index. Then the steps begin again. */
 void request_wait_to_read(struct request *request);
-void request_refuse_no_leader(struct request *request, const char *why, const char *after);
 
 /* request_steps.c */
 void request_next_step(struct request *request); /* after REQUEST_UNFINISHED */

@@ -10,7 +10,7 @@
 
 void request_need_level(struct request *request, uint32_t level)
 {
-    request->level = level > request->level ? level : request->level;
+    request->write.level = level > request->write.level ? level : request->write.level;
 }
 
 struct pack *request_command(struct request *request)
@@ -32,13 +32,13 @@ void request_refuse_outcome(struct request *request, int error)
 {
     const char *message;
     enum reply_error type = reply_of_outcome(error, &message);
-    if (error == E_CONFLICT && request->route->conflict != NULL) {
-        message = request->route->conflict;
-        type = request->route->reason;
+    if (error == E_CONFLICT && request->route->conflict.message != NULL) {
+        message = request->route->conflict.message;
+        type = request->route->conflict.reason;
     }
     if (error == E_NOT_FOUND && request->route->not_found != NULL)
         message = request->route->not_found;
-    if (error == E_UPGRADE_PENDING && request->has_bytes)
+    if (error == E_UPGRADE_PENDING && request->write.has_bytes)
         message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
     if (type == REPLY_INTERNAL)
         LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
@@ -86,14 +86,15 @@ void request_on_outcome(void *arg, const struct inflight_outcome *outcome)
     request->pop = NULL;
     if (outcome->error == E_QUEUE_EMPTY && request_key_has_ended(request)) {
         request_refuse_token(request);
-    } else if (request->ended != NULL) {
-        request->ended(request, outcome);
+    } else if (request->write.ended != NULL) {
+        request->write.ended(request, outcome);
     } else {
-        bool is_replay = request_take_replay(outcome, &first, &request->age_ms);
+        bool is_replay = request_take_replay(outcome, &first, &request->write.age_ms);
         request_show_outcome(request, &first);
         request->reply.is_replay = is_replay;
     }
-    if (request->route->revokes) /* also after a 404: another request may just have done it */
+    if (route_has(request->route,
+                  ROUTE_REVOKES)) /* also after a 404: another request may just have done it */
         request_await_revocation(request);
     else
         request_send(request);
@@ -134,7 +135,7 @@ static int request_upload(struct request *request, const struct upload_command *
     const struct command_upload_params params = {
         commands,
         count,
-        request->level,
+        request->write.level,
         {request->shared->process->config.limits.request_timeout_ms, request_on_outcome, request}};
     struct upload *upload;
     int error = command_upload_begin(&request->shared->pieces, &params, &upload);
@@ -153,7 +154,7 @@ static int request_add(struct request *request, const struct upload_command *com
     }
     const struct inflight_write write = {.parts = parts,
                                          .part_count = count,
-                                         .level = request->level,
+                                         .level = request->write.level,
                                          .origin = request->http->conn->id,
                                          .deadline_ns = request->deadline_ns,
                                          .done = request_on_outcome,
@@ -162,9 +163,10 @@ static int request_add(struct request *request, const struct upload_command *com
 }
 
 void request_propose_all(struct request *request, const struct upload_command *commands,
-                         unsigned count)
+                         unsigned count, request_outcome_fn *ended)
 {
     size_t len = 0;
+    request->write.ended = ended;
     if (request_is_of_outcast(request))
         return;
     for (unsigned i = 0; i < count; i++) {
@@ -184,7 +186,7 @@ void request_propose(struct request *request, enum proc worker)
 {
     const struct upload_command command = {worker, &request->shared->command};
     if (request->call == NULL)
-        request_propose_all(request, &command, 1);
+        request_propose_all(request, &command, 1, NULL);
 }
 
 /* The guard needs the key when the body may be freed already. */
@@ -192,7 +194,7 @@ static void request_keep(struct request *request, struct slice bytes)
 {
     void *copy = h2o_mem_alloc_pool(&request->http->pool, bytes.len);
     memcpy(copy, bytes.data, bytes.len);
-    request->kept = slice_of(copy, bytes.len);
+    request->write.key = slice_of(copy, bytes.len);
 }
 
 static void request_on_left(void *arg)
@@ -232,16 +234,18 @@ void request_pop(struct request *request, const struct command *wanted)
     uint8_t once[IDEMPOTENCY_HASH_BYTES];
     struct command command = *wanted;
     bool is_pop = command.operation == COMMAND_QUEUE_POP || command.operation == COMMAND_QUEUE_TAKE;
-    if (request->key.len > 0) {
+    if (request->idempotency_key.len > 0) {
         request_hash_key(request, once);
-        request->key = slice_of(NULL, 0); /* this command has it, and needs none around it */
+        request->idempotency_key =
+            slice_of(NULL, 0); /* this command has it, and needs none around it */
         command.operation = is_pop ? COMMAND_QUEUE_TAKE_ONCE : COMMAND_LOCK_ACQUIRE_ONCE;
         command.once = slice_of(once, sizeof(once));
         command.body_hash = request->body_hash;
     }
     request_keep(request, command.key);
-    request->takes = command.operation != COMMAND_QUEUE_POP &&
-                     command.operation != COMMAND_LOCK_ACQUIRE_ONCE; /* its client may ask again */
+    request->write.takes =
+        command.operation != COMMAND_QUEUE_POP &&
+        command.operation != COMMAND_LOCK_ACQUIRE_ONCE; /* its client may ask again */
     if (command.wait_ms > 0) {
         request_wait_in_line(request, &command);
         return;
@@ -252,7 +256,7 @@ void request_pop(struct request *request, const struct command *wanted)
 
 bool request_hand_over(struct request *request, struct slice popped)
 {
-    const struct undelivered_place place = {.scope = request->who.scope, .key = request->kept};
+    const struct undelivered_place place = {.scope = request->who.scope, .key = request->write.key};
     struct buf leases;
     buf_init(&leases, popped.len);
     undelivered_find_leases(&leases, popped);
@@ -271,11 +275,11 @@ bool request_hand_over(struct request *request, struct slice popped)
 bool request_hand_over_lock(struct request *request, uint64_t fence)
 {
     const struct undelivered_place place = {
-        .scope = request->who.scope, .key = request->kept, .is_lock = true};
-    bool has_left = request->takes && http_client_has_ended(request->http);
+        .scope = request->who.scope, .key = request->write.key, .is_lock = true};
+    bool has_left = request->write.takes && http_client_has_ended(request->http);
     if (has_left)
         undelivered_release(&request->shared->returns, &place, fence);
-    else if (request->takes)
+    else if (request->write.takes)
         request->fence = fence;
     return !has_left;
 }
@@ -289,16 +293,18 @@ bool request_client_has_left(void *arg)
 /* ---- asking ------------------------------------------------------------------------------------
  */
 
-static void request_on_asked(void *arg, const struct ask_answer *answer)
+static void request_on_asked(void *arg, const struct admin_result *answer)
 {
     struct request *request = arg;
-    request->route->asked(request, answer);
+    request->called(request, answer);
     if (request->verdict == REQUEST_ANSWERED) /* otherwise the handler sends it itself */
         request_send(request);
 }
 
-void request_ask(struct request *request)
+void request_rpc(struct request *request, const struct admin_call *call, request_rpc_fn *done)
 {
+    request->ask = *call;
+    request->called = done;
     request->ask.deadline_ns = request->deadline_ns;
     request->ask.done = request_on_asked;
     request->ask.arg = request;

@@ -69,9 +69,10 @@ static inline struct subscribers *request_subscribers(const struct request_share
     return shared->subscribers[PROC_WORKER_SLOT(worker)];
 }
 
-static inline struct admin_rpc *request_asks(struct request_shared *shared, enum ask_kind kind)
+static inline struct admin_rpc *request_asks(struct request_shared *shared,
+                                             enum admin_call_kind kind)
 {
-    return kind == ASK_DISMISS ? &shared->dismissals : &shared->asks;
+    return kind == ADMIN_CALL_DISMISS ? &shared->dismissals : &shared->asks;
 }
 
 #endif

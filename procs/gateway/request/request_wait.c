@@ -14,9 +14,9 @@ static void request_on_gone(void *memory)
     wait_cancel(request->awaited);
     if (request->waits_at != NULL)
         read_wait_end(request->waits_at, &request->wait);
-    const struct undelivered_place place = {request->who.scope, request->kept,
+    const struct undelivered_place place = {request->who.scope, request->write.key,
                                             request->route->command == COMMAND_LOCK_ACQUIRE};
-    if (request->ticket != 0 && request->takes)
+    if (request->ticket != 0 && request->write.takes)
         undelivered_follow(&request->shared->returns, &place, request->ticket);
     else if (request->ticket != 0)
         inflight_detach(request->shared->inflight, request->ticket);
@@ -26,8 +26,6 @@ static void request_on_gone(void *memory)
         undelivered_release(&request->shared->returns, &place, request->fence);
     if (request->pop != NULL)
         pop_leave(request->pop);
-    if (request->subscriber != NULL)
-        subscriber_leave(request->subscriber);
     request_leave_revocations(request);
     subscriber_key_release(&request->shared->waiting_keys, &request->followed_key);
     ask_end(request_asks(request->shared, request->ask.kind), &request->ask);
@@ -107,8 +105,8 @@ static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t 
         return;
     }
     if (mode != READ_STALE) { /* a wait for the worker alone leaves the mode as it was */
-        request->mode = mode;
-        request->index = mode == READ_AT_INDEX ? index : 0;
+        request->read.mode = mode;
+        request->read.index = mode == READ_AT_INDEX ? index : 0;
     }
     request_run(request);
 }
@@ -117,16 +115,18 @@ static void request_on_wake(void *arg, int error, enum read_mode mode, uint64_t 
 static int request_begin_wait(struct request *request)
 {
     const struct request_shared *shared = request->shared;
-    if (request->shared_index > 0 && request->waits_at == request_reads(shared, request->worker) &&
-        board_read_applied(shared->board, request->worker) < request->shared_index)
+    if (request->read.shared_index > 0 &&
+        request->waits_at == request_reads(shared, request->read.worker) &&
+        board_read_applied(shared->board, request->read.worker) < request->read.shared_index)
         return read_wait_begin(request->waits_at, &request->wait, READ_STALE,
-                               request->shared_index);
-    return read_wait_begin(request->waits_at, &request->wait, request->mode, request->index);
+                               request->read.shared_index);
+    return read_wait_begin(request->waits_at, &request->wait, request->read.mode,
+                           request->read.index);
 }
 
 void request_wait_to_read(struct request *request)
 {
-    if (request->mode != READ_STALE && request_is_of_outcast(request)) {
+    if (request->read.mode != READ_STALE && request_is_of_outcast(request)) {
         request_send(request);
         return;
     }
@@ -136,8 +136,8 @@ void request_wait_to_read(struct request *request)
     request->wait.deadline_ns = request->deadline_ns;
     request->wait.needs_level =
         request->verdict == REQUEST_ADMITTED && request_proposes(request->route);
-    request->wait.needs_time =
-        request->route->needs_time || request->who.expires || request->wait.needs_level;
+    request->wait.needs_time = route_has(request->route, ROUTE_NEEDS_TIME) ||
+                               request->who.expires || request->wait.needs_level;
     request->waits_at = request->obstacle;
     if (request_begin_wait(request) == 0)
         return;

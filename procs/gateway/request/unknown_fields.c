@@ -87,9 +87,9 @@ static bool unknown_fields_is_among(struct slice name, const char *const *names)
 static void unknown_fields_list_conditions(const struct route *route,
                                            struct unknown_fields_names *taken)
 {
-    if (route->key_check != NULL)
+    if (route_conditions(route)->key_check != NULL)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("exists", "old_value", "index"));
-    if (route->write_if != NULL)
+    if (route_conditions(route)->handle != NULL)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("lock", "fence"));
 }
 
@@ -103,7 +103,8 @@ static void unknown_fields_list_fields(const struct request *request,
     if (request->call != NULL)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("call"));
     if (unknown_fields_takes_value(route) ||
-        (route->key_check != NULL && unknown_fields_takes_value(route->key_check)))
+        (route_conditions(route)->key_check != NULL &&
+         unknown_fields_takes_value(route_conditions(route)->key_check)))
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(ENCODING_FIELD));
     unknown_fields_list_conditions(route, taken);
 }
@@ -179,7 +180,7 @@ static bool unknown_fields_check_mistake(struct request *request, struct slice n
     if (unknown_fields_is_near(name, ENCODING_FIELD) &&
         !slice_equal(name, slice_text(ENCODING_FIELD)) && unknown_fields_takes_value(route))
         return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, ENCODING_FIELD);
-    if (!is_ttl || !route->keeps_for_ever)
+    if (!is_ttl || !route_has(route, ROUTE_KEEPS_FOR_EVER))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", name,
                          "' is for /cache/set: this call keeps the value until it is deleted");
@@ -227,7 +228,7 @@ static bool unknown_fields_check_each(struct request *request, const struct body
 
 bool unknown_fields_check_body(struct request *request, const struct body_value *object)
 {
-    return request->route->checks_own_fields ||
+    return route_has(request->route, ROUTE_OWN_FIELDS) ||
            unknown_fields_check_each(request, object, unknown_fields_check_field);
 }
 

@@ -153,7 +153,7 @@ bool write_take(struct request *request, struct command *command)
 
 void write_propose(struct request *request, const struct command *command)
 {
-    request->kept = command->key;
+    request->write.key = command->key;
     request_need_level(request, command_level((int)command->operation));
     if (command_pack(request_command(request), command) == 0)
         request_propose(request, request->route->worker);
@@ -186,7 +186,7 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
         if (field->says == WRITE_SAYS_INDEX)
             write_say_index(request, out, outcome->index);
         else if (field->says == WRITE_SAYS_KEY)
-            json_put_string(out, field->name, request->kept);
+            json_put_string(out, field->name, request->write.key);
         else if (field->says == WRITE_SAYS_NUMBER)
             json_put_raw(out, field->name, outcome->detail);
         else

@@ -49,14 +49,14 @@ static void start(void)
 TestSuite(asks, .init = start);
 
 struct asker {
-    struct ask ask;
+    struct admin_call ask;
     unsigned told;
     int error;
     bool has_cluster;
     char detail[32];
 };
 
-static void on_done(void *arg, const struct ask_answer *answer)
+static void on_done(void *arg, const struct admin_result *answer)
 {
     struct asker *asker = arg;
     asker->told++;
@@ -71,7 +71,7 @@ static void on_done(void *arg, const struct ask_answer *answer)
 static int begin(struct asker *asker, bool is_change)
 {
     *asker =
-        (struct asker){.ask = {.kind = is_change ? ASK_CHANGE : ASK_CLUSTER,
+        (struct asker){.ask = {.kind = is_change ? ADMIN_CALL_CHANGE : ADMIN_CALL_CLUSTER,
                                .change = {.kind = MSG_CHANGE_REMOVE, .name = slice_text("node3")},
                                .deadline_ns = now_ns + PATIENCE_NS,
                                .done = on_done}};
