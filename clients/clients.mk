@@ -13,6 +13,7 @@ DRIVERS     ?= python asyncio js go
 LANGUAGES   := python js go
 # Those of the chosen drivers.
 CHOSEN_LANGUAGES := $(sort $(DRIVERS:asyncio=python))
+CHOSEN_PROGRAMS  := INSI_TEST_CLIENTS=$(CLIENTS_BIN) INSI_TEST_DRIVERS='$(DRIVERS)'
 
 .PHONY: test-clients conformance lint-clients deps-clients programs-clients \
 	$(foreach step,deps programs lint test,$(LANGUAGES:%=$(step)-clients-%))
@@ -37,9 +38,8 @@ lint-clients:
 
 ## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
 conformance: all programs-clients
-	$(Q)INSI_TEST_CLIENTS=$(CLIENTS_BIN) INSI_TEST_DRIVERS='$(DRIVERS)' \
-	    $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) $(SUITE) pytest $@ $(call PARALLEL,6) \
-	    tests/clients/conformance $(PYTEST_ARGS)
+	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) $(SUITE) pytest $@ \
+	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
 
 # ---- Python -----------------------------------------------------------------------------------
 
@@ -48,3 +48,20 @@ conformance: all programs-clients
 # ---- Go ---------------------------------------------------------------------------------------
 
 # ---- measuring --------------------------------------------------------------------------------
+.PHONY: bench-clients bench-rivals
+RIVALS := $(CLIENTS)/rivals
+$(RIVALS)/installed: clients/clients.mk
+	$(Q)/usr/bin/python3 -m venv $(RIVALS)/rq && $(RIVALS)/rq/bin/pip install -q rq==3.1.0
+	$(Q)npm install --silent --prefix $(RIVALS) bullmq@6.9.0 ioredis@6.2.0
+	@touch $@
+# Node.js looks for packages beside the script.
+bench-rivals: $(RIVALS)/installed
+	$(Q)cp tests/bench/rivals/bullmq.mjs $(RIVALS)
+	$(call launcher,bench-bullmq,node $(RIVALS)/bullmq.mjs)
+	$(call launcher,bench-rq,$(RIVALS)/rq/bin/python $(abspath tests/bench/rivals/rq_workers.py))
+
+## make bench-clients  the libraries beside bare loops, BullMQ and RQ; their memory (BENCH_ARGS=--help)
+bench-clients: deps-bench
+	+$(Q)$(submake) all programs-clients bench-rivals
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) $(CHOSEN_PROGRAMS) \
+	    /usr/bin/python3 tests/bench/clients.py $(BENCH_ARGS)
