@@ -137,7 +137,7 @@ fuzz: deps-fuzz
 # ---- the Raft simulation: seeds, and the core's deliberate faults, for which it is built anew --
 # With the rules of cluster time and of founding, which need no clock or socket of their own.
 SIM_SRC     := $(wildcard tests/sim/*.c) procs/raft/members/founding.c \
-	$(addprefix procs/raft/clock/,clock_poll.c clock_sync.c cluster_clock.c node_clock.c)
+	$(addprefix procs/raft/clock/,clock_poll.c clock_sync.c node_clock.c)
 MUTANTS_SRC := $(call src,tests/sim/mutants) $(filter-out tests/sim/main.c,$(SIM_SRC)) $(CORE_SRC)
 MUTANTS_OBJ := $(patsubst %.c,$(BUILD)/obj-mutants/%.o,$(MUTANTS_SRC))
 $(eval $(call program,$(BUILD)/tests/raft-sim,$(SIM_SRC),$(LIB_CORE) $(LIB_BASE),$(SYS_BASE)))

@@ -1,289 +1,96 @@
-/* replica.c - steps the core, and carries out the duties of each update (core/raft.h). */
-#include "procs/raft/replica_private.h"
-
-#include <stdio.h>
-#include <stdlib.h>
+/* replica.c - starts the replica: loads it, connects its parts and opens its links. Also takes
+ * the supervisor's requests. replica_state.h lists the other files. */
+#include "procs/raft/replica.h"
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/error.h"
-#include "base/failpoint.h"
-#include "base/log.h"
-#include "ipc/entry.h"
-#include "shm/metrics.h"
+#include "procs/raft/replica_state.h"
 
-static const char *replica_role_name(enum raft_role role)
+/* has_log: whether there was a log when it was opened. */
+static void replica_open_links(struct replica *replica, const struct wal_state *state, bool has_log)
 {
-    static const char *const names[] = {"follower", "pre-candidate", "candidate", "leader"};
-    return names[role];
-}
-
-/* ---- duty 2: the write ------------------------------------------------------------------------
- */
-
-static struct slice replica_config_payload(struct replica *replica,
-                                           const struct raft_update *update)
-{
-    struct members *members = mem_alloc(sizeof(*members));
-    members_select(members, &replica->group.members, update->config);
-    members_put(members, &replica->changing);
-    replica->group.members = *members;
-    buf_clear(&replica->scratch);
-    CHECK(members_encode(&replica->scratch, members) == 0);
-    free(members);
-    return buf_slice(&replica->scratch);
-}
-
-static void replica_stamp_proposals(struct replica *replica)
-{
-    struct proposals *proposals = &replica->proposals;
-    uint64_t stamp_ms = cluster_time_stamp(&replica->time);
-    for (uint32_t i = 0; i < proposals->count; i++)
-        CHECK(entry_patch_stamp(proposals_entry(proposals, i), proposals->sizes[i], stamp_ms) == 0);
-}
-
-static struct wal_entry replica_entry(struct replica *replica, const struct raft_update *update,
-                                      uint64_t index)
-{
-    struct wal_entry entry = {.index = index, .term = update->term, .kind = WAL_EMPTY};
-    uint32_t number = (uint32_t)(index - update->append_first);
-    switch (update->append_kind) {
-    case RAFT_APPEND_PROPOSED:
-        entry.kind = WAL_COMMAND;
-        entry.payload = slice_of(proposals_entry(&replica->proposals, number),
-                                 replica->proposals.sizes[number]);
-        break;
-    case RAFT_APPEND_CONFIG:
-        entry.kind = WAL_CONFIG;
-        entry.payload = replica_config_payload(replica, update);
-        break;
-    case RAFT_APPEND_RECEIVED:
-        entry = replica->received.payloads[number + update->append_skip];
-        entry.index = index;
-        break;
-    default:
-        CHECK(update->append_kind == RAFT_APPEND_EMPTY);
-    }
-    return entry;
-}
-
-static void replica_write(struct replica *replica, const struct raft_update *update)
-{
-    if (update->write == 0)
-        return;
-    if (update->append_kind == RAFT_APPEND_PROPOSED)
-        replica_stamp_proposals(replica);
-    else if (update->append_kind == RAFT_APPEND_RECEIVED)
-        cluster_time_note(&replica->time, replica->received.last_stamp_ms);
-    if (update->truncated)
-        level_note_end(&replica->level, update->append_first - 1);
-    wal_begin_write(replica->wal, update->write);
-    if (update->hard_state_changed)
-        wal_add_hard_state(replica->wal, update->term, update->vote);
-    for (uint64_t i = update->append_first; i <= update->append_last; i++) {
-        struct wal_entry entry = replica_entry(replica, update, i);
-        wal_add_entry(replica->wal, &entry);
-        if (entry.kind == WAL_COMMAND)
-            level_note(&replica->level, i, entry_level(entry.payload));
-        replica->entry_bytes += entry.payload.len;
-        snapshots_note_log(&replica->snapshots, entry.payload.len + WAL_ENTRY_HEAD_BYTES);
-    }
-    wal_end_write(replica->wal);
-    replica->write = update->write;
-    replica_show_metrics_soon(replica);
-    if (update->truncated)
-        worker_streams_truncated(&replica->streams, update->append_first - 1);
-}
-
-/* Another config is in effect. Its entry has the names and addresses of its members. If the log no
- * longer holds the entry, those that are already known have to do. */
-static void replica_note_config(struct replica *replica, const struct raft_update *update)
-{
-    if (!update->config_changed && replica->config_index == update->config_index)
-        return;
-    struct members *members = mem_alloc(sizeof(*members));
-    bool is_there = update->config_index != 0 && update->append_kind != RAFT_APPEND_CONFIG &&
-                    replica_members_at(replica, update->config_index, members) == 0;
-    if (is_there)
-        replica->group.members = *members;
-    members_select(members, &replica->group.members, update->config);
-    replica->group.members = *members;
-    free(members);
-    replica->config_index = update->config_index;
-    replica->group.config_committed = update->config_committed;
-    replica->members_are_new = true;
-    if (replica->group.members.count > 1 && replica->tick_timer.due_ns == 0)
-        loop_timer_set(replica->loop, &replica->tick_timer, loop_now_ns(replica->loop));
-    loop_run_again(replica->loop);
-    if (update->config_committed && group_is_member(&replica->group))
-        joining_note_member(&replica->joining);
-}
-
-/* ---- duty 3: the board ------------------------------------------------------------------------
- */
-
-static void replica_publish(struct replica *replica, const struct raft_update *update)
-{
-    static const enum board_role roles[] = {BOARD_ROLE_FOLLOWER, BOARD_ROLE_CANDIDATE,
-                                            BOARD_ROLE_CANDIDATE, BOARD_ROLE_LEADER};
-    struct board_lease lease = {.epoch = replica->epoch,
-                                .term = update->term,
-                                .lease_end_ns = replica->group.is_apart ? 0 : update->lease_end_ns,
-                                .commit_index = update->announced_index,
-                                .role = roles[update->role],
-                                .standing = replica->lease.standing,
-                                .missing = replica->lease.missing};
-    snprintf(lease.leader, sizeof(lease.leader), "%s",
-             group_name_of(&replica->group, replica->peers, update->leader));
-    replica->lease = lease;
-    board_write_lease(replica->board, &lease);
-}
-
-/* ---- duties 4 and 6 ---------------------------------------------------------------------------
- */
-
-static void replica_tell_role(struct replica *replica, const struct raft_update *update)
-{
-    if (replica->group.role == update->role && replica->group.term == update->term &&
-        replica->group.leader == update->leader)
-        return;
-    /* The core of a node that is left out stands for election again and again, in vain. */
-    bool is_idle = update->leader == RAFT_NONE && joining_is_left_out(&replica->joining);
-    LOG_AT(is_idle ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "role_changed",
-           LOG_STR("role", replica_role_name(update->role)), LOG_U64("term", update->term),
-           LOG_STR("leader", group_name_of(&replica->group, replica->peers, update->leader)));
-    replica->group.role = update->role;
-    replica->group.term = update->term;
-    replica->group.leader = update->leader;
-    forwarding_tell(&replica->forwarding);
-    joining_on_leader(&replica->joining);
-    cluster_time_on_leader(&replica->time);
-    disk_room_on_leader(&replica->room);
-    level_look_again(&replica->level);
-    loop_timer_set(replica->loop, &replica->tick_timer, loop_now_ns(replica->loop));
-    handover_on_role(&replica->handover);
-}
-
-/* The other members learn of a commit when the leader's workers have applied it. */
-static void replica_tell_workers(struct replica *replica, const struct raft_update *update)
-{
-    const struct msg_role role = {.is_leader = update->role == RAFT_LEADER,
-                                  .term = update->term,
-                                  .is_awaited = update->role == RAFT_LEADER &&
-                                                replica->group.members.count > 1};
-    worker_streams_set_role(&replica->streams, &role);
-}
-
-static void replica_set_timer(struct replica *replica, uint64_t deadline_ns)
-{
-    if (deadline_ns == RAFT_NEVER)
-        loop_timer_clear(replica->loop, &replica->timer);
+    const struct process *process = replica->process;
+    struct worker_streams_options streams = {.run_dir = process->paths.run,
+                                             .node = process->node,
+                                             .start_id = process->start_id,
+                                             .stall_ns = process->config.raft.election_timeout_ms *
+                                                         NS_PER_MS,
+                                             .last_index = state->last_index,
+                                             .board = replica->board};
+    struct gateways_options gateways = {.run_dir = process->paths.run,
+                                        .node = process->node,
+                                        .start_id = process->start_id,
+                                        .count = config_gateway_count(&process->config)};
+    replica_hook_workers(replica, &streams.hooks);
+    replica_hook_gateways(replica, &gateways.hooks);
+    worker_streams_init(&replica->streams, &streams, replica->wal, replica->loop);
+    worker_streams_set_lineage(&replica->streams, replica->group.cluster);
+    snapshots_start(&replica->snapshots, replica->loop, &replica->streams);
+    gateways_init(&replica->gateways, &gateways);
+    int error = replica_open_peers(replica);
+    if (error)
+        replica_give_up(replica, error);
+    const struct cluster_time_options time = {.peers = replica->peers,
+                                              .loop = replica->loop,
+                                              .folder = process->paths.log,
+                                              .on_known = replica_on_time_known,
+                                              .arg = replica};
+    cluster_time_open(&replica->time, &time);
+    replica_open_snapshot_transfer(replica);
+    replica_make_parts(replica, has_log);
+    replica_start_core(replica);
+    /* Before the links' own runners, so that messages of a turn leave in the same turn. */
+    CHECK(loop_add_runner(replica->loop, replica_on_turn_end, replica) == 0);
+    CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
+    error = worker_streams_open(&replica->streams, &streams);
+    error = error ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
+    if (error)
+        replica_give_up(replica, error);
+    if (replica->group.is_sealed)
+        snapshots_want(&replica->snapshots);
     else
-        loop_timer_set(replica->loop, &replica->timer, deadline_ns ? deadline_ns : 1);
+        peers_listen(replica->peers);
 }
 
-static void replica_carry_out(struct replica *replica, const struct raft_update *update)
+struct replica *replica_start(struct process *process, struct loop *loop, struct board *board,
+                              uint64_t epoch)
 {
-    if (update->drop_lease) {
-        board_drop_lease(replica->board);
-        replica->lease.lease_end_ns = 0;
-    }
-    if (update->role == RAFT_LEADER &&
-        (!group_leads(&replica->group) || replica->group.term != update->term)) {
-        FAILPOINT("leader_unwritten"); /* its vote is on the disk, but its first entry is not */
-        cluster_time_lead(&replica->time);
-    }
-    replica_write(replica, update);
-    replica_note_config(replica, update);
-    if (update->board_changed)
-        replica_publish(replica, update);
-    for (uint32_t i = 0; i < update->message_count; i++)
-        replica_send(replica, &update->messages[i]);
-    worker_streams_commit(&replica->streams, update->commit_index);
-    metric_set(&metrics->raft_commit_index, update->commit_index);
-    replica_time_commit(replica, update);
-    replica_count_leader(replica, update);
-    for (uint32_t i = 0; i < update->read_count; i++)
-        replica_answer_reads(replica, update->reads[i].id,
-                             update->reads[i].refused ? E_NO_LEADER : 0, update->reads[i].index);
-    replica_tell_workers(replica, update);
-    replica_tell_role(replica, update);
-    replica->may_stop = update->may_stop;
-    replica->group.is_transferring &= update->transfer == RAFT_TRANSFER_NONE;
-    if (replica->is_yielding && update->may_stop) {
-        replica->is_yielding = false;
-        process_yielded(replica->process);
-    }
-    if (update->transfer == RAFT_TRANSFER_FAILED && update->role == RAFT_LEADER)
-        forwarding_lead_on(&replica->forwarding);
-    if (update->install)
-        replica_install(replica, update);
-    for (uint32_t i = 0; i < update->snapshot_peer_count; i++)
-        snapshot_recipients_add(&replica->recipients, update->snapshot_peers[i], true);
-    replica_set_timer(replica, update->next_deadline_ns);
-    if (update->damage != RAFT_DAMAGE_NONE)
-        replica_give_up(replica, E_CORRUPT);
+    struct replica *replica = mem_alloc(sizeof(*replica));
+    struct wal_state state;
+    replica->process = process;
+    replica->loop = loop;
+    replica->board = board;
+    replica->epoch = epoch;
+    struct board_lease earlier;
+    if (board_read_lease(board, &earlier) == 0)
+        replica->led_term = earlier.term;
+    replica->timer = (struct loop_timer){.fire = replica_on_timer, .arg = replica};
+    replica->stop_timer = (struct loop_timer){.fire = replica_on_stop_timer, .arg = replica};
+    replica->tick_timer = (struct loop_timer){.fire = replica_on_tick_timer, .arg = replica};
+    replica->metrics_timer = (struct loop_timer){.fire = replica_on_metrics_timer, .arg = replica};
+    replica->load_timer = (struct loop_timer){.fire = replica_on_load_timer, .arg = replica};
+    replica->trim.timer = (struct loop_timer){.fire = replica_on_trim_timer, .arg = replica};
+    cluster_time_init(&replica->time, &replica->group, board);
+    proposals_init(&replica->proposals);
+    buf_init(&replica->scratch, LIMIT_ENTRY_BYTES);
+    bool has_log = replica_load(replica, &state);
+    replica_open_links(replica, &state, has_log);
+    joining_begin(&replica->joining);
+    return replica;
 }
 
-/* ---- steps ------------------------------------------------------------------------------------
- */
-
-enum raft_refusal replica_step(struct replica *replica, struct raft_event *event)
+void replica_yield(struct replica *replica)
 {
-    struct raft_update update;
-    event->now_ns = clock_boot_ns();
-    CHECK(raft_step(replica->raft, event, &update) == 0);
-    replica_carry_out(replica, &update);
-    return update.refusal;
+    replica->is_yielding = true;
+    handover_begin(&replica->handover, false);
 }
 
-enum raft_refusal replica_change(void *arg, enum raft_change_kind kind, const struct member *member)
+void replica_reload(struct replica *replica)
 {
-    struct replica *replica = arg;
-    struct raft_event event = {.kind = RAFT_EVENT_CHANGE};
-    event.change.kind = kind;
-    event.change.id = member->id;
-    replica->changing = *member;
-    enum raft_refusal refusal = replica_step(replica, &event);
-    replica->changing.id = RAFT_NONE;
-    return refusal;
+    (void)peers_reload(replica->peers, &replica->process->config);
 }
 
-enum raft_refusal replica_hand_over(void *arg, uint64_t to)
+void replica_stop(struct replica *replica)
 {
-    struct replica *replica = arg;
-    struct raft_event event = {.kind = RAFT_EVENT_TRANSFER, .transfer_to = to};
-    replica->group.is_transferring = true;
-    enum raft_refusal refusal = replica_step(replica, &event);
-    if (refusal != RAFT_TAKEN)
-        replica->group.is_transferring = false;
-    return refusal;
-}
-
-bool replica_receive(struct replica *replica, const struct raft_message *message)
-{
-    struct raft_event event = {
-        .kind = RAFT_EVENT_RECEIVE, .message = message, .now_ns = clock_boot_ns()};
-    struct raft_update update;
-    int error = raft_step(replica->raft, &event, &update);
-    replica_carry_out(replica, &update);
-    return error == 0;
-}
-
-void replica_on_durable(void *arg)
-{
-    struct replica *replica = arg;
-    struct wal_durable durable = wal_take_durable(replica->wal);
-    if (durable.write > replica->persisted) {
-        struct raft_event event = {.kind = RAFT_EVENT_PERSISTED, .write = durable.write};
-        replica->persisted = durable.write;
-        replica_step(replica, &event);
-    }
-    replica_on_reset(replica, durable.reset_index);
-}
-
-void replica_on_timer(void *arg)
-{
-    struct raft_event event = {.kind = RAFT_EVENT_TIME};
-    replica_step(arg, &event);
+    handover_begin(&replica->handover, true);
 }

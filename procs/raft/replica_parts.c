@@ -4,7 +4,7 @@
 #include "base/log.h"
 #include "procs/raft/members/found_once.h"
 #include "procs/raft/recovery/replaced.h"
-#include "procs/raft/replica_private.h"
+#include "procs/raft/replica_state.h"
 
 /* ---- joining ----------------------------------------------------------------------------------
  */
@@ -54,10 +54,10 @@ static void replica_end_cluster(void *arg, const uint8_t by[WAL_CLUSTER_BYTES], 
     replaced_note(&replica->process->paths, replica->group.cluster, by, peer);
 }
 
-static void replica_want_anew(void *arg)
+static void replica_want_discard(void *arg)
 {
     struct replica *replica = arg;
-    replica->begins_anew = true;
+    replica->discards_log = true;
 }
 
 /* --found is only for a first start. If the board shows cluster time, an earlier raft process
@@ -87,7 +87,7 @@ static void replica_make_joining(struct replica *replica, bool has_log)
                                                       .stand = replica_stand,
                                                       .part = replica_part,
                                                       .end = replica_end_cluster,
-                                                      .begin_anew = replica_want_anew,
+                                                      .discard = replica_want_discard,
                                                       .arg = replica}};
     joining_init(&replica->joining, &options);
 }

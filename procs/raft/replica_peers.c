@@ -5,39 +5,9 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "procs/raft/replica_private.h"
+#include "procs/raft/replica_state.h"
 
 #define REPLICA_TICK_NS NS_PER_S
-
-/* ---- sending ----------------------------------------------------------------------------------
- */
-
-/* 0, or E_NOT_FOUND: the log was overridden in the meantime, and the message is void. */
-static int replica_pack(struct replica *replica, struct pack *pack,
-                        const struct raft_message *message)
-{
-    if (message->kind != RAFT_MESSAGE_APPEND) {
-        peer_raft_pack(pack, message);
-        return 0;
-    }
-    int error = peer_append_pack(pack, message, replica->wal);
-    if (error && error != E_NOT_FOUND)
-        replica_give_up(replica, error);
-    return error;
-}
-
-/* A message that cannot be sent is lost. The core copes with that. */
-void replica_send(struct replica *replica, const struct raft_message *message)
-{
-    struct pack *pack;
-    struct peer *to = peers_by_id(replica->peers, message->to);
-    if (!to || peer_begin(to, peer_raft_number(message->kind), &pack) != 0)
-        return;
-    if (replica_pack(replica, pack, message) == 0)
-        CHECK(peer_end(to) == 0);
-    else
-        peer_cancel(to);
-}
 
 /* ---- receiving --------------------------------------------------------------------------------
  */

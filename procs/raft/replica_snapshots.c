@@ -1,44 +1,11 @@
 /* replica_snapshots.c - connects snapshots to the core: makes them, cuts the log, has workers load
- * them, and continues from one that was received. */
-#include <stdlib.h>
-
+ * them, and hands the parts that send and receive them their messages. */
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "procs/raft/replica_private.h"
-
-/* ---- members at an index ----------------------------------------------------------------------
- */
-
-struct replica_members_read {
-    struct members *out;
-    int error;
-};
-
-static bool replica_take_members(const struct wal_entry *entry, void *arg)
-{
-    struct replica_members_read *read = arg;
-    read->error =
-        entry->kind == WAL_CONFIG ? members_decode(read->out, entry->payload) : E_NOT_FOUND;
-    return false;
-}
-
-/* If the log no longer holds the config entry, the newest snapshot has the same members. */
-int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out)
-{
-    struct replica_members_read read = {.out = out};
-    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
-    if (config_index >= wal_first_index(replica->wal)) {
-        int error = wal_read(replica->wal, config_index, 1, replica_take_members, &read);
-        return error ? error : read.error;
-    }
-    if (!newest || newest->config_index != config_index)
-        return E_NOT_FOUND;
-    *out = newest->members;
-    return 0;
-}
+#include "procs/raft/replica_state.h"
 
 /* ---- making -----------------------------------------------------------------------------------
  */
@@ -148,18 +115,6 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
 /* ---- when, and the room for it ----------------------------------------------------------------
  */
 
-uint64_t replica_data_bytes(const struct replica *replica)
-{
-    uint64_t sum = 0;
-    for (unsigned part = 0; part < PROC_WORKER_COUNT; part++) {
-        uint64_t bytes = board_read_data(replica->board, SNAPSHOT_PROC(part));
-        if (bytes == 0)
-            return 0;
-        sum += bytes;
-    }
-    return sum;
-}
-
 void replica_consider_snapshot(struct replica *replica)
 {
     const struct disk_guard *disk = &replica->room.guard;
@@ -255,42 +210,148 @@ void replica_on_part_made(void *arg, enum proc worker, const struct msg_snapshot
     snapshots_on_part(&replica->snapshots, worker, made);
 }
 
-/* ---- installing a received snapshot -----------------------------------------------------------
- */
+/* ---- snapshots between nodes: hooks ---- */
 
-/* Earlier writes are already queued for the disk. The log is reset after them. The snapshot is in
- * place, so a crash from here on leads to the same result. */
-void replica_install(struct replica *replica, const struct raft_update *update)
+static void replica_on_sent(void *arg, uint64_t to, uint64_t index, bool ok)
 {
-    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
-    CHECK(newest && newest->index == update->install_index);
-    FAILPOINT("install_begun");
-    LOG_INFO("snapshot_install_begun", LOG_U64("index", update->install_index),
-             LOG_U64("term", update->install_term));
-    snapshots_drop(&replica->snapshots);
-    replica->installing = update->install_index;
-    replica->group.members = newest->members;
-    replica->members_are_new = true;
-    if (group_is_member(&replica->group))
-        joining_note_member(&replica->joining);
-    cluster_time_note(&replica->time, newest->stamp_ms);
-    level_note_end(&replica->level, 0);
-    level_note(&replica->level, newest->index, newest->level);
-    wal_reset(replica->wal, update->install_index, update->install_term);
-    wal_flush(replica->wal);
+    struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_SENT, .snapshot_sent = {to, index, ok}};
+    replica_step(arg, &event);
 }
 
-/* The reset log is on the disk. */
-void replica_on_reset(struct replica *replica, uint64_t index)
+static bool replica_on_received(void *arg, uint64_t from, uint64_t term,
+                                const struct snapshot *snapshot)
 {
-    struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_INSTALLED, .installed_index = index};
-    if (replica->installing == 0 || replica->installing != index)
-        return;
-    FAILPOINT("install_reset");
-    replica->installing = 0;
-    snapshots_remove_below(&replica->snapshots, index);
-    worker_streams_install(&replica->streams, index);
-    FAILPOINT("install_told");
-    LOG_INFO("snapshot_installed", LOG_U64("index", index));
+    struct replica *replica = arg;
+    struct raft_config config;
+    struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_RECEIVED};
+    uint64_t index = snapshot->index;
+    event.snapshot_received.from = from;
+    event.snapshot_received.leader_term = term;
+    event.snapshot_received.index = index;
+    event.snapshot_received.term = snapshot->term;
+    event.snapshot_received.config = &config;
+    event.snapshot_received.config_index = snapshot->config_index;
+    members_to_config(&snapshot->members, &config);
     replica_step(replica, &event);
+    return replica->installing == index;
+}
+
+static bool replica_is_installing(void *arg)
+{
+    const struct replica *replica = arg;
+    return replica->installing != 0;
+}
+
+static void replica_on_restart(void *arg)
+{
+    struct replica *replica = arg;
+    handover_begin(&replica->handover, true);
+}
+
+/* ---- snapshots between nodes: messages ---- */
+
+static void replica_on_snapshot_offer(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    struct peer_snapshot_offer offer;
+    if (peer_snapshot_offer_decode(&offer, body) == 0)
+        snapshot_intake_on_offer(&replica->intake, from, &offer);
+}
+
+static void replica_on_snapshot_chunk(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    struct peer_snapshot_chunk chunk;
+    if (peer_snapshot_chunk_decode(&chunk, body) == 0)
+        snapshot_intake_on_chunk(&replica->intake, from, &chunk);
+}
+
+static void replica_on_snapshot_ack(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    struct peer_snapshot_ack ack;
+    if (peer_snapshot_ack_decode(&ack, body) == 0 &&
+        snapshot_recipients_on_ack(&replica->recipients, from, &ack) != 0)
+        unpack_refuse(body);
+}
+
+static void replica_on_snapshot_abort(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    struct peer_snapshot_abort abort;
+    if (peer_snapshot_abort_decode(&abort, body) != 0)
+        return;
+    snapshot_intake_on_abort(&replica->intake, from, &abort);
+    snapshot_recipients_on_abort(&replica->recipients, from, &abort);
+}
+
+static void replica_on_snapshot_wanted(struct replica *replica, uint64_t from, struct unpack *body)
+{
+    uint64_t index;
+    if (peer_snapshot_wanted_decode(&index, body) == 0)
+        snapshot_recipients_on_wanted(&replica->recipients, from, index);
+}
+
+void replica_on_snapshot_message(struct replica *replica, struct peer *from,
+                                 enum peer_message number, struct unpack *body)
+{
+    uint64_t id = peer_info(from)->id;
+    switch (number) {
+    case PEER_SNAPSHOT_OFFER:
+        replica_on_snapshot_offer(replica, id, body);
+        break;
+    case PEER_SNAPSHOT_CHUNK:
+        replica_on_snapshot_chunk(replica, id, body);
+        break;
+    case PEER_SNAPSHOT_ACK:
+        replica_on_snapshot_ack(replica, id, body);
+        break;
+    case PEER_SNAPSHOT_ABORT:
+        replica_on_snapshot_abort(replica, id, body);
+        break;
+    default:
+        replica_on_snapshot_wanted(replica, id, body);
+    }
+}
+
+/* ---- snapshots between nodes: opening and closing ---- */
+
+/* Runs before the end of the turn, so that its messages leave in the same turn. */
+static void replica_on_snapshot_turn(void *arg)
+{
+    struct replica *replica = arg;
+    state_watch_turn(&replica->watch);
+    snapshot_recipients_go_on(&replica->recipients);
+}
+
+void replica_open_snapshot_transfer(struct replica *replica)
+{
+    const char *folder = replica->process->paths.snapshots;
+    const struct snapshot_recipients_options recipients = {.folder = folder,
+                                                           .group = &replica->group,
+                                                           .peers = replica->peers,
+                                                           .snapshots = &replica->snapshots,
+                                                           .loop = replica->loop,
+                                                           .sent = replica_on_sent,
+                                                           .arg = replica};
+    const struct snapshot_intake_options intake = {
+        .folder = folder,
+        .group = &replica->group,
+        .peers = replica->peers,
+        .snapshots = &replica->snapshots,
+        .streams = &replica->streams,
+        .loop = replica->loop,
+        .hooks = {replica_on_received, replica_is_installing, replica_on_restart, replica}};
+    const struct state_watch_options watch = {.group = &replica->group,
+                                              .peers = replica->peers,
+                                              .streams = &replica->streams,
+                                              .snapshots = &replica->snapshots,
+                                              .loop = replica->loop};
+    snapshot_recipients_init(&replica->recipients, &recipients);
+    snapshot_intake_init(&replica->intake, &intake);
+    state_watch_init(&replica->watch, &watch);
+    CHECK(loop_add_runner(replica->loop, replica_on_snapshot_turn, replica) == 0);
+}
+
+void replica_close_snapshot_transfer(struct replica *replica)
+{
+    snapshot_recipients_close(&replica->recipients);
+    snapshot_intake_close(&replica->intake);
+    state_watch_fini(&replica->watch);
 }

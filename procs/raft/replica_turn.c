@@ -1,6 +1,6 @@
 /* replica_turn.c - collects what gateways and workers ask for during a turn; the end of a turn; the
  * stop. */
-#include "procs/raft/replica_private.h"
+#include "procs/raft/replica_state.h"
 
 #include <malloc.h>
 
@@ -123,26 +123,6 @@ static void replica_on_worker_proposes(void *arg, enum proc worker, struct slice
 /* ---- read-index requests ----------------------------------------------------------------------
  */
 
-struct replica_answer {
-    struct replica *replica;
-    int error;
-    uint64_t index;
-};
-
-static void replica_answer_read(const struct request_origin *origin, void *arg)
-{
-    const struct replica_answer *answer = arg;
-    gateways_answer(&answer->replica->gateways, origin, answer->error, answer->index);
-}
-
-void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, uint64_t index)
-{
-    struct replica_answer answer = {replica, error, index};
-    if (error == 0)
-        worker_streams_want(&replica->streams, index);
-    read_requests_answer(&replica->reads, read_id, replica_answer_read, &answer);
-}
-
 static void replica_on_gateway_asks(void *arg, const struct request_origin *origin)
 {
     struct replica *replica = arg;
@@ -258,7 +238,7 @@ static void replica_watch_memory(struct replica *replica)
 }
 
 /* The next start of this process has no log and is a new node. */
-static _Noreturn void replica_begin_anew(struct replica *replica)
+static _Noreturn void replica_discard_log(struct replica *replica)
 {
     int error = discard_mark(&replica->process->paths);
     if (error)
@@ -308,8 +288,8 @@ void replica_on_turn_end(void *arg)
     if (cache_limits_have_news(&replica->limits))
         cache_limits_say(&replica->limits, replica->peers);
     peers_flush(replica->peers);
-    if (replica->begins_anew)
-        replica_begin_anew(replica);
+    if (replica->discards_log)
+        replica_discard_log(replica);
     replica_consider_snapshot(replica);
     worker_streams_pump(&replica->streams);
     wal_flush(replica->wal);
@@ -343,17 +323,6 @@ void replica_on_stop_timer(void *arg)
     loop_timer_set(replica->loop, &replica->stop_timer, now_ns + REPLICA_STOP_LOOK_NS);
 }
 
-void replica_yield(struct replica *replica)
-{
-    replica->is_yielding = true;
-    handover_begin(&replica->handover, false);
-}
-
-void replica_reload(struct replica *replica)
-{
-    (void)peers_reload(replica->peers, &replica->process->config);
-}
-
 void replica_finish_work(struct replica *replica)
 {
     struct raft_event event = {.kind = RAFT_EVENT_STOP};
@@ -365,9 +334,4 @@ void replica_finish_work(struct replica *replica)
     forwarding_tell(&replica->forwarding);
     replica_step(replica, &event);
     replica_on_stop_timer(replica);
-}
-
-void replica_stop(struct replica *replica)
-{
-    handover_begin(&replica->handover, true);
 }

@@ -372,7 +372,7 @@ static enum peer_invited joining_be_invited(struct joining *joining, struct peer
     if (joining->options.group->leader != RAFT_NONE)
         return PEER_INVITED_MEMBER;
     if (joining->was_member && joining->said == PEER_VERDICT_REMOVED) {
-        joining->options.hooks.begin_anew(joining->options.hooks.arg);
+        joining->options.hooks.discard(joining->options.hooks.arg);
         return PEER_INVITED_STARTS;
     }
     joining_ask(joining, from);

@@ -42,7 +42,7 @@ struct joining_hooks {
     /* Rule 5: never serve anybody again. by: the new cluster. */
     void (*end)(void *arg, const uint8_t by[WAL_CLUSTER_BYTES], const char *peer);
     /* Discard the log at the end of this turn, and restart as a new node. */
-    void (*begin_anew)(void *arg);
+    void (*discard)(void *arg);
     void *arg;
 };
 

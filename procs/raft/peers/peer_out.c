@@ -1,5 +1,5 @@
-/* peer_out.c - the connection that this node dials: finds the peer and identifies itself.
- * peer_send.c sends the messages. */
+/* peer_out.c - the connection that this node dials: decides whether there is one, finds the peer
+ * and identifies itself. peer_send.c sends the messages. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,7 +26,7 @@ static void peer_out_on_timer(void *arg);
 /* ---- lines ------------------------------------------------------------------------------------
  */
 
-void peer_out_init(struct peer *peer)
+static void peer_out_init(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     peer_socket_init(&out->socket);
@@ -54,7 +54,7 @@ static uint64_t peer_out_dial_ns(const struct peer_out *out)
 }
 
 /* Sets the timer to the end of what this line waits for. */
-void peer_out_set_timer(struct peer *peer)
+static void peer_out_set_timer(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     uint64_t due_ns = 0;
@@ -73,7 +73,7 @@ void peer_out_set_timer(struct peer *peer)
         loop_timer_clear(peer->peers->loop, &out->timer);
 }
 
-void peer_out_watch(struct peer *peer)
+static void peer_out_watch(struct peer *peer)
 {
     loop_watch_write(peer->peers->loop, peer->out.socket.fd, peer->out.socket.wants_write);
     peer_out_set_timer(peer);
@@ -117,7 +117,7 @@ static void peer_out_retry_later(struct peer *peer)
     loop_timer_set(peer->peers->loop, &out->timer, peer_out_now(peer) + (delay_ms + 1) * NS_PER_MS);
 }
 
-void peer_out_hang_up(struct peer *peer, const char *reason)
+static void peer_out_hang_up(struct peer *peer, const char *reason)
 {
     struct peer_out *out = &peer->out;
     bool was_up = peer->info.is_up;
@@ -140,6 +140,17 @@ void peer_out_hang_up(struct peer *peer, const char *reason)
         peer->peers->sweeps = true;
     if (was_up && peer->peers->hooks.down)
         peer->peers->hooks.down(peer->peers->hooks.arg, peer);
+}
+
+void peer_out_flush(struct peer *peer)
+{
+    const struct peer_out *out = &peer->out;
+    if (out->line < PEER_LINE_WELCOMED || (!out->first && out->open.len == 0))
+        return;
+    if (peer_out_write_all(peer) != 0)
+        peer_out_hang_up(peer, "the connection was lost");
+    else
+        peer_out_watch(peer);
 }
 
 /* One of the two ends broke the protocol. */
@@ -255,6 +266,76 @@ void peer_out_on_heard(struct peer *peer, uint64_t trip_ns)
         peer_out_disconnect(peer);
     if (out->line == PEER_LINE_IDLE)
         peer_out_dial(peer);
+}
+
+/* ---- whom to dial ---- */
+
+struct peer *peers_add(struct peers *peers, struct slice name)
+{
+    CHECK(name.len > 0 && name.len < LIMIT_NODE_ID_BYTES);
+    if (peers->count == PEERS_MAX)
+        return NULL;
+    struct peer *peer = mem_alloc(sizeof(*peer));
+    peer->peers = peers;
+    memcpy(peer->info.name, name.data, name.len);
+    peer_out_init(peer);
+    peer->next = peers->list;
+    peers->list = peer;
+    peers->count++;
+    return peer;
+}
+
+void peer_reconsider(struct peer *peer)
+{
+    bool is_wanted = peer_is_wanted(peer);
+    if (is_wanted && peer->out.line == PEER_LINE_IDLE && peer->out.timer.due_ns == 0)
+        peer_out_dial(peer);
+    else if (!is_wanted && peer->out.line != PEER_LINE_IDLE)
+        peer_out_hang_up(peer, "not wanted");
+    else if (peer->out.line == PEER_LINE_OPEN)
+        peer_out_set_timer(peer);
+}
+
+struct peer *peers_meet(struct peers *peers, struct slice name, const char *address,
+                        uint64_t wanted_ms)
+{
+    struct peer *peer = peers_by_name(peers, name);
+    if (!peer)
+        peer = peers_add(peers, name);
+    peers->sweeps |= !peer || peers->count > PEERS_MAX / 2;
+    if (!peer)
+        return NULL;
+    uint64_t until_ns = loop_now_ns(peers->loop) + wanted_ms * NS_PER_MS;
+    if (peer->wanted_until_ns < until_ns)
+        peer->wanted_until_ns = until_ns;
+    if (address[0] && !peer->info.is_up)
+        snprintf(peer->info.raft_address, sizeof(peer->info.raft_address), "%s", address);
+    peer_reconsider(peer);
+    return peer;
+}
+
+struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
+                             const struct peer_hello *hello, const struct sockaddr_storage *from)
+{
+    char name[LIMIT_NODE_ID_BYTES] = "";
+    CHECK(hello->name.len < sizeof(name));
+    memcpy(name, hello->name.data, hello->name.len);
+    if (head->sender == RAFT_NONE || head->sender == peers->raft_id ||
+        strcmp(name, peers->node) == 0) {
+        peers_note_fault(peers, PEER_FAULT_IDENTITY, name, "it claims to be this node");
+        return NULL;
+    }
+    struct peer *other = peers_by_id(peers, head->sender);
+    if (other && strcmp(other->info.name, name) != 0) {
+        peers_note_fault(peers, PEER_FAULT_IDENTITY, name, "another node has the same raft id");
+        return NULL;
+    }
+    struct peer *peer = peers_meet(peers, hello->name, "", PEERS_LINGER_MS);
+    if (!peer)
+        peers_note_fault(peers, PEER_FAULT_CROWD, name, "too many peers");
+    else
+        peer_note_hello(peer, head, hello, from);
+    return peer;
 }
 
 /* ---- identification ---------------------------------------------------------------------------

@@ -170,19 +170,14 @@ static int peer_out_write_open(struct peer *peer)
     return 0;
 }
 
-void peer_out_flush(struct peer *peer)
+int peer_out_write_all(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
-    if (out->line < PEER_LINE_WELCOMED || (!out->first && out->open.len == 0))
-        return;
     CHECK(!out->in_message);
     int error = peer_out_write_chunks(peer);
     if (!error && !out->first && out->open.len > 0)
         error = peer_out_write_open(peer);
-    if (error)
-        peer_out_hang_up(peer, "the connection was lost");
-    else
-        peer_out_watch(peer);
+    return error;
 }
 
 bool peer_out_is_idle(const struct peer *peer)

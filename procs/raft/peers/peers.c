@@ -1,4 +1,4 @@
-/* peers.c - knows the other nodes, and decides which of them this node connects to. */
+/* peers.c - creates the peers, follows the members, and ends each turn. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -9,104 +9,7 @@
 #include "base/token.h"
 #include "procs/raft/peers/peers_private.h"
 
-/* ---- faults -----------------------------------------------------------------------------------
- */
-
-const char *peer_fault_name(enum peer_fault fault)
-{
-    static const char *const names[PEER_FAULTS] = {
-        [PEER_FAULT_LENGTH] = "length",       [PEER_FAULT_VERSION] = "version",
-        [PEER_FAULT_FORGED] = "forged",       [PEER_FAULT_REPLAYED] = "replayed",
-        [PEER_FAULT_MALFORMED] = "malformed", [PEER_FAULT_FOREIGN] = "foreign",
-        [PEER_FAULT_IDENTITY] = "identity",   [PEER_FAULT_TLS] = "tls",
-        [PEER_FAULT_SILENT] = "silent",       [PEER_FAULT_CROWD] = "crowd",
-        [PEER_FAULT_REFUSED] = "refused",     [PEER_FAULT_OLD] = "old"};
-    return names[fault];
-}
-
-/* Logs one line per kind of fault and PEERS_LOG_MS, however often it happens. */
-void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *who,
-                      const char *detail)
-{
-    peers->faults[fault].count++;
-    if (!log_limit_allows(&peers->faults[fault].log_limit, clock_boot_ns(),
-                          PEERS_LOG_MS * NS_PER_MS))
-        return;
-    LOG_WARN(
-        "peer_refused", LOG_STR("fault", peer_fault_name(fault)), LOG_STR("peer", who),
-        LOG_STR("detail", detail), LOG_U64("count", peers->faults[fault].count),
-        LOG_U64("since_last_line", peers->faults[fault].count - peers->faults[fault].logged_count));
-    peers->faults[fault].logged_count = peers->faults[fault].count;
-}
-
-uint64_t peers_faults(const struct peers *peers, enum peer_fault fault)
-{
-    return peers->faults[fault].count;
-}
-
-void peers_note_refused(struct peers *peers, const struct peer *from)
-{
-    peers_note_fault(peers, PEER_FAULT_REFUSED, from->info.name, "invalid message");
-}
-
-void peers_note_old(struct peers *peers, const struct peer *from)
-{
-    char detail[160];
-    snprintf(detail, sizeof(detail),
-             "its release supports level %u, but the cluster is at level %u; install the release "
-             "of the other nodes on it",
-             from->info.level, peers->level);
-    peers_note_fault(peers, PEER_FAULT_OLD, from->info.name, detail);
-}
-
-uint64_t peers_frames_sent(const struct peers *peers)
-{
-    return peers->frames_sent;
-}
-
-/* ---- the list ---------------------------------------------------------------------------------
- */
-
-struct peer *peers_next(const struct peers *peers, const struct peer *peer)
-{
-    return peer ? peer->next : peers->list;
-}
-
-struct peer *peers_by_id(const struct peers *peers, uint64_t raft_id)
-{
-    for (struct peer *peer = peers->list; peer; peer = peer->next)
-        if (peer->info.id == raft_id && raft_id != RAFT_NONE)
-            return peer;
-    return NULL;
-}
-
-struct peer *peers_by_name(const struct peers *peers, struct slice name)
-{
-    for (struct peer *peer = peers->list; peer; peer = peer->next)
-        if (slice_equal(slice_text(peer->info.name), name))
-            return peer;
-    return NULL;
-}
-
-const struct peer_info *peer_info(const struct peer *peer)
-{
-    return &peer->info;
-}
-
-static struct peer *peers_add(struct peers *peers, struct slice name)
-{
-    CHECK(name.len > 0 && name.len < LIMIT_NODE_ID_BYTES);
-    if (peers->count == PEERS_MAX)
-        return NULL;
-    struct peer *peer = mem_alloc(sizeof(*peer));
-    peer->peers = peers;
-    memcpy(peer->info.name, name.data, name.len);
-    peer_out_init(peer);
-    peer->next = peers->list;
-    peers->list = peer;
-    peers->count++;
-    return peer;
-}
+/* ---- which peers are kept ---- */
 
 static void peers_drop(struct peer *peer)
 {
@@ -119,26 +22,6 @@ static void peers_drop(struct peer *peer)
         peer_in_close(peer->in);
     peer_out_fini(peer);
     free(peer);
-}
-
-/* ---- which peers are wanted -------------------------------------------------------------------
- */
-
-bool peer_is_wanted(const struct peer *peer)
-{
-    return peer->is_member || (peer->is_configured && peer->peers->seeks) ||
-           loop_now_ns(peer->peers->loop) < peer->wanted_until_ns;
-}
-
-void peer_reconsider(struct peer *peer)
-{
-    bool is_wanted = peer_is_wanted(peer);
-    if (is_wanted && peer->out.line == PEER_LINE_IDLE && peer->out.timer.due_ns == 0)
-        peer_out_dial(peer);
-    else if (!is_wanted && peer->out.line != PEER_LINE_IDLE)
-        peer_out_hang_up(peer, "not wanted");
-    else if (peer->out.line == PEER_LINE_OPEN)
-        peer_out_set_timer(peer);
 }
 
 /* Removes nodes that are not configured and no longer wanted. Only at the end of a turn, when
@@ -161,24 +44,6 @@ void peers_seek(struct peers *peers, bool all)
     peers->seeks = all;
     for (struct peer *peer = peers->list; peer; peer = peer->next)
         peer_reconsider(peer);
-}
-
-struct peer *peers_meet(struct peers *peers, struct slice name, const char *address,
-                        uint64_t wanted_ms)
-{
-    struct peer *peer = peers_by_name(peers, name);
-    if (!peer)
-        peer = peers_add(peers, name);
-    peers->sweeps |= !peer || peers->count > PEERS_MAX / 2;
-    if (!peer)
-        return NULL;
-    uint64_t until_ns = loop_now_ns(peers->loop) + wanted_ms * NS_PER_MS;
-    if (peer->wanted_until_ns < until_ns)
-        peer->wanted_until_ns = until_ns;
-    if (address[0] && !peer->info.is_up)
-        snprintf(peer->info.raft_address, sizeof(peer->info.raft_address), "%s", address);
-    peer_reconsider(peer);
-    return peer;
 }
 
 void peers_set_members(struct peers *peers, const struct members *members)
@@ -219,91 +84,9 @@ void peers_set_level(struct peers *peers, uint32_t level)
     peers->level = level;
 }
 
-bool peer_is_cut_off(const struct peer *peer)
-{
-    return peer->info.id != RAFT_NONE && peer->info.level < peer->peers->level;
-}
-
 void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     memcpy(peers->cluster, cluster, WAL_CLUSTER_BYTES);
-}
-
-/* ---- introductions ----------------------------------------------------------------------------
- */
-
-void peers_fill_hello(const struct peers *peers, struct peer_hello *hello)
-{
-    *hello = (struct peer_hello){.start_id = peers->start_id,
-                                 .name = slice_text(peers->node),
-                                 .raft_address = slice_text(peers->raft_address),
-                                 .http_address = slice_text(peers->http_address)};
-}
-
-void peers_fill_head(const struct peers *peers, struct peer_head *head)
-{
-    *head = (struct peer_head){.sender = peers->raft_id, .level = peers->known_level};
-    memcpy(head->cluster, peers->cluster, WAL_CLUSTER_BYTES);
-}
-
-static void peer_copy_text(char *out, size_t room, struct slice text)
-{
-    CHECK(text.len < room);
-    memcpy(out, text.data, text.len);
-    out[text.len] = '\0';
-}
-
-/* The address that the node reports. If it listens at all addresses, the host that its connection
- * comes from. */
-static void peer_note_place(char out[MEMBER_ADDRESS_BYTES], struct slice said,
-                            const struct sockaddr_storage *from)
-{
-    char address[MEMBER_ADDRESS_BYTES];
-    peer_copy_text(address, sizeof(address), said);
-    if (!peer_address_is_any(address) || peer_address_replace_host(out, from, address) != 0)
-        snprintf(out, MEMBER_ADDRESS_BYTES, "%s", address);
-}
-
-static void peer_note_hello(struct peer *peer, const struct peer_head *head,
-                            const struct peer_hello *hello, const struct sockaddr_storage *from)
-{
-    struct peer_info *info = &peer->info;
-    if (info->start_id != hello->start_id)
-        info->release[0] = '\0'; /* it may run another release now */
-    info->id = head->sender;
-    info->start_id = hello->start_id;
-    info->level = head->level;
-    memcpy(info->cluster, head->cluster, WAL_CLUSTER_BYTES);
-    peer_note_place(info->raft_address, hello->raft_address, from);
-    peer_note_place(info->http_address, hello->http_address, from);
-}
-
-void peer_set_release(struct peer *peer, struct slice release)
-{
-    peer_copy_text(peer->info.release, sizeof(peer->info.release), release);
-}
-
-struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
-                             const struct peer_hello *hello, const struct sockaddr_storage *from)
-{
-    char name[LIMIT_NODE_ID_BYTES];
-    peer_copy_text(name, sizeof(name), hello->name);
-    if (head->sender == RAFT_NONE || head->sender == peers->raft_id ||
-        strcmp(name, peers->node) == 0) {
-        peers_note_fault(peers, PEER_FAULT_IDENTITY, name, "it claims to be this node");
-        return NULL;
-    }
-    struct peer *other = peers_by_id(peers, head->sender);
-    if (other && strcmp(other->info.name, name) != 0) {
-        peers_note_fault(peers, PEER_FAULT_IDENTITY, name, "another node has the same raft id");
-        return NULL;
-    }
-    struct peer *peer = peers_meet(peers, hello->name, "", PEERS_LINGER_MS);
-    if (!peer)
-        peers_note_fault(peers, PEER_FAULT_CROWD, name, "too many peers");
-    else
-        peer_note_hello(peer, head, hello, from);
-    return peer;
 }
 
 /* ---- the end of a turn ------------------------------------------------------------------------

@@ -1,5 +1,11 @@
-/* peers_private.h - the state behind peers.h. peers.c knows the nodes, peer_out.c dials them, and
- * peer_in.c accepts their connections. */
+/* peers_private.h - the state behind peers.h. Each file calls only those below it:
+ *
+ *   peers.c      creates the peers, follows the members, and ends each turn
+ *   peer_in.c    accepts connections, and reads their frames
+ *   peer_out.c   dials
+ *   peer_send.c  packs frames and writes them
+ *   peer_list.c  what is known of the peers; faults
+ */
 #ifndef INSI_RAFT_PEERS_PRIVATE_H
 #define INSI_RAFT_PEERS_PRIVATE_H
 
@@ -128,34 +134,35 @@ struct peers {
     uint64_t frames_sent;
 };
 
-/* peers.c */
+/* peer_list.c */
 bool peer_is_wanted(const struct peer *peer);
-void peer_reconsider(struct peer *peer); /* dials, disconnects or removes the peer */
 /* who: a name or an address. */
 void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *who,
                       const char *detail);
-/* Finds the peer that this head names. NULL: it cannot be one. from: the connection's remote
- * address. */
-struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
-                             const struct peer_hello *hello, const struct sockaddr_storage *from);
+/* Takes over what the peer has said of itself. */
+void peer_note_hello(struct peer *peer, const struct peer_head *head,
+                     const struct peer_hello *hello, const struct sockaddr_storage *from);
 void peers_fill_hello(const struct peers *peers, struct peer_hello *hello);
 void peers_fill_head(const struct peers *peers, struct peer_head *head);
 
 /* peer_out.c */
-void peer_out_init(struct peer *peer);
+struct peer *peers_add(struct peers *peers, struct slice name); /* NULL: there are PEERS_MAX */
+void peer_reconsider(struct peer *peer); /* dials, disconnects or removes the peer */
+/* Finds the peer that this head names. NULL: it cannot be one. from: the connection's remote
+ * address. */
+struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
+                             const struct peer_hello *hello, const struct sockaddr_storage *from);
+void peer_out_flush(struct peer *peer);
 void peer_out_fini(struct peer *peer);
 void peer_out_dial(struct peer *peer); /* at once if it is idle */
 /* The peer has a new connection to this node, so it is up. If it has not answered this node's first
  * packet within twice this round trip, the packet was lost: dials again. */
 void peer_out_on_heard(struct peer *peer, uint64_t trip_ns);
-void peer_out_hang_up(struct peer *peer, const char *reason);
-void peer_out_set_timer(struct peer *peer); /* for the next step of its line */
-void peer_out_watch(struct peer *peer);     /* for what the socket waits for */
 
 /* peer_send.c */
 #define PEER_OUT_KEEP_BYTES (64u << 10) /* of the open frame's buffer while idle */
 struct pack *peer_out_start(struct peer *peer, enum peer_message number);
-void peer_out_flush(struct peer *peer);
+int peer_out_write_all(struct peer *peer); /* as far as the socket takes it; E_IO */
 bool peer_out_is_idle(const struct peer *peer);
 
 /* peer_in.c */

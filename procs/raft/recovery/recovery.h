@@ -42,8 +42,8 @@ uint64_t recovery_choose_index(const struct snapshot *from, uint64_t wall_ms, ui
  * recovery_end has to follow in any case. */
 int recovery_begin(struct recovery *recovery, struct process *process, const struct snapshot *from,
                    const uint8_t cluster[WAL_CLUSTER_BYTES]);
-/* When anew->parts has made all files: adds the manifest and begins the log. term: no earlier log
- * had a higher one. */
+/* When recovery->parts has made all files: adds the manifest and begins the log. term: no earlier
+ * log had a higher one. */
 int recovery_begin_log(struct recovery *recovery, uint64_t term);
 /* error: of the steps before. 0: everything is complete, and recovery_finish will put it in place.
  * Otherwise removes it. Returns error, or its own. */

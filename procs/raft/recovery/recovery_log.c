@@ -51,7 +51,7 @@ static uint64_t recovery_log_term(struct recovery_log *old, uint64_t index)
     return term;
 }
 
-/* As a normal start does it (replica_base.c): if the log does not lead to the newest snapshot, a
+/* As a normal start does it (replica_load.c): if the log does not lead to the newest snapshot, a
  * crash came before the log was reset, and the snapshot counts alone. */
 static int recovery_log_choose(struct recovery_log *old)
 {

@@ -3,7 +3,6 @@
 
 #include "base/clock.h"
 #include "base/error.h"
-#include "procs/raft/snapshots/snapshots_private.h"
 
 #define BACKUPS_LOOK_NS NS_PER_S
 

@@ -59,7 +59,7 @@ static int intake_judge(void *arg, uint64_t from, uint64_t term, const struct sn
 }
 
 /* The log begins after all snapshots, so the core knows no members and would never stand for
- * election. This snapshot names them, and the next start reads them (replica_base.c). */
+ * election. This snapshot names them, and the next start reads them (replica_load.c). */
 static void intake_learn_members(struct snapshot_intake *intake)
 {
     if (intake->options.group->members.count > 0 || intake->options.group->is_stopping)
@@ -79,11 +79,11 @@ static void intake_on_received(void *arg, uint64_t from, uint64_t term, struct s
     }
     if (!snapshots_add(intake->options.snapshots, snapshot))
         return;
-    bool begins_anew =
+    bool is_installed =
         (!group_leads(intake->options.group) || intake->options.group->term < term) &&
         intake->options.hooks.received(intake->options.hooks.arg, from, term, snapshot);
     loop_run_again(intake->options.loop);
-    if (begins_anew)
+    if (is_installed)
         return;
     if (raft_term_at(intake->options.group->core, index) == snapshot_term) {
         worker_streams_offer_snapshot(intake->options.streams);

@@ -6,6 +6,8 @@
  *
  *     [group, cluster, index, term, stamp, config index, members, [[bytes, sum, state hash], ...]]
  */
+#include "procs/raft/snapshots/snapshot_manifest.h"
+
 #include <stdio.h>
 
 #include "base/bytes.h"
@@ -13,7 +15,6 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "ipc/pack.h"
-#include "procs/raft/snapshots/snapshot_store.h"
 
 #define MANIFEST_MAGIC "INSISNP\n"
 #define MANIFEST_MAGIC_BYTES 8

@@ -1,4 +1,5 @@
-/* snapshots.c - see snapshots.h. */
+/* snapshots.c - the list of snapshots, the steps of making one, and when one is due, also on a
+ * nearly full disk. */
 #include "procs/raft/snapshots/snapshots.h"
 
 #include <stdlib.h>
@@ -8,8 +9,18 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "procs/raft/snapshots/snapshots_private.h"
 #include "procs/raft/space/disk_guard.h"
+
+#define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if room is short */
+/* If room is short, one part in this many is for the log between two snapshots. */
+#define SNAPSHOTS_ROOM_PART 4
+#define SNAPSHOTS_WORTH_BYTES                                                                      \
+    (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
+#define SNAPSHOTS_FULL_TRIES 4
+/* The pause between two snapshots on a nearly full disk. It doubles while snapshots do not become
+ * smaller. */
+#define SNAPSHOTS_HOPE_MIN_NS (4000000000ull)
+#define SNAPSHOTS_HOPE_MAX_NS (600000000000ull)
 
 /* ---- the list ---------------------------------------------------------------------------------
  */
@@ -52,8 +63,8 @@ const struct snapshot *snapshots_find(const struct snapshots *snapshots, uint64_
 /* ---- the helper's work ------------------------------------------------------------------------
  */
 
-void snapshots_give(struct snapshots *snapshots, struct snapshots_job *step,
-                    void (*run)(struct helper_job *), void (*done)(struct helper_job *))
+static void snapshots_give(struct snapshots *snapshots, struct snapshots_job *step,
+                           void (*run)(struct helper_job *), void (*done)(struct helper_job *))
 {
     step->job = (struct helper_job){.run = run, .done = done};
     step->snapshots = snapshots;
@@ -120,7 +131,7 @@ static void snapshots_remove(struct snapshots *snapshots, uint64_t index)
     snapshots_give(snapshots, step, snapshots_run_remove, snapshots_free_job);
 }
 
-void snapshots_remove_last(struct snapshots *snapshots)
+static void snapshots_remove_last(struct snapshots *snapshots)
 {
     struct snapshot_list *list = &snapshots->list;
     snapshots_remove(snapshots, list->items[list->count - 1]->index);
@@ -199,10 +210,75 @@ bool snapshots_add(struct snapshots *snapshots, struct snapshot *snapshot)
     return snapshots_find(snapshots, index) != NULL;
 }
 
+/* ---- room -------------------------------------------------------------------------------------
+ */
+
+/* There was no room for a snapshot. If nothing else helps, deletes may use the room that was set
+ * aside, because they make the data smaller. */
+static void snapshots_note_full(struct snapshots *snapshots)
+{
+    if (++snapshots->full_tries > SNAPSHOTS_FULL_TRIES)
+        snapshots->aside_bytes = 0;
+}
+
+static uint64_t snapshots_still_needed(uint64_t bytes, uint64_t taken)
+{
+    return bytes > taken ? bytes - taken : 0;
+}
+
+bool snapshots_lack_room(const struct snapshots *snapshots)
+{
+    return snapshots->full_tries > 1; /* after the first attempt, the newest one counts alone */
+}
+
+/* The next snapshot will hardly be larger than the newest one, which stays until then. */
+struct disk_needs snapshots_needs(const struct snapshots *snapshots)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    uint64_t next = snapshots->relies && newest ? snapshot_bytes(newest) : 0, taken = 0;
+    if (next > 0 && snapshots->state == SNAPSHOTS_COPYING)
+        taken = snapshot_store_taken(snapshots->options.folder, SNAPSHOT_MAKING);
+    return (struct disk_needs){.aside_bytes = snapshots_still_needed(snapshots->aside_bytes, taken),
+                               .next_bytes = snapshots_still_needed(next, taken),
+                               .lacks_snapshot = snapshots_lack_room(snapshots)};
+}
+
+/* ---- hope: deletes may have made the data smaller ---------------------------------------------
+ */
+
+static void snapshots_watch_room(struct snapshots *snapshots, const struct snapshots_room *room)
+{
+    if (room->free_bytes == UINT64_MAX) {
+        loop_timer_clear(snapshots->loop, &snapshots->hope.timer);
+        snapshots->hope.is_due = false;
+        snapshots->hope.wait_ns = SNAPSHOTS_HOPE_MIN_NS;
+    } else if (snapshots->hope.timer.due_ns == 0 && !snapshots->hope.is_due) {
+        loop_timer_set(snapshots->loop, &snapshots->hope.timer,
+                       loop_now_ns(snapshots->loop) + snapshots->hope.wait_ns);
+    }
+}
+
+static void snapshots_on_hope(void *arg)
+{
+    struct snapshots *snapshots = arg;
+    snapshots->hope.is_due = true;
+    loop_run_again(snapshots->loop);
+}
+
+/* This one is about to become the newest. The next may come soon if it has become smaller. */
+static void snapshots_note_made(struct snapshots *snapshots, const struct snapshot *made)
+{
+    const struct snapshot *before = snapshots_newest(snapshots);
+    bool is_smaller = before && snapshot_bytes(made) < snapshot_bytes(before) / 16 * 15;
+    uint64_t wait_ns = is_smaller ? SNAPSHOTS_HOPE_MIN_NS : snapshots->hope.wait_ns * 2;
+    snapshots->hope.wait_ns = wait_ns < SNAPSHOTS_HOPE_MAX_NS ? wait_ns : SNAPSHOTS_HOPE_MAX_NS;
+    snapshots->hope.is_due = false;
+}
+
 /* ---- making one -------------------------------------------------------------------------------
  */
 
-void snapshots_set_retry(struct snapshots *snapshots)
+static void snapshots_set_retry(struct snapshots *snapshots)
 {
     uint64_t wait_ns = snapshots->retry_wait_ns * 2;
     uint64_t max_ns = snapshots->full_tries > 0 ? SNAPSHOTS_RETRY_ROOM_NS : SNAPSHOTS_RETRY_MAX_NS;
@@ -327,7 +403,7 @@ static void snapshots_on_prepared(struct helper_job *job)
     snapshots->state = SNAPSHOTS_COPYING;
 }
 
-void snapshots_begin(struct snapshots *snapshots)
+static void snapshots_begin(struct snapshots *snapshots)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);
     struct snapshots_job *step = &snapshots->step;
@@ -360,6 +436,134 @@ void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes)
     snapshots->grown_bytes += bytes;
 }
 
+/* ---- relying on the newest one ----------------------------------------------------------------
+ */
+
+static void snapshots_run_verify(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    step->error = 0;
+    for (unsigned part = 0; part < PROC_WORKER_COUNT && !step->error; part++)
+        step->error =
+            snapshot_store_verify(step->folder, NULL, step->verified, SNAPSHOT_PROC(part));
+}
+
+/* The next snapshot will hardly be larger than the newest one. */
+static void snapshots_rely(struct snapshots *snapshots)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    if (snapshots->list.count > 1)
+        snapshots->aside_bytes = snapshot_bytes(newest);
+    while (snapshots->list.count > 1)
+        snapshots_remove_last(snapshots);
+    snapshots->relies = true;
+    LOG_INFO("snapshot_relied_on", LOG_U64("index", newest->index));
+    snapshots->options.hooks.relied(snapshots->options.hooks.arg);
+}
+
+static void snapshots_on_verified(struct helper_job *job)
+{
+    struct snapshots_job *step = (struct snapshots_job *)job;
+    struct snapshots *snapshots = step->snapshots;
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    uint64_t index = step->verified->index;
+    free(step->verified);
+    step->verified = NULL;
+    snapshots->state = SNAPSHOTS_IDLE;
+    if (step->error == E_CORRUPT)
+        snapshots_set_damaged(snapshots, index);
+    else if (step->error)
+        snapshots_set_retry(snapshots);
+    else if (newest && newest->index == index)
+        snapshots_rely(snapshots);
+    loop_run_again(snapshots->loop);
+}
+
+static void snapshots_verify(struct snapshots *snapshots)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    snapshots->state = SNAPSHOTS_VERIFYING;
+    snapshots->step.verified = mem_copy(newest, sizeof(*newest));
+    snapshots_give(snapshots, &snapshots->step, snapshots_run_verify, snapshots_on_verified);
+}
+
+/* ---- when -------------------------------------------------------------------------------------
+ */
+
+uint64_t snapshots_period_bytes(const struct snapshots *snapshots)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    uint64_t half = newest ? snapshot_bytes(newest) / 2 : 0;
+    return half > snapshots->options.log_bytes ? half : snapshots->options.log_bytes;
+}
+
+/* A good part of its data has been deleted since. */
+static bool snapshots_is_outdated(const struct snapshots *snapshots,
+                                  const struct snapshot *snapshot,
+                                  const struct snapshots_room *room)
+{
+    return room->data_bytes > 0 &&
+           snapshot_bytes(snapshot) > room->data_bytes / 4 * 5 + snapshots->options.log_bytes / 2;
+}
+
+static bool snapshots_only_oldest_is_outdated(const struct snapshots *snapshots,
+                                              const struct snapshots_room *room)
+{
+    const struct snapshot_list *list = &snapshots->list;
+    return list->count > 1 &&
+           snapshots_is_outdated(snapshots, list->items[list->count - 1], room) &&
+           !snapshots_is_outdated(snapshots, list->items[0], room);
+}
+
+/* The node has to rely on the newest snapshot in three cases: the next one needs room, the log has
+ * to be cut although the cluster accepts nothing that a new snapshot could include, or the room of
+ * deleted data is needed. */
+static bool snapshots_must_rely(const struct snapshots *snapshots,
+                                const struct snapshots_room *room)
+{
+    bool is_needed = snapshots->full_tries > 0 || room->is_full;
+    bool frees_log = room->free_bytes != UINT64_MAX &&
+                     room->log_bytes >= snapshots->grown_bytes + SNAPSHOTS_WORTH_BYTES;
+    return snapshots->list.count > 0 && !snapshots->relies &&
+           (is_needed || frees_log || snapshots_only_oldest_is_outdated(snapshots, room));
+}
+
+/* The newest may be larger than the data is now. */
+static uint64_t snapshots_current_period_bytes(const struct snapshots *snapshots,
+                                               const struct snapshots_room *room)
+{
+    uint64_t period = snapshots_period_bytes(snapshots), least = snapshots->options.log_bytes;
+    uint64_t half = room->data_bytes / 2 > least ? room->data_bytes / 2 : least;
+    return room->data_bytes > 0 && half < period ? half : period;
+}
+
+/* When there is room again, a second snapshot is made at once. */
+static bool snapshots_is_due(const struct snapshots *snapshots, const struct snapshots_room *room)
+{
+    const struct snapshot *newest = snapshots_newest(snapshots);
+    uint64_t period = snapshots_current_period_bytes(snapshots, room);
+    bool is_alone = snapshots->relies && room->free_bytes == UINT64_MAX;
+    if (period > room->free_bytes / SNAPSHOTS_ROOM_PART)
+        period = room->free_bytes / SNAPSHOTS_ROOM_PART;
+    return (!newest || newest->index < snapshots->streams->commit_index) &&
+           (snapshots->is_wanted || is_alone || room->is_full || snapshots->hope.is_due ||
+            snapshots->grown_bytes >= period ||
+            (newest && snapshots_is_outdated(snapshots, newest, room)));
+}
+
+void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room *room)
+{
+    snapshots_watch_room(snapshots, room);
+    if (snapshots->state != SNAPSHOTS_IDLE || snapshots->retry.due_ns != 0)
+        return;
+    if (snapshots_must_rely(snapshots, room))
+        snapshots_verify(snapshots);
+    else if (snapshots_is_due(snapshots, room))
+        snapshots_begin(snapshots);
+    else if (room->is_full)
+        snapshots->aside_bytes = 0; /* a new snapshot cannot help, but deletes can */
+}
+
 /* ---- life -------------------------------------------------------------------------------------
  */
 
@@ -384,7 +588,8 @@ void snapshots_start(struct snapshots *snapshots, struct loop *loop, struct work
     snapshots->streams = streams;
     snapshots->helper = helper_new(loop);
     snapshots->retry = (struct loop_timer){.fire = snapshots_on_retry, .arg = snapshots};
-    snapshots_when_init(snapshots);
+    snapshots->hope.wait_ns = SNAPSHOTS_HOPE_MIN_NS;
+    snapshots->hope.timer = (struct loop_timer){.fire = snapshots_on_hope, .arg = snapshots};
     snapshots_keep_few(snapshots);
 }
 
@@ -393,6 +598,7 @@ void snapshots_close(struct snapshots *snapshots)
     loop_timer_clear(snapshots->loop, &snapshots->retry);
     helper_free(&snapshots->helper);
     free(snapshots->making);
-    snapshots_when_fini(snapshots);
+    loop_timer_clear(snapshots->loop, &snapshots->hope.timer);
+    free(snapshots->step.verified);
     snapshot_list_fini(&snapshots->list);
 }

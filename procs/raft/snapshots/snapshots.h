@@ -124,6 +124,8 @@ struct snapshots_room {
 void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room *room);
 /* The free space that snapshots need. Looks at files. */
 struct disk_needs snapshots_needs(const struct snapshots *snapshots);
+/* There is no room for a snapshot, and nothing can free enough. */
+bool snapshots_lack_room(const struct snapshots *snapshots);
 void snapshots_drop(struct snapshots *snapshots); /* abandons the one that is being made */
 
 /* A worker has completed its part, or failed. */

@@ -15,14 +15,6 @@
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_private.h"
 
-void wal_fail(const struct wal *wal, const char *what, int error_number)
-{
-    wal_mark_suspect(wal->folder);
-    LOG_ERROR("log_write_failed", LOG_STR("operation", what), LOG_STR("folder", wal->folder),
-              LOG_U64("segment", wal->sequence), LOG_ERRNO(error_number));
-    _exit(1);
-}
-
 /* ---- opening ----------------------------------------------------------------------------------
  */
 
@@ -32,12 +24,6 @@ static ssize_t wal_real_write(int fd, const void *data, size_t len, off_t offset
 }
 
 static const struct wal_io wal_real_io = {wal_real_write, fdatasync, path_sync_folder};
-
-void wal_sync_folder(const struct wal *wal)
-{
-    if (wal->io->sync_folder(wal->folder) != 0)
-        wal_fail(wal, "sync_folder", errno);
-}
 
 static struct wal *wal_new(const struct wal_options *options, const struct wal_identity *identity)
 {

@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -13,6 +14,22 @@
 /* Older segments are seldom read. In the page cache, a log that grows by gigabytes would displace
  * the maps. */
 #define WAL_CACHED_SEGMENTS 16
+
+/* ---- failures of the disk, for all threads ---- */
+
+void wal_fail(const struct wal *wal, const char *what, int error_number)
+{
+    wal_mark_suspect(wal->folder);
+    LOG_ERROR("log_write_failed", LOG_STR("operation", what), LOG_STR("folder", wal->folder),
+              LOG_U64("segment", wal->sequence), LOG_ERRNO(error_number));
+    _exit(1);
+}
+
+void wal_sync_folder(const struct wal *wal)
+{
+    if (wal->io->sync_folder(wal->folder) != 0)
+        wal_fail(wal, "sync_folder", errno);
+}
 
 /* ---- the reserve ------------------------------------------------------------------------------
  */

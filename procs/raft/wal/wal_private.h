@@ -1,5 +1,5 @@
 /* wal_private.h - shared by wal.c (the owner's side), wal_writer.c and wal_helper.c (the
- * threads). */
+ * threads). Each calls only those after it. */
 #ifndef INSI_RAFT_WAL_PRIVATE_H
 #define INSI_RAFT_WAL_PRIVATE_H
 
@@ -83,25 +83,20 @@ struct wal {
     bool lacks_room; /* it waits for the disk */
 };
 
-/* wal_batch.c */
+/* wal_writer.c */
 void wal_batch_init(struct wal_batch *batch);
 void wal_batch_fini(struct wal_batch *batch);
 bool wal_batch_is_empty(const struct wal_batch *batch);
 void wal_batch_add_hard_state(struct wal_batch *batch, uint64_t term, uint64_t vote);
 void wal_batch_add_entry(struct wal_batch *batch, const struct wal_entry *entry);
 void wal_batch_forget_entries(struct wal_batch *batch); /* keeps term and vote */
-void wal_batch_clear(struct wal_batch *batch, size_t keep_bytes);
-
-/* wal.c */
-/* Ends the process after an error of the disk (I1). */
-_Noreturn void wal_fail(const struct wal *wal, const char *what, int error_number);
-void wal_sync_folder(const struct wal *wal); /* ends the process if it fails */
-
-/* wal_writer.c */
 void *wal_writer_run(void *arg);
 void wal_begin_segment(struct wal *wal); /* the next one, without a batch; its name is not synced */
 
 /* wal_helper.c */
+/* Ends the process after an error of the disk (I1). */
+_Noreturn void wal_fail(const struct wal *wal, const char *what, int error_number);
+void wal_sync_folder(const struct wal *wal); /* ends the process if it fails */
 void *wal_helper_run(void *arg);
 void wal_take_reserve(struct wal *wal); /* at the writer: waits for one */
 /* At the writer, when the disk is full: waits for a second. Ends the thread if the log is being

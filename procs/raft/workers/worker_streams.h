@@ -131,11 +131,7 @@ void worker_streams_want(struct worker_streams *streams, uint64_t index);
 /* At the end of a turn: sends committed entries, as far as the workers' windows allow. */
 void worker_streams_pump(struct worker_streams *streams);
 
-/* ---- snapshots (worker_streams_snapshot.c) ----------------------------------------------------
- *
- * Asks every worker to write its state at exactly this index, which is committed, to its file. The
- * paths have to live until the snapshot ends. part_made is called once for each worker, unless the
- * snapshot ends earlier. False: a worker is down or has been sent later entries. */
+/* ---- snapshots ---- */
 bool worker_streams_begin_snapshot(struct worker_streams *streams,
                                    const struct worker_streams_snapshot *snapshot);
 /* The snapshot is complete or abandoned. Workers that have not answered yet are told to drop it. */
@@ -164,19 +160,5 @@ struct worker_streams_status worker_streams_status(const struct worker_streams *
 /* For a planned stop: every connected worker has applied all committed entries, and all messages to
  * it have left this process. */
 bool worker_streams_is_settled(struct worker_streams *streams);
-
-/* ---- between worker_streams.c and worker_streams_snapshot.c -----------------------------------
- */
-
-void worker_stream_check_sent(int error);
-/* Tells the worker how far the stream is, if it does not know. */
-void worker_stream_tell(struct worker_stream *stream);
-void worker_streams_judge(struct worker_streams *streams);
-void worker_stream_load(struct worker_stream *stream);      /* the snapshot that choose names */
-void worker_stream_ask_part(struct worker_stream *stream);  /* if it is due now */
-void worker_stream_lose_part(struct worker_stream *stream); /* the link is down */
-uint64_t worker_stream_limit(const struct worker_stream *stream); /* the last index to send */
-void worker_stream_on_made(struct worker_stream *stream, struct unpack *body);
-void worker_stream_on_loaded(struct worker_stream *stream, struct unpack *body);
 
 #endif

@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/rng.h"
-#include "procs/raft/clock/cluster_clock.h"
+#include "procs/raft/clock/node_clock.h"
 
 Test(cluster_clock, begins_with_what_is_known)
 {

@@ -1,23 +1,23 @@
-/* replica_private.h - the replica's state, and the functions that its files share.
+/* replica_state.h - the replica's state, and the functions that its files share. Each file calls
+ * only those below it:
  *
- *   replica.c                    a step of the core, and the duties that its update asks for
- *   replica_turn.c               collects requests during a turn; the end of a turn; the stop
- *   replica_start.c              recovers the log and starts the core
- *   replica_base.c               finds out at the start where log and snapshots meet
- *   replica_peers.c              hands messages of peers to the core or to a part
- *   replica_parts.c              creates the parts and connects them to the core
- *   replica_snapshots.c          snapshots of this node: when one is made, loaded or installed
- *   replica_snapshot_transfer.c  snapshots that travel between nodes
- *   replica_metrics.c            what only the replica can count
- *   replica_figures.c            what operators see of this node at a glance
+ *   replica.c            the start, and the supervisor's requests
+ *   replica_parts.c      creates the parts and connects them to the core
+ *   replica_load.c       recovers the log and makes the core
+ *   replica_turn.c       collects requests during a turn; the end of a turn; the stop
+ *   replica_peers.c      hands messages of peers to the core or to a part
+ *   replica_snapshots.c  when snapshots are made, loaded, sent and received
+ *   replica_step.c       a step of the core, and the duties that its update asks for
+ *   replica_metrics.c    what only the replica can count
  *
  * The parts are modules with headers of their own. They do not know the replica: they read the
  * group, talk to peers and gateways, and call hooks for what only the core can do.
  */
-#ifndef INSI_RAFT_REPLICA_PRIVATE_H
-#define INSI_RAFT_REPLICA_PRIVATE_H
+#ifndef INSI_RAFT_REPLICA_STATE_H
+#define INSI_RAFT_REPLICA_STATE_H
 
 #include "base/log_limit.h"
+#include "procs/process/process.h"
 #include "procs/raft/admin/admin_changes.h"
 #include "procs/raft/admin/admin_status.h"
 #include "procs/raft/admin/figures.h"
@@ -34,7 +34,6 @@
 #include "procs/raft/peers/peer_append.h"
 #include "procs/raft/peers/peers.h"
 #include "procs/raft/recovery/survivors.h"
-#include "procs/raft/replica.h"
 #include "procs/raft/snapshots/backups.h"
 #include "procs/raft/snapshots/snapshot_intake.h"
 #include "procs/raft/snapshots/snapshot_recipients.h"
@@ -81,7 +80,7 @@ struct replica {
     struct snapshot_intake intake;
     struct state_watch watch;
 
-    /* replica.c: the current step, and the results of the last update */
+    /* replica_step.c: the current step, and the results of the last update */
     struct loop_timer timer;
     struct peer_append received; /* the APPEND that this step handles */
     struct member changing;      /* the member that a change adds or renews; id 0: none */
@@ -96,9 +95,9 @@ struct replica {
     /* replica_turn.c */
     struct proposals proposals;
     struct read_requests reads;
-    bool lacks_time;  /* proposals were refused because cluster time is unknown */
-    bool begins_anew; /* discard the log at the end of this turn */
-    bool is_yielding; /* the supervisor waits until this node does not lead */
+    bool lacks_time;   /* proposals were refused because cluster time is unknown */
+    bool discards_log; /* discard the log at the end of this turn */
+    bool is_yielding;  /* the supervisor waits until this node does not lead */
     struct loop_timer stop_timer;
     uint64_t stop_deadline_ns;
     struct { /* returns memory to the system in a quiet moment */
@@ -131,22 +130,21 @@ struct replica {
     char load_path[SNAPSHOT_PATH_BYTES]; /* of the file that a worker has to load */
 };
 
-/* ---- replica.c --------------------------------------------------------------------------------
- */
+/* ---- replica_parts.c ---- */
 
-/* Steps the core and carries out its update. Returns whether the core refused the event. The
- * entries of a PROPOSE event are replica->proposals. */
-enum raft_refusal replica_step(struct replica *replica, struct raft_event *event);
-enum raft_refusal replica_change(void *arg, enum raft_change_kind kind,
-                                 const struct member *member);
-enum raft_refusal replica_hand_over(void *arg, uint64_t to); /* leadership, to this voter */
-/* A peer's message for the core. False: the core found it invalid. */
-bool replica_receive(struct replica *replica, const struct raft_message *message);
-void replica_on_durable(void *arg);
-void replica_on_timer(void *arg);
+void replica_make_parts(struct replica *replica, bool has_log); /* after the links are created */
 
-/* ---- replica_turn.c ---------------------------------------------------------------------------
- */
+/* ---- replica_load.c ---- */
+
+/* Finishes a recovery that is under way, opens log and snapshots, and makes the core. Returns
+ * whether there was a log. Ends the process on an error. */
+bool replica_load(struct replica *replica, struct wal_state *state);
+void replica_start_core(struct replica *replica); /* after the parts are created */
+/* Makes this node a cluster of its own. The running core must have no log, no config and no
+ * promises. */
+void replica_found(void *arg);
+
+/* ---- replica_turn.c ---- */
 
 void replica_on_turn_end(void *arg);
 void replica_on_stop_timer(void *arg);
@@ -162,25 +160,49 @@ void replica_propose_own(void *arg, struct slice entry);
 void replica_on_time_known(void *arg);
 void replica_hook_gateways(struct replica *replica, struct gateways_hooks *hooks);
 void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *hooks);
-void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, uint64_t index);
 
-/* ---- replica_peers.c --------------------------------------------------------------------------
- */
+/* ---- replica_peers.c ---- */
 
-int replica_open_peers(struct replica *replica); /* E_INVALID, logged */
-void replica_send(struct replica *replica, const struct raft_message *message);
-void replica_update_peers(struct replica *replica);
-void replica_publish_absent(struct replica *replica);
-/* the voters, on the board */         /* which nodes to connect to */
+int replica_open_peers(struct replica *replica);      /* E_INVALID, logged */
+void replica_update_peers(struct replica *replica);   /* which nodes to connect to */
+void replica_publish_absent(struct replica *replica); /* the voters, on the board */
 void replica_on_tick_timer(void *arg); /* once a second, while the group has other members */
 
-/* ---- replica_parts.c --------------------------------------------------------------------------
- */
+/* ---- replica_snapshots.c ---- */
 
-void replica_make_parts(struct replica *replica, bool has_log); /* after the links are created */
+void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
+void replica_consider_snapshot(struct replica *replica); /* at the end of a turn */
+struct disk_needs replica_snapshot_needs(void *arg);     /* for disk_room.h */
+bool replica_on_worker_lacks(void *arg, enum proc worker, uint64_t applied_index,
+                             struct msg_snapshot_load *load);
+void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int error);
+void replica_on_part_made(void *arg, enum proc worker, const struct msg_snapshot_made *made);
+void replica_on_load_timer(void *arg);
+void replica_open_snapshot_transfer(struct replica *replica); /* after the links are created */
+void replica_close_snapshot_transfer(struct replica *replica);
+/* A PEER_SNAPSHOT_* message. The body is consumed or refused. */
+void replica_on_snapshot_message(struct replica *replica, struct peer *from,
+                                 enum peer_message number, struct unpack *body);
 
-/* ---- replica_metrics.c ------------------------------------------------------------------------
- */
+/* ---- replica_step.c ---- */
+
+/* Steps the core and carries out its update. Returns whether the core refused the event. The
+ * entries of a PROPOSE event are replica->proposals. */
+enum raft_refusal replica_step(struct replica *replica, struct raft_event *event);
+enum raft_refusal replica_change(void *arg, enum raft_change_kind kind,
+                                 const struct member *member);
+enum raft_refusal replica_hand_over(void *arg, uint64_t to); /* leadership, to this voter */
+/* A peer's message for the core. False: the core found it invalid. */
+bool replica_receive(struct replica *replica, const struct raft_message *message);
+void replica_on_durable(void *arg);
+void replica_on_timer(void *arg);
+void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, uint64_t index);
+/* The members in the config entry of this index. E_NOT_FOUND: the log no longer holds it. */
+int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out);
+/* Logs the error and ends the process. */
+_Noreturn void replica_give_up(struct replica *replica, int error);
+
+/* ---- replica_metrics.c ---- */
 
 /* After each step of the core. */
 void replica_time_commit(struct replica *replica, const struct raft_update *update);
@@ -188,57 +210,7 @@ void replica_count_leader(struct replica *replica, const struct raft_update *upd
 /* Shows sizes, times and peers within a second, and every second while there are other members. */
 void replica_show_metrics_soon(struct replica *replica);
 void replica_on_metrics_timer(void *arg);
-
-/* ---- replica_snapshot_transfer.c --------------------------------------------------------------
- */
-
-void replica_open_snapshot_transfer(struct replica *replica); /* after the links are created */
-void replica_close_snapshot_transfer(struct replica *replica);
-/* A PEER_SNAPSHOT_* message. The body is consumed or refused. */
-void replica_on_snapshot_message(struct replica *replica, struct peer *from,
-                                 enum peer_message number, struct unpack *body);
-
-/* ---- replica_base.c ---------------------------------------------------------------------------
- */
-
-struct replica_base { /* where the core's log begins */
-    uint64_t index, term;
-    uint64_t config_index;
-    uint64_t snapshot_index;
-};
-/* Finds the snapshot that the log continues from, and takes over its members. Resets the log if it
- * does not lead to the newest snapshot. */
-void replica_find_base(struct replica *replica, struct wal_state *state, struct replica_base *base);
-
-/* ---- replica_snapshots.c ----------------------------------------------------------------------
- */
-
-/* The members in the config entry of this index. E_NOT_FOUND: the log no longer holds it. */
-int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out);
-void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hooks);
-void replica_consider_snapshot(struct replica *replica);    /* at the end of a turn */
-struct disk_needs replica_snapshot_needs(void *arg);        /* for disk_room.h */
-uint64_t replica_data_bytes(const struct replica *replica); /* of the workers; 0: unknown */
-bool replica_on_worker_lacks(void *arg, enum proc worker, uint64_t applied_index,
-                             struct msg_snapshot_load *load);
-void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int error);
-void replica_on_part_made(void *arg, enum proc worker, const struct msg_snapshot_made *made);
-void replica_install(struct replica *replica, const struct raft_update *update);
-void replica_on_reset(struct replica *replica, uint64_t index);
-void replica_on_load_timer(void *arg);
-
-/* ---- replica_figures.c ------------------------------------------------------------------------
- */
-
+uint64_t replica_data_bytes(const struct replica *replica);    /* of the workers; 0: unknown */
 void replica_read_figures(void *arg, struct msg_figures *out); /* for figures.h */
-
-/* ---- replica_start.c --------------------------------------------------------------------------
- */
-
-/* Makes this node a cluster of its own. The running core must have no log, no config and no
- * promises. */
-void replica_found(void *arg);
-/* Logs the error and ends the process. */
-_Noreturn void replica_give_up(struct replica *replica, int error);
 
 #endif

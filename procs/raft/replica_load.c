@@ -1,6 +1,6 @@
-/* replica_start.c - recovers the log, starts the core and opens the links. */
-#include "procs/raft/replica_private.h"
-
+/* replica_load.c - reads log and snapshots at a start, and makes the core from them or from
+ * nothing.
+ */
 #include <errno.h>
 #include <libgen.h>
 #include <stdio.h>
@@ -19,16 +19,9 @@
 #include "procs/raft/recovery/recovery.h"
 #include "procs/raft/recovery/recovery_log.h"
 #include "procs/raft/recovery/seal.h"
+#include "procs/raft/replica_state.h"
 
 #define REPLICA_LOAD_BYTES (4u << 20) /* between two looks at the supervisor's messages */
-
-/* A restart cannot repair a damaged log, or the log of another node. */
-void replica_give_up(struct replica *replica, int error)
-{
-    bool is_final = error == E_CORRUPT || error == E_FOREIGN || error == E_VERSION;
-    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)));
-    process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
-}
 
 /* ---- the log ----------------------------------------------------------------------------------
  */
@@ -84,7 +77,7 @@ static void replica_forget_founding(struct replica *replica, struct wal_state *s
 }
 
 /* An interrupted founding continues only on request: the old cluster may work again by now. */
-static void replica_found_anew(struct replica *replica)
+static void replica_recover(struct replica *replica)
 {
     struct process *process = replica->process;
     if (!process->found_anew) {
@@ -98,6 +91,124 @@ static void replica_found_anew(struct replica *replica)
         process_exit(process, PROC_EXIT_STOP_NODE);
     process->found_anew = false;
     replica->group.is_sealed = seal_exists(&process->paths);
+}
+
+/* ---- where log and snapshots meet ---- */
+
+/* 1. The log leads to the newest snapshot if it holds the entry of that index with the same term.
+ *    If it does not, a crash came after a snapshot was received and before the log was reset.
+ *    Then the log is reset now (N3).
+ * 2. The core gets the log from the oldest good snapshot in it on, because the members are known
+ *    there. If the log is complete, the core gets all of it.
+ * 3. If the log begins after every good snapshot, the entries before it are lost. A node that is
+ *    alone then stops. A node of a cluster continues with its log. It knows no members, so it
+ *    does not stand for election, and it gets a snapshot from the leader.
+ */
+
+struct replica_base { /* where the core's log begins */
+    uint64_t index, term;
+    uint64_t config_index;
+    uint64_t snapshot_index;
+};
+
+static bool replica_take_term(const struct wal_entry *entry, void *arg)
+{
+    uint64_t *term = arg;
+    *term = entry->term;
+    return false;
+}
+
+/* Returns 0 if the log does not hold the entry. */
+static uint64_t replica_log_term(struct replica *replica, const struct wal_state *state,
+                                 uint64_t index)
+{
+    uint64_t term = 0;
+    if (index == state->base_index)
+        return state->base_term;
+    if (index < state->base_index || index > state->last_index)
+        return 0;
+    int error = wal_read(replica->wal, index, 1, replica_take_term, &term);
+    if (error)
+        replica_give_up(replica, error);
+    return term;
+}
+
+/* Rule 1. */
+static void replica_reset_log(struct replica *replica, struct wal_state *state,
+                              const struct snapshot *newest)
+{
+    LOG_WARN("log_begun_anew", LOG_U64("snapshot_index", newest->index),
+             LOG_U64("snapshot_term", newest->term), LOG_U64("last_index", state->last_index));
+    wal_reset(replica->wal, newest->index, newest->term);
+    state->base_index = state->last_index = newest->index;
+    state->base_term = state->last_term = newest->term;
+}
+
+/* The crash may have lost term and vote of the update that contained the install. No message that
+ * depends on them has left. */
+static void replica_mend_term(struct wal_state *state)
+{
+    if (state->term >= state->base_term)
+        return;
+    state->term = state->base_term;
+    state->vote = 0;
+}
+
+/* Rule 3. */
+static void replica_miss_snapshots(struct replica *replica, const struct wal_state *state)
+{
+    bool is_alone = replica->process->config.node_count == 1;
+    const char *folder = replica->process->paths.snapshots;
+    const char *reason = "no usable snapshot reaches the beginning of the log";
+    if (is_alone) {
+        LOG_ERROR("snapshots_missing", LOG_STR("reason", reason), LOG_STR("folder", folder),
+                  LOG_U64("first_index", state->base_index + 1));
+        replica_give_up(replica, E_CORRUPT);
+    }
+    LOG_WARN("snapshots_missing", LOG_STR("reason", reason), LOG_STR("folder", folder),
+             LOG_U64("first_index", state->base_index + 1));
+}
+
+/* Rule 2. */
+static const struct snapshot *replica_oldest_in_log(struct replica *replica,
+                                                    const struct wal_state *state)
+{
+    const struct snapshot_list *list = &replica->snapshots.list;
+    for (size_t i = list->count; i > 0; i--) {
+        const struct snapshot *snapshot = list->items[i - 1];
+        if (replica_log_term(replica, state, snapshot->index) == snapshot->term)
+            return snapshot;
+    }
+    return NULL;
+}
+
+/* Finds the snapshot that the log continues from, and takes over its members. Resets the log if it
+ * does not lead to the newest snapshot. */
+static void replica_find_base(struct replica *replica, struct wal_state *state,
+                              struct replica_base *base)
+{
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    if (newest && newest->index >= state->base_index &&
+        replica_log_term(replica, state, newest->index) != newest->term)
+        replica_reset_log(replica, state, newest);
+    replica_mend_term(state);
+    *base = (struct replica_base){.index = state->base_index, .term = state->base_term};
+    if (newest && newest->index >= state->base_index)
+        base->snapshot_index = newest->index;
+    if (state->base_index == 0)
+        return;
+    const struct snapshot *oldest = replica_oldest_in_log(replica, state);
+    if (!oldest) {
+        base->snapshot_index = base->index;
+        replica_miss_snapshots(replica, state);
+        return;
+    }
+    base->index = oldest->index;
+    base->term = oldest->term;
+    base->config_index = oldest->config_index;
+    replica->group.members = oldest->members;
+    cluster_time_note(&replica->time, oldest->stamp_ms);
+    level_note(&replica->level, oldest->index, oldest->level);
 }
 
 /* ---- the core ---------------------------------------------------------------------------------
@@ -167,8 +278,8 @@ static bool replica_load_visit(const struct wal_entry *from, void *arg)
     return loader->error == 0;
 }
 
-static void replica_load(struct replica *replica, const struct wal_state *state,
-                         const struct replica_base *base)
+static void replica_load_entries(struct replica *replica, const struct wal_state *state,
+                                 const struct replica_base *base)
 {
     struct replica_loader *loader = mem_alloc(sizeof(*loader));
     *loader = (struct replica_loader){.replica = replica,
@@ -210,7 +321,7 @@ static void replica_make_core(struct replica *replica, const struct wal_state *s
     replica->group.core = replica->raft = raft_new(&options);
 }
 
-static void replica_start_core(struct replica *replica)
+void replica_start_core(struct replica *replica)
 {
     struct raft_event start = {.kind = RAFT_EVENT_START};
     replica_step(replica, &start);
@@ -255,54 +366,7 @@ void replica_found(void *arg)
     worker_streams_set_lineage(&replica->streams, replica->group.cluster);
 }
 
-/* ---- links, and the whole start ---------------------------------------------------------------
- */
-
-/* has_log: whether there was a log when it was opened. */
-static void replica_open_links(struct replica *replica, const struct wal_state *state, bool has_log)
-{
-    const struct process *process = replica->process;
-    struct worker_streams_options streams = {.run_dir = process->paths.run,
-                                             .node = process->node,
-                                             .start_id = process->start_id,
-                                             .stall_ns = process->config.raft.election_timeout_ms *
-                                                         NS_PER_MS,
-                                             .last_index = state->last_index,
-                                             .board = replica->board};
-    struct gateways_options gateways = {.run_dir = process->paths.run,
-                                        .node = process->node,
-                                        .start_id = process->start_id,
-                                        .count = config_gateway_count(&process->config)};
-    replica_hook_workers(replica, &streams.hooks);
-    replica_hook_gateways(replica, &gateways.hooks);
-    worker_streams_init(&replica->streams, &streams, replica->wal, replica->loop);
-    worker_streams_set_lineage(&replica->streams, replica->group.cluster);
-    snapshots_start(&replica->snapshots, replica->loop, &replica->streams);
-    gateways_init(&replica->gateways, &gateways);
-    int error = replica_open_peers(replica);
-    if (error)
-        replica_give_up(replica, error);
-    const struct cluster_time_options time = {.peers = replica->peers,
-                                              .loop = replica->loop,
-                                              .folder = process->paths.log,
-                                              .on_known = replica_on_time_known,
-                                              .arg = replica};
-    cluster_time_open(&replica->time, &time);
-    replica_open_snapshot_transfer(replica);
-    replica_make_parts(replica, has_log);
-    replica_start_core(replica);
-    /* Before the links' own runners, so that messages of a turn leave in the same turn. */
-    CHECK(loop_add_runner(replica->loop, replica_on_turn_end, replica) == 0);
-    CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
-    error = worker_streams_open(&replica->streams, &streams);
-    error = error ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
-    if (error)
-        replica_give_up(replica, error);
-    if (replica->group.is_sealed)
-        snapshots_want(&replica->snapshots);
-    else
-        peers_listen(replica->peers);
-}
+/* ---- the whole load ---- */
 
 static void replica_note_identity(struct replica *replica, const struct wal_state *state)
 {
@@ -310,52 +374,32 @@ static void replica_note_identity(struct replica *replica, const struct wal_stat
     memcpy(replica->group.cluster, state->identity.cluster, sizeof(replica->group.cluster));
 }
 
-struct replica *replica_start(struct process *process, struct loop *loop, struct board *board,
-                              uint64_t epoch)
+bool replica_load(struct replica *replica, struct wal_state *state)
 {
-    struct replica *replica = mem_alloc(sizeof(*replica));
-    struct wal_state state;
+    struct process *process = replica->process;
+    const uint64_t begin_ns = clock_boot_ns();
     struct replica_base base;
-    uint64_t begin_ns = clock_boot_ns();
-    replica->process = process;
-    replica->loop = loop;
-    replica->board = board;
-    replica->epoch = epoch;
-    struct board_lease earlier;
-    if (board_read_lease(board, &earlier) == 0)
-        replica->led_term = earlier.term;
-    replica->timer = (struct loop_timer){.fire = replica_on_timer, .arg = replica};
-    replica->stop_timer = (struct loop_timer){.fire = replica_on_stop_timer, .arg = replica};
-    replica->tick_timer = (struct loop_timer){.fire = replica_on_tick_timer, .arg = replica};
-    replica->metrics_timer = (struct loop_timer){.fire = replica_on_metrics_timer, .arg = replica};
-    replica->load_timer = (struct loop_timer){.fire = replica_on_load_timer, .arg = replica};
-    replica->trim.timer = (struct loop_timer){.fire = replica_on_trim_timer, .arg = replica};
-    cluster_time_init(&replica->time, &replica->group, board);
-    proposals_init(&replica->proposals);
-    buf_init(&replica->scratch, LIMIT_ENTRY_BYTES);
     int error = discard_finish(&process->paths);
     error = error ? error : recovery_finish(&process->paths);
     if (error)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
-        replica_found_anew(replica);
-    replica_open_log(replica, &state);
-    replica_forget_founding(replica, &state);
-    replica_note_identity(replica, &state);
-    bool has_log = state.last_index > 0;
-    replica_open_snapshots(replica, &state);
-    replica_find_base(replica, &state, &base);
+        replica_recover(replica);
+    replica_open_log(replica, state);
+    replica_forget_founding(replica, state);
+    replica_note_identity(replica, state);
+    bool has_log = state->last_index > 0;
+    replica_open_snapshots(replica, state);
+    replica_find_base(replica, state, &base);
     if (!group_has_cluster(&replica->group) && process->config.node_count == 1)
         replica_make_cluster(replica);
     else if (group_has_cluster(&replica->group) && process->found)
         LOG_WARN("found_ignored", LOG_STR("reason", "this node already belongs to a cluster; "
                                                     "start it without --found"));
-    replica_make_core(replica, &state, &base);
-    replica_load(replica, &state, &base);
-    LOG_INFO("log_recovered", LOG_U64("last_index", state.last_index), LOG_U64("term", state.term),
-             LOG_U64("torn_bytes", state.torn_bytes),
+    replica_make_core(replica, state, &base);
+    replica_load_entries(replica, state, &base);
+    LOG_INFO("log_recovered", LOG_U64("last_index", state->last_index),
+             LOG_U64("term", state->term), LOG_U64("torn_bytes", state->torn_bytes),
              LOG_U64("after_ms", (clock_boot_ns() - begin_ns) / NS_PER_MS));
-    replica_open_links(replica, &state, has_log);
-    joining_begin(&replica->joining);
-    return replica;
+    return has_log;
 }

@@ -1,0 +1,155 @@
+/* peer_list.c - what this node knows of its peers, what it tells them of itself, and their faults.
+ * Nothing here touches a connection. */
+#include <stdio.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/log.h"
+#include "procs/raft/peers/peers_private.h"
+
+/* ---- faults -----------------------------------------------------------------------------------
+ */
+
+const char *peer_fault_name(enum peer_fault fault)
+{
+    static const char *const names[PEER_FAULTS] = {
+        [PEER_FAULT_LENGTH] = "length",       [PEER_FAULT_VERSION] = "version",
+        [PEER_FAULT_FORGED] = "forged",       [PEER_FAULT_REPLAYED] = "replayed",
+        [PEER_FAULT_MALFORMED] = "malformed", [PEER_FAULT_FOREIGN] = "foreign",
+        [PEER_FAULT_IDENTITY] = "identity",   [PEER_FAULT_TLS] = "tls",
+        [PEER_FAULT_SILENT] = "silent",       [PEER_FAULT_CROWD] = "crowd",
+        [PEER_FAULT_REFUSED] = "refused",     [PEER_FAULT_OLD] = "old"};
+    return names[fault];
+}
+
+/* Logs one line per kind of fault and PEERS_LOG_MS, however often it happens. */
+void peers_note_fault(struct peers *peers, enum peer_fault fault, const char *who,
+                      const char *detail)
+{
+    peers->faults[fault].count++;
+    if (!log_limit_allows(&peers->faults[fault].log_limit, clock_boot_ns(),
+                          PEERS_LOG_MS * NS_PER_MS))
+        return;
+    LOG_WARN(
+        "peer_refused", LOG_STR("fault", peer_fault_name(fault)), LOG_STR("peer", who),
+        LOG_STR("detail", detail), LOG_U64("count", peers->faults[fault].count),
+        LOG_U64("since_last_line", peers->faults[fault].count - peers->faults[fault].logged_count));
+    peers->faults[fault].logged_count = peers->faults[fault].count;
+}
+
+uint64_t peers_faults(const struct peers *peers, enum peer_fault fault)
+{
+    return peers->faults[fault].count;
+}
+
+void peers_note_refused(struct peers *peers, const struct peer *from)
+{
+    peers_note_fault(peers, PEER_FAULT_REFUSED, from->info.name, "invalid message");
+}
+
+void peers_note_old(struct peers *peers, const struct peer *from)
+{
+    char detail[160];
+    snprintf(detail, sizeof(detail),
+             "its release supports level %u, but the cluster is at level %u; install the release "
+             "of the other nodes on it",
+             from->info.level, peers->level);
+    peers_note_fault(peers, PEER_FAULT_OLD, from->info.name, detail);
+}
+
+uint64_t peers_frames_sent(const struct peers *peers)
+{
+    return peers->frames_sent;
+}
+
+/* ---- the list ---- */
+
+struct peer *peers_next(const struct peers *peers, const struct peer *peer)
+{
+    return peer ? peer->next : peers->list;
+}
+
+struct peer *peers_by_id(const struct peers *peers, uint64_t raft_id)
+{
+    for (struct peer *peer = peers->list; peer; peer = peer->next)
+        if (peer->info.id == raft_id && raft_id != RAFT_NONE)
+            return peer;
+    return NULL;
+}
+
+struct peer *peers_by_name(const struct peers *peers, struct slice name)
+{
+    for (struct peer *peer = peers->list; peer; peer = peer->next)
+        if (slice_equal(slice_text(peer->info.name), name))
+            return peer;
+    return NULL;
+}
+
+const struct peer_info *peer_info(const struct peer *peer)
+{
+    return &peer->info;
+}
+
+bool peer_is_wanted(const struct peer *peer)
+{
+    return peer->is_member || (peer->is_configured && peer->peers->seeks) ||
+           loop_now_ns(peer->peers->loop) < peer->wanted_until_ns;
+}
+
+bool peer_is_cut_off(const struct peer *peer)
+{
+    return peer->info.id != RAFT_NONE && peer->info.level < peer->peers->level;
+}
+
+/* ---- introductions ---- */
+
+void peers_fill_hello(const struct peers *peers, struct peer_hello *hello)
+{
+    *hello = (struct peer_hello){.start_id = peers->start_id,
+                                 .name = slice_text(peers->node),
+                                 .raft_address = slice_text(peers->raft_address),
+                                 .http_address = slice_text(peers->http_address)};
+}
+
+void peers_fill_head(const struct peers *peers, struct peer_head *head)
+{
+    *head = (struct peer_head){.sender = peers->raft_id, .level = peers->known_level};
+    memcpy(head->cluster, peers->cluster, WAL_CLUSTER_BYTES);
+}
+
+static void peer_copy_text(char *out, size_t room, struct slice text)
+{
+    CHECK(text.len < room);
+    memcpy(out, text.data, text.len);
+    out[text.len] = '\0';
+}
+
+/* The address that the node reports. If it listens at all addresses, the host that its connection
+ * comes from. */
+static void peer_note_place(char out[MEMBER_ADDRESS_BYTES], struct slice said,
+                            const struct sockaddr_storage *from)
+{
+    char address[MEMBER_ADDRESS_BYTES];
+    peer_copy_text(address, sizeof(address), said);
+    if (!peer_address_is_any(address) || peer_address_replace_host(out, from, address) != 0)
+        snprintf(out, MEMBER_ADDRESS_BYTES, "%s", address);
+}
+
+void peer_note_hello(struct peer *peer, const struct peer_head *head,
+                     const struct peer_hello *hello, const struct sockaddr_storage *from)
+{
+    struct peer_info *info = &peer->info;
+    if (info->start_id != hello->start_id)
+        info->release[0] = '\0'; /* it may run another release now */
+    info->id = head->sender;
+    info->start_id = hello->start_id;
+    info->level = head->level;
+    memcpy(info->cluster, head->cluster, WAL_CLUSTER_BYTES);
+    peer_note_place(info->raft_address, hello->raft_address, from);
+    peer_note_place(info->http_address, hello->http_address, from);
+}
+
+void peer_set_release(struct peer *peer, struct slice release)
+{
+    peer_copy_text(peer->info.release, sizeof(peer->info.release), release);
+}

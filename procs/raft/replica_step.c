@@ -1,0 +1,411 @@
+/* replica_step.c - steps the core, and carries out the duties of each update (core/raft.h). */
+#include "procs/raft/replica_state.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/log.h"
+#include "ipc/entry.h"
+#include "shm/metrics.h"
+
+/* A restart cannot repair a damaged log, or the log of another node. */
+void replica_give_up(struct replica *replica, int error)
+{
+    bool is_final = error == E_CORRUPT || error == E_FOREIGN || error == E_VERSION;
+    LOG_ERROR("raft_failed", LOG_STR("error", error_text(error)));
+    process_exit(replica->process, is_final ? PROC_EXIT_STOP_NODE : 1);
+}
+
+static const char *replica_role_name(enum raft_role role)
+{
+    static const char *const names[] = {"follower", "pre-candidate", "candidate", "leader"};
+    return names[role];
+}
+
+/* ---- the members at an index ---- */
+
+struct replica_members_read {
+    struct members *out;
+    int error;
+};
+
+static bool replica_take_members(const struct wal_entry *entry, void *arg)
+{
+    struct replica_members_read *read = arg;
+    read->error =
+        entry->kind == WAL_CONFIG ? members_decode(read->out, entry->payload) : E_NOT_FOUND;
+    return false;
+}
+
+/* If the log no longer holds the config entry, the newest snapshot has the same members. */
+int replica_members_at(struct replica *replica, uint64_t config_index, struct members *out)
+{
+    struct replica_members_read read = {.out = out};
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    if (config_index >= wal_first_index(replica->wal)) {
+        int error = wal_read(replica->wal, config_index, 1, replica_take_members, &read);
+        return error ? error : read.error;
+    }
+    if (!newest || newest->config_index != config_index)
+        return E_NOT_FOUND;
+    *out = newest->members;
+    return 0;
+}
+
+/* ---- duty 2: the write ------------------------------------------------------------------------
+ */
+
+static struct slice replica_config_payload(struct replica *replica,
+                                           const struct raft_update *update)
+{
+    struct members *members = mem_alloc(sizeof(*members));
+    members_select(members, &replica->group.members, update->config);
+    members_put(members, &replica->changing);
+    replica->group.members = *members;
+    buf_clear(&replica->scratch);
+    CHECK(members_encode(&replica->scratch, members) == 0);
+    free(members);
+    return buf_slice(&replica->scratch);
+}
+
+static void replica_stamp_proposals(struct replica *replica)
+{
+    struct proposals *proposals = &replica->proposals;
+    uint64_t stamp_ms = cluster_time_stamp(&replica->time);
+    for (uint32_t i = 0; i < proposals->count; i++)
+        CHECK(entry_patch_stamp(proposals_entry(proposals, i), proposals->sizes[i], stamp_ms) == 0);
+}
+
+static struct wal_entry replica_entry(struct replica *replica, const struct raft_update *update,
+                                      uint64_t index)
+{
+    struct wal_entry entry = {.index = index, .term = update->term, .kind = WAL_EMPTY};
+    uint32_t number = (uint32_t)(index - update->append_first);
+    switch (update->append_kind) {
+    case RAFT_APPEND_PROPOSED:
+        entry.kind = WAL_COMMAND;
+        entry.payload = slice_of(proposals_entry(&replica->proposals, number),
+                                 replica->proposals.sizes[number]);
+        break;
+    case RAFT_APPEND_CONFIG:
+        entry.kind = WAL_CONFIG;
+        entry.payload = replica_config_payload(replica, update);
+        break;
+    case RAFT_APPEND_RECEIVED:
+        entry = replica->received.payloads[number + update->append_skip];
+        entry.index = index;
+        break;
+    default:
+        CHECK(update->append_kind == RAFT_APPEND_EMPTY);
+    }
+    return entry;
+}
+
+static void replica_write(struct replica *replica, const struct raft_update *update)
+{
+    if (update->write == 0)
+        return;
+    if (update->append_kind == RAFT_APPEND_PROPOSED)
+        replica_stamp_proposals(replica);
+    else if (update->append_kind == RAFT_APPEND_RECEIVED)
+        cluster_time_note(&replica->time, replica->received.last_stamp_ms);
+    if (update->truncated)
+        level_note_end(&replica->level, update->append_first - 1);
+    wal_begin_write(replica->wal, update->write);
+    if (update->hard_state_changed)
+        wal_add_hard_state(replica->wal, update->term, update->vote);
+    for (uint64_t i = update->append_first; i <= update->append_last; i++) {
+        struct wal_entry entry = replica_entry(replica, update, i);
+        wal_add_entry(replica->wal, &entry);
+        if (entry.kind == WAL_COMMAND)
+            level_note(&replica->level, i, entry_level(entry.payload));
+        replica->entry_bytes += entry.payload.len;
+        snapshots_note_log(&replica->snapshots, entry.payload.len + WAL_ENTRY_HEAD_BYTES);
+    }
+    wal_end_write(replica->wal);
+    replica->write = update->write;
+    replica_show_metrics_soon(replica);
+    if (update->truncated)
+        worker_streams_truncated(&replica->streams, update->append_first - 1);
+}
+
+/* Another config is in effect. Its entry has the names and addresses of its members. If the log no
+ * longer holds the entry, those that are already known have to do. */
+static void replica_note_config(struct replica *replica, const struct raft_update *update)
+{
+    if (!update->config_changed && replica->config_index == update->config_index)
+        return;
+    struct members *members = mem_alloc(sizeof(*members));
+    bool is_there = update->config_index != 0 && update->append_kind != RAFT_APPEND_CONFIG &&
+                    replica_members_at(replica, update->config_index, members) == 0;
+    if (is_there)
+        replica->group.members = *members;
+    members_select(members, &replica->group.members, update->config);
+    replica->group.members = *members;
+    free(members);
+    replica->config_index = update->config_index;
+    replica->group.config_committed = update->config_committed;
+    replica->members_are_new = true;
+    if (replica->group.members.count > 1 && replica->tick_timer.due_ns == 0)
+        loop_timer_set(replica->loop, &replica->tick_timer, loop_now_ns(replica->loop));
+    loop_run_again(replica->loop);
+    if (update->config_committed && group_is_member(&replica->group))
+        joining_note_member(&replica->joining);
+}
+
+/* ---- duty 3: the board ------------------------------------------------------------------------
+ */
+
+static void replica_publish(struct replica *replica, const struct raft_update *update)
+{
+    static const enum board_role roles[] = {BOARD_ROLE_FOLLOWER, BOARD_ROLE_CANDIDATE,
+                                            BOARD_ROLE_CANDIDATE, BOARD_ROLE_LEADER};
+    struct board_lease lease = {.epoch = replica->epoch,
+                                .term = update->term,
+                                .lease_end_ns = replica->group.is_apart ? 0 : update->lease_end_ns,
+                                .commit_index = update->announced_index,
+                                .role = roles[update->role],
+                                .standing = replica->lease.standing,
+                                .missing = replica->lease.missing};
+    snprintf(lease.leader, sizeof(lease.leader), "%s",
+             group_name_of(&replica->group, replica->peers, update->leader));
+    replica->lease = lease;
+    board_write_lease(replica->board, &lease);
+}
+
+/* ---- duties 4 and 6 ---------------------------------------------------------------------------
+ */
+
+/* 0, or E_NOT_FOUND: the log was overridden in the meantime, and the message is void. */
+static int replica_pack(struct replica *replica, struct pack *pack,
+                        const struct raft_message *message)
+{
+    if (message->kind != RAFT_MESSAGE_APPEND) {
+        peer_raft_pack(pack, message);
+        return 0;
+    }
+    int error = peer_append_pack(pack, message, replica->wal);
+    if (error && error != E_NOT_FOUND)
+        replica_give_up(replica, error);
+    return error;
+}
+
+/* A message that cannot be sent is lost. The core copes with that. */
+static void replica_send(struct replica *replica, const struct raft_message *message)
+{
+    struct pack *pack;
+    struct peer *to = peers_by_id(replica->peers, message->to);
+    if (!to || peer_begin(to, peer_raft_number(message->kind), &pack) != 0)
+        return;
+    if (replica_pack(replica, pack, message) == 0)
+        CHECK(peer_end(to) == 0);
+    else
+        peer_cancel(to);
+}
+
+struct replica_answer {
+    struct replica *replica;
+    int error;
+    uint64_t index;
+};
+
+static void replica_answer_read(const struct request_origin *origin, void *arg)
+{
+    const struct replica_answer *answer = arg;
+    gateways_answer(&answer->replica->gateways, origin, answer->error, answer->index);
+}
+
+void replica_answer_reads(struct replica *replica, uint64_t read_id, int error, uint64_t index)
+{
+    struct replica_answer answer = {replica, error, index};
+    if (error == 0)
+        worker_streams_want(&replica->streams, index);
+    read_requests_answer(&replica->reads, read_id, replica_answer_read, &answer);
+}
+
+/* Earlier writes are already queued for the disk. The log is reset after them. The snapshot is in
+ * place, so a crash from here on leads to the same result. */
+static void replica_install(struct replica *replica, const struct raft_update *update)
+{
+    const struct snapshot *newest = snapshots_newest(&replica->snapshots);
+    CHECK(newest && newest->index == update->install_index);
+    FAILPOINT("install_begun");
+    LOG_INFO("snapshot_install_begun", LOG_U64("index", update->install_index),
+             LOG_U64("term", update->install_term));
+    snapshots_drop(&replica->snapshots);
+    replica->installing = update->install_index;
+    replica->group.members = newest->members;
+    replica->members_are_new = true;
+    if (group_is_member(&replica->group))
+        joining_note_member(&replica->joining);
+    cluster_time_note(&replica->time, newest->stamp_ms);
+    level_note_end(&replica->level, 0);
+    level_note(&replica->level, newest->index, newest->level);
+    wal_reset(replica->wal, update->install_index, update->install_term);
+    wal_flush(replica->wal);
+}
+
+static void replica_tell_role(struct replica *replica, const struct raft_update *update)
+{
+    if (replica->group.role == update->role && replica->group.term == update->term &&
+        replica->group.leader == update->leader)
+        return;
+    /* The core of a node that is left out stands for election again and again, in vain. */
+    bool is_idle = update->leader == RAFT_NONE && joining_is_left_out(&replica->joining);
+    LOG_AT(is_idle ? LOG_LEVEL_DEBUG : LOG_LEVEL_INFO, "role_changed",
+           LOG_STR("role", replica_role_name(update->role)), LOG_U64("term", update->term),
+           LOG_STR("leader", group_name_of(&replica->group, replica->peers, update->leader)));
+    replica->group.role = update->role;
+    replica->group.term = update->term;
+    replica->group.leader = update->leader;
+    forwarding_tell(&replica->forwarding);
+    joining_on_leader(&replica->joining);
+    cluster_time_on_leader(&replica->time);
+    disk_room_on_leader(&replica->room);
+    level_look_again(&replica->level);
+    loop_timer_set(replica->loop, &replica->tick_timer, loop_now_ns(replica->loop));
+    handover_on_role(&replica->handover);
+}
+
+/* The other members learn of a commit when the leader's workers have applied it. */
+static void replica_tell_workers(struct replica *replica, const struct raft_update *update)
+{
+    const struct msg_role role = {.is_leader = update->role == RAFT_LEADER,
+                                  .term = update->term,
+                                  .is_awaited = update->role == RAFT_LEADER &&
+                                                replica->group.members.count > 1};
+    worker_streams_set_role(&replica->streams, &role);
+}
+
+static void replica_set_timer(struct replica *replica, uint64_t deadline_ns)
+{
+    if (deadline_ns == RAFT_NEVER)
+        loop_timer_clear(replica->loop, &replica->timer);
+    else
+        loop_timer_set(replica->loop, &replica->timer, deadline_ns ? deadline_ns : 1);
+}
+
+static void replica_carry_out(struct replica *replica, const struct raft_update *update)
+{
+    if (update->drop_lease) {
+        board_drop_lease(replica->board);
+        replica->lease.lease_end_ns = 0;
+    }
+    if (update->role == RAFT_LEADER &&
+        (!group_leads(&replica->group) || replica->group.term != update->term)) {
+        FAILPOINT("leader_unwritten"); /* its vote is on the disk, but its first entry is not */
+        cluster_time_lead(&replica->time);
+    }
+    replica_write(replica, update);
+    replica_note_config(replica, update);
+    if (update->board_changed)
+        replica_publish(replica, update);
+    for (uint32_t i = 0; i < update->message_count; i++)
+        replica_send(replica, &update->messages[i]);
+    worker_streams_commit(&replica->streams, update->commit_index);
+    metric_set(&metrics->raft_commit_index, update->commit_index);
+    replica_time_commit(replica, update);
+    replica_count_leader(replica, update);
+    for (uint32_t i = 0; i < update->read_count; i++)
+        replica_answer_reads(replica, update->reads[i].id,
+                             update->reads[i].refused ? E_NO_LEADER : 0, update->reads[i].index);
+    replica_tell_workers(replica, update);
+    replica_tell_role(replica, update);
+    replica->may_stop = update->may_stop;
+    replica->group.is_transferring &= update->transfer == RAFT_TRANSFER_NONE;
+    if (replica->is_yielding && update->may_stop) {
+        replica->is_yielding = false;
+        process_yielded(replica->process);
+    }
+    if (update->transfer == RAFT_TRANSFER_FAILED && update->role == RAFT_LEADER)
+        forwarding_lead_on(&replica->forwarding);
+    if (update->install)
+        replica_install(replica, update);
+    for (uint32_t i = 0; i < update->snapshot_peer_count; i++)
+        snapshot_recipients_add(&replica->recipients, update->snapshot_peers[i], true);
+    replica_set_timer(replica, update->next_deadline_ns);
+    if (update->damage != RAFT_DAMAGE_NONE)
+        replica_give_up(replica, E_CORRUPT);
+}
+
+/* ---- steps ------------------------------------------------------------------------------------
+ */
+
+enum raft_refusal replica_step(struct replica *replica, struct raft_event *event)
+{
+    struct raft_update update;
+    event->now_ns = clock_boot_ns();
+    CHECK(raft_step(replica->raft, event, &update) == 0);
+    replica_carry_out(replica, &update);
+    return update.refusal;
+}
+
+enum raft_refusal replica_change(void *arg, enum raft_change_kind kind, const struct member *member)
+{
+    struct replica *replica = arg;
+    struct raft_event event = {.kind = RAFT_EVENT_CHANGE};
+    event.change.kind = kind;
+    event.change.id = member->id;
+    replica->changing = *member;
+    enum raft_refusal refusal = replica_step(replica, &event);
+    replica->changing.id = RAFT_NONE;
+    return refusal;
+}
+
+enum raft_refusal replica_hand_over(void *arg, uint64_t to)
+{
+    struct replica *replica = arg;
+    struct raft_event event = {.kind = RAFT_EVENT_TRANSFER, .transfer_to = to};
+    replica->group.is_transferring = true;
+    enum raft_refusal refusal = replica_step(replica, &event);
+    if (refusal != RAFT_TAKEN)
+        replica->group.is_transferring = false;
+    return refusal;
+}
+
+bool replica_receive(struct replica *replica, const struct raft_message *message)
+{
+    struct raft_event event = {
+        .kind = RAFT_EVENT_RECEIVE, .message = message, .now_ns = clock_boot_ns()};
+    struct raft_update update;
+    int error = raft_step(replica->raft, &event, &update);
+    replica_carry_out(replica, &update);
+    return error == 0;
+}
+
+/* The reset log is on the disk. */
+static void replica_on_reset(struct replica *replica, uint64_t index)
+{
+    struct raft_event event = {.kind = RAFT_EVENT_SNAPSHOT_INSTALLED, .installed_index = index};
+    if (replica->installing == 0 || replica->installing != index)
+        return;
+    FAILPOINT("install_reset");
+    replica->installing = 0;
+    snapshots_remove_below(&replica->snapshots, index);
+    worker_streams_install(&replica->streams, index);
+    FAILPOINT("install_told");
+    LOG_INFO("snapshot_installed", LOG_U64("index", index));
+    replica_step(replica, &event);
+}
+
+void replica_on_durable(void *arg)
+{
+    struct replica *replica = arg;
+    struct wal_durable durable = wal_take_durable(replica->wal);
+    if (durable.write > replica->persisted) {
+        struct raft_event event = {.kind = RAFT_EVENT_PERSISTED, .write = durable.write};
+        replica->persisted = durable.write;
+        replica_step(replica, &event);
+    }
+    replica_on_reset(replica, durable.reset_index);
+}
+
+void replica_on_timer(void *arg)
+{
+    struct raft_event event = {.kind = RAFT_EVENT_TIME};
+    replica_step(arg, &event);
+}
