@@ -180,6 +180,26 @@ static int map_meta_check(struct map *map, MDB_txn *txn)
 /* --- opening -----------------------------------------------------------------------------------
  */
 
+static const char *const map_file_names[] = {
+    [MAP_VALUES] = "values.mdb",
+    [MAP_VOLATILE] = "volatile.mdb",
+    [MAP_EVENTS] = "events.mdb",
+};
+
+int map_file(char *out, size_t room, const char *folder, enum map_kind kind)
+{
+    int len = snprintf(out, room, "%s/%s", folder, map_file_names[kind]);
+    return len > 0 && (size_t)len < room ? 0 : E_TOO_LARGE;
+}
+
+bool map_exists(const char *folder, enum map_kind kind)
+{
+    char path[MAP_FILE_BYTES];
+    struct stat status;
+
+    return map_file(path, sizeof(path), folder, kind) == 0 && stat(path, &status) == 0;
+}
+
 static int map_open_database(struct map *map, MDB_txn *txn, unsigned database)
 {
     MDB_dbi *handle = &map->databases[database];
@@ -420,34 +440,40 @@ int map_write_begin(struct map *map, MDB_txn **out)
     return 0;
 }
 
-/* Records that were kept for a copy (map_copy.h), as far as it needs them no more. */
-static int map_remove_kept(struct map *map)
+static int map_prepare_commit(struct map *map, uint64_t applied_index)
 {
-    if (map->copy != NULL)
-        return map_copy_sweep(map->copy, map->txn);
-    if (!map->has_leftovers)
-        return 0;
-    return map_error(map, "drop", mdb_drop(map->txn, map->databases[MAP_BEFORE], 0));
+    int error = map_meta_put(map, map->txn, map_meta_applied, applied_index);
+    if (error == 0 && map->has_leftovers && map->observers[MAP_COPY] == NULL)
+        error = map_error(map, "drop", mdb_drop(map->txn, map->databases[MAP_BEFORE], 0));
+    for (unsigned i = 0; i < MAP_OBSERVERS && error == 0; i++) {
+        if (map->observers[i] != NULL)
+            error = map->observers[i]->on_commit(map->observers[i], map->txn, applied_index);
+    }
+    return error;
+}
+
+/* LMDB has freed the transaction. */
+static void map_write_end(struct map *map, bool is_committed)
+{
+    map->txn = NULL;
+    map->in_use = false;
+    for (unsigned i = 0; i < MAP_OBSERVERS; i++) {
+        if (map->observers[i] != NULL)
+            map->observers[i]->on_end(map->observers[i], is_committed);
+    }
 }
 
 int map_write_commit(struct map *map, uint64_t applied_index)
 {
     CHECK(map->writable && map->in_use);
     CHECK(applied_index >= map->applied_index);
-    int error = map_meta_put(map, map->txn, map_meta_applied, applied_index);
-    if (error == 0)
-        error = map_remove_kept(map);
-    if (error == 0 && map->compaction != NULL)
-        error = map_compaction_follow(map->compaction, map->txn, applied_index);
+    int error = map_prepare_commit(map, applied_index);
     if (error != 0) {
         map_write_abort(map);
         return error;
     }
     error = map_error(map, "txn_commit", mdb_txn_commit(map->txn));
-    map->txn = NULL; /* freed by LMDB in either case */
-    map->in_use = false;
-    if (map->copy != NULL)
-        map_copy_settle(map->copy, error == 0);
+    map_write_end(map, error == 0);
     if (error != 0)
         return error;
     map->applied_index = applied_index;
@@ -459,12 +485,7 @@ void map_write_abort(struct map *map)
 {
     CHECK(map->writable && map->in_use);
     mdb_txn_abort(map->txn);
-    map->txn = NULL;
-    map->in_use = false;
-    if (map->copy != NULL)
-        map_copy_settle(map->copy, false);
-    if (map->compaction != NULL)
-        map_compaction_forget(map->compaction);
+    map_write_end(map, false);
 }
 
 int map_sync(struct map *map)

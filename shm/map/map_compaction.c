@@ -1,4 +1,5 @@
-/* map_compaction.c - see map_compaction.h. */
+/* map_compaction.c - walks a map into a new one, and follows the writer's changes behind the
+ * walk. */
 #include "shm/map/map_compaction.h"
 
 #include <stdlib.h>
@@ -9,9 +10,8 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "shm/map/map_ahead.h"
-#include "shm/map/map_gaps.h"
-#include "shm/map/map_place.h"
 #include "shm/map/map_private.h"
+#include "shm/map/map_walk.h"
 #include "shm/map/map_write.h"
 
 #define COMPACTION_STEP_BYTES (256u << 10)
@@ -25,6 +25,7 @@ struct leaf {
 };
 
 struct map_compaction {
+    struct map_observer super;
     struct map *map, *to;
     struct map_place place;
     struct leaf leaf;
@@ -103,55 +104,6 @@ int map_usage(struct map *map, struct map_usage *out)
     return error;
 }
 
-/* ---- life ---- */
-
-void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to)
-{
-    struct map_compaction *compaction = mem_alloc(sizeof(*compaction));
-
-    CHECK(map->compaction == NULL && !map->in_use);
-    compaction->map = map;
-    compaction->to = to;
-    map_place_enter(&compaction->place, 0);
-    leaf_init(&compaction->leaf, map);
-    buf_init(&compaction->noted, COMPACTION_NOTED_BYTES);
-    if (to != NULL)
-        map_ahead_init(&compaction->ahead);
-    map->compaction = compaction;
-    map->changed = 0;
-    *out = compaction;
-}
-
-void map_compaction_end(struct map_compaction **compaction_pointer)
-{
-    struct map_compaction *compaction = *compaction_pointer;
-
-    *compaction_pointer = NULL;
-    if (compaction == NULL)
-        return;
-    CHECK(!compaction->map->in_use);
-    compaction->map->compaction = NULL;
-    buf_fini(&compaction->noted);
-    map_gaps_free(&compaction->gaps);
-    map_ahead_free(&compaction->ahead);
-    free(compaction);
-}
-
-bool map_compaction_is_over(const struct map_compaction *compaction)
-{
-    return compaction->place.database == MAP_DATABASE_COUNT && compaction->gaps.count == 0;
-}
-
-uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction)
-{
-    return compaction->gaps.missing_bytes;
-}
-
-uint64_t map_compaction_data_bytes(const struct map_compaction *compaction)
-{
-    return compaction->pages * compaction->leaf.page_bytes;
-}
-
 /* ---- the new map ---- */
 
 /* A large value gets its room, and the next steps copy it. */
@@ -191,19 +143,26 @@ static int map_compaction_fill(struct map_compaction *compaction, MDB_txn *from,
 
 /* ---- the writer ---- */
 
-void map_compaction_note(struct map_compaction *compaction, unsigned number, const MDB_val *key)
+static int map_compaction_on_change(struct map_observer *super, MDB_txn *txn, unsigned number,
+                                    const MDB_val *key)
 {
+    struct map_compaction *compaction = (struct map_compaction *)super;
     const uint8_t head[] = {(uint8_t)number, (uint8_t)key->mv_size, (uint8_t)(key->mv_size >> 8)};
     struct buf *noted = &compaction->noted;
 
+    (void)txn;
     if (compaction->to == NULL || !map_place_has_passed(&compaction->place, number, key))
-        return;
+        return 0;
     CHECK(buf_append(noted, head, sizeof(head)) == 0);
     CHECK(buf_append(noted, key->mv_data, key->mv_size) == 0);
+    return 0;
 }
 
-void map_compaction_forget(struct map_compaction *compaction)
+static void map_compaction_on_end(struct map_observer *super, bool is_committed)
 {
+    struct map_compaction *compaction = (struct map_compaction *)super;
+
+    (void)is_committed;
     buf_clear(&compaction->noted);
     buf_shrink(&compaction->noted, COMPACTION_KEEP_BYTES);
 }
@@ -223,8 +182,10 @@ static int map_compaction_bring(struct map_compaction *compaction, MDB_txn *from
     return map_compaction_put(compaction, into, database, key, &data, 0);
 }
 
-int map_compaction_follow(struct map_compaction *compaction, MDB_txn *from, uint64_t applied_index)
+static int map_compaction_on_commit(struct map_observer *super, MDB_txn *from,
+                                    uint64_t applied_index)
 {
+    struct map_compaction *compaction = (struct map_compaction *)super;
     const struct buf *noted = &compaction->noted;
     MDB_txn *into;
 
@@ -239,11 +200,61 @@ int map_compaction_follow(struct map_compaction *compaction, MDB_txn *from, uint
         error = map_compaction_bring(compaction, from, into, head[0], &key);
         at += 3 + key.mv_size;
     }
-    map_compaction_forget(compaction);
     if (error == 0)
         return map_write_commit(compaction->to, applied_index);
     map_write_abort(compaction->to);
     return error;
+}
+
+/* ---- life ---- */
+
+void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to)
+{
+    struct map_compaction *compaction = mem_alloc(sizeof(*compaction));
+
+    CHECK(map->observers[MAP_COMPACTION] == NULL && !map->in_use);
+    compaction->super = (struct map_observer){map_compaction_on_change, map_compaction_on_commit,
+                                              map_compaction_on_end};
+    compaction->map = map;
+    compaction->to = to;
+    map_place_enter(&compaction->place, 0);
+    leaf_init(&compaction->leaf, map);
+    buf_init(&compaction->noted, COMPACTION_NOTED_BYTES);
+    if (to != NULL)
+        map_ahead_init(&compaction->ahead);
+    map->observers[MAP_COMPACTION] = &compaction->super;
+    map->changed = 0;
+    *out = compaction;
+}
+
+void map_compaction_end(struct map_compaction **compaction_pointer)
+{
+    struct map_compaction *compaction = *compaction_pointer;
+
+    *compaction_pointer = NULL;
+    if (compaction == NULL)
+        return;
+    CHECK(!compaction->map->in_use);
+    compaction->map->observers[MAP_COMPACTION] = NULL;
+    buf_fini(&compaction->noted);
+    map_gaps_free(&compaction->gaps);
+    map_ahead_free(&compaction->ahead);
+    free(compaction);
+}
+
+bool map_compaction_is_over(const struct map_compaction *compaction)
+{
+    return compaction->place.database == MAP_DATABASE_COUNT && compaction->gaps.count == 0;
+}
+
+uint64_t map_compaction_missing_bytes(const struct map_compaction *compaction)
+{
+    return compaction->gaps.missing_bytes;
+}
+
+uint64_t map_compaction_data_bytes(const struct map_compaction *compaction)
+{
+    return compaction->pages * compaction->leaf.page_bytes;
 }
 
 /* ---- the walk ---- */
@@ -389,7 +400,8 @@ void map_exchange(struct map *map, struct map *to)
 {
     const struct map old = *map;
 
-    CHECK(map->compaction == NULL && map->copy == NULL && !map->in_use && !to->in_use);
+    CHECK(map->observers[MAP_COPY] == NULL && map->observers[MAP_COMPACTION] == NULL &&
+          !map->in_use && !to->in_use);
     CHECK(memcmp(map->databases, to->databases, sizeof(map->databases)) == 0);
     *map = *to;
     *to = old;

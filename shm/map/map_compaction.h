@@ -5,7 +5,7 @@
  * compaction walks the map in the order of its keys, in short steps, and appends what it finds to a
  * new map. When a transaction of the owner changes a record that the walk has passed (map_write.h),
  * its commit also brings the new state of that record to the new map. Large values follow in pieces
- * (map_gaps.h), so that neither a step nor a commit takes longer for them. After the last step both
+ * (map_walk.h), so that neither a step nor a commit takes longer for them. After the last step both
  * maps hold the same, and the new one can take the place of the old one.
  *
  * The pages of the new map are filled to three quarters. Full ones would all split at the next

@@ -1,4 +1,4 @@
-/* map_copy.c - see map_copy.h.
+/* map_copy.c - the walk of a copy, and the old records that the writer keeps for it:
  *
  *   before   database(1) key   -> what(1) data   what: enum map_kept (map_pinned.h)
  */
@@ -13,10 +13,9 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "shm/map/map_ahead.h"
-#include "shm/map/map_gaps.h"
 #include "shm/map/map_pinned.h"
-#include "shm/map/map_place.h"
 #include "shm/map/map_private.h"
+#include "shm/map/map_walk.h"
 
 #define COPY_HEAD_BYTES 16  /* what LMDB adds to a record, roughly */
 #define COPY_SWEEP_FIRST 16 /* records that a transaction removes, and two for each that it keeps */
@@ -31,6 +30,7 @@ struct copy_database { /* as it was at the beginning */
 };
 
 struct map_copy {
+    struct map_observer super;
     struct map *map;
     struct copy_database databases[MAP_DATABASE_COUNT];
     struct map_place place; /* the reader's */
@@ -52,104 +52,6 @@ struct map_copy {
 static uint64_t copy_bytes(const MDB_val *key, const MDB_val *data)
 {
     return key->mv_size + data->mv_size + COPY_HEAD_BYTES;
-}
-
-/* ---- the owner ---- */
-
-static int copy_note_database(struct map_copy *copy, MDB_txn *txn, unsigned number)
-{
-    struct copy_database *database = &copy->databases[number];
-    const struct map *map = copy->map;
-    MDB_cursor *cursor;
-    MDB_val key, data;
-    MDB_stat stat;
-
-    int error = map_error(map, "stat", mdb_stat(txn, map->databases[number], &stat));
-    if (error != 0 || stat.ms_entries == 0)
-        return error;
-    error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[number], &cursor));
-    if (error != 0)
-        return error;
-    error = map_error(map, "cursor", mdb_cursor_get(cursor, &key, &data, MDB_LAST));
-    if (error == 0) {
-        database->missing = stat.ms_entries;
-        database->last_len = key.mv_size;
-        memcpy(database->last_key, key.mv_data, key.mv_size);
-    }
-    mdb_cursor_close(cursor);
-    return error;
-}
-
-static int copy_note(struct map_copy *copy)
-{
-    struct map *map = copy->map;
-    MDB_txn *txn;
-
-    int error = map_write_begin(map, &txn);
-    if (error != 0)
-        return error;
-    for (unsigned i = 0; i < MAP_DATABASE_COUNT && error == 0; i++) {
-        if (map_is_state(map->kind, i))
-            error = copy_note_database(copy, txn, i);
-    }
-    if (error == 0)
-        return map_write_commit(map, map->applied_index); /* removes what the last copy left */
-    map_write_abort(map);
-    return error;
-}
-
-int map_copy_begin(struct map_copy **out, struct map *map)
-{
-    struct map_copy *copy = mem_alloc(sizeof(*copy));
-
-    CHECK(map->copy == NULL);
-    copy->map = map;
-    CHECK(pthread_mutex_init(&copy->mutex, NULL) == 0);
-    map_ahead_init(&copy->ahead);
-    map_place_enter(&copy->place, 0);
-    copy->known = copy->passed = copy->place;
-    int error = copy_note(copy);
-    if (error == 0)
-        map->copy = copy;
-    else
-        map_copy_end(&copy);
-    *out = copy;
-    return error;
-}
-
-void map_copy_end(struct map_copy **copy_pointer)
-{
-    struct map_copy *copy = *copy_pointer;
-
-    *copy_pointer = NULL;
-    if (copy == NULL)
-        return;
-    if (copy->map->copy == copy) {
-        copy->map->copy = NULL;
-        copy->map->has_leftovers = true;
-    }
-    map_pinned_free(&copy->pinned);
-    map_ahead_free(&copy->ahead);
-    mdb_txn_abort(copy->txn);
-    pthread_mutex_destroy(&copy->mutex);
-    free(copy);
-}
-
-void map_copy_release(struct map_copy *copy)
-{
-    map_pinned_free(&copy->pinned);
-    map_place_enter(&copy->passed, MAP_DATABASE_COUNT);
-    copy->is_released = copy->has_kept = true;
-}
-
-bool map_copy_has_kept(const struct map_copy *copy)
-{
-    return copy->has_kept;
-}
-
-uint64_t map_copy_read_bytes(const struct map_copy *copy)
-{
-    return copy->read_bytes;
 }
 
 /* ---- the writer ---- */
@@ -203,8 +105,10 @@ static int copy_store(struct map_copy *copy, MDB_txn *txn, MDB_val *where, const
     return error;
 }
 
-int map_copy_keep(struct map_copy *copy, MDB_txn *txn, unsigned number, const MDB_val *key)
+static int copy_on_change(struct map_observer *super, MDB_txn *txn, unsigned number,
+                          const MDB_val *key)
 {
+    struct map_copy *copy = (struct map_copy *)super;
     const struct copy_database *database = &copy->databases[number];
     const struct map *map = copy->map;
     MDB_val wanted = *key, old;
@@ -223,8 +127,10 @@ int map_copy_keep(struct map_copy *copy, MDB_txn *txn, unsigned number, const MD
     return copy_store(copy, txn, &where, found == 0 ? &old : NULL);
 }
 
-void map_copy_settle(struct map_copy *copy, bool is_committed)
+static void copy_on_end(struct map_observer *super, bool is_committed)
 {
+    struct map_copy *copy = (struct map_copy *)super;
+
     map_pinned_settle(&copy->pinned, is_committed);
 }
 
@@ -292,11 +198,112 @@ static int copy_sweep_passed(struct map_copy *copy, MDB_txn *txn)
     return found == MDB_NOTFOUND ? 0 : map_error(map, "cursor_del", found);
 }
 
-int map_copy_sweep(struct map_copy *copy, MDB_txn *txn)
+static int copy_on_commit(struct map_observer *super, MDB_txn *txn, uint64_t applied_index)
 {
+    struct map_copy *copy = (struct map_copy *)super;
+    (void)applied_index;
     int error = copy_sweep_passed(copy, txn);
 
     return error == 0 && copy->is_released ? copy_drop_small(copy, txn) : error;
+}
+
+/* ---- the owner ---- */
+
+static int copy_note_database(struct map_copy *copy, MDB_txn *txn, unsigned number)
+{
+    struct copy_database *database = &copy->databases[number];
+    const struct map *map = copy->map;
+    MDB_cursor *cursor;
+    MDB_val key, data;
+    MDB_stat stat;
+
+    int error = map_error(map, "stat", mdb_stat(txn, map->databases[number], &stat));
+    if (error != 0 || stat.ms_entries == 0)
+        return error;
+    error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[number], &cursor));
+    if (error != 0)
+        return error;
+    error = map_error(map, "cursor", mdb_cursor_get(cursor, &key, &data, MDB_LAST));
+    if (error == 0) {
+        database->missing = stat.ms_entries;
+        database->last_len = key.mv_size;
+        memcpy(database->last_key, key.mv_data, key.mv_size);
+    }
+    mdb_cursor_close(cursor);
+    return error;
+}
+
+static int copy_note(struct map_copy *copy)
+{
+    struct map *map = copy->map;
+    MDB_txn *txn;
+
+    int error = map_write_begin(map, &txn);
+    if (error != 0)
+        return error;
+    for (unsigned i = 0; i < MAP_DATABASE_COUNT && error == 0; i++) {
+        if (map_is_state(map->kind, i))
+            error = copy_note_database(copy, txn, i);
+    }
+    if (error == 0)
+        return map_write_commit(map, map->applied_index); /* removes what the last copy left */
+    map_write_abort(map);
+    return error;
+}
+
+int map_copy_begin(struct map_copy **out, struct map *map)
+{
+    struct map_copy *copy = mem_alloc(sizeof(*copy));
+
+    CHECK(map->observers[MAP_COPY] == NULL);
+    copy->super = (struct map_observer){copy_on_change, copy_on_commit, copy_on_end};
+    copy->map = map;
+    CHECK(pthread_mutex_init(&copy->mutex, NULL) == 0);
+    map_ahead_init(&copy->ahead);
+    map_place_enter(&copy->place, 0);
+    copy->known = copy->passed = copy->place;
+    int error = copy_note(copy);
+    if (error == 0)
+        map->observers[MAP_COPY] = &copy->super;
+    else
+        map_copy_end(&copy);
+    *out = copy;
+    return error;
+}
+
+void map_copy_end(struct map_copy **copy_pointer)
+{
+    struct map_copy *copy = *copy_pointer;
+
+    *copy_pointer = NULL;
+    if (copy == NULL)
+        return;
+    if (copy->map->observers[MAP_COPY] == &copy->super) {
+        copy->map->observers[MAP_COPY] = NULL;
+        copy->map->has_leftovers = true;
+    }
+    map_pinned_free(&copy->pinned);
+    map_ahead_free(&copy->ahead);
+    mdb_txn_abort(copy->txn);
+    pthread_mutex_destroy(&copy->mutex);
+    free(copy);
+}
+
+void map_copy_release(struct map_copy *copy)
+{
+    map_pinned_free(&copy->pinned);
+    map_place_enter(&copy->passed, MAP_DATABASE_COUNT);
+    copy->is_released = copy->has_kept = true;
+}
+
+bool map_copy_has_kept(const struct map_copy *copy)
+{
+    return copy->has_kept;
+}
+
+uint64_t map_copy_read_bytes(const struct map_copy *copy)
+{
+    return copy->read_bytes;
 }
 
 /* ---- the reader ---- */

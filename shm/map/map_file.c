@@ -1,4 +1,4 @@
-/* map_file.c - see map.h: the names and sizes of a map's files, and how they move. */
+/* map_file.c - the sizes of a map's files, and how they move (declared in map.h). */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,28 +11,6 @@
 #include "shm/map/map_private.h"
 
 #define MAP_BLOCK_BYTES 512 /* what stat counts in */
-
-/* ---- names ----------------------------------------------------------------------------------- */
-
-static const char *const map_file_names[] = {
-    [MAP_VALUES] = "values.mdb",
-    [MAP_VOLATILE] = "volatile.mdb",
-    [MAP_EVENTS] = "events.mdb",
-};
-
-int map_file(char *out, size_t room, const char *folder, enum map_kind kind)
-{
-    int len = snprintf(out, room, "%s/%s", folder, map_file_names[kind]);
-    return len > 0 && (size_t)len < room ? 0 : E_TOO_LARGE;
-}
-
-bool map_exists(const char *folder, enum map_kind kind)
-{
-    char path[MAP_FILE_BYTES];
-    struct stat status;
-
-    return map_file(path, sizeof(path), folder, kind) == 0 && stat(path, &status) == 0;
-}
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
 

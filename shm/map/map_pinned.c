@@ -1,4 +1,4 @@
-/* map_pinned.c - see map_pinned.h. */
+/* map_pinned.c - holds the read transactions that pin old values, until these are copied. */
 #include "shm/map/map_pinned.h"
 
 #include <stdatomic.h>
@@ -7,7 +7,7 @@
 
 #include "base/check.h"
 #include "shm/map/map_ahead.h"
-#include "shm/map/map_gaps.h"
+#include "shm/map/map_walk.h"
 
 #define MAP_PINNED_FIRST 4
 

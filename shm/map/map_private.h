@@ -1,5 +1,6 @@
-/* map_private.h - what the files of the map share: map.c (opening, transactions), map_write.c
- * (records), map_file.c (names, sizes, moves), map_copy.c, map_build.c and map_compaction.c. */
+/* map_private.h - what the files of the map share. map_write.c (records) is at the bottom, then
+ * come map.c (opening, transactions) and map_file.c (sizes, moves). map_build.c, map_copy.c and
+ * map_compaction.c use these. The last two learn of writes as observers. */
 #ifndef INSI_SHM_MAP_PRIVATE_H
 #define INSI_SHM_MAP_PRIVATE_H
 
@@ -10,8 +11,17 @@
 #define MAP_FILE_BYTES (PATH_BYTES + 16)
 #define MAP_HANDLES (MAP_DATABASE_COUNT + 10) /* LMDB counts two databases of its own */
 
-struct map_copy;
-struct map_compaction;
+/* Follows the writer's transactions. It is the first member of its owner's struct. */
+struct map_observer {
+    /* A record of the open transaction is about to change. An error stops the write. */
+    int (*on_change)(struct map_observer *observer, MDB_txn *txn, unsigned number,
+                     const MDB_val *key);
+    /* The transaction is about to be committed. An error aborts it. */
+    int (*on_commit)(struct map_observer *observer, MDB_txn *txn, uint64_t applied_index);
+    void (*on_end)(struct map_observer *observer, bool is_committed);
+};
+
+enum { MAP_COPY, MAP_COMPACTION, MAP_OBSERVERS };
 
 struct map {
     MDB_env *env;
@@ -22,11 +32,10 @@ struct map {
     enum map_kind kind;
     bool writable;
     bool is_fresh;
-    bool in_use;                       /* a transaction is open */
-    struct map_copy *copy;             /* NULL: none is under way */
-    bool has_leftovers;                /* of a copy that ended: the next commit removes them */
-    struct map_compaction *compaction; /* NULL: none is under way */
-    uint64_t changed;                  /* records of the state, without "meta" */
+    bool in_use;                                   /* a transaction is open */
+    struct map_observer *observers[MAP_OBSERVERS]; /* NULL: none is under way */
+    bool has_leftovers; /* of a copy that ended: the next commit removes them */
+    uint64_t changed;   /* records of the state, without "meta" */
     struct map_meter meter;
     char folder[PATH_BYTES];
 };
@@ -42,16 +51,5 @@ int map_error(const struct map *map, const char *what, int lmdb_error);
 /* LMDB takes a reader's transaction number first and copies the roots after it; this finds out
  * whether both belong together, and begins again until they do. E_IO, E_CORRUPT. */
 int map_renew(const struct map *map, MDB_txn *txn);
-
-/* map_copy.c, for the writer's open transaction. */
-int map_copy_keep(struct map_copy *copy, MDB_txn *txn, unsigned number, const MDB_val *key);
-int map_copy_sweep(struct map_copy *copy, MDB_txn *txn);
-void map_copy_settle(struct map_copy *copy, bool is_committed); /* it has ended */
-
-/* map_compaction.c: a record of the open transaction changes; the transaction is about to be
- * committed, or was given up. */
-void map_compaction_note(struct map_compaction *compaction, unsigned number, const MDB_val *key);
-int map_compaction_follow(struct map_compaction *compaction, MDB_txn *from, uint64_t applied_index);
-void map_compaction_forget(struct map_compaction *compaction);
 
 #endif

@@ -1,4 +1,4 @@
-/* map_write.c - see map_write.h. */
+/* map_write.c - changes records, after it has told the meter and the observers. */
 #include "shm/map/map_write.h"
 
 #include <string.h>
@@ -16,9 +16,12 @@ static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
 
     if (number != MAP_META && number != MAP_CHANGES)
         map->changed++;
-    if (map->compaction != NULL)
-        map_compaction_note(map->compaction, number, key);
-    return map->copy == NULL ? 0 : map_copy_keep(map->copy, txn, number, key);
+    int error = 0;
+    for (unsigned i = 0; i < MAP_OBSERVERS && error == 0; i++) {
+        if (map->observers[i] != NULL)
+            error = map->observers[i]->on_change(map->observers[i], txn, number, key);
+    }
+    return error;
 }
 
 void map_set_meter(struct map *map, struct map_meter meter)

@@ -1,4 +1,4 @@
-/* joining.c - see joining.h. */
+/* joining.c - asks the other nodes for a cluster, and acts on their answers and invitations. */
 #include "procs/raft/members/joining.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* recovery_log.c - see recovery_log.h. */
+/* recovery_log.c - seals the log, and founds the new cluster from its last snapshot. */
 #include "procs/raft/recovery/recovery_log.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* backups.c - see backups.h. */
+/* backups.c - answers the gateways that wait, when a snapshot is new enough or has no room. */
 #include "procs/raft/snapshots/backups.h"
 
 #include "base/clock.h"

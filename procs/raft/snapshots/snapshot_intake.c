@@ -1,4 +1,4 @@
-/* snapshot_intake.c - see snapshot_intake.h. */
+/* snapshot_intake.c - takes a leader's offers and chunks, and hands the snapshot to the core. */
 #include "procs/raft/snapshots/snapshot_intake.h"
 
 #include <stdlib.h>

@@ -10,7 +10,7 @@
 #include "base/error.h"
 #include "base/path.h"
 #include "base/rng.h"
-#include "shm/map/map_gaps.h"
+#include "shm/map/map_walk.h"
 #include "shm/map/map_write.h"
 
 #define VALUE_BYTES 9000 /* some pages */

@@ -1,7 +1,33 @@
-/* map_gaps.h - values that are written in pieces, because each step of a compaction has to be
- * short.
- *
- * LMDB stores a value in one call. For a large one, the compaction lets LMDB reserve its pages in
+/* map_walk.h - what a copy and a compaction share. Both walk through the records of a map in short
+ * steps: the databases in the order of enum map_database, and each in the order of its keys. */
+#ifndef INSI_SHM_MAP_WALK_H
+#define INSI_SHM_MAP_WALK_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <lmdb.h>
+
+/* ---- how far a walk has come ---- */
+
+#define MAP_KEY_BYTES 511 /* LMDB's longest; ours are shorter by two at least */
+
+struct map_place { /* everything before this key of this database has been passed */
+    unsigned database;
+    size_t len;
+    uint8_t key[MAP_KEY_BYTES];
+};
+
+int map_key_order(const MDB_val *a, const void *b, size_t b_len); /* LMDB's: below 0, 0, above */
+
+void map_place_enter(struct map_place *place, unsigned database);   /* before its first key */
+void map_place_follow(struct map_place *place, const MDB_val *key); /* right after this key */
+bool map_place_has_passed(const struct map_place *place, unsigned database, const MDB_val *key);
+
+/* ---- gaps: values that are written in pieces, because each step has to be short ---- */
+
+/* LMDB stores a value in one call. For a large one, the compaction lets LMDB reserve its pages in
  * the new map, and notes that as a gap. Later steps copy the value into these pages, while no
  * transaction changes the record. That is possible because the writer has the file mapped for
  * writing (MDB_WRITEMAP), the pages of a record stay where they are until it changes, and nobody
@@ -9,15 +35,6 @@
  *
  * Everything here belongs to the thread of the map's owner.
  */
-#ifndef INSI_SHM_MAP_GAPS_H
-#define INSI_SHM_MAP_GAPS_H
-
-#include <stdbool.h>
-#include <stdint.h>
-
-#include <lmdb.h>
-
-#include "shm/map/map_place.h"
 
 #define MAP_GAP_BYTES (256u << 10) /* larger values are written in pieces of this size */
 
