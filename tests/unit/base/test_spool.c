@@ -96,7 +96,7 @@ Test(spool, a_file_holds_what_was_written_in_pieces_of_any_size)
     free(bytes);
 }
 
-Test(spool, a_file_that_is_not_urgent_is_written_in_small_steps_with_rests)
+Test(spool, a_file_that_is_not_urgent_is_written_in_small_steps_with_pauses)
 {
     const size_t len = 9 * SPOOL_STEP_BYTES + 13;
     uint8_t *bytes = noise(len);
@@ -107,7 +107,7 @@ Test(spool, a_file_that_is_not_urgent_is_written_in_small_steps_with_rests)
         part = len - at < SPOOL_STEP_BYTES / 3 ? len - at : SPOOL_STEP_BYTES / 3;
         cr_assert_eq(spool_write(&spool, bytes + at, part), 0);
         cr_assert_lt(spool.end - spool.finished, SPOOL_BACKGROUND_BYTES, "the rest is on the disk");
-        cr_assert_eq(spool.rest.bytes, spool.finished);
+        cr_assert_eq(spool.cycle.bytes, spool.finished);
     }
     cr_assert_eq(spool_sync(&spool), 0);
     cr_assert_eq(spool.finished, len);
