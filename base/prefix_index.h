@@ -28,7 +28,8 @@ typedef void prefix_visit_fn(struct prefix_entry *entry, void *arg);
 
 void prefix_index_init(struct prefix_index *index);
 
-/* Frees the entries that are left. Before that, it calls `end` for each one, unless that is NULL. */
+/* Frees the entries that are left. Before that, it calls `end` for each one, unless that is
+ * NULL. */
 void prefix_index_fini(struct prefix_index *index, prefix_visit_fn *end);
 
 /* Returns the entry of this pattern. If there is none, it adds one, at the front of `size` bytes

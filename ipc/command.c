@@ -1,5 +1,5 @@
-/* command.c - see command.h. Encoding and decoding walk the same list of operands, and find them in
- * the same table, so both always agree. */
+/* command.c - the rows of commands, and their encoding. Encoding and decoding walk the same list of
+ * operands, and find them in the same table, so both always agree. */
 #include "ipc/command.h"
 
 #include <limits.h>
@@ -10,122 +10,101 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/limits.h"
-#include "ipc/entry.h"
 #include "ipc/popped.h"
-#include "ipc/transaction.h"
-
-struct command_shape {
-    uint32_t level;
-    const char *operands;
-    const char *item; /* NULL: not a batch */
-    enum command_room room;
-};
-
-static const struct command_shape *command_shape(int operation)
-{
-    switch (operation) {
-#define X(name, number, level, operands, item, room)                                               \
-    case number: {                                                                                 \
-        static const struct command_shape shape = {level, operands, item, COMMAND_##room};         \
-        return &shape;                                                                             \
-    }
-        COMMAND_LIST(X)
-#undef X
-    default:
-        return NULL;
-    }
-}
-
-const char *command_name(int operation)
-{
-    switch (operation) {
-#define X(name, number, level, operands, item, room)                                               \
-    case number:                                                                                   \
-        return #name;
-        COMMAND_LIST(X)
-#undef X
-    default:
-        return "?";
-    }
-}
-
-enum command_room command_room(int operation)
-{
-    const struct command_shape *shape = command_shape(operation);
-    return shape ? shape->room : COMMAND_GROWS;
-}
 
 /* ---- operands -------------------------------------------------------------------------------- */
 
-enum operand_kind { OPERAND_BYTES, OPERAND_U64, OPERAND_I64, OPERAND_BOOL, OPERAND_REST };
+/* X(name, kind, member of struct command, least, most). The bounds are those of the length of
+ * BYTES, and of the number in a U64. They are a part of the log's format. */
+/* clang-format off */
+#define COMMAND_OPERANDS(X)                                                                        \
+    X(APIKEY_HASH,          BYTES, apikey_hash,          SHA256_BYTES, SHA256_BYTES)               \
+    X(APIKEY_IDS,           BYTES, apikey_ids,           0, LIMIT_BODY_MAX)                        \
+    X(BLOB_BYTES,           U64,   blob_bytes,           0, LIMIT_BLOB_MAX)                        \
+    X(BLOB_PIECE,           BYTES, value,                0, COMMAND_PIECE_BYTES)                   \
+    X(BODY_HASH,            U64,   body_hash,            0, UINT64_MAX)                            \
+    X(CALLS,                BYTES, calls,                0, LIMIT_COMMAND_BYTES)                   \
+    X(CONDITIONS,           U64,   conditions,           1, COMMAND_CONDITIONS)                \
+    X(CONTENT_TYPE,         BYTES, content_type,         1, LIMIT_BLOB_TYPE_BYTES)                 \
+    X(COUNT,                U64,   count,                1, LIMIT_BATCH_ITEMS)                     \
+    X(CREATED_MS,           U64,   created_ms,           0, UINT64_MAX)                            \
+    X(DEAD,                 BYTES, dead,                 0, LIMIT_KEY_BYTES)                       \
+    X(DELAY_MS,             U64,   delay_ms,             0, LIMIT_QUEUE_DELAY_MS)                  \
+    X(DELTA,                I64,   delta,                0, 0)                                     \
+    X(EXPECTED,             BYTES, expected,             0, LIMIT_BODY_MAX)                        \
+    X(FENCE,                U64,   fence,                0, UINT64_MAX)                            \
+    X(IDEMPOTENCY_HASH,     BYTES, idempotency_hash,                                               \
+        IDEMPOTENCY_HASH_BYTES, IDEMPOTENCY_HASH_BYTES)                                            \
+    X(IF_MATCH,             BYTES, if_match,             0, LIMIT_BLOB_TAGS * sizeof(uint64_t))    \
+    X(IF_NONE_MATCH,        BYTES, if_none_match,        0, LIMIT_BLOB_TAGS * sizeof(uint64_t))    \
+    X(INDEX,                U64,   index,                0, UINT64_MAX)                            \
+    X(INNER,                REST,  inner,                0, 0)                                     \
+    X(IS_FORCED,            BOOL,  is_forced,            0, 0)                                     \
+    X(KEY,                  BYTES, key,                  1, LIMIT_KEY_BYTES)                       \
+    X(KEYS,                 ITEMS, items,                0, 0)                                     \
+    X(LEASES,               BYTES, leases,                                                         \
+        LEASE_ID_BYTES, (size_t)LIMIT_BATCH_ITEMS * LEASE_ID_BYTES)                                \
+    X(LEASE_MS,             U64,   lease_ms,             0, QUEUE_LEASE_KEPT)                      \
+    X(LEVEL,                U64,   level,                1, COMMAND_LEVEL_MAX)                     \
+    X(LIFETIME_MS,          U64,   lifetime_ms,          0, LIMIT_APIKEY_LIFE_MS)                  \
+    X(LIMITS,               BYTES, limits,                                                         \
+        COMMAND_LIMITS_BYTES, COMMAND_LIMITS_BYTES)                                                \
+    X(LIMIT_BYTES,          U64,   limit_bytes,          0, UINT64_MAX)                            \
+    X(MAX_ATTEMPTS,         U64,   max_attempts,         0, QUEUE_ATTEMPTS_KEPT)                   \
+    X(MAX_IDEMPOTENCY_KEYS, U64,   max_idempotency_keys, 0, UINT64_MAX)                            \
+    X(NAME,                 BYTES, name,                 1, LIMIT_APIKEY_NAME_BYTES)               \
+    X(OFFSET,               U64,   offset,               0, LIMIT_COMMAND_BYTES)                   \
+    X(OVERWRITE,            BOOL,  overwrite,            0, 0)                                     \
+    X(OWNER,                BYTES, owner,                0, LOCK_OWNER_BYTES)                      \
+    X(PAIRS,                ITEMS, items,                0, 0)                                     \
+    X(PARENT,               BYTES, parent,               0, LIMIT_BODY_MAX)                        \
+    X(PIECES,               U64,   pieces,               0, UINT64_MAX)                            \
+    X(PREFIX,               BYTES, prefix,               0, LIMIT_KEY_BYTES)                       \
+    X(SEQUENCE,             U64,   sequence,             0, UINT64_MAX)                            \
+    X(STEP,                 U64,   step,                 0, UINT64_MAX)                            \
+    X(TARGET,               BYTES, target,               0, SCOPE_BYTES)                           \
+    X(TOTAL_BYTES,          U64,   total_bytes,          1, LIMIT_COMMAND_BYTES)                   \
+    X(TTL_MS,               U64,   ttl_ms,               1, CACHE_TTL_MAX_MS)                      \
+    X(UNCOUNTED,            BOOL,  uncounted,            0, 0)                                     \
+    X(VALUE,                BYTES, value,                0, LIMIT_BODY_MAX)                        \
+    X(WAIT_MS,              U64,   wait_ms,              0, LIMIT_QUEUE_WAIT_MS)                   \
+    X(WITHHELD,             U64,   withheld,             0, TOKEN_ALL_RIGHTS)
+/* clang-format on */
 
-/* least, most: how many bytes, or which numbers. A letter without a row has no place. */
-struct command_operand {
+enum operand_name {
+    NOTHING,
+#define X(name, ...) name,
+    COMMAND_OPERANDS(X)
+#undef X
+};
+
+enum operand_kind {
+    OPERAND_BYTES,
+    OPERAND_U64,
+    OPERAND_I64,
+    OPERAND_BOOL,
+    OPERAND_REST, /* all bytes that follow; the caller packs them */
+    OPERAND_ITEMS /* an array of keys, or of keys and values */
+};
+
+static const struct command_operand {
     enum operand_kind kind;
     size_t place; /* in struct command */
     uint64_t least, most;
+} command_operands[] = {
+#define X(name, kind, member, least, most)                                                         \
+    [name] = {OPERAND_##kind, offsetof(struct command, member), least, most},
+    COMMAND_OPERANDS(X)
+#undef X
 };
 
-#define OPERAND(kind, member, least, most)                                                         \
-    {                                                                                              \
-        OPERAND_##kind, offsetof(struct command, member), least, most                              \
-    }
-
-static const struct command_operand command_operands['z' + 1] = {
-    ['k'] = OPERAND(BYTES, key, 1, LIMIT_KEY_BYTES),
-    ['v'] = OPERAND(BYTES, value, 0, LIMIT_BODY_MAX),
-    ['o'] = OPERAND(BYTES, expected, 0, LIMIT_BODY_MAX),
-    ['h'] = OPERAND(BYTES, value, SHA256_BYTES, SHA256_BYTES),
-    ['n'] = OPERAND(BYTES, key, 1, LIMIT_APIKEY_NAME_BYTES),
-    ['A'] = OPERAND(U64, withheld, 0, TOKEN_ALL_RIGHTS),
-    ['D'] = OPERAND(BYTES, prefix, 0, LIMIT_KEY_BYTES),
-    ['E'] = OPERAND(U64, ttl_ms, 0, LIMIT_APIKEY_LIFE_MS),
-    ['G'] = OPERAND(BOOL, is_forced, 0, 0),
-    ['j'] = OPERAND(BYTES, target, 0, SCOPE_BYTES),
-    ['d'] = OPERAND(I64, delta, 0, 0),
-    ['b'] = OPERAND(BOOL, overwrite, 0, 0),
-    ['t'] = OPERAND(U64, ttl_ms, 1, CACHE_TTL_MAX_MS),
-    ['l'] = OPERAND(U64, limit_bytes, 0, UINT64_MAX),
-    ['w'] = OPERAND(U64, wait_ms, 0, LIMIT_QUEUE_WAIT_MS),
-    ['c'] = OPERAND(U64, created_ms, 0, UINT64_MAX),
-    ['q'] = OPERAND(U64, sequence, 0, UINT64_MAX),
-    ['s'] = OPERAND(U64, step, 0, UINT64_MAX),
-    ['r'] = OPERAND(U64, level, 1, ENTRY_LEVEL_MAX),
-    ['p'] = OPERAND(U64, pieces, 0, UINT64_MAX),
-    ['z'] = OPERAND(U64, total_bytes, 1, LIMIT_COMMAND_BYTES),
-    ['f'] = OPERAND(U64, offset, 0, LIMIT_COMMAND_BYTES),
-    ['e'] = OPERAND(U64, lease_ms, 0, QUEUE_LEASE_KEPT),
-    ['m'] = OPERAND(U64, count, 1, LIMIT_BATCH_ITEMS),
-    ['y'] = OPERAND(U64, delay_ms, 0, LIMIT_QUEUE_DELAY_MS),
-    ['a'] = OPERAND(U64, max_attempts, 0, QUEUE_ATTEMPTS_KEPT),
-    ['x'] = OPERAND(BYTES, dead, 0, LIMIT_KEY_BYTES),
-    ['i'] = OPERAND(BYTES, leases, LEASE_ID_BYTES, (size_t)LIMIT_BATCH_ITEMS *LEASE_ID_BYTES),
-    ['u'] = OPERAND(BOOL, uncounted, 0, 0),
-    ['K'] = OPERAND(BYTES, key, IDEMPOTENCY_HASH_BYTES, IDEMPOTENCY_HASH_BYTES),
-    ['H'] = OPERAND(BYTES, once, IDEMPOTENCY_HASH_BYTES, IDEMPOTENCY_HASH_BYTES),
-    ['B'] = OPERAND(U64, body_hash, 0, UINT64_MAX),
-    ['M'] = OPERAND(U64, most_keys, 0, UINT64_MAX),
-    ['V'] = OPERAND(BYTES, if_match, 0, LIMIT_BLOB_TAGS * sizeof(uint64_t)),
-    ['W'] = OPERAND(BYTES, if_none_match, 0, LIMIT_BLOB_TAGS * sizeof(uint64_t)),
-    ['R'] = OPERAND(BYTES, content_type, 1, LIMIT_BLOB_TYPE_BYTES),
-    ['S'] = OPERAND(U64, blob_bytes, 0, LIMIT_BLOB_MAX),
-    ['P'] = OPERAND(BYTES, value, 0, COMMAND_PIECE_BYTES),
-    ['O'] = OPERAND(BYTES, value, 0, LOCK_OWNER_BYTES),
-    ['L'] = OPERAND(BYTES, value, COMMAND_LIMITS_BYTES, COMMAND_LIMITS_BYTES),
-    ['F'] = OPERAND(U64, fence, 0, UINT64_MAX),
-    ['T'] = OPERAND(BYTES, value, 0, LIMIT_COMMAND_BYTES),
-    ['g'] = OPERAND(U64, conditions, 1, TRANSACTION_CONDITIONS),
-    ['I'] = OPERAND(U64, index, 0, UINT64_MAX),
-    ['C'] = OPERAND(REST, value, 0, 0),
-};
-
-static bool command_operand_fits(const struct command *command, char letter)
+static bool command_operand_fits(const struct command *command, enum operand_name name)
 {
-    const struct command_operand *operand = &command_operands[(unsigned char)letter];
+    const struct command_operand *operand = &command_operands[name];
     const char *member = (const char *)command + operand->place;
-    if (letter == 'f' && command->offset >= command->total_bytes)
+    if (name == OFFSET && command->offset >= command->total_bytes)
         return false;
-    if (letter == 'i' && command->leases.len % LEASE_ID_BYTES != 0)
+    if (name == LEASES && command->leases.len % LEASE_ID_BYTES != 0)
         return false;
     if (operand->kind != OPERAND_BYTES && operand->kind != OPERAND_U64)
         return true;
@@ -134,32 +113,71 @@ static bool command_operand_fits(const struct command *command, char letter)
     return size >= operand->least && size <= operand->most;
 }
 
-static bool command_scope_is_zero(const struct scope *scope)
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+#define FIRST_OF(first, ...) first
+#define COUNT_OF(...) (FIRST_OF(__VA_ARGS__, 0) == NOTHING ? 0 : sizeof((uint8_t[]){__VA_ARGS__}))
+
+static const struct command_row command_rows[] = {
+#define X(name, number, level, scope, runs, growth, quota, watch, copies, ...)                     \
+    [number] = {#name,                                                                             \
+                level,                                                                             \
+                COMMAND_SCOPE_##scope,                                                             \
+                COMMAND_RUNS_##runs,                                                               \
+                COMMAND_##growth,                                                                  \
+                COMMAND_QUOTA_##quota,                                                             \
+                COMMAND_WATCH_##watch,                                                             \
+                COMMAND_COPIES_##copies,                                                           \
+                COUNT_OF(__VA_ARGS__),                                                             \
+                {__VA_ARGS__}},
+    COMMAND_LIST(X)
+#undef X
+};
+
+const struct command_row *command_row(int operation)
 {
-    static const struct scope zero;
-    return memcmp(scope->id, zero.id, SCOPE_BYTES) == 0;
+    if ((size_t)operation >= sizeof(command_rows) / sizeof(command_rows[0]))
+        return NULL;
+    return command_rows[operation].name != NULL ? &command_rows[operation] : NULL;
 }
 
-/* These commands concern no scope, or all scopes. */
-static bool command_names_no_scope(enum command_operation operation)
+const char *command_name(int operation)
 {
-    if (operation >= COMMAND_APIKEY_ALIAS && operation <= COMMAND_APIKEY_EXPIRE)
-        return true;
-    return operation == COMMAND_APIKEY_DELETE || operation == COMMAND_CACHE_EXPIRE ||
-           operation == COMMAND_QUEUE_POP_CANCEL || operation == COMMAND_QUEUE_WAIT_RENEW ||
-           operation == COMMAND_QUEUE_PURGE || operation == COMMAND_QUEUE_WAKE ||
-           operation == COMMAND_LOCK_CANCEL || operation == COMMAND_LOCK_WAIT_RENEW ||
-           operation == COMMAND_LOCK_WAKE || operation == COMMAND_LEVEL_RAISE ||
-           operation == COMMAND_PIECE_PUT || operation == COMMAND_PIECE_RUN ||
-           operation == COMMAND_PIECE_DROP || operation == COMMAND_QUOTA_COUNT ||
-           operation == COMMAND_KEYED;
+    const struct command_row *row = command_row(operation);
+    return row != NULL ? row->name : "?";
 }
 
-/* ---- encoding ---- */
-
-static bool command_pack_operand(struct pack *pack, char letter, const struct command *command)
+uint32_t command_level(int operation)
 {
-    const struct command_operand *operand = &command_operands[(unsigned char)letter];
+    const struct command_row *row = command_row(operation);
+    return row != NULL ? row->level : 0;
+}
+
+enum command_growth command_growth(int operation)
+{
+    const struct command_row *row = command_row(operation);
+    return row != NULL ? row->growth : COMMAND_GROWS;
+}
+
+bool command_is_batch(int operation)
+{
+    const struct command_row *row = command_row(operation);
+    return row != NULL && command_operands[row->operands[0]].kind == OPERAND_ITEMS;
+}
+
+/* The elements of an item of a batch. */
+static uint32_t command_item_width(enum command_operation operation)
+{
+    CHECK(command_is_batch((int)operation));
+    return command_rows[operation].operands[0] == PAIRS ? 2 : 1;
+}
+
+/* ---- encoding -------------------------------------------------------------------------------- */
+
+static bool command_pack_operand(struct pack *pack, enum operand_name name,
+                                 const struct command *command)
+{
+    const struct command_operand *operand = &command_operands[name];
     const void *member = (const char *)command + operand->place;
     switch (operand->kind) {
     case OPERAND_BYTES:
@@ -174,22 +192,23 @@ static bool command_pack_operand(struct pack *pack, char letter, const struct co
     case OPERAND_BOOL:
         pack_bool(pack, *(const bool *)member);
         break;
-    case OPERAND_REST: /* the caller packs it */
+    case OPERAND_REST:
+    case OPERAND_ITEMS:
         break;
     }
-    return command_operand_fits(command, letter);
+    return command_operand_fits(command, name);
 }
 
 int command_pack(struct pack *pack, const struct command *command)
 {
-    const struct command_shape *shape = command_shape((int)command->operation);
-    CHECK(shape != NULL && shape->item == NULL);
-    pack_array(pack, 2 + (uint32_t)strlen(shape->operands));
+    const struct command_row *row = command_row((int)command->operation);
+    CHECK(row != NULL && !command_is_batch((int)command->operation));
+    pack_array(pack, 2u + row->operand_count);
     pack_u64(pack, (uint64_t)command->operation);
     pack_bytes(pack, slice_of(command->scope.id, SCOPE_BYTES));
     bool fits = true;
-    for (const char *letter = shape->operands; *letter != '\0'; letter++)
-        fits = command_pack_operand(pack, *letter, command) && fits;
+    for (unsigned i = 0; i < row->operand_count; i++)
+        fits = command_pack_operand(pack, row->operands[i], command) && fits;
     return fits ? pack_result(pack) : E_TOO_LARGE;
 }
 
@@ -212,8 +231,6 @@ static bool command_item_fits(struct slice key, struct slice value)
 void command_batch_begin(struct pack *pack, enum command_operation operation,
                          const struct scope *scope, uint32_t item_count)
 {
-    const struct command_shape *shape = command_shape((int)operation);
-    CHECK(shape != NULL && shape->item != NULL);
     if (item_count > LIMIT_BATCH_ITEMS) {
         pack->error = pack->error != 0 ? pack->error : E_TOO_LARGE;
         return;
@@ -221,15 +238,13 @@ void command_batch_begin(struct pack *pack, enum command_operation operation,
     pack_array(pack, 3);
     pack_u64(pack, (uint64_t)operation);
     pack_bytes(pack, slice_of(scope->id, SCOPE_BYTES));
-    pack_array(pack, item_count * (uint32_t)strlen(shape->item));
+    pack_array(pack, item_count * command_item_width(operation));
 }
 
 void command_batch_item(struct pack *pack, enum command_operation operation, struct slice key,
                         struct slice value)
 {
-    const struct command_shape *shape = command_shape((int)operation);
-    CHECK(shape != NULL && shape->item != NULL);
-    bool has_value = shape->item[1] != '\0';
+    bool has_value = command_item_width(operation) == 2;
     if (pack->error == 0 && !command_item_fits(key, has_value ? value : slice_of(NULL, 0)))
         pack->error = E_TOO_LARGE;
     pack_bytes(pack, key);
@@ -237,7 +252,7 @@ void command_batch_item(struct pack *pack, enum command_operation operation, str
         pack_bytes(pack, value);
 }
 
-/* ---- decoding ---- */
+/* ---- decoding -------------------------------------------------------------------------------- */
 
 int command_operation(struct slice bytes)
 {
@@ -245,12 +260,39 @@ int command_operation(struct slice bytes)
     unpack_init(&unpack, bytes);
     unpack_array(&unpack);
     uint64_t operation = unpack_u64(&unpack);
-    return command_shape(operation <= INT_MAX ? (int)operation : 0) ? (int)operation : 0;
+    return command_row(operation <= INT_MAX ? (int)operation : 0) ? (int)operation : 0;
 }
 
-static bool command_unpack_operand(struct unpack *unpack, char letter, struct command *command)
+static bool command_unpack_item(struct unpack *unpack, uint32_t width, struct slice *key,
+                                struct slice *value)
 {
-    const struct command_operand *operand = &command_operands[(unsigned char)letter];
+    *key = unpack_bytes(unpack);
+    *value = width == 2 ? unpack_bytes(unpack) : slice_of(NULL, 0);
+    return unpack->error == 0 && command_item_fits(*key, *value);
+}
+
+/* Checks all items and leaves command->items at the first one. */
+static bool command_unpack_items(struct unpack *unpack, struct command *command)
+{
+    uint32_t width = command_item_width(command->operation);
+    uint32_t elements = unpack_array(unpack);
+    if (unpack->error != 0 || elements % width != 0 || elements / width > LIMIT_BATCH_ITEMS)
+        return false;
+    command->item_count = elements / width;
+    command->items = *unpack;
+    for (uint32_t i = 0; i < command->item_count; i++) {
+        struct slice key, value;
+        if (!command_unpack_item(unpack, width, &key, &value))
+            return false;
+    }
+    command->items.end = unpack->at;
+    return true;
+}
+
+static bool command_unpack_operand(struct unpack *unpack, enum operand_name name,
+                                   struct command *command)
+{
+    const struct command_operand *operand = &command_operands[name];
     void *member = (char *)command + operand->place;
     switch (operand->kind) {
     case OPERAND_BYTES:
@@ -269,41 +311,10 @@ static bool command_unpack_operand(struct unpack *unpack, char letter, struct co
         *(struct slice *)member = slice_of(unpack->at, (size_t)(unpack->end - unpack->at));
         unpack->at = unpack->end;
         break;
+    case OPERAND_ITEMS:
+        return command_unpack_items(unpack, command);
     }
-    return command_operand_fits(command, letter);
-}
-
-static bool command_unpack_item(struct unpack *unpack, const struct command_shape *shape,
-                                struct slice *key, struct slice *value)
-{
-    *key = unpack_bytes(unpack);
-    *value = shape->item[1] != '\0' ? unpack_bytes(unpack) : slice_of(NULL, 0);
-    return unpack->error == 0 && command_item_fits(*key, *value);
-}
-
-/* Checks all items and leaves command->items at the first one. */
-static bool command_unpack_items(struct unpack *unpack, const struct command_shape *shape,
-                                 struct command *command)
-{
-    uint32_t width = (uint32_t)strlen(shape->item);
-    uint32_t elements = unpack_array(unpack);
-    if (unpack->error != 0 || elements % width != 0 || elements / width > LIMIT_BATCH_ITEMS)
-        return false;
-    command->item_count = elements / width;
-    command->items = *unpack;
-    for (uint32_t i = 0; i < command->item_count; i++) {
-        struct slice key, value;
-        if (!command_unpack_item(unpack, shape, &key, &value))
-            return false;
-    }
-    command->items.end = unpack->at;
-    return true;
-}
-
-uint32_t command_level(int operation)
-{
-    const struct command_shape *shape = command_shape(operation);
-    return shape != NULL ? shape->level : 0;
+    return command_operand_fits(command, name);
 }
 
 uint32_t command_level_of(struct slice bytes)
@@ -315,26 +326,23 @@ uint32_t command_level_of(struct slice bytes)
 
 int command_decode(struct command *command, struct slice bytes)
 {
+    static const struct scope no_scope;
     memset(command, 0, sizeof(*command));
     struct unpack unpack;
     unpack_init(&unpack, bytes);
     uint32_t elements = unpack_array(&unpack);
     uint64_t operation = unpack_u64(&unpack);
     struct slice scope = unpack_bytes(&unpack);
-    const struct command_shape *shape =
-        operation <= INT32_MAX ? command_shape((int)operation) : NULL;
-    if (unpack.error != 0 || shape == NULL || scope.len != SCOPE_BYTES)
-        return E_BAD_COMMAND;
-    if (elements != 2 + (shape->item != NULL ? 1 : strlen(shape->operands)))
+    const struct command_row *row = operation <= INT_MAX ? command_row((int)operation) : NULL;
+    if (unpack.error != 0 || row == NULL || scope.len != SCOPE_BYTES ||
+        elements != 2u + row->operand_count)
         return E_BAD_COMMAND;
     command->operation = (enum command_operation)operation;
     memcpy(command->scope.id, scope.data, SCOPE_BYTES);
-    if (command_names_no_scope(command->operation) && !command_scope_is_zero(&command->scope))
+    if (row->scope == COMMAND_SCOPE_NONE && memcmp(scope.data, no_scope.id, SCOPE_BYTES) != 0)
         return E_BAD_COMMAND;
-    if (shape->item != NULL && !command_unpack_items(&unpack, shape, command))
-        return E_BAD_COMMAND;
-    for (const char *letter = shape->operands; *letter != '\0'; letter++) {
-        if (!command_unpack_operand(&unpack, *letter, command))
+    for (unsigned i = 0; i < row->operand_count; i++) {
+        if (!command_unpack_operand(&unpack, row->operands[i], command))
             return E_BAD_COMMAND;
     }
     return unpack_end(&unpack) == 0 ? 0 : E_BAD_COMMAND;
@@ -343,9 +351,9 @@ int command_decode(struct command *command, struct slice bytes)
 struct slice command_inner(struct slice bytes)
 {
     struct command command;
-    if (command_operation(bytes) != COMMAND_KEYED)
+    if (command_operation(bytes) != COMMAND_IDEMPOTENT)
         return bytes;
-    return command_decode(&command, bytes) == 0 ? command.value : slice_of(NULL, 0);
+    return command_decode(&command, bytes) == 0 ? command.inner : slice_of(NULL, 0);
 }
 
 uint64_t command_weight(struct slice bytes)
@@ -358,11 +366,9 @@ uint64_t command_weight(struct slice bytes)
 
 bool command_item(struct command *command, struct slice *key, struct slice *value)
 {
-    const struct command_shape *shape = command_shape((int)command->operation);
-    CHECK(shape != NULL);
-    if (shape->item == NULL || !unpack_more(&command->items))
+    if (!command_is_batch((int)command->operation) || !unpack_more(&command->items))
         return false;
-    CHECK(command_unpack_item(&command->items, shape, key, value));
+    CHECK(command_unpack_item(&command->items, command_item_width(command->operation), key, value));
     return true;
 }
 

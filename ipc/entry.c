@@ -9,7 +9,7 @@
 #include "ipc/command.h"
 #include "ipc/pack.h"
 
-_Static_assert(INSI_LEVEL <= ENTRY_LEVEL_MAX, "an entry can name every level");
+_Static_assert(INSI_LEVEL <= COMMAND_LEVEL_MAX, "an entry can name every level");
 
 /* The first bytes of every entry: an array of six, the version, and the mark of a 64-bit number.
  * The stamp behind them can therefore be patched without decoding. */
@@ -21,7 +21,7 @@ _Static_assert(INSI_LEVEL <= ENTRY_LEVEL_MAX, "an entry can name every level");
 static int entry_check_head(const uint8_t *bytes, size_t len)
 {
     if (len < ENTRY_STAMP_END || bytes[0] != (0x90 | ENTRY_ELEMENTS) || bytes[2] != 0xcf ||
-        bytes[1] < ENTRY_VERSION || bytes[1] > ENTRY_VERSION + ENTRY_LEVEL_MAX)
+        bytes[1] < ENTRY_VERSION || bytes[1] > ENTRY_VERSION + COMMAND_LEVEL_MAX)
         return E_INVALID;
     return bytes[1] > ENTRY_VERSION + INSI_LEVEL ? E_VERSION : 0;
 }

@@ -23,7 +23,6 @@
 #include "base/proc.h"
 
 #define ENTRY_VERSION 1
-#define ENTRY_LEVEL_MAX 100 /* the version stays one byte */
 
 struct entry_part {
     enum proc worker;

@@ -1,4 +1,4 @@
-/* growth.c - see growth.h. */
+/* growth.c - finds the commands of an entry that may make data larger. */
 #include "ipc/growth.h"
 
 #include "ipc/command.h"
@@ -12,9 +12,9 @@ static bool growth_is_any(struct slice bytes)
     struct slice call;
 
     if (operation != COMMAND_TRANSACTION || command_decode(&part, bytes) != 0)
-        return command_room(operation) == COMMAND_GROWS;
-    while (transaction_next(&part.value, &call)) {
-        if (command_room(command_operation(call)) == COMMAND_GROWS)
+        return command_growth(operation) == COMMAND_GROWS;
+    while (transaction_next(&part.calls, &call)) {
+        if (command_growth(command_operation(call)) == COMMAND_GROWS)
             return true;
     }
     return false;

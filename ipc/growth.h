@@ -3,7 +3,7 @@
  * When a node runs out of room, the leader refuses the entries that may make data larger long
  * before the others: what keeps an earlier promise (a renewal, a cancel, a session) and what frees
  * room (a delete, a pop, expiry) is taken as long as there is any room. Each command has its class
- * in COMMAND_LIST (ipc/command.h); an entry has those of its parts.
+ * in its row (ipc/command_list.h); an entry has those of its parts.
  */
 #ifndef INSI_IPC_GROWTH_H
 #define INSI_IPC_GROWTH_H

@@ -1,72 +1,20 @@
-/* transaction.c - see transaction.h. */
+/* transaction.c - recognizes parts of transactions, and encodes their lists. */
 #include "ipc/transaction.h"
 
 #include "base/check.h"
 
 bool transaction_allows(int operation)
 {
-    switch (operation) {
-    case COMMAND_VALUE_SET:
-    case COMMAND_VALUE_DELETE:
-    case COMMAND_VALUE_BATCH_SET:
-    case COMMAND_VALUE_BATCH_DELETE:
-    case COMMAND_VALUE_SETNX:
-    case COMMAND_VALUE_CAS:
-    case COMMAND_VALUE_BUMP:
-    case COMMAND_VALUE_BUMP_EXACT:
-    case COMMAND_VALUE_APPEND:
-    case COMMAND_VALUE_GET:
-    case COMMAND_VALUE_CHECK:
-    case COMMAND_VALUE_MATCH:
-    case COMMAND_VALUE_DELETE_PREFIX:
-    case COMMAND_CACHE_SET:
-    case COMMAND_CACHE_DELETE:
-    case COMMAND_CACHE_SETNX:
-    case COMMAND_CACHE_CAS:
-    case COMMAND_CACHE_BUMP:
-    case COMMAND_CACHE_BUMP_EXACT:
-    case COMMAND_CACHE_GET:
-    case COMMAND_CACHE_CHECK:
-    case COMMAND_CACHE_TOUCH:
-    case COMMAND_CACHE_DELETE_PREFIX:
-    case COMMAND_ATOMIC_NEW:
-    case COMMAND_ATOMIC_NEW_AT:
-    case COMMAND_ATOMIC_ADD:
-    case COMMAND_ATOMIC_ADD_EXACT:
-    case COMMAND_ATOMIC_DELETE:
-    case COMMAND_ATOMIC_GET:
-    case COMMAND_ATOMIC_CHECK:
-    case COMMAND_ATOMIC_DELETE_PREFIX:
-    case COMMAND_QUEUE_NEW:
-    case COMMAND_QUEUE_SET:
-    case COMMAND_QUEUE_DELETE:
-    case COMMAND_QUEUE_PUSH:
-    case COMMAND_QUEUE_DELAY:
-    case COMMAND_QUEUE_TAKE:
-    case COMMAND_QUEUE_ACK:
-    case COMMAND_QUEUE_NACK:
-    case COMMAND_QUEUE_NACK_REFUND:
-    case COMMAND_QUEUE_EXTEND:
-    case COMMAND_QUEUE_LENGTH:
-    case COMMAND_QUEUE_PEEK:
-    case COMMAND_LOCK_ACQUIRE:
-    case COMMAND_LOCK_RENEW:
-    case COMMAND_LOCK_RELEASE:
-    case COMMAND_LOCK_CHECK:
-    case COMMAND_EVENT_PUBLISH:
-    case COMMAND_EVENT_PUBLISH_AT:
-    case COMMAND_QUOTA_SET:
-        return true;
-    default:
-        return false;
-    }
+    const struct command_row *row = command_row(operation);
+
+    return row != NULL && row->runs == COMMAND_RUNS_CALL;
 }
 
 bool transaction_is_possible(struct slice command)
 {
     int operation = command_operation(command);
 
-    if (operation == COMMAND_KEYED)
+    if (operation == COMMAND_IDEMPOTENT)
         return command_operation(command_inner(command)) == COMMAND_TRANSACTION;
     return operation == COMMAND_TRANSACTION || operation == COMMAND_PIECE_RUN;
 }

@@ -2,8 +2,8 @@
  *
  * A transaction is one entry with a *part* for each worker that it concerns. A part is a
  * TRANSACTION command with this worker's calls, in the client's order. It may have none. Like any
- * command, it may be inside a KEYED one and travel in pieces. An entry with several such parts is
- * *shared*: all its workers apply their parts, or none does (procs/worker/verdicts.h).
+ * command, it may be inside an IDEMPOTENT one and travel in pieces. An entry with several such
+ * parts is *shared*: all its workers apply their parts, or none does (procs/worker/verdicts.h).
  *
  * The calls of a part, and their results, are lists: msgpack byte strings in a row (pack_bytes).
  * Each call is an encoded command of the part's scope that transaction_allows.
@@ -52,15 +52,6 @@
  * is refused with E_TRANSACTION_TOO_LARGE. */
 #define TRANSACTION_TOUCHED_BYTES (16u << 20)
 #define TRANSACTION_RECALL_BYTES (32u << 10)
-
-/* The bits of command.conditions. A check passes if all of them hold. */
-enum transaction_condition {
-    TRANSACTION_IF_ABSENT = 1,
-    TRANSACTION_IF_PRESENT = 2,
-    TRANSACTION_IF_VALUE = 4, /* it is command.expected; a counter's in decimal text */
-    TRANSACTION_IF_INDEX = 8, /* it was last written at command.index */
-    TRANSACTION_CONDITIONS = 15
-};
 
 /* Whether such a command may be a call, provided that it does not wait. */
 bool transaction_allows(int operation);

@@ -69,7 +69,7 @@ struct cacheq {
     struct buf popped; /* see ipc/popped.h */
     struct buf brief;  /* the same without the items, while they are leased */
     struct buf lost;   /* see ipc/command.h, QUEUE_ACK */
-    struct buf replay; /* see ipc/command.h, QUEUE_TAKE_ONCE */
+    struct buf replay; /* see ipc/command.h, QUEUE_TAKE_IDEMPOTENT */
 };
 
 /* An item outside the map. Its data are borrowed, but never from the map. */

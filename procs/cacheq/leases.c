@@ -41,11 +41,11 @@ static void leases_begin_result(struct cacheq *cacheq)
 struct take_params leases_params(const struct command *command)
 {
     struct take_params params = {.lease_ms = command->lease_ms,
-                                 .is_once = command->operation == COMMAND_QUEUE_TAKE_ONCE,
+                                 .is_once = command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT,
                                  .body_hash = command->body_hash};
 
     if (params.is_once)
-        memcpy(params.once, command->once.data, IDEMPOTENCY_HASH_BYTES);
+        memcpy(params.once, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
     return params;
 }
 
@@ -359,7 +359,7 @@ static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
 
 const struct cacheq_command leases_commands[] = {
     {COMMAND_QUEUE_TAKE, leases_take},
-    {COMMAND_QUEUE_TAKE_ONCE, leases_take},
+    {COMMAND_QUEUE_TAKE_IDEMPOTENT, leases_take},
     {COMMAND_QUEUE_ACK, leases_ack},
     {COMMAND_QUEUE_NACK, leases_nack},
     {COMMAND_QUEUE_EXTEND, leases_extend},

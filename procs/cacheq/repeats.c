@@ -1,4 +1,4 @@
-/* repeats.c - pops with an idempotency key (QUEUE_TAKE_ONCE), which a client may repeat.
+/* repeats.c - pops with an idempotency key (QUEUE_TAKE_IDEMPOTENT), which a client may repeat.
  *
  * The leases of the first pop tell whether it can be repeated: "taken" has a record for each item
  * that a key has, as long as the item is held. So nothing has to be forgotten after a time, and a
@@ -101,7 +101,7 @@ static int repeats_collect(struct cacheq *cacheq, const struct worker_turn *turn
                            MDB_cursor *cursor, uint64_t *first_index)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
-    MDB_val key = repeats_key(bytes, command->once.data, 0, 0), stored;
+    MDB_val key = repeats_key(bytes, command->idempotency_hash.data, 0, 0), stored;
     int error = 0;
 
     int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
@@ -189,7 +189,8 @@ int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
                  const struct command *command, struct queue_view *queue, uint64_t *number)
 {
     uint8_t key_bytes[REPEATS_KEY_BYTES], bytes[REPEATS_WAITER_BYTES];
-    MDB_val key = repeats_key(key_bytes, command->once.data, queue->id, REPEATS_WAITER), stored;
+    MDB_val key = repeats_key(key_bytes, command->idempotency_hash.data, queue->id, REPEATS_WAITER),
+            stored;
 
     int found = mdb_get(turn->txn, cacheq->taken, &key, &stored);
     int error = found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);

@@ -1,5 +1,5 @@
 /* waiters.c - pops that wait for an item, in the line of their queue (procs/worker/waiting.h). The
- * wish of a QUEUE_TAKE is lease_ms(8), and that of a QUEUE_TAKE_ONCE lease_ms(8) once(16)
+ * wish of a QUEUE_TAKE is lease_ms(8), and that of a QUEUE_TAKE_IDEMPOTENT lease_ms(8) once(16)
  * body_hash(8). A QUEUE_POP has none. */
 #include "base/bytes.h"
 #include "base/check.h"
@@ -41,7 +41,7 @@ int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
     uint64_t number = queue->next_waiter;
     int error = 0;
 
-    if (command->operation == COMMAND_QUEUE_TAKE_ONCE)
+    if (command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT)
         error = repeats_wait(cacheq, turn, command, queue, &number);
     if (error != 0)
         return error;

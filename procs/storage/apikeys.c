@@ -94,7 +94,7 @@ static int apikeys_store(struct storage *storage, const struct worker_turn *turn
 {
     key->created_ms = command->created_ms;
     key->index = turn->index;
-    memcpy(key->hash, command->value.data, SHA256_BYTES);
+    memcpy(key->hash, command->apikey_hash.data, SHA256_BYTES);
     if (apikeys_have_indexes(turn))
         return keyring_add(&storage->keys, turn->txn, key);
     return apikey_put(turn->txn, storage->keys.apikeys, key->hash, key);
@@ -105,14 +105,14 @@ static int apikeys_add(struct storage *storage, const struct worker_turn *turn,
                        struct command *command, struct worker_result *result)
 {
     struct apikey_view key = {.scope = command->scope,
-                              .name = command->key,
+                              .name = command->name,
                               .prefix = command->prefix,
                               .withheld = (uint32_t)command->withheld};
     int error = 0;
 
-    if (command->ttl_ms > 0) {
-        key.deadline_ms = turn->stamp_ms + command->ttl_ms;
-        key.expires_ms = command->created_ms + command->ttl_ms;
+    if (command->lifetime_ms > 0) {
+        key.deadline_ms = turn->stamp_ms + command->lifetime_ms;
+        key.expires_ms = command->created_ms + command->lifetime_ms;
     }
     if (command->target.len > 0)
         error = apikeys_find_scope(storage, turn, command->target, &key.scope);
@@ -159,8 +159,8 @@ static int apikeys_revoke(struct storage *storage, const struct worker_turn *tur
     unsigned removed = 0;
 
     int error = apikeys_find(storage, turn, command->target, &key);
-    if (error == 0 && command->expected.len > 0 &&
-        !slice_equal(command->expected, slice_of(&key.parent, TOKEN_ID_BYTES)))
+    if (error == 0 && command->parent.len > 0 &&
+        !slice_equal(command->parent, slice_of(&key.parent, TOKEN_ID_BYTES)))
         error = E_NOT_FOUND;
     if (error == 0)
         error = keyring_remove(&storage->keys, turn->txn, &key, &removed);
@@ -203,7 +203,7 @@ static int apikeys_delete(struct storage *storage, const struct worker_turn *tur
 {
     struct apikey_view key;
 
-    int error = apikey_find(turn->txn, storage->keys.apikeys, command->value.data, &key);
+    int error = apikey_find(turn->txn, storage->keys.apikeys, command->apikey_hash.data, &key);
     if (error == 0 && apikeys_have_indexes(turn))
         error = apikeys_check_alive(storage, turn, &key.scope);
     if (error == 0)
@@ -234,10 +234,10 @@ static int apikeys_remove(struct storage *storage, const struct worker_turn *tur
 static int apikeys_used(struct storage *storage, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
 {
-    const struct token_id *ids = command->value.data;
+    const struct token_id *ids = command->apikey_ids.data;
 
     (void)result;
-    for (size_t i = 0; i < command->value.len / TOKEN_ID_BYTES; i++) {
+    for (size_t i = 0; i < command->apikey_ids.len / TOKEN_ID_BYTES; i++) {
         struct apikey_view key;
         int error = apikey_find_id(turn->txn, storage->keys.apikeys, &ids[i], &key);
         if (error == 0 && key.used_ms != command->created_ms) {
@@ -291,7 +291,8 @@ static int apikeys_index(struct storage *storage, const struct worker_turn *turn
     struct apikeys_step step = {0};
 
     ring->sweeps++;
-    int error = apikey_scan(turn->txn, ring->apikeys, command->value.data, apikeys_collect, &step);
+    int error =
+        apikey_scan(turn->txn, ring->apikeys, command->apikey_hash.data, apikeys_collect, &step);
     for (unsigned i = 0; error == 0 && i < step.count; i++)
         error = keyring_index(ring, turn->txn, &step.keys[i]);
     memcpy(ring->indexed_hash, step.keys[APIKEYS_STEP_KEYS - 1].hash, SHA256_BYTES);
@@ -304,7 +305,7 @@ uint64_t apikeys_next_sweep(const void *keyring, struct command *command)
 
     *command = (struct command){.operation =
                                     ring->is_indexed ? COMMAND_APIKEY_EXPIRE : COMMAND_APIKEY_INDEX,
-                                .value = slice_of(ring->indexed_hash, SHA256_BYTES)};
+                                .apikey_hash = slice_of(ring->indexed_hash, SHA256_BYTES)};
     return ring->is_indexed ? ring->deadline_ms : 0;
 }
 

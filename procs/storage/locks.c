@@ -7,8 +7,8 @@
  * Waiters are served in order (procs/worker/waiting.h). Their wish is ttl_ms(8) limit(4), once(24)
  * as in the record of a holder, and owner. An acquisition that does not wait comes after them, too.
  *
- * An acquisition with an idempotency key (LOCK_ACQUIRE_ONCE) is remembered as long as it waits or
- * holds the lock. A repeated one takes its place, or gets the same fence. */
+ * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
+ * waits or holds the lock. A repeated one takes its place, or gets the same fence. */
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
@@ -41,12 +41,12 @@ struct lock_params {
 static struct lock_params locks_params(const struct command *command)
 {
     struct lock_params params = {
-        .ttl_ms = command->ttl_ms, .limit = command->count, .owner = command->value};
+        .ttl_ms = command->ttl_ms, .limit = command->count, .owner = command->owner};
 
-    if (command->operation != COMMAND_LOCK_ACQUIRE_ONCE)
+    if (command->operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT)
         return params;
     params.once_len = LOCK_ONCE_BYTES;
-    memcpy(params.once, command->once.data, IDEMPOTENCY_HASH_BYTES);
+    memcpy(params.once, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
     bytes_put_u64(params.once + IDEMPOTENCY_HASH_BYTES, command->body_hash);
     return params;
 }
@@ -509,7 +509,7 @@ int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn)
 }
 
 const struct storage_command locks_commands[] = {
-    {COMMAND_LOCK_ACQUIRE, locks_acquire}, {COMMAND_LOCK_ACQUIRE_ONCE, locks_acquire},
+    {COMMAND_LOCK_ACQUIRE, locks_acquire}, {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
     {COMMAND_LOCK_RENEW, locks_renew},     {COMMAND_LOCK_RELEASE, locks_release},
     {COMMAND_LOCK_CANCEL, locks_cancel},   {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew},
     {COMMAND_LOCK_WAKE, locks_wake},       {0, NULL},

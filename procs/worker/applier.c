@@ -212,18 +212,7 @@ static bool applier_knows(const struct applier *applier, const struct command *c
 /* The command that pieces make, or that came with a key, can be any of this kind of worker. */
 static bool applier_is_for_kind(const struct command *command)
 {
-    switch (command->operation) {
-    case COMMAND_SESSION_OPEN:
-    case COMMAND_LEVEL_RAISE:
-    case COMMAND_QUOTA_COUNT:
-    case COMMAND_PIECE_PUT:
-    case COMMAND_PIECE_RUN:
-    case COMMAND_PIECE_DROP:
-    case COMMAND_KEYED:
-        return false;
-    default:
-        return true;
-    }
+    return command_row((int)command->operation)->runs != COMMAND_RUNS_OUTER;
 }
 
 /* Applies the command as if the entry had nothing else. */
@@ -249,7 +238,7 @@ static int applier_run_keyed(struct applier *applier, const struct msg_apply *en
     if (error != 0 || !is_new)
         return error;
     applier->part.is_keyed = true;
-    error = applier_run_inner(applier, entry, command->value, result);
+    error = applier_run_inner(applier, entry, command->inner, result);
     if (error != 0)
         return error;
     return idempotency_remember(&applier->keyed, applier->txn, command, entry->stamp_ms, result);
@@ -264,7 +253,7 @@ static int applier_run_pieces(struct applier *applier, const struct msg_apply *e
     int error = pieces_join(&applier->pieces, applier->txn, run, &bytes, &result->error);
     if (error != 0 || result->error != 0)
         return error;
-    if (command_operation(bytes) == COMMAND_KEYED && command_decode(&command, bytes) == 0)
+    if (command_operation(bytes) == COMMAND_IDEMPOTENT && command_decode(&command, bytes) == 0)
         return applier_run_keyed(applier, entry, &command, result);
     return applier_run_inner(applier, entry, bytes, result);
 }
@@ -291,7 +280,7 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
         return applier_run_pieces(applier, entry, command, result);
     case COMMAND_PIECE_DROP:
         return pieces_drop(&applier->pieces, applier->txn, command->pieces, entry->stamp_ms);
-    case COMMAND_KEYED:
+    case COMMAND_IDEMPOTENT:
         return applier_run_keyed(applier, entry, command, result);
     default:
         return applier_run(applier, entry, command, result);

@@ -9,11 +9,9 @@
 
 bool applier_can_rehearse(struct slice command)
 {
-    const int operation = command_operation(command_inner(command));
+    const struct command_row *row = command_row(command_operation(command_inner(command)));
 
-    return operation == COMMAND_TRANSACTION || transaction_allows(operation) ||
-           operation == COMMAND_QUEUE_POP || operation == COMMAND_QUEUE_TAKE_ONCE ||
-           operation == COMMAND_LOCK_ACQUIRE_ONCE;
+    return row != NULL && (row->runs == COMMAND_RUNS_CALL || row->runs == COMMAND_RUNS_ALONE);
 }
 
 static int applier_rewind(struct applier *applier, MDB_txn *txn)

@@ -306,7 +306,8 @@ void idempotency_free(struct idempotency *keyed)
 int idempotency_judge(struct idempotency *keyed, MDB_txn *txn, const struct command *command,
                       uint64_t stamp_ms, bool *is_new, struct session_result *result)
 {
-    const struct idempotency_result *known = idempotency_find(keyed, command->key.data, stamp_ms);
+    const struct idempotency_result *known =
+        idempotency_find(keyed, command->idempotency_hash.data, stamp_ms);
     *is_new = false;
     if (known != NULL && known->body_hash != command->body_hash) {
         result->error = E_KEY_REUSED;
@@ -316,8 +317,9 @@ int idempotency_judge(struct idempotency *keyed, MDB_txn *txn, const struct comm
             return error;
         result->error = E_REPLAYED;
         result->detail = buf_slice(&keyed->replay);
-    } else if (keyed->next - keyed->first >= command->most_keys &&
-               keyed->next - idempotency_first_known(keyed, stamp_ms) >= command->most_keys) {
+    } else if (keyed->next - keyed->first >= command->max_idempotency_keys &&
+               keyed->next - idempotency_first_known(keyed, stamp_ms) >=
+                   command->max_idempotency_keys) {
         result->error = E_KEYS_FULL;
     } else {
         *is_new = true;
@@ -342,7 +344,7 @@ int idempotency_remember(struct idempotency *keyed, MDB_txn *txn, const struct c
     struct pack pack;
     if (!idempotency_is_final(result->error))
         return 0;
-    memcpy(fresh.hash, command->key.data, IDEMPOTENCY_HASH_BYTES);
+    memcpy(fresh.hash, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
     idempotency_add(keyed, &fresh, result->detail.len);
     pack_init(&pack, &keyed->pending);
     if (keyed->pending.len == 0) {
@@ -350,7 +352,7 @@ int idempotency_remember(struct idempotency *keyed, MDB_txn *txn, const struct c
         keyed->pending_stamp_ms = stamp_ms;
         pack_u64(&pack, stamp_ms);
     }
-    pack_bytes(&pack, command->key);
+    pack_bytes(&pack, command->idempotency_hash);
     pack_u64(&pack, command->body_hash);
     pack_u64(&pack, stamp_ms - keyed->pending_stamp_ms);
     pack_u64(&pack, result->index - keyed->pending_index);

@@ -1,8 +1,8 @@
 /* idempotency.h - remembers the results of keyed writes, so that a repeated request is not applied
  * again.
  *
- * A keyed write (KEYED in ipc/command.h) is a write whose client has sent an idempotency key. The
- * key names the write for IDEMPOTENCY_MS, whichever session or node a repetition comes through:
+ * A keyed write (IDEMPOTENT in ipc/command.h) is a write whose client has sent an idempotency key.
+ * The key names the write for IDEMPOTENCY_MS, whichever session or node a repetition comes through:
  *
  *   1. An unknown key is applied, and its result is remembered: refusals too, but not
  *      E_STORAGE_FULL, E_QUOTA_EXCEEDED and E_QUEUE_EMPTY, which the client wants to try again, nor
@@ -56,8 +56,9 @@ struct idempotency {
 int idempotency_load(struct idempotency *keyed, const struct map *map, MDB_txn *txn);
 void idempotency_free(struct idempotency *keyed);
 
-/* Decides about a KEYED command with this stamp. *is_new: the command in it has to be applied, and
- * its result remembered. Otherwise result has error and detail, borrowed until the next call. */
+/* Decides about an IDEMPOTENT command with this stamp. *is_new: the command in it has to be
+ * applied, and its result remembered. Otherwise result has error and detail, borrowed until the
+ * next call. */
 int idempotency_judge(struct idempotency *keyed, MDB_txn *txn, const struct command *command,
                       uint64_t stamp_ms, bool *is_new, struct session_result *result);
 int idempotency_remember(struct idempotency *keyed, MDB_txn *txn, const struct command *command,

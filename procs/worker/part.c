@@ -83,7 +83,7 @@ static int part_run(struct part *part, const struct worker_turn *turn,
     const bool knows_conditions = turn->level >= TRANSACTION_CONDITIONS_LEVEL;
     const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
     const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
-    struct slice calls = command->value, call;
+    struct slice calls = command->calls, call;
     struct pack details;
 
     part->state = PART_ACCEPTED;
@@ -135,11 +135,11 @@ static int part_check(const struct worker_turn *turn, const struct command *chec
     const uint64_t conditions = check->conditions;
 
     if (found == NULL)
-        return conditions == TRANSACTION_IF_ABSENT ? 0 : worker_turn_missing(turn);
+        return conditions == COMMAND_IF_ABSENT ? 0 : worker_turn_missing(turn);
     bool passes =
-        (conditions & TRANSACTION_IF_ABSENT) == 0 &&
-        ((conditions & TRANSACTION_IF_INDEX) == 0 || found->number == check->index) &&
-        ((conditions & TRANSACTION_IF_VALUE) == 0 || slice_equal(found->value, check->expected));
+        (conditions & COMMAND_IF_ABSENT) == 0 &&
+        ((conditions & COMMAND_IF_INDEX) == 0 || found->number == check->index) &&
+        ((conditions & COMMAND_IF_VALUE) == 0 || slice_equal(found->value, check->expected));
     return passes ? 0 : E_CONFLICT;
 }
 

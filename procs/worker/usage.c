@@ -381,7 +381,7 @@ int usage_set_limits(const struct worker_turn *turn, const struct command *comma
                      struct worker_result *result)
 {
     struct usage *usage = &turn->applier->usage;
-    const uint8_t *limits = command->value.data;
+    const uint8_t *limits = command->limits.data;
     struct quota *quota;
 
     if (usage->backfill.stage != QUOTA_BACKFILL_DONE) {

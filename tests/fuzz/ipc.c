@@ -84,23 +84,11 @@ static void give_hello(void (*add)(struct slice seed))
 
 /* ---- commands ---- */
 
-static bool command_is_batch(enum command_operation operation)
-{
-    switch (operation) {
-#define X(name, number, level, operands, item, room)                                               \
-    case COMMAND_##name:                                                                           \
-        return (item) != NULL;
-        COMMAND_LIST(X)
-#undef X
-    }
-    return false;
-}
-
 static void encode_command(struct buf *out, struct command *command)
 {
     struct slice key, value;
     struct pack pack;
-    if (!command_is_batch(command->operation)) {
+    if (!command_is_batch((int)command->operation)) {
         CHECK(command_encode(out, command) == 0);
         return;
     }
@@ -133,14 +121,20 @@ static void try_command(struct slice input)
 static void give_commands(void (*add)(struct slice seed))
 {
     static const enum command_operation operations[] = {
-#define X(name, number, level, operands, item, room) COMMAND_##name,
+#define X(name, ...) COMMAND_##name,
         COMMAND_LIST(X)
 #undef X
     };
     static const uint8_t limits[COMMAND_LIMITS_BYTES];
-    struct command command = {.key = slice_text("a key of 16 byte"), /* as KEYED needs it */
+    struct command command = {.key = slice_text("a key"),
+                              .value = slice_text("a value"),
+                              .name = slice_text("a name"),
+                              .apikey_hash = slice_text("a value as long as a SHA-256 sum"),
+                              .limits = slice_of(limits, sizeof(limits)),
+                              .owner = slice_text("an owner"),
+                              .calls = slice_text("\xc4\x01x"),
                               .expected = slice_text("old"),
-                              .once = slice_text("a hash, 16 bytes"),
+                              .idempotency_hash = slice_text("a hash, 16 bytes"),
                               .fence = 4711,
                               .conditions = 1,
                               .content_type = slice_text("text/plain"),
@@ -166,13 +160,10 @@ static void give_commands(void (*add)(struct slice seed))
     for (size_t i = 0; i < 2 * sizeof(operations) / sizeof(operations[0]); i++) {
         struct pack pack;
         command.operation = operations[i / 2];
-        command.value = command.operation == COMMAND_QUOTA_SET
-                            ? slice_of(limits, sizeof(limits))
-                            : slice_text("a value as long as a SHA-256 sum");
         memset(command.scope.id, i % 2 ? 's' : 0, SCOPE_BYTES);
         buf_clear(&bytes);
         pack_init(&pack, &bytes);
-        if (command_is_batch(command.operation)) {
+        if (command_is_batch((int)command.operation)) {
             command_batch_begin(&pack, command.operation, &command.scope, 2);
             command_batch_item(&pack, command.operation, command.key, command.value);
             command_batch_item(&pack, command.operation, command.value, command.key);

@@ -21,7 +21,7 @@ static void admin_propose_key(struct request *request, struct command *command)
     struct admin_new_key *fresh = h2o_mem_alloc_pool(&request->http->pool, sizeof(*fresh));
     token_apikey_new(fresh->key);
     token_apikey_hash(slice_text(fresh->key), fresh->hash);
-    command->value = slice_of(fresh->hash, SHA256_BYTES);
+    command->apikey_hash = slice_of(fresh->hash, SHA256_BYTES);
     command->created_ms = board_date_ms(request->shared->board);
     request->own = fresh;
     write_propose(request, command);
@@ -51,7 +51,7 @@ void call_admin_create(struct request *request)
         !key_fields_take_new(request, body, &command))
         return;
     bool is_plain = command.target.len == 0 && command.withheld == 0 && command.prefix.len == 0 &&
-                    command.ttl_ms == 0;
+                    command.lifetime_ms == 0;
     command.operation = is_plain ? COMMAND_APIKEY_CREATE : COMMAND_APIKEY_ADD;
     token_random(&command.scope, sizeof(command.scope));
     admin_propose_key(request, &command);
@@ -90,7 +90,7 @@ void call_admin_delete(struct request *request)
                        "'data' cannot be false: to keep the data, use /admin/api/revoke");
         return;
     }
-    bool is_plain = command.value.len > 0 && !command.is_forced;
+    bool is_plain = command.apikey_hash.len > 0 && !command.is_forced;
     command.operation = is_plain ? COMMAND_APIKEY_DELETE : COMMAND_APIKEY_REMOVE;
     write_propose(request, &command);
 }
@@ -151,6 +151,6 @@ void call_alias_delete(struct request *request)
     const struct token_id id = token_id_named(text);
     const struct command command = {.operation = COMMAND_APIKEY_REVOKE,
                                     .target = slice_of(&id, TOKEN_ID_BYTES),
-                                    .expected = slice_of(request->token_hash, TOKEN_ID_BYTES)};
+                                    .parent = slice_of(request->token_hash, TOKEN_ID_BYTES)};
     write_propose(request, &command);
 }

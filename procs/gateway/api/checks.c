@@ -44,17 +44,17 @@ static const char *checks_value_name(const struct route *check)
     return check->fields[1].name;
 }
 
-/* Returns the conditions that the object names, as enum transaction_condition. */
+/* Returns the conditions that the object names, as enum command_condition. */
 static uint64_t checks_find_conditions(const struct route *check, const struct body_value *object)
 {
     const struct body_value *exists = body_find(object, "exists");
     uint64_t conditions = 0;
     if (exists != NULL)
-        conditions |= body_is(exists, BODY_FALSE) ? TRANSACTION_IF_ABSENT : TRANSACTION_IF_PRESENT;
+        conditions |= body_is(exists, BODY_FALSE) ? COMMAND_IF_ABSENT : COMMAND_IF_PRESENT;
     if (body_find(object, checks_value_name(check)) != NULL)
-        conditions |= TRANSACTION_IF_VALUE;
+        conditions |= COMMAND_IF_VALUE;
     if (body_find(object, "index") != NULL)
-        conditions |= TRANSACTION_IF_INDEX;
+        conditions |= COMMAND_IF_INDEX;
     return conditions;
 }
 
@@ -64,10 +64,10 @@ static bool checks_make_sense(struct request *call, const struct route *check, u
     if (conditions == 0)
         request_refuse(call, REPLY_BAD_REQUEST,
                        "a check needs a condition: 'exists', 'value' or 'index'");
-    else if ((conditions & TRANSACTION_IF_ABSENT) != 0 && conditions != TRANSACTION_IF_ABSENT)
+    else if ((conditions & COMMAND_IF_ABSENT) != 0 && conditions != COMMAND_IF_ABSENT)
         request_refuse_about(call, REPLY_BAD_REQUEST, "'exists' is false, but '", value,
                              "' and 'index' need a key that exists");
-    else if ((conditions & TRANSACTION_IF_INDEX) != 0 && check->command == COMMAND_CACHE_CHECK)
+    else if ((conditions & COMMAND_IF_INDEX) != 0 && check->command == COMMAND_CACHE_CHECK)
         request_refuse_about(call, REPLY_BAD_REQUEST, "cache entries have no 'index'; use '", value,
                              "'");
     else
@@ -107,10 +107,10 @@ void call_check_key(struct request *request)
 void call_check_failed(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint64_t conditions = checks_find_conditions(request->route, request->call);
-    if (conditions == TRANSACTION_IF_ABSENT)
+    if (conditions == COMMAND_IF_ABSENT)
         request_refuse_about(request, REPLY_CONFLICT_EXISTS, "key '", request->write.key,
                              "' already exists");
-    else if (conditions == TRANSACTION_IF_PRESENT || outcome->error == E_KEY_MISSING)
+    else if (conditions == COMMAND_IF_PRESENT || outcome->error == E_KEY_MISSING)
         request_refuse_about(request, REPLY_CONFLICT_MISSING, "key '", request->write.key,
                              "' does not exist");
     else

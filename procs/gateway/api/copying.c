@@ -48,14 +48,12 @@ static int copying_look_at_queue(struct map *map, MDB_txn *txn, void *arg)
 
 static read_look_fn *copying_look_for(enum command_operation operation)
 {
-    switch (operation) {
-    case COMMAND_VALUE_APPEND:
-    case COMMAND_VALUE_GET:
+    switch (command_row((int)operation)->copies) {
+    case COMMAND_COPIES_VALUE:
         return copying_look_at_value;
-    case COMMAND_CACHE_GET:
-    case COMMAND_CACHE_TOUCH:
+    case COMMAND_COPIES_ENTRY:
         return copying_look_at_cache;
-    case COMMAND_QUEUE_PEEK:
+    case COMMAND_COPIES_ITEM:
         return copying_look_at_queue;
     default:
         return NULL;

@@ -40,7 +40,7 @@ static bool key_fields_take_key(struct request *request, const struct body_value
     if (!body_text(value, &text) || text.len == 0)
         return key_fields_refuse(request, "'key' must be the API key, or 'id' its id");
     token_apikey_hash(text, hash);
-    command->value = slice_of(hash, SHA256_BYTES);
+    command->apikey_hash = slice_of(hash, SHA256_BYTES);
     command->target = slice_of(hash, TOKEN_ID_BYTES);
     return true;
 }
@@ -137,11 +137,11 @@ bool key_fields_take_new(struct request *request, const struct body_value *body,
 {
     const struct params_seconds life = {"expires_in", "the limit", 1, LIMIT_APIKEY_LIFE_MS,
                                         REPLY_BAD_REQUEST};
-    return key_fields_take_name(request, body_find(body, "key_name"), &command->key) &&
+    return key_fields_take_name(request, body_find(body, "key_name"), &command->name) &&
            unknown_fields_check_new_key(request, body) &&
            key_fields_take_scope(request, body_find(body, "scope"), &command->target) &&
            key_fields_take_rights(request, body, &command->withheld) &&
            key_fields_take_prefix(request, body, &command->prefix) &&
            (body_find(body, life.name) == NULL ||
-            params_seconds(request, body, &life, &command->ttl_ms));
+            params_seconds(request, body, &life, &command->lifetime_ms));
 }

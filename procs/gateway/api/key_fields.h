@@ -12,7 +12,7 @@ bool key_fields_take_new(struct request *request, const struct body_value *body,
                          struct command *command);
 
 /* Takes "key", "id" or, if it may be one, "scope" as the command's target. With "key", the
- * command's value is the whole hash. */
+ * command has the whole hash, too. */
 bool key_fields_take_target(struct request *request, const struct body_value *body,
                             bool may_be_scope, struct command *command);
 

@@ -146,7 +146,7 @@ void limits_propose(struct request *request, const struct scope *scope,
 {
     const struct command command = {.operation = COMMAND_QUOTA_SET,
                                     .scope = *scope,
-                                    .value = slice_of(wanted, COMMAND_LIMITS_BYTES)};
+                                    .limits = slice_of(wanted, COMMAND_LIMITS_BYTES)};
     struct gather_buf *packed = &request->shared->command, list;
     const struct upload_command parts[] = {
         {PROC_STORAGE, packed}, {PROC_CACHEQ, packed}, {PROC_EVENTS, packed}};

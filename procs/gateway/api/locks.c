@@ -44,7 +44,7 @@ void call_locks_acquire(struct request *request)
     struct command command;
     if (!write_take(request, &command))
         return;
-    if (command.value.len > LOCK_OWNER_BYTES) {
+    if (command.owner.len > LOCK_OWNER_BYTES) {
         request_refuse(request, REPLY_BAD_REQUEST, "'owner' is longer than 256 bytes");
         return;
     }

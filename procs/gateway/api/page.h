@@ -40,9 +40,9 @@ bool page_begin(struct page *page, struct request *request);
 /* Goes on where a step ended. The place outlives the step that begins now. */
 void page_resume(struct page *page, const struct page_place *place);
 
-/* Offers the next key of the walk. If it belongs in the page, its item is the key alone, or an object
- * with "key" and what put_members adds. value_bytes: an estimate of that, if it may be large. False:
- * the walk has to end. */
+/* Offers the next key of the walk. If it belongs in the page, its item is the key alone, or an
+ * object with "key" and what put_members adds. value_bytes: an estimate of that, if it may be
+ * large. False: the walk has to end. */
 typedef void page_members_fn(struct buf *out, const void *item);
 bool page_add(struct page *page, struct slice key, size_t value_bytes, page_members_fn *put_members,
               const void *item);

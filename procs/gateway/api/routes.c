@@ -173,7 +173,7 @@ const struct route routes_table[] = {
     {"/atomic/delete", WRITES, ATOMICS, COMMAND(ATOMIC_DELETE, KEY), IF_KEY(ATOMICS)},
 
     {"/lock/acquire", WRITES, VALUES,
-     COMMAND(LOCK_ACQUIRE, KEY, LOCK_TTL, WAIT, OPTIONAL("owner", WRITE_STRING, value, 0),
+     COMMAND(LOCK_ACQUIRE, KEY, LOCK_TTL, WAIT, OPTIONAL("owner", WRITE_STRING, owner, 0),
              OPTIONAL("limit", WRITE_COUNT, count, 1, LIMIT_BATCH_ITEMS, 1)),
      .handle = call_locks_acquire, .applied = call_locks_acquired, .refused = call_locks_refused,
      REPLACED},

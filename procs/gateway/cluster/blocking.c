@@ -71,7 +71,7 @@ static void pop_finish(struct pop *pop, const struct inflight_outcome *outcome)
         pop_leave_session(pop);
     pop_unlink(pop);
     if (done == NULL && outcome->error == 0 && pop->command.operation != COMMAND_QUEUE_POP &&
-        pop->command.operation != COMMAND_LOCK_ACQUIRE_ONCE)
+        pop->command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT)
         wire->unclaimed(wire->arg, &pop->command, outcome);
     free(pop);
     if (done != NULL)
@@ -252,8 +252,9 @@ int pop_begin(struct blocking *pops, const struct pop_params *params, struct pop
     pop->command = *params->command;
     memcpy(pop->key, key.data, key.len);
     pop->command.key = slice_of(pop->key, key.len);
-    if (pop->command.once.len > 0)
-        pop->command.once.data = memcpy(pop->once, pop->command.once.data, sizeof(pop->once));
+    if (pop->command.idempotency_hash.len > 0)
+        pop->command.idempotency_hash.data =
+            memcpy(pop->once, pop->command.idempotency_hash.data, sizeof(pop->once));
     pop->wait_end_ns = blocking_now(pops) + params->command->wait_ms * NS_PER_MS;
     pop->origin = params->origin;
     pop->done = params->done;

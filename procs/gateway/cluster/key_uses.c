@@ -21,7 +21,8 @@ static void key_uses_give_up(struct key_uses *uses)
 static void key_uses_propose(struct key_uses *uses)
 {
     const struct command command = {.operation = COMMAND_APIKEY_USED,
-                                    .value = slice_of(uses->ids, uses->count * sizeof(*uses->ids)),
+                                    .apikey_ids =
+                                        slice_of(uses->ids, uses->count * sizeof(*uses->ids)),
                                     .created_ms = uses->hour_ms};
     struct buf bytes;
     uint64_t ticket;

@@ -135,7 +135,7 @@ bool request_pass_limiter(struct request *request, enum rate_class class, unsign
 /* The same for the limit of its scope, which has already counted some of the request's calls. */
 bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
 
-/* Packs the beginning of a KEYED command, if the request has an idempotency key. */
+/* Packs the beginning of an IDEMPOTENT command, if the request has an idempotency key. */
 void request_pack_key(const struct request *request, struct pack *pack);
 /* Proposes one entry with a command for each of some workers. */
 void request_propose_all(struct request *request, const struct upload_command *commands,
@@ -211,7 +211,7 @@ inflight_done_fn request_on_outcome;        /* arg: the request, which is answer
 void request_send(struct request *request); /* sends the answer that was built */
 
 /* Proposes a QUEUE_POP, QUEUE_TAKE or LOCK_ACQUIRE, which may wait. With an idempotency
- * key it becomes a QUEUE_TAKE_ONCE or LOCK_ACQUIRE_ONCE. */
+ * key it becomes a QUEUE_TAKE_IDEMPOTENT or LOCK_ACQUIRE_IDEMPOTENT. */
 void request_pop(struct request *request, const struct command *wanted);
 
 /* The answer names these leases (as in ipc/popped.h). If the client does not get it, the items go

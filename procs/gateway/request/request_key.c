@@ -93,10 +93,10 @@ void request_pack_key(const struct request *request, struct pack *pack)
         return;
     request_hash_key(request, hash);
     const struct command command = {
-        .operation = COMMAND_KEYED,
-        .key = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
+        .operation = COMMAND_IDEMPOTENT,
+        .idempotency_hash = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
         .body_hash = request->body_hash,
-        .most_keys = request->shared->process->config.limits.max_idempotency_keys};
+        .max_idempotency_keys = request->shared->process->config.limits.max_idempotency_keys};
     CHECK(command_pack(pack, &command) == 0);
 }
 

@@ -238,14 +238,15 @@ void request_pop(struct request *request, const struct command *wanted)
         request_hash_key(request, once);
         request->idempotency_key =
             slice_of(NULL, 0); /* this command has it, and needs none around it */
-        command.operation = is_pop ? COMMAND_QUEUE_TAKE_ONCE : COMMAND_LOCK_ACQUIRE_ONCE;
-        command.once = slice_of(once, sizeof(once));
+        command.operation =
+            is_pop ? COMMAND_QUEUE_TAKE_IDEMPOTENT : COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
+        command.idempotency_hash = slice_of(once, sizeof(once));
         command.body_hash = request->body_hash;
     }
     request_keep(request, command.key);
     request->write.takes =
         command.operation != COMMAND_QUEUE_POP &&
-        command.operation != COMMAND_LOCK_ACQUIRE_ONCE; /* its client may ask again */
+        command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT; /* its client may ask again */
     if (command.wait_ms > 0) {
         request_wait_in_line(request, &command);
         return;

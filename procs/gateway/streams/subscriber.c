@@ -1,4 +1,5 @@
-/* subscriber.c - the life of one subscriber: its place, its subscription, writes, pings, its end. */
+/* subscriber.c - the life of one subscriber: its place, its subscription, writes, pings, its
+ * end. */
 #include "procs/gateway/streams/subscriber.h"
 
 #include <stdlib.h>

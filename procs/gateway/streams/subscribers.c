@@ -1,4 +1,5 @@
-/* subscribers.c - serves all subscribers in turns, and handles the messages of the events worker. */
+/* subscribers.c - serves all subscribers in turns, and handles the messages of the events
+ * worker. */
 #include "procs/gateway/streams/subscribers.h"
 
 #include <stdlib.h>

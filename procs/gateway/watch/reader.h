@@ -10,7 +10,8 @@
 
 #include "procs/gateway/watch/watchers.h"
 
-/* Each does one step, which ends at about until_ns, and sends its frames. Errors as of feed_read. */
+/* Each does one step, which ends at about until_ns, and sends its frames. Errors as of
+ * feed_read. */
 int feed_read_live(struct feed *feed, uint64_t until_ns);
 int feed_read_sweep(struct feed *feed, uint64_t until_ns);
 

@@ -37,7 +37,7 @@ int apply_as(uint64_t session, const struct command *command);
 uint64_t last_sequence(uint64_t session);
 /* The same number again. */
 int apply_again(uint64_t session, uint64_t sequence, const struct command *command);
-/* With the command in a KEYED one, unless that is NULL. */
+/* With the command in an IDEMPOTENT one, unless that is NULL. */
 int apply_keyed(uint64_t session, uint64_t sequence, const struct command *keyed,
                 const struct command *command);
 /* Everything of the session up to the number has been answered. */

@@ -81,9 +81,9 @@ static struct command once_of(const char *once, uint64_t body_hash, const char *
                               uint64_t lease_ms)
 {
     static uint8_t hash[IDEMPOTENCY_HASH_BYTES];
-    struct command command = of(COMMAND_QUEUE_TAKE_ONCE, key);
+    struct command command = of(COMMAND_QUEUE_TAKE_IDEMPOTENT, key);
     snprintf((char *)hash, sizeof(hash), "%s", once);
-    command.once = slice_of(hash, sizeof(hash));
+    command.idempotency_hash = slice_of(hash, sizeof(hash));
     command.body_hash = body_hash;
     command.lease_ms = lease_ms;
     command.count = 1;

@@ -48,8 +48,9 @@ static enum command_operation some_operation(void)
         COMMAND_QUEUE_DELETE, COMMAND_QUEUE_PURGE,
     };
     static const enum command_operation jobs[] = {
-        COMMAND_QUEUE_DELAY, COMMAND_QUEUE_TAKE,   COMMAND_QUEUE_TAKE_ONCE, COMMAND_QUEUE_ACK,
-        COMMAND_QUEUE_NACK,  COMMAND_QUEUE_EXTEND, COMMAND_QUEUE_WAKE,      COMMAND_QUEUE_SET,
+        COMMAND_QUEUE_DELAY, COMMAND_QUEUE_TAKE, COMMAND_QUEUE_TAKE_IDEMPOTENT,
+        COMMAND_QUEUE_ACK,   COMMAND_QUEUE_NACK, COMMAND_QUEUE_EXTEND,
+        COMMAND_QUEUE_WAKE,  COMMAND_QUEUE_SET,
     };
     if (rand() % 3 == 0)
         return jobs[rand() % (sizeof(jobs) / sizeof(jobs[0]))];
@@ -70,7 +71,7 @@ static bool names_no_scope(enum command_operation operation)
 static bool takes(const struct command *command)
 {
     return command->operation == COMMAND_QUEUE_TAKE ||
-           command->operation == COMMAND_QUEUE_TAKE_ONCE;
+           command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT;
 }
 
 /* A KEYED command has no pop in it (request_pop), nor do commands that no client sends. */
@@ -83,10 +84,11 @@ static void give_key(struct step *step)
         return;
     memset(step->hash, 0, sizeof(step->hash));
     step->hash[0] = (uint8_t)(rand() % IDEMPOTENCY_KEYS);
-    step->keyed = (struct command){.operation = COMMAND_KEYED,
-                                   .key = slice_of(step->hash, sizeof(step->hash)),
-                                   .body_hash = (uint64_t)(rand() % 2),
-                                   .most_keys = IDEMPOTENCY_KEYS - (uint64_t)(rand() % 9)};
+    step->keyed =
+        (struct command){.operation = COMMAND_IDEMPOTENT,
+                         .idempotency_hash = slice_of(step->hash, sizeof(step->hash)),
+                         .body_hash = (uint64_t)(rand() % 2),
+                         .max_idempotency_keys = IDEMPOTENCY_KEYS - (uint64_t)(rand() % 9)};
 }
 
 static void make_log(unsigned seed)
@@ -121,7 +123,7 @@ static void make_log(unsigned seed)
             .max_attempts = (uint64_t)(rand() % 4),
             .dead = slice_text(keys[(unsigned)rand() % KEYS]),
             .uncounted = rand() % 4 == 0,
-            .once = slice_text(keyed[(unsigned)rand() % KEYED]),
+            .idempotency_hash = slice_text(keyed[(unsigned)rand() % KEYED]),
             .body_hash = 1,
         };
         memset(step->leases, 0, sizeof(step->leases));

@@ -26,7 +26,7 @@ static int limit(const struct scope *of, uint64_t bytes)
     for (size_t at = 0; at < sizeof(limits); at += 8)
         bytes_put_u64(limits + at, bytes);
     return apply(&(struct command){
-        .operation = COMMAND_QUOTA_SET, .scope = *of, .value = slice_of(limits, sizeof(limits))});
+        .operation = COMMAND_QUOTA_SET, .scope = *of, .limits = slice_of(limits, sizeof(limits))});
 }
 
 /* ---- the recount ---- */

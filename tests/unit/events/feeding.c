@@ -208,7 +208,7 @@ uint64_t publish_together(const char *topics, struct slice data)
         pack_bytes(&pack, buf_slice(&encoded));
     }
     apply(&(struct command){
-        .operation = COMMAND_TRANSACTION, .scope = scope, .value = buf_slice(&calls)});
+        .operation = COMMAND_TRANSACTION, .scope = scope, .calls = buf_slice(&calls)});
     buf_fini(&calls);
     return last_index;
 }

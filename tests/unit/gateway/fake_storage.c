@@ -29,9 +29,9 @@ static void fake_put_apikey(struct fake *fake, MDB_txn *txn, const struct comman
     const struct apikey_view key = {.scope = command->scope,
                                     .created_ms = command->created_ms,
                                     .index = fake->index,
-                                    .name = command->key};
+                                    .name = command->name};
     MDB_dbi apikeys = map_database(fake->map, MAP_APIKEYS);
-    cr_assert_eq(apikey_put(txn, apikeys, command->value.data, &key), 0);
+    cr_assert_eq(apikey_put(txn, apikeys, command->apikey_hash.data, &key), 0);
 }
 
 static int fake_bump(struct fake *fake, MDB_txn *txn, const struct command *command, char *detail)
@@ -91,7 +91,7 @@ static int fake_run(struct fake *fake, MDB_txn *txn, struct command *command, ch
         fake_put_apikey(fake, txn, command);
         return 0;
     case COMMAND_APIKEY_DELETE: {
-        MDB_val where = {SHA256_BYTES, (void *)command->value.data};
+        MDB_val where = {SHA256_BYTES, (void *)command->apikey_hash.data};
         int error = mdb_del(txn, map_database(fake->map, MAP_APIKEYS), &where, NULL);
         return error == 0 ? 0 : E_NOT_FOUND;
     }
@@ -155,14 +155,15 @@ void fake_storage_reach(struct fake *fake)
 
 void fake_add_key(struct fake *fake, const char *name, char out[TOKEN_APIKEY_BYTES])
 {
-    struct command command = {
-        .operation = COMMAND_APIKEY_CREATE, .key = slice_text(name), .created_ms = clock_wall_ms()};
+    struct command command = {.operation = COMMAND_APIKEY_CREATE,
+                              .name = slice_text(name),
+                              .created_ms = clock_wall_ms()};
     uint8_t hash[SHA256_BYTES];
     MDB_txn *txn;
     token_apikey_new(out);
     token_apikey_hash(slice_text(out), hash);
     token_random(&command.scope, sizeof(command.scope));
-    command.value = slice_of(hash, sizeof(hash));
+    command.apikey_hash = slice_of(hash, sizeof(hash));
     cr_assert_eq(map_write_begin(fake->map, &txn), 0);
     fake->index++;
     fake_put_apikey(fake, txn, &command);

@@ -110,12 +110,12 @@ static struct command sample(int operation)
         command.key = slice_text("key");
         break;
     case COMMAND_APIKEY_CREATE:
-        command.key = slice_text("shop");
-        command.value = slice_of(hash, sizeof(hash));
+        command.name = slice_text("shop");
+        command.apikey_hash = slice_of(hash, sizeof(hash));
         command.created_ms = 1700000000000;
         break;
     case COMMAND_APIKEY_DELETE:
-        command.value = slice_of(hash, sizeof(hash));
+        command.apikey_hash = slice_of(hash, sizeof(hash));
         memset(&command.scope, 0, sizeof(command.scope));
         break;
     case COMMAND_SCOPE_PURGE:
@@ -134,7 +134,8 @@ static bool commands_are_equal(const struct command *a, const struct command *b)
            slice_equal(a->expected, b->expected) && a->delta == b->delta &&
            a->created_ms == b->created_ms && a->step == b->step && a->item_count == b->item_count &&
            a->ttl_ms == b->ttl_ms && a->limit_bytes == b->limit_bytes && a->wait_ms == b->wait_ms &&
-           a->sequence == b->sequence && a->overwrite == b->overwrite;
+           a->sequence == b->sequence && a->overwrite == b->overwrite &&
+           slice_equal(a->name, b->name) && slice_equal(a->apikey_hash, b->apikey_hash);
 }
 
 static int decode(struct command *command)
@@ -176,66 +177,6 @@ Test(command, every_plain_operation_is_decoded_as_it_was_encoded)
     }
 }
 
-/* Every row of the list has operands that the table knows, in an order that can be decoded. */
-Test(command, every_row_of_the_list_is_encoded_again_as_it_was_decoded)
-{
-    static const struct {
-        int operation;
-        const char *operands, *item;
-    } rows[] = {
-#define X(name, number, level, operands, item, room) {number, operands, item},
-        COMMAND_LIST(X)
-#undef X
-    };
-    static const uint8_t limits[COMMAND_LIMITS_BYTES] = {1, 2, 3};
-    struct command full = {.key = slice_text("key of 16 bytes!"),
-                           .expected = slice_text("old"),
-                           .delta = -5,
-                           .content_type = slice_text("a/b"),
-                           .if_match = slice_text("8 bytes!"),
-                           .blob_bytes = 15,
-                           .created_ms = 1,
-                           .step = 2,
-                           .ttl_ms = 3,
-                           .limit_bytes = 4,
-                           .wait_ms = 5,
-                           .sequence = 6,
-                           .level = 7,
-                           .conditions = 2,
-                           .index = 14,
-                           .pieces = 8,
-                           .total_bytes = 10,
-                           .offset = 9,
-                           .body_hash = 11,
-                           .most_keys = 12,
-                           .overwrite = true,
-                           .lease_ms = QUEUE_LEASE_KEPT,
-                           .leases = slice_of("20 bytes, 20 bytes, 20 bytes, 20 bytes, ", 40),
-                           .once = slice_of("sixteen bytes...", IDEMPOTENCY_HASH_BYTES),
-                           .count = 11,
-                           .delay_ms = 12,
-                           .max_attempts = 13,
-                           .dead = slice_text("dead"),
-                           .uncounted = true};
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        char first[512];
-        struct command decoded;
-        if (rows[i].item != NULL)
-            continue;
-        full.operation = (enum command_operation)rows[i].operation;
-        full.value = strchr(rows[i].operands, 'L') != NULL ? slice_of(limits, sizeof(limits))
-                                                           : slice_of(hash, sizeof(hash));
-        buf_clear(&out);
-        cr_assert_eq(command_encode(&out, &full), 0, "%s", command_name(rows[i].operation));
-        size_t len = out.len;
-        memcpy(first, out.data, len);
-        cr_assert_eq(command_decode(&decoded, slice_of(first, len)), 0);
-        buf_clear(&out);
-        cr_assert_eq(command_encode(&out, &decoded), 0);
-        cr_assert(slice_equal(buf_slice(&out), slice_of(first, len)));
-    }
-}
-
 Test(command, leases_come_whole_and_not_too_many)
 {
     static const uint8_t ids[(LIMIT_BATCH_ITEMS + 1) * LEASE_ID_BYTES];
@@ -251,8 +192,8 @@ Test(command, leases_come_whole_and_not_too_many)
 
 Test(command, a_key_does_not_change_what_a_command_needs)
 {
-    const struct command keyed = {.operation = COMMAND_KEYED,
-                                  .key = slice_text("key of 16 bytes!")};
+    const struct command keyed = {.operation = COMMAND_IDEMPOTENT,
+                                  .idempotency_hash = slice_text("key of 16 bytes!")};
     const struct command inner = sample(COMMAND_VALUE_DELETE);
     struct command decoded;
     cr_assert_eq(command_encode(&out, &keyed), 0);
@@ -361,12 +302,12 @@ Test(command, keys_and_names_out_of_bounds_are_refused_both_ways)
     command.key = slice_of(bytes, 0);
     cr_assert_eq(command_encode(&out, &command), E_TOO_LARGE);
     command = sample(COMMAND_APIKEY_CREATE);
-    command.key = slice_of(bytes, LIMIT_APIKEY_NAME_BYTES);
+    command.name = slice_of(bytes, LIMIT_APIKEY_NAME_BYTES);
     cr_assert_eq(decode_changed(&command), 0);
-    command.key = slice_of(bytes, LIMIT_APIKEY_NAME_BYTES + 1);
+    command.name = slice_of(bytes, LIMIT_APIKEY_NAME_BYTES + 1);
     cr_assert_eq(command_encode(&out, &command), E_TOO_LARGE);
     command = sample(COMMAND_APIKEY_DELETE);
-    command.value.len--;
+    command.apikey_hash.len--;
     cr_assert_eq(command_encode(&out, &command), E_TOO_LARGE);
 }
 

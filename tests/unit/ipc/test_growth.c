@@ -52,8 +52,8 @@ Test(growth, a_set_grows_and_a_delete_does_not)
 
 Test(growth, a_delete_with_a_key_does_not_grow_either)
 {
-    const struct command keyed = {.operation = COMMAND_KEYED,
-                                  .key = slice_text("key of 16 bytes!")};
+    const struct command keyed = {.operation = COMMAND_IDEMPOTENT,
+                                  .idempotency_hash = slice_text("key of 16 bytes!")};
     growth_add(PROC_STORAGE, &keyed);
     cr_assert_eq(command_encode(&commands[0], &(struct command){.operation = COMMAND_VALUE_DELETE,
                                                                 .key = slice_text("k")}),
@@ -90,9 +90,9 @@ Test(growth, only_these_commands_grow)
         COMMAND_ATOMIC_DELETE,
     };
     for (size_t i = 0; i < sizeof(growing) / sizeof(growing[0]); i++)
-        cr_assert_eq(command_room(growing[i]), COMMAND_GROWS, "%s", command_name(growing[i]));
+        cr_assert_eq(command_growth(growing[i]), COMMAND_GROWS, "%s", command_name(growing[i]));
     for (size_t i = 0; i < sizeof(keeping) / sizeof(keeping[0]); i++)
-        cr_assert_eq(command_room(keeping[i]), COMMAND_KEEPS, "%s", command_name(keeping[i]));
+        cr_assert_eq(command_growth(keeping[i]), COMMAND_KEEPS, "%s", command_name(keeping[i]));
 }
 
 /* It may come from a node of a later release. */

@@ -13,15 +13,15 @@ static int create(const uint8_t *hash, const struct scope *where, const char *na
 {
     return apply(&(struct command){.operation = COMMAND_APIKEY_CREATE,
                                    .scope = *where,
-                                   .value = slice_of(hash, SHA256_BYTES),
-                                   .key = slice_text(name),
+                                   .apikey_hash = slice_of(hash, SHA256_BYTES),
+                                   .name = slice_text(name),
                                    .created_ms = 1700000000000});
 }
 
 static int delete_key(const uint8_t *hash)
 {
     return apply(&(struct command){.operation = COMMAND_APIKEY_DELETE,
-                                   .value = slice_of(hash, SHA256_BYTES)});
+                                   .apikey_hash = slice_of(hash, SHA256_BYTES)});
 }
 
 static int purge(const struct scope *where, uint64_t step)
@@ -294,9 +294,9 @@ static int add_to_scope(unsigned number)
     uint8_t hash[SHA256_BYTES];
     hash_sha256(slice_of(&number, sizeof(number)), hash);
     return apply(&(struct command){.operation = COMMAND_APIKEY_ADD,
-                                   .value = slice_of(hash, SHA256_BYTES),
-                                   .key = slice_text("more"),
-                                   .ttl_ms = LIMIT_APIKEY_LIFE_MS,
+                                   .apikey_hash = slice_of(hash, SHA256_BYTES),
+                                   .name = slice_text("more"),
+                                   .lifetime_ms = LIMIT_APIKEY_LIFE_MS,
                                    .target = slice_of(&scope, SCOPE_BYTES)});
 }
 

@@ -125,7 +125,7 @@ Test(atomics, what_was_committed_survives_a_restart)
 static int delete_key(const uint8_t hash[SHA256_BYTES])
 {
     return apply(&(struct command){.operation = COMMAND_APIKEY_DELETE,
-                                   .value = slice_of(hash, SHA256_BYTES)});
+                                   .apikey_hash = slice_of(hash, SHA256_BYTES)});
 }
 
 static unsigned purge(uint64_t step)
@@ -142,8 +142,8 @@ Test(atomics, a_deleted_scope_loses_its_counters_after_its_values)
     char key[16];
     cr_assert_eq(apply(&(struct command){.operation = COMMAND_APIKEY_CREATE,
                                          .scope = scope,
-                                         .key = slice_text("shop"),
-                                         .value = slice_of(hash, SHA256_BYTES),
+                                         .name = slice_text("shop"),
+                                         .apikey_hash = slice_of(hash, SHA256_BYTES),
                                          .created_ms = 1}),
                  0);
     for (unsigned i = 0; i < 2 * SCOPE_PURGE_KEYS; i++) {

@@ -64,7 +64,7 @@ static uint64_t acquire(const char *key, uint64_t ttl_ms, uint64_t limit, const 
     struct command command = of(COMMAND_LOCK_ACQUIRE, key);
     command.ttl_ms = ttl_ms;
     command.count = limit;
-    command.value = slice_text(owner);
+    command.owner = slice_text(owner);
     int error = apply_as(0, &command);
     cr_assert(error == 0 || error == E_CONFLICT);
     return error == 0 ? last_index : 0;
@@ -319,11 +319,11 @@ Test(locks, waiters_of_a_dead_gateway_get_nothing)
 static int acquire_once(uint64_t session, const char *key, char once, uint64_t body_hash)
 {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES] = {(uint8_t)once};
-    struct command command = of(COMMAND_LOCK_ACQUIRE_ONCE, key);
+    struct command command = of(COMMAND_LOCK_ACQUIRE_IDEMPOTENT, key);
     command.ttl_ms = 1000;
     command.count = 1;
     command.wait_ms = 60000;
-    command.once = slice_of(hash, sizeof(hash));
+    command.idempotency_hash = slice_of(hash, sizeof(hash));
     command.body_hash = body_hash;
     return apply_as(session, &command);
 }
@@ -365,8 +365,8 @@ Test(locks, a_deleted_scope_takes_its_locks_along)
 {
     struct command command = {.operation = COMMAND_APIKEY_CREATE,
                               .scope = scope,
-                              .key = slice_text("name"),
-                              .value = slice_of("0123456789abcdef0123456789abcdef", 32)};
+                              .name = slice_text("name"),
+                              .apikey_hash = slice_of("0123456789abcdef0123456789abcdef", 32)};
     cr_assert_eq(apply_as(0, &command), 0);
     acquire("l", 60000, 1, "");
     acquire("other", 60000, 1, "");
@@ -377,7 +377,8 @@ Test(locks, a_deleted_scope_takes_its_locks_along)
         struct command set = of(COMMAND_VALUE_SET, key);
         cr_assert_eq(apply_as(0, &set), 0);
     }
-    command = (struct command){.operation = COMMAND_APIKEY_DELETE, .value = command.value};
+    command =
+        (struct command){.operation = COMMAND_APIKEY_DELETE, .apikey_hash = command.apikey_hash};
     cr_assert_eq(apply_as(0, &command), 0);
     command = (struct command){.operation = COMMAND_SCOPE_PURGE, .scope = scope};
     cr_assert_eq(apply_as(0, &command), 0);
@@ -404,10 +405,10 @@ static void do_something(uint64_t fences[LAST_FENCES], unsigned *fence_count)
     command.wait_ms = (uint64_t)(rand() % 3) * 200;
     command.fence = fence;
     uint8_t once[IDEMPOTENCY_HASH_BYTES] = {(uint8_t)(rand() % 4)};
-    command.once = slice_of(once, sizeof(once));
+    command.idempotency_hash = slice_of(once, sizeof(once));
     command.body_hash = rand() % 5 == 0;
     if (rand() % 3 == 0)
-        command.operation = COMMAND_LOCK_ACQUIRE_ONCE;
+        command.operation = COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
     now_ms += (uint64_t)(rand() % 40);
     switch (rand() % 8) {
     case 0:

@@ -582,8 +582,8 @@ static void fill_shop_and_delete_its_key(void)
 {
     rig_append(&(struct command){.operation = COMMAND_APIKEY_CREATE,
                                  .scope = shop,
-                                 .value = slice_of(shop_hash, SHA256_BYTES),
-                                 .key = slice_text("shop"),
+                                 .apikey_hash = slice_of(shop_hash, SHA256_BYTES),
+                                 .name = slice_text("shop"),
                                  .created_ms = 1});
     for (unsigned i = 0; i < SHOP_KEYS; i++) {
         char key[16];
@@ -594,7 +594,7 @@ static void fill_shop_and_delete_its_key(void)
                                      .value = slice_text("value")});
     }
     rig_append(&(struct command){.operation = COMMAND_APIKEY_DELETE,
-                                 .value = slice_of(shop_hash, SHA256_BYTES)});
+                                 .apikey_hash = slice_of(shop_hash, SHA256_BYTES)});
 }
 
 Test(process, the_leader_s_storage_purges_step_by_step_and_not_once_more)

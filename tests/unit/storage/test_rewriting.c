@@ -37,8 +37,6 @@ static void apply_some(void)
         .step = rng_below(&rng, 3),
         .overwrite = rng_below(&rng, 2) == 0};
     uint8_t letter = (uint8_t)('a' + next_index / (COMMANDS / 10) + rng_below(&rng, SCOPES));
-    bool is_for_key =
-        command.operation == COMMAND_APIKEY_CREATE || command.operation == COMMAND_APIKEY_DELETE;
 
     memset(hash, letter, sizeof(hash));
     memset(value, (int)next_index, sizeof(value));
@@ -47,8 +45,8 @@ static void apply_some(void)
     snprintf(key, sizeof(key), "%u", (unsigned)rng_below(&rng, KEYS));
     command.key = slice_text(key);
     command.value = slice_of(value, rng_below(&rng, rng_below(&rng, 8) == 0 ? VALUE_BYTES : 200));
-    if (is_for_key)
-        command.value = slice_of(hash, sizeof(hash));
+    command.name = command.key;
+    command.apikey_hash = slice_of(hash, sizeof(hash));
     (void)apply(&command);
 }
 

@@ -75,8 +75,8 @@ static struct slice encode(struct command command)
 
     buf_init(&bytes, LIMIT_ENTRY_BYTES);
     cr_assert_eq(command_encode(&bytes, &command), 0);
-    if (command.operation == COMMAND_KEYED)
-        cr_assert_eq(buf_append(&bytes, command.value.data, command.value.len), 0);
+    if (command.operation == COMMAND_IDEMPOTENT)
+        cr_assert_eq(buf_append(&bytes, command.inner.data, command.inner.len), 0);
     return buf_slice(&bytes);
 }
 
@@ -125,7 +125,7 @@ struct trio_entry *trio_transaction(const struct command *calls, unsigned count)
         }
         if (list.len > 0)
             entry->parts[worker] = encode((struct command){
-                COMMAND_TRANSACTION, .value = buf_slice(&list), .limit_bytes = TRIO_LIMIT_BYTES});
+                COMMAND_TRANSACTION, .calls = buf_slice(&list), .limit_bytes = TRIO_LIMIT_BYTES});
         buf_fini(&list);
     }
     return entry;
@@ -152,9 +152,9 @@ void trio_add_key(struct trio_entry *entry, uint64_t key)
         const struct slice inner = entry->parts[i];
         if (inner.len == 0)
             continue;
-        entry->parts[i] =
-            encode((struct command){COMMAND_KEYED, .key = slice_of(hash, sizeof(hash)),
-                                    .value = inner, .most_keys = TRIO_ENTRIES});
+        entry->parts[i] = encode(
+            (struct command){COMMAND_IDEMPOTENT, .idempotency_hash = slice_of(hash, sizeof(hash)),
+                             .inner = inner, .max_idempotency_keys = TRIO_ENTRIES});
         free((void *)inner.data);
     }
 }

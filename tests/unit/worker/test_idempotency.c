@@ -33,10 +33,10 @@ static void encode(struct buf *out, unsigned key, uint64_t body, uint64_t most, 
     uint8_t hash[SHA256_BYTES];
     hash_sha256(slice_of(&key, sizeof(key)), hash);
     buf_clear(out);
-    const struct command command = {.operation = COMMAND_KEYED,
-                                    .key = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
+    const struct command command = {.operation = COMMAND_IDEMPOTENT,
+                                    .idempotency_hash = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
                                     .body_hash = body,
-                                    .most_keys = most};
+                                    .max_idempotency_keys = most};
     cr_assert_eq(command_encode(out, &command), 0);
     cr_assert_eq(buf_append(out, inner.data, inner.len), 0);
 }

@@ -1,0 +1,169 @@
+/* command_list.h - a row for each command: its operands, and all that must be known about it.
+ *
+ * X(name, number, level, scope, runs, growth, quota, watch, copies, operands...)
+ *
+ * number    It is never reused. Number, level and operands are the log's format.
+ * level     The cluster's level from which the command exists. Below it, gateways refuse it with
+ *           E_UPGRADE_PENDING, and its result is E_BAD_COMMAND, as in a release that lacks it.
+ * scope     LIVE   it is refused with E_SCOPE_GONE if its scope was deleted
+ *           ANY    it is applied even then
+ *           NONE   its scope is all zero
+ * runs      CALL   alone, or as a call of a transaction, if it does not wait
+ *           ALONE  never as a call. As after a CALL, the worker's hook `rewind` restores what it
+ *                  changes in memory, so it may be rolled back
+ *           FINAL  never as a call, and it is never rolled back
+ *           OUTER  as FINAL, but the applier handles it for every worker, and it is never wrapped
+ * growth    GROWS  it may make the data larger, so it is refused first when space is short
+ *           KEEPS  it keeps an earlier promise, or frees space (ipc/growth.h)
+ * quota     ASKS   it adds to its scope's usage, after it has asked (procs/worker/usage.h)
+ *           FREE   it may add without asking, because it moves data or serves a waiter
+ *           NO     it never adds
+ * watch     YES    it writes values, counters or cache entries, and reports each write for watchers
+ *           MUTE   it writes them and reports nothing, because nobody can watch any more
+ *           NO     it writes none of them, not even to remove an expired entry
+ * copies    VALUE, ENTRY, ITEM  it copies the value, the cache entry or the first item of its key,
+ *                  so gateways bound how many such commands are under way
+ *           STEP   it copies or rewrites stored data, within a bound of its own
+ *           NO     it writes only what it brings
+ * operands  Rows of COMMAND_OPERANDS (command.c), named after members of struct command. A batch
+ *           has the one operand KEYS or PAIRS.
+ *
+ * The worker holds each command that it applies against quota, watch and copies
+ * (procs/worker/turn.h). command.h describes the results.
+ */
+#ifndef INSI_IPC_COMMAND_LIST_H
+#define INSI_IPC_COMMAND_LIST_H
+
+/* clang-format off */
+#define COMMAND_LIST(X)                                                                            \
+    /* Commands about the log itself   scope runs   growth quota watch copies operands */          \
+    X(SESSION_OPEN,              1, 0, ANY,  OUTER, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(LEVEL_RAISE,               2, 1, NONE, OUTER, KEEPS, NO,   NO,   NO,    LEVEL)               \
+    X(PIECE_PUT,                 3, 1, NONE, OUTER, GROWS, NO,   NO,   NO,                         \
+        PIECES, TOTAL_BYTES, OFFSET, VALUE)                                                        \
+    X(PIECE_RUN,                 4, 1, NONE, OUTER, GROWS, NO,   NO,   NO,                         \
+        PIECES, TOTAL_BYTES)                                                                       \
+    X(PIECE_DROP,                5, 1, NONE, OUTER, KEEPS, NO,   NO,   NO,    PIECES)              \
+    X(IDEMPOTENT,                6, 1, NONE, OUTER, GROWS, NO,   NO,   NO,                         \
+        IDEMPOTENCY_HASH, BODY_HASH, MAX_IDEMPOTENCY_KEYS, INNER)                                  \
+    X(TRANSACTION,               7, 2, ANY,  ALONE, GROWS, NO,   NO,   NO,    LIMIT_BYTES, CALLS)  \
+    /* Values                          scope runs   growth quota watch copies operands */          \
+    X(VALUE_SET,                10, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, VALUE)          \
+    X(VALUE_DELETE,             11, 0, LIVE, CALL,  KEEPS, NO,   YES,  NO,    KEY)                 \
+    X(VALUE_BATCH_SET,          12, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    PAIRS)               \
+    X(VALUE_BATCH_DELETE,       13, 0, LIVE, CALL,  KEEPS, NO,   YES,  NO,    KEYS)                \
+    X(VALUE_SETNX,              14, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, VALUE)          \
+    X(VALUE_CAS,                15, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, EXPECTED)                                                                      \
+    X(VALUE_BUMP,               16, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, DELTA)          \
+    X(VALUE_APPEND,             17, 1, LIVE, CALL,  GROWS, ASKS, YES,  VALUE,                      \
+        KEY, VALUE, LIMIT_BYTES)                                                                   \
+    X(VALUE_GET,                18, 2, LIVE, CALL,  KEEPS, NO,   NO,   VALUE, KEY)                 \
+    X(VALUE_CHECK,              19, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,                         \
+        KEY, CONDITIONS, INDEX, EXPECTED)                                                          \
+    X(VALUE_MATCH,              20, 3, LIVE, CALL,  KEEPS, NO,   NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH)                                                              \
+    X(VALUE_BUMP_EXACT,         21, 3, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, DELTA)          \
+    X(VALUE_DELETE_PREFIX,      22, 3, LIVE, CALL,  KEEPS, NO,   YES,  STEP,  PREFIX)              \
+    /* Counters                        scope runs   growth quota watch copies operands */          \
+    X(ATOMIC_NEW,               60, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, OVERWRITE)      \
+    X(ATOMIC_ADD,               61, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, DELTA)          \
+    X(ATOMIC_DELETE,            62, 0, LIVE, CALL,  KEEPS, NO,   YES,  NO,    KEY)                 \
+    X(ATOMIC_ADD_EXACT,         63, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, DELTA)          \
+    X(ATOMIC_GET,               64, 2, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY)                 \
+    X(ATOMIC_CHECK,             65, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,                         \
+        KEY, CONDITIONS, INDEX, EXPECTED)                                                          \
+    X(ATOMIC_NEW_AT,            66, 3, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, OVERWRITE, DELTA)                                                                     \
+    X(ATOMIC_DELETE_PREFIX,     67, 3, LIVE, CALL,  KEEPS, NO,   YES,  STEP,  PREFIX)              \
+    /* API keys and scopes             scope runs   growth quota watch copies operands */          \
+    X(APIKEY_CREATE,            30, 0, LIVE, FINAL, GROWS, NO,   NO,   NO,                         \
+        APIKEY_HASH, NAME, CREATED_MS)                                                             \
+    X(APIKEY_DELETE,            31, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    APIKEY_HASH)         \
+    X(APIKEY_ADD,               33, 2, LIVE, FINAL, GROWS, NO,   NO,   NO,                         \
+        APIKEY_HASH, NAME, CREATED_MS, WITHHELD, PREFIX, LIFETIME_MS, TARGET)                      \
+    X(APIKEY_ALIAS,             34, 2, NONE, FINAL, GROWS, NO,   NO,   NO,                         \
+        APIKEY_HASH, CREATED_MS, TARGET)                                                           \
+    X(APIKEY_REVOKE,            35, 2, NONE, FINAL, KEEPS, NO,   NO,   NO,    TARGET, PARENT)      \
+    X(APIKEY_REMOVE,            36, 2, NONE, FINAL, KEEPS, NO,   NO,   NO,    TARGET, IS_FORCED)   \
+    X(APIKEY_USED,              37, 2, NONE, FINAL, GROWS, NO,   NO,   NO,                         \
+        APIKEY_IDS, CREATED_MS)                                                                    \
+    X(APIKEY_INDEX,             38, 2, NONE, FINAL, GROWS, NO,   NO,   NO,    APIKEY_HASH)         \
+    X(APIKEY_EXPIRE,            39, 2, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(SCOPE_PURGE,              32, 0, ANY,  FINAL, KEEPS, NO,   MUTE, NO,    STEP)                \
+    X(QUOTA_SET,               100, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,    LIMITS)              \
+    X(QUOTA_COUNT,             101, 2, NONE, OUTER, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    /* The cache                       scope runs   growth quota watch copies operands */          \
+    X(CACHE_SET,                40, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, TTL_MS, LIMIT_BYTES)                                                           \
+    X(CACHE_DELETE,             41, 0, LIVE, CALL,  KEEPS, NO,   YES,  NO,    KEY)                 \
+    X(CACHE_SETNX,              42, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, TTL_MS, LIMIT_BYTES)                                                           \
+    X(CACHE_CAS,                43, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, EXPECTED, TTL_MS, LIMIT_BYTES)                                                 \
+    X(CACHE_EXPIRE,             44, 0, NONE, FINAL, KEEPS, NO,   YES,  NO,    NOTHING)             \
+    X(CACHE_BUMP,               45, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, DELTA, TTL_MS, LIMIT_BYTES)                                                           \
+    X(CACHE_GET,                46, 2, LIVE, CALL,  KEEPS, NO,   NO,   ENTRY, KEY)                 \
+    X(CACHE_CHECK,              47, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,                         \
+        KEY, CONDITIONS, EXPECTED)                                                                 \
+    X(CACHE_BUMP_EXACT,         48, 3, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, DELTA, TTL_MS, LIMIT_BYTES)                                                           \
+    X(CACHE_TOUCH,              49, 3, LIVE, CALL,  GROWS, NO,   YES,  ENTRY, KEY, TTL_MS)         \
+    X(CACHE_DELETE_PREFIX,     120, 3, LIVE, CALL,  KEEPS, NO,   YES,  STEP,  PREFIX)              \
+    /* Queues                          scope runs   growth quota watch copies operands */          \
+    X(QUEUE_NEW,                50, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, LIMIT_BYTES)    \
+    X(QUEUE_DELETE,             51, 0, LIVE, CALL,  KEEPS, NO,   NO,   NO,    KEY)                 \
+    X(QUEUE_PUSH,               52, 0, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, VALUE, LIMIT_BYTES)                                                                   \
+    X(QUEUE_POP,                53, 0, LIVE, ALONE, KEEPS, FREE, NO,   STEP,  KEY, WAIT_MS)        \
+    X(QUEUE_POP_CANCEL,         54, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
+    X(QUEUE_WAIT_RENEW,         55, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(QUEUE_PURGE,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY)                 \
+    X(QUEUE_PEEK,               58, 2, LIVE, CALL,  KEEPS, FREE, NO,   ITEM,  KEY)                 \
+    X(QUEUE_SET,                80, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES)                                            \
+    X(QUEUE_DELAY,              81, 1, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
+        KEY, VALUE, DELAY_MS, LIMIT_BYTES)                                                         \
+    X(QUEUE_TAKE,               82, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, WAIT_MS, LEASE_MS, COUNT)                                                             \
+    X(QUEUE_ACK,                83, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY, LEASES)         \
+    X(QUEUE_NACK,               84, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, LEASES, DELAY_MS, UNCOUNTED)                                                          \
+    X(QUEUE_EXTEND,             85, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, LEASES, LEASE_MS)                                                                     \
+    X(QUEUE_WAKE,               86, 1, NONE, FINAL, KEEPS, FREE, NO,   STEP,  NOTHING)             \
+    X(QUEUE_TAKE_IDEMPOTENT,    87, 1, LIVE, ALONE, KEEPS, FREE, NO,   STEP,                       \
+        KEY, WAIT_MS, LEASE_MS, COUNT, IDEMPOTENCY_HASH, BODY_HASH)                                \
+    X(QUEUE_NACK_REFUND,        88, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, LEASES, DELAY_MS)                                                                     \
+    /* Events                          scope runs   growth quota watch copies operands */          \
+    X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
+    X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \
+        KEY, VALUE, CREATED_MS)                                                                    \
+    /* Locks                           scope runs   growth quota watch copies operands */          \
+    X(LOCK_ACQUIRE,             90, 1, LIVE, CALL,  GROWS, ASKS, NO,   NO,                         \
+        KEY, TTL_MS, WAIT_MS, COUNT, OWNER)                                                        \
+    X(LOCK_RENEW,               91, 1, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY, FENCE, TTL_MS)  \
+    X(LOCK_RELEASE,             92, 1, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY, FENCE)          \
+    X(LOCK_CANCEL,              93, 1, NONE, FINAL, KEEPS, FREE, NO,   NO,    SEQUENCE)            \
+    X(LOCK_WAIT_RENEW,          94, 1, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(LOCK_WAKE,                95, 1, NONE, FINAL, KEEPS, FREE, NO,   NO,    NOTHING)             \
+    X(LOCK_ACQUIRE_IDEMPOTENT,  96, 1, LIVE, ALONE, GROWS, ASKS, NO,   NO,                         \
+        KEY, TTL_MS, WAIT_MS, COUNT, OWNER, IDEMPOTENCY_HASH, BODY_HASH)                           \
+    X(LOCK_CHECK,               97, 2, LIVE, CALL,  KEEPS, NO,   NO,   NO,    KEY, FENCE)          \
+    /* Blobs                           scope runs   growth quota watch copies operands */          \
+    X(BLOB_BEGIN,              110, 2, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH, CONTENT_TYPE, BLOB_BYTES, TTL_MS)                            \
+    X(BLOB_PIECE,              111, 2, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
+        PIECES, BLOB_BYTES, BLOB_PIECE, TTL_MS)                                                    \
+    X(BLOB_PUT,                112, 2, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH, CONTENT_TYPE, PIECES, BLOB_BYTES, BLOB_PIECE)                \
+    X(BLOB_DROP,               113, 2, ANY,  FINAL, KEEPS, NO,   NO,   NO,    PIECES)              \
+    X(BLOB_DELETE,             114, 2, LIVE, FINAL, KEEPS, NO,   NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH)                                                              \
+    X(BLOB_SWEEP,              115, 2, ANY,  FINAL, KEEPS, NO,   NO,   NO,    NOTHING)
+/* clang-format on */
+
+#endif

@@ -1,0 +1,207 @@
+/* The bytes of each command in the log. Releases have written these, so a row never changes. */
+#include <criterion/criterion.h>
+
+#include "ipc/command.h"
+#include "tests/unit/lib/hex.h"
+
+#define SCOPE "c41000000000000000000000000000000000"
+
+static const struct {
+    enum command_operation operation;
+    uint32_t level;
+    const char *hex;
+} rows[] = {
+    {COMMAND_SESSION_OPEN, 0, "9201" SCOPE},
+    {COMMAND_LEVEL_RAISE, 1, "9302" SCOPE "0e"},
+    {COMMAND_PIECE_PUT, 1, "9603" SCOPE "101211c40176"},
+    {COMMAND_PIECE_RUN, 1, "9404" SCOPE "1012"},
+    {COMMAND_PIECE_DROP, 1, "9305" SCOPE "10"},
+    {COMMAND_IDEMPOTENT, 1, "9606" SCOPE "c41068617368206f662031362062797465731314"},
+    {COMMAND_TRANSACTION, 2, "9407" SCOPE "04c40563616c6c73"},
+    {COMMAND_VALUE_SET, 0, "940a" SCOPE "c4016bc40176"},
+    {COMMAND_VALUE_DELETE, 0, "930b" SCOPE "c4016b"},
+    {COMMAND_VALUE_BATCH_SET, 0, "930c" SCOPE "92c4016bc40176"},
+    {COMMAND_VALUE_BATCH_DELETE, 0, "930d" SCOPE "91c4016b"},
+    {COMMAND_VALUE_SETNX, 0, "940e" SCOPE "c4016bc40176"},
+    {COMMAND_VALUE_CAS, 0, "950f" SCOPE "c4016bc40176c4036f6c64"},
+    {COMMAND_VALUE_BUMP, 0, "9410" SCOPE "c4016bfb"},
+    {COMMAND_VALUE_APPEND, 1, "9511" SCOPE "c4016bc4017604"},
+    {COMMAND_VALUE_GET, 2, "9312" SCOPE "c4016b"},
+    {COMMAND_VALUE_CHECK, 2, "9613" SCOPE "c4016b0c0dc4036f6c64"},
+    {COMMAND_VALUE_MATCH, 3, "9514" SCOPE "c4016bc4083820627974657321c408616e6f746865722e"},
+    {COMMAND_VALUE_BUMP_EXACT, 3, "9415" SCOPE "c4016bfb"},
+    {COMMAND_VALUE_DELETE_PREFIX, 3, "9316" SCOPE "c402702f"},
+    {COMMAND_APIKEY_CREATE, 0,
+     "951e" SCOPE "c42033322062797465732c206173206c6f6e672061732061205348412d3235362e2ec404"
+     "6e616d6501"},
+    {COMMAND_APIKEY_DELETE, 0,
+     "931f" SCOPE "c42033322062797465732c206173206c6f6e672061732061205348412d3235362e2e"},
+    {COMMAND_SCOPE_PURGE, 0, "9320" SCOPE "02"},
+    {COMMAND_APIKEY_ADD, 2,
+     "9921" SCOPE "c42033322062797465732c206173206c6f6e672061732061205348412d3235362e2ec404"
+     "6e616d65010fc402702f16c406746172676574"},
+    {COMMAND_APIKEY_ALIAS, 2,
+     "9522" SCOPE "c42033322062797465732c206173206c6f6e672061732061205348412d3235362e2e01c4"
+     "06746172676574"},
+    {COMMAND_APIKEY_REVOKE, 2, "9423" SCOPE "c406746172676574c406706172656e74"},
+    {COMMAND_APIKEY_REMOVE, 2, "9424" SCOPE "c406746172676574c3"},
+    {COMMAND_APIKEY_USED, 2, "9425" SCOPE "c40369647301"},
+    {COMMAND_APIKEY_INDEX, 2,
+     "9326" SCOPE "c42033322062797465732c206173206c6f6e672061732061205348412d3235362e2e"},
+    {COMMAND_APIKEY_EXPIRE, 2, "9227" SCOPE},
+    {COMMAND_CACHE_SET, 0, "9628" SCOPE "c4016bc401760304"},
+    {COMMAND_CACHE_DELETE, 0, "9329" SCOPE "c4016b"},
+    {COMMAND_CACHE_SETNX, 0, "962a" SCOPE "c4016bc401760304"},
+    {COMMAND_CACHE_CAS, 0, "972b" SCOPE "c4016bc40176c4036f6c640304"},
+    {COMMAND_CACHE_EXPIRE, 0, "922c" SCOPE},
+    {COMMAND_CACHE_BUMP, 1, "962d" SCOPE "c4016bfb0304"},
+    {COMMAND_CACHE_GET, 2, "932e" SCOPE "c4016b"},
+    {COMMAND_CACHE_CHECK, 2, "952f" SCOPE "c4016b0cc4036f6c64"},
+    {COMMAND_CACHE_BUMP_EXACT, 3, "9630" SCOPE "c4016bfb0304"},
+    {COMMAND_CACHE_TOUCH, 3, "9431" SCOPE "c4016b03"},
+    {COMMAND_CACHE_DELETE_PREFIX, 3, "9378" SCOPE "c402702f"},
+    {COMMAND_QUEUE_NEW, 0, "9432" SCOPE "c4016b04"},
+    {COMMAND_QUEUE_DELETE, 0, "9333" SCOPE "c4016b"},
+    {COMMAND_QUEUE_PUSH, 0, "9534" SCOPE "c4016bc4017604"},
+    {COMMAND_QUEUE_POP, 0, "9435" SCOPE "c4016b05"},
+    {COMMAND_QUEUE_POP_CANCEL, 0, "9336" SCOPE "0a"},
+    {COMMAND_QUEUE_WAIT_RENEW, 0, "9237" SCOPE},
+    {COMMAND_QUEUE_PURGE, 0, "9238" SCOPE},
+    {COMMAND_QUEUE_LENGTH, 2, "9339" SCOPE "c4016b"},
+    {COMMAND_QUEUE_PEEK, 2, "933a" SCOPE "c4016b"},
+    {COMMAND_ATOMIC_NEW, 0, "943c" SCOPE "c4016bc3"},
+    {COMMAND_ATOMIC_ADD, 0, "943d" SCOPE "c4016bfb"},
+    {COMMAND_ATOMIC_DELETE, 0, "933e" SCOPE "c4016b"},
+    {COMMAND_ATOMIC_ADD_EXACT, 1, "943f" SCOPE "c4016bfb"},
+    {COMMAND_ATOMIC_GET, 2, "9340" SCOPE "c4016b"},
+    {COMMAND_ATOMIC_CHECK, 2, "9641" SCOPE "c4016b0c0dc4036f6c64"},
+    {COMMAND_ATOMIC_NEW_AT, 3, "9542" SCOPE "c4016bc3fb"},
+    {COMMAND_ATOMIC_DELETE_PREFIX, 3, "9343" SCOPE "c402702f"},
+    {COMMAND_EVENT_PUBLISH, 0, "9446" SCOPE "c4016bc40176"},
+    {COMMAND_EVENT_PUBLISH_AT, 1, "9547" SCOPE "c4016bc4017601"},
+    {COMMAND_QUEUE_SET, 1, "9750" SCOPE "c4016b0609c4046465616404"},
+    {COMMAND_QUEUE_DELAY, 1, "9651" SCOPE "c4016bc401760804"},
+    {COMMAND_QUEUE_TAKE, 1, "9652" SCOPE "c4016b050607"},
+    {COMMAND_QUEUE_ACK, 1, "9453" SCOPE "c4016bc414616e20696420776974682032302062797465732e"},
+    {COMMAND_QUEUE_NACK, 1, "9654" SCOPE "c4016bc414616e20696420776974682032302062797465732e08c3"},
+    {COMMAND_QUEUE_EXTEND, 1, "9555" SCOPE "c4016bc414616e20696420776974682032302062797465732e06"},
+    {COMMAND_QUEUE_WAKE, 1, "9256" SCOPE},
+    {COMMAND_QUEUE_TAKE_IDEMPOTENT, 1,
+     "9857" SCOPE "c4016b050607c41068617368206f6620313620627974657313"},
+    {COMMAND_QUEUE_NACK_REFUND, 3,
+     "9558" SCOPE "c4016bc414616e20696420776974682032302062797465732e08"},
+    {COMMAND_LOCK_ACQUIRE, 1, "975a" SCOPE "c4016b030507c4056f776e6572"},
+    {COMMAND_LOCK_RENEW, 1, "955b" SCOPE "c4016b0b03"},
+    {COMMAND_LOCK_RELEASE, 1, "945c" SCOPE "c4016b0b"},
+    {COMMAND_LOCK_CANCEL, 1, "935d" SCOPE "0a"},
+    {COMMAND_LOCK_WAIT_RENEW, 1, "925e" SCOPE},
+    {COMMAND_LOCK_WAKE, 1, "925f" SCOPE},
+    {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, 1,
+     "9960" SCOPE "c4016b030507c4056f776e6572c41068617368206f6620313620627974657313"},
+    {COMMAND_LOCK_CHECK, 2, "9461" SCOPE "c4016b0b"},
+    {COMMAND_QUOTA_SET, 2,
+     "9364" SCOPE "c43835362062797465733a20656967687420666f722065616368206f6620746865207365"
+     "76656e206c696d697473206f6620612073636f70652e"},
+    {COMMAND_QUOTA_COUNT, 2, "9265" SCOPE},
+    {COMMAND_BLOB_BEGIN, 2,
+     "986e" SCOPE "c4016bc4083820627974657321c408616e6f746865722ec403612f621503"},
+    {COMMAND_BLOB_PIECE, 2, "966f" SCOPE "1015c4017603"},
+    {COMMAND_BLOB_PUT, 2,
+     "9970" SCOPE "c4016bc4083820627974657321c408616e6f746865722ec403612f621015c40176"},
+    {COMMAND_BLOB_DROP, 2, "9371" SCOPE "10"},
+    {COMMAND_BLOB_DELETE, 2, "9572" SCOPE "c4016bc4083820627974657321c408616e6f746865722e"},
+    {COMMAND_BLOB_SWEEP, 2, "9273" SCOPE},
+};
+
+/* No two operands are equal, except flags. */
+static struct command sample(enum command_operation operation)
+{
+    return (struct command){
+        .operation = operation,
+        .key = slice_text("k"),
+        .value = slice_text("v"),
+        .expected = slice_text("old"),
+        .delta = -5,
+        .created_ms = 1,
+        .step = 2,
+        .ttl_ms = 3,
+        .limit_bytes = 4,
+        .wait_ms = 5,
+        .lease_ms = 6,
+        .leases = slice_text("an id with 20 bytes."),
+        .idempotency_hash = slice_text("hash of 16 bytes"),
+        .count = 7,
+        .delay_ms = 8,
+        .max_attempts = 9,
+        .dead = slice_text("dead"),
+        .sequence = 10,
+        .fence = 11,
+        .conditions = 12,
+        .index = 13,
+        .level = 14,
+        .withheld = 15,
+        .pieces = 16,
+        .offset = 17,
+        .total_bytes = 18,
+        .body_hash = 19,
+        .max_idempotency_keys = 20,
+        .blob_bytes = 21,
+        .lifetime_ms = 22,
+        .target = slice_text("target"),
+        .prefix = slice_text("p/"),
+        .is_forced = true,
+        .overwrite = true,
+        .uncounted = true,
+        .if_match = slice_text("8 bytes!"),
+        .if_none_match = slice_text("another."),
+        .content_type = slice_text("a/b"),
+        .apikey_hash = slice_text("32 bytes, as long as a SHA-256.."),
+        .name = slice_text("name"),
+        .owner = slice_text("owner"),
+        .calls = slice_text("calls"),
+        .limits = slice_text("56 bytes: eight for each of the seven limits of a scope."),
+        .apikey_ids = slice_text("ids"),
+        .parent = slice_text("parent")};
+}
+
+/* A batch gets the command's key and value as its only item. */
+static void encode(struct buf *out, const struct command *command)
+{
+    struct pack pack;
+    buf_init(out, 1024);
+    if (!command_is_batch((int)command->operation)) {
+        cr_assert_eq(command_encode(out, command), 0);
+        return;
+    }
+    pack_init(&pack, out);
+    command_batch_begin(&pack, command->operation, &command->scope, 1);
+    command_batch_item(&pack, command->operation, command->key, command->value);
+    cr_assert_eq(pack_result(&pack), 0);
+}
+
+Test(command_bytes, every_command_has_its_level_and_bytes_and_is_decoded_from_them)
+{
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        const int operation = (int)rows[i].operation;
+        struct command command = sample(rows[i].operation);
+        struct buf first, second;
+        cr_assert_eq(command_level(operation), rows[i].level, "%s", command_name(operation));
+        encode(&first, &command);
+        expect_hex(buf_slice(&first), rows[i].hex, command_name(operation));
+        cr_assert_eq(command_decode(&command, buf_slice(&first)), 0);
+        cr_assert_eq(command_item(&command, &command.key, &command.value),
+                     command_is_batch(operation));
+        encode(&second, &command);
+        expect_hex(buf_slice(&second), rows[i].hex, command_name(operation));
+        buf_fini(&first);
+        buf_fini(&second);
+    }
+}
+
+Test(command_bytes, no_command_lacks_a_row_here)
+{
+    size_t known = 0;
+    for (int operation = -1; operation <= UINT8_MAX; operation++)
+        known += command_row(operation) != NULL;
+    cr_assert_eq(known, sizeof(rows) / sizeof(rows[0]));
+}
