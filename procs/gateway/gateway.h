@@ -18,7 +18,7 @@
 #ifndef INSI_GATEWAY_GATEWAY_H
 #define INSI_GATEWAY_GATEWAY_H
 
-#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/server.h"
 #include "procs/gateway/links.h"
 #include "procs/gateway/request/request_shared.h"
 #include "procs/gateway/subscriber_sources.h"

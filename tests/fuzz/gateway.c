@@ -3,9 +3,9 @@
 #include <stdlib.h>
 
 #include "base/utf8.h"
-#include "procs/gateway/http/chunked.h"
 #include "procs/gateway/http/form.h"
-#include "procs/gateway/http/http_text.h"
+#include "procs/gateway/http/h2o/framing.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/json/parse.h"
 #include "procs/gateway/json/write.h"

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "procs/gateway/api/backup_source.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/response_stream.h"
 
 #define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */

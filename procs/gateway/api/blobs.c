@@ -13,6 +13,7 @@
 #include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/form.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/json/write.h"

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/request/params.h"
 
 struct poll { /* in the request's memory, and freed with it */

@@ -4,7 +4,7 @@
 #ifndef INSI_GATEWAY_ROUTES_H
 #define INSI_GATEWAY_ROUTES_H
 
-#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/connection.h"
 #include "procs/gateway/request/route.h"
 #include "shm/changes.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/error.h"
 #include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/origin.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/sse.h"
 #include "procs/gateway/streams/websocket.h"

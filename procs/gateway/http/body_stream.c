@@ -1,7 +1,8 @@
-/* body_stream.c - see body_stream.h: the part that is the same for all versions of HTTP. */
+/* body_stream.c - the part of a streamed body that is the same for all versions of HTTP. */
+#include "procs/gateway/http/body_stream.h"
+
 #include "base/check.h"
 #include "base/clock.h"
-#include "procs/gateway/http/body_stream_private.h"
 
 #define BODY_STREAM_TOO_MANY "too many uploads are in progress"
 
@@ -9,15 +10,15 @@
 
 static void body_stream_forget_early(struct body_stream *body_stream)
 {
-    body_stream->http->body_stream_early -= body_stream->early;
+    body_stream->http->early_bytes -= body_stream->early;
     body_stream->early = 0;
 }
 
 static void body_stream_release(struct body_stream *body_stream)
 {
     body_stream_forget_early(body_stream);
-    body_stream->http->body_stream_room -= body_stream->room;
-    body_stream->room = body_stream->taken = 0;
+    body_stream->http->streamed_bytes -= body_stream->reserved;
+    body_stream->reserved = body_stream->taken = 0;
     buf_fini(&body_stream->bytes);
 }
 
@@ -56,14 +57,14 @@ struct body_stream *body_stream_new(h2o_req_t *request, const struct body_stream
     body_stream->length = length;
     body_stream->credit_ns = HTTP_REQUEST_MS * NS_PER_MS;
     body_stream->wake.cb = body_stream_on_wake;
-    buf_init(&body_stream->bytes, BODY_STREAM_ROOM_BYTES);
-    h2o_linklist_insert(&connection->inflows, &body_stream->link);
+    buf_init(&body_stream->bytes, BODY_STREAM_TOTAL_BYTES);
+    h2o_linklist_insert(&connection->body_streams, &body_stream->link);
     return body_stream;
 }
 
 struct body_stream *body_stream_find(const h2o_req_t *request)
 {
-    h2o_linklist_t *all = &http_connection_of(request)->inflows;
+    h2o_linklist_t *all = &http_connection_of(request)->body_streams;
     for (h2o_linklist_t *at = all->next; at != all; at = at->next) {
         struct body_stream *body_stream = H2O_STRUCT_FROM_MEMBER(struct body_stream, link, at);
         if (body_stream->request == request)
@@ -107,13 +108,13 @@ static void body_stream_earn(struct body_stream *body_stream, size_t len)
         body_stream->credit_ns = most_ns;
 }
 
-/* Over HTTP/2, a window may arrive before the token has been checked. Such bytes have a room of
+/* Over HTTP/2, a window may arrive before the token has been checked. Such bytes have a limit of
  * their own, so that strangers cannot use up that of the uploads. */
 static bool body_stream_count_early(struct body_stream *body_stream, size_t len)
 {
-    if (body_stream->http->body_stream_early + len > BODY_STREAM_ROOM_BYTES)
+    if (body_stream->http->early_bytes + len > BODY_STREAM_TOTAL_BYTES)
         return false;
-    body_stream->http->body_stream_early += len;
+    body_stream->http->early_bytes += len;
     body_stream->early += len;
     return true;
 }
@@ -197,19 +198,19 @@ static void body_stream_invite(struct body_stream *body_stream)
 void body_stream_start(struct body_stream *body_stream, bool gets_spare, body_stream_fn *ready,
                        void *arg)
 {
-    size_t room = body_stream->length < BODY_STREAM_WINDOW_BYTES ? body_stream->length
-                                                                 : BODY_STREAM_WINDOW_BYTES;
+    size_t window = body_stream->length < BODY_STREAM_WINDOW_BYTES ? body_stream->length
+                                                                   : BODY_STREAM_WINDOW_BYTES;
     if (body_stream->ready != NULL)
         return;
     body_stream->ready = ready;
     body_stream->arg = arg;
-    if (body_stream->http->body_stream_room + room >
-        BODY_STREAM_ROOM_BYTES + (gets_spare ? BODY_STREAM_SPARE_BYTES : 0)) {
+    if (body_stream->http->streamed_bytes + window >
+        BODY_STREAM_TOTAL_BYTES + (gets_spare ? BODY_STREAM_SPARE_BYTES : 0)) {
         body_stream_fail(body_stream, REPLY_RATE_LIMITED, BODY_STREAM_TOO_MANY);
         return;
     }
-    body_stream->http->body_stream_room += room;
-    body_stream->room = room;
+    body_stream->http->streamed_bytes += window;
+    body_stream->reserved = window;
     body_stream_forget_early(body_stream);
     body_stream_invite(body_stream);
     body_stream_wake(body_stream);

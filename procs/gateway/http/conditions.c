@@ -1,4 +1,4 @@
-/* conditions.c - see conditions.h. */
+/* conditions.c - parses entity tags, ranges and preferences. */
 #include "procs/gateway/http/conditions.h"
 
 #include <string.h>

@@ -3,8 +3,8 @@
  * A browser shows an answer to such a page only if it names the page's origin. Before a request
  * with a token it asks with OPTIONS, the preflight, which has no token itself.
  */
-#ifndef INSI_GATEWAY_CORS_H
-#define INSI_GATEWAY_CORS_H
+#ifndef INSI_GATEWAY_HTTP_CORS_H
+#define INSI_GATEWAY_HTTP_CORS_H
 
 #include <stdbool.h>
 
@@ -22,5 +22,24 @@ bool cors_is_preflight(const h2o_req_t *http);
 /* Adds headers to the response. methods: what a preflight may be told, such as "GET, HEAD"; else
  * NULL. Does nothing without an origin. */
 void cors_describe(h2o_req_t *http, struct slice origin, const char *methods);
+
+/* ---- origins --------------------------------------------------------------------------------- */
+
+/* The Origin that browsers send (RFC 6454), and which pages may open a WebSocket.
+ *
+ * Without sessions.allowedOrigins: a page of the same host, that is, one whose Origin names the
+ * host and port of the request's Host header; a port that is not named is the one of the Origin's
+ * scheme, for a proxy may have ended TLS before us. With it: exactly those listed, compared as
+ * scheme, host and port. "*.example.org" as the host allows every host below example.org, "*"
+ * allows all pages, "null" pages without an origin. Programs send no Origin and are always
+ * allowed: it protects people's browsers, not the server.
+ */
+
+/* host: of the request, empty when there is none. */
+bool origin_is_allowed(struct slice origin, struct slice host,
+                       const struct config_origins *allowed);
+
+/* Named by the list itself, for pages of other hosts. */
+bool origin_is_listed(struct slice origin, const struct config_origins *allowed);
 
 #endif

@@ -1,9 +1,9 @@
-/* form.c - see form.h. */
+/* form.c - finds the boundaries of a form, and parses the heads of its fields. */
 #include "procs/gateway/http/form.h"
 
 #include <stdio.h>
 
-#include "procs/gateway/http/http_text.h"
+#include "procs/gateway/http/http_request.h"
 
 /* A search ends here, because content that the caller leaves is searched again. */
 #define FORM_SEARCH_BYTES (32u << 10)

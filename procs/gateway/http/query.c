@@ -1,4 +1,4 @@
-/* query.c - see query.h. */
+/* query.c - splits a query, and decodes its names and values. */
 #include "procs/gateway/http/query.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* reply.c - see reply.h. */
+/* reply.c - error bodies, headers, and the error of each outcome of a write. */
 #include "procs/gateway/http/reply.h"
 
 #include <stdio.h>
@@ -200,8 +200,7 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
                               at->value, strlen(at->value));
 }
 
-/* ---- sending ---------------------------------------------------------------------------------
- */
+/* ---- sending --------------------------------------------------------------------------------- */
 
 struct reply_pieces {
     struct response_stream stream;

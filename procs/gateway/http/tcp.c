@@ -1,5 +1,5 @@
-/* tcp.c - see tcp.h. The kernel's own header: the C library's lacks the newer counters, and the two
- * do not go together. */
+/* tcp.c - socket options. It has a file of its own because it needs the kernel's header for the
+ * newer counters, and that conflicts with the C library's. */
 #include "procs/gateway/http/tcp.h"
 
 #include <linux/tcp.h>

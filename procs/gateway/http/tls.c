@@ -1,4 +1,4 @@
-/* tls.c - see tls.h. */
+/* tls.c - makes OpenSSL's context for clients. */
 #include "procs/gateway/http/tls.h"
 
 #include <h2o.h>

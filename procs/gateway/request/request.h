@@ -19,7 +19,7 @@
 #ifndef INSI_GATEWAY_REQUEST_H
 #define INSI_GATEWAY_REQUEST_H
 
-#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/connection.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/json/parse.h"

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"

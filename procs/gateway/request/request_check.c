@@ -1,7 +1,7 @@
 /* request_check.c - see request.h: refuses what is wrong with a request whoever sends it, and
  * answers preflights. */
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/h2o/http_framing.h"
+#include "procs/gateway/http/h2o/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/request/request_private.h"
 #include "procs/gateway/request/unknown_fields.h"

@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/request/request_private.h"
 #include "shm/metrics.h"
 

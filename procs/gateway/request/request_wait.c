@@ -1,5 +1,6 @@
 /* request_wait.c - see request.h: a request that waits, and what it is told when waiting is useless
  * or has taken too long. */
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/request/request_private.h"
 #include "shm/standing.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/http.h"
+#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/http/response_stream.h"

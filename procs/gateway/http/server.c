@@ -1,5 +1,5 @@
-/* http.c - see http.h. */
-#include "procs/gateway/http/http.h"
+/* server.c - configures h2o, accepts connections, and lets their requests take turns. */
+#include "procs/gateway/http/server.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -10,14 +10,10 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
-#include "procs/gateway/http/body_stream_private.h"
+#include "procs/gateway/http/body_stream.h"
+#include "procs/gateway/http/h2o/body_memory.h"
 #include "procs/gateway/http/h2o/http1.h"
-#include "procs/gateway/http/h2o/http1_body.h"
-#include "procs/gateway/http/h2o/http_accept.h"
-#include "procs/gateway/http/h2o/http_errors.h"
-#include "procs/gateway/http/h2o/http_room.h"
-#include "procs/gateway/http/h2o/http_sweep.h"
-#include "procs/gateway/http/http2_session.h"
+#include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
@@ -33,8 +29,7 @@ struct http_handler {
     enum http_port port;
 };
 
-/* ---- requests --------------------------------------------------------------------------------
- */
+/* ---- requests -------------------------------------------------------------------------------- */
 
 struct http_yielded { /* in the request's memory; goes with it */
     h2o_linklist_t link;
@@ -105,11 +100,10 @@ void http_end_turn(struct http *http)
 {
     http->turn_connection = 0;
     http1_end_turn(http);
-    http_room_check(http);
+    body_memory_check(http);
 }
 
-/* ---- connections -----------------------------------------------------------------------------
- */
+/* ---- connections ----------------------------------------------------------------------------- */
 
 static void http_on_accept(h2o_socket_t *socket, const char *error);
 
@@ -152,9 +146,9 @@ static void http_on_connection_closed(void *data)
         timer_set_by(&http->stop_timer, 0);
 }
 
-/* Nothing more can be accepted now. The event would come again at once, so the listener rests until
- * a connection has closed, or for a moment when the want is the machine's. */
-static void http_rest(struct http *http, int why)
+/* Nothing more can be accepted now. The event would come again at once, so the listeners pause
+ * until a connection has closed, or for a moment if the machine lacks something. */
+static void http_pause_all(struct http *http, int why)
 {
     uint64_t now_ns = clock_boot_ns();
     if (why != 0)
@@ -166,6 +160,42 @@ static void http_rest(struct http *http, int why)
     http_pause(&http->admin);
 }
 
+static void http_accept_on_handshake(h2o_socket_t *socket, const char *error)
+{
+    struct http_connection *connection = socket->on_close.data;
+    h2o_timeout_unlink(&connection->handshake);
+    if (error != NULL) {
+        h2o_socket_close(socket);
+        return;
+    }
+    h2o_iovec_t protocol = h2o_socket_ssl_get_selected_protocol(socket);
+    if (h2o_memis(protocol.base, protocol.len, H2O_STRLIT("h2")))
+        http2_accept(socket->data, socket);
+    else
+        http1_accept(socket->data, socket);
+}
+
+static void http_accept_on_timeout(h2o_timeout_entry_t *entry)
+{
+    h2o_socket_close(H2O_STRUCT_FROM_MEMBER(struct http_connection, handshake, entry)->socket);
+}
+
+/* h2o_accept would use h2o's own HTTP/2. It would also parse a request that arrives with the end of
+ * the handshake before h2o/http1.h can look at it. */
+static void http_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
+{
+    struct http_connection *connection = socket->on_close.data;
+    connection->accepted_at = *h2o_get_timestamp(accept->ctx, NULL, NULL);
+    if (connection->ssl == NULL) {
+        http1_accept(accept, socket);
+        return;
+    }
+    socket->data = accept;
+    connection->handshake.cb = http_accept_on_timeout;
+    h2o_timeout_link(accept->ctx->loop, &accept->ctx->handshake_timeout, &connection->handshake);
+    h2o_socket_ssl_handshake(socket, connection->ssl, NULL, http_accept_on_handshake);
+}
+
 static void http_serve(struct http_listener *listener, h2o_socket_t *client)
 {
     struct http *http = listener->http;
@@ -174,7 +204,7 @@ static void http_serve(struct http_listener *listener, h2o_socket_t *client)
         (struct http_connection){.http = http, .socket = client, .ssl = listener->accept.ssl_ctx};
     if (connection->ssl != NULL)
         SSL_CTX_up_ref(connection->ssl);
-    h2o_linklist_init_anchor(&connection->inflows);
+    h2o_linklist_init_anchor(&connection->body_streams);
     client->on_close.cb = http_on_connection_closed;
     client->on_close.data = connection;
     http->connections++;
@@ -191,13 +221,13 @@ static void http_on_accept(h2o_socket_t *socket, const char *error)
         return;
     for (unsigned i = 0; i < HTTP_ACCEPTS_PER_EVENT; i++) {
         if (http->connections >= http->connections_max) {
-            http_rest(http, 0);
+            http_pause_all(http, 0);
             return;
         }
         h2o_socket_t *client = h2o_evloop_socket_accept(listener->socket);
         if (client == NULL) {
             if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
-                http_rest(http, errno);
+                http_pause_all(http, errno);
             return;
         }
         http_serve(listener, client);
@@ -209,14 +239,13 @@ static void http_on_sweep_timer(void *arg)
     struct http *http = arg;
     if (http->connections == 0)
         return;
-    http_sweep(http);
+    http1_sweep(http);
     http2_sweep(http);
     http->hooks.on_sweep(http->hooks.arg);
     timer_set_by(&http->sweep_timer, clock_boot_ns() + HTTP_SWEEP_MS * NS_PER_MS);
 }
 
-/* ---- opening ---------------------------------------------------------------------------------
- */
+/* ---- opening --------------------------------------------------------------------------------- */
 
 static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_port port)
 {
@@ -230,22 +259,15 @@ static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_
     handler->http = http;
     handler->port = port;
     body_stream_register(path);
-    http1_register(path);
-    http1_register(&host->fallback_path);
-    http_errors_register(http, &host->fallback_path);
+    http1_register(http, path, &host->fallback_path);
     return host;
-}
-
-uint64_t http_body_max(const struct http *http)
-{
-    return 2 * http->process->config.limits.max_body_bytes;
 }
 
 static void http_set_limits(struct http *http)
 {
     /* Some calls may have two values, and h2o does not tell calls apart. So a body that is somewhat
      * too large is read and refused by the handler. What is larger still is refused at once over
-     * HTTP/1, by h2o, and dropped over HTTP/2 (http2_request.c). */
+     * HTTP/1, by h2o, and dropped over HTTP/2 (http2_stream.c). */
     http->config.max_request_entity_size = http_body_max(http) + HTTP_BODY_SLACK_BYTES;
 }
 
@@ -254,7 +276,7 @@ static void http_configure(struct http *http)
     h2o_globalconf_t *config = &http->config;
     h2o_config_init(config);
     config->server_name = h2o_iovec_init(H2O_STRLIT("insi"));
-    config->http1.req_timeout = HTTP_NEVER_MS; /* it would count uploads: see http_sweep.c */
+    config->http1.req_timeout = HTTP_NEVER_MS; /* it would count uploads: see http1_sweep */
     config->http1.upgrade_to_http2 = 0;
     http_set_limits(http);
     /* Bodies stay in memory: h2o would move large ones to a file in /tmp. */
@@ -294,7 +316,8 @@ static void http_raise_descriptors(struct rlimit *limit, rlim_t wanted)
     CHECK(getrlimit(RLIMIT_NOFILE, limit) == 0);
 }
 
-/* Each gateway process may have all of the node's subscribers, and needs room for all others. */
+/* Each gateway process may have all of the node's subscribers, and needs descriptors for all
+ * others. */
 static void http_count_descriptors(struct http *http)
 {
     struct rlimit limit = {.rlim_cur = 1024};
@@ -349,8 +372,7 @@ void http_reload(struct http *http)
     SSL_CTX_free(old); /* connections hold it as long as they need it */
 }
 
-/* ---- the end ---------------------------------------------------------------------------------
- */
+/* ---- the end --------------------------------------------------------------------------------- */
 
 static void http_close_listener(struct http_listener *listener)
 {
@@ -374,7 +396,7 @@ void http_stop(struct http *http)
 static void http_on_idle_timer(void *arg)
 {
     struct http *http = arg;
-    http_let_go(http);
+    http1_let_go(http);
     http2_let_go(http);
     timer_set_by(&http->idle_timer, clock_boot_ns() + HTTP_STOP_IDLE_MS * NS_PER_MS);
 }

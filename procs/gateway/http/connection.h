@@ -1,8 +1,5 @@
-/* http.h - h2o: listeners, connections, TLS, and the end of all that.
- *
- * Clear text speaks HTTP/1.1 only; with tls: configured the public listener speaks HTTPS, and
- * HTTP/2 when gateway.http2 allows it. The admin listener (gateway 0, when adminBinding is set) is
- * clear text and answers for health and metrics only.
+/* connection.h - what all parts of the HTTP server share: the server's state, a client's
+ * connection, and their limits. server.h runs the server.
  *
  * Bounds. Connections: as many as there are descriptors, less HTTP_RESERVED_FDS for everything
  * else; then nothing is accepted and clients wait in the backlog. The limit of descriptors is
@@ -12,8 +9,8 @@
  * second more for each HTTP_ANSWER_BYTES_PER_S of it. A connection that pipelines gets
  * HTTP_PIPELINE_TURN answers in a row, or HTTP_PIPELINE_NS, then the others have their turn.
  */
-#ifndef INSI_GATEWAY_HTTP_H
-#define INSI_GATEWAY_HTTP_H
+#ifndef INSI_GATEWAY_HTTP_CONNECTION_H
+#define INSI_GATEWAY_HTTP_CONNECTION_H
 
 #include <stdbool.h>
 
@@ -21,10 +18,14 @@
 
 #include "base/buf.h"
 #include "base/log_limit.h"
-#include "procs/gateway/http/h2o/http_framing.h"
+#include "procs/gateway/http/h2o/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/loop/timers.h"
 #include "procs/process/process.h"
+
+#define HTTP_LINGER_MS 3000
+#define HTTP_LINGER_UPLOAD_ROUNDS 20 /* some clients send a whole blob before they read */
+#define HTTP_LINGERING_MAX 64        /* more are closed at once */
 
 #define HTTP_NEVER_MS (365ull * 24 * 3600 * 1000)
 #define HTTP_REQUEST_MS 10000
@@ -69,7 +70,7 @@ struct http {
     struct timers *timers;
     struct buf *answer; /* to build answers in, one at a time (reply.h) */
     struct http_hooks hooks;
-    /* of http*.c */
+    /* of this folder */
     h2o_globalconf_t config;
     h2o_context_t context;
     struct http_listener public, admin;
@@ -79,17 +80,17 @@ struct http {
     unsigned turn_requests; /* in a row, of that connection */
     uint64_t turn_until_ns; /* from the second of them on */
     unsigned connections, connections_max;
-    uint64_t room_due_ns; /* http_room.h: no look before */
-    uint64_t dropped;     /* and not yet told */
+    uint64_t memory_due_ns; /* h2o/body_memory.c: no check before */
+    uint64_t dropped;       /* requests that it refused, and has not logged yet */
     struct log_limit dropped_log_limit;
     struct log_limit pause_log_limit; /* of lines that say that no more can be accepted */
-    h2o_timeout_t linger_timeout;     /* http_errors.h */
+    h2o_timeout_t linger_timeout;     /* for http_linger */
     unsigned lingering;
-    h2o_linklist_t answered;   /* http1.c: connections to watch again */
-    h2o_timeout_t cut_timeout; /* http2_session.h */
-    h2o_linklist_t sessions;   /* http2_session.c: connections that speak HTTP/2 */
-    size_t body_stream_room,
-        body_stream_early; /* body_stream.c: bytes for started bodies, and in the others */
+    h2o_linklist_t answered;   /* h2o/http1.c: connections to watch again */
+    h2o_timeout_t cut_timeout; /* http2.c */
+    h2o_linklist_t sessions;   /* http2.c: connections that speak HTTP/2 */
+    size_t streamed_bytes;     /* body_stream.c: reserved for the bodies that were started */
+    size_t early_bytes;        /* body_stream.c: that have arrived for the others */
 };
 
 #define HTTP_BODY_TOO_LARGE "the body is larger than limits.maxBody"
@@ -109,13 +110,13 @@ struct http_connection { /* a socket's on_close.data */
     bool discards;      /* nothing follows the present answer */
     bool is_deaf;       /* something came while a request waits: nothing more is heard */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
-    uint64_t idle_since_ns, idle_written; /* http_sweep.c: when, and after how many bytes */
-    struct timeval accepted_at;           /* http_accept.c */
-    h2o_timeout_entry_t handshake;        /* http_accept.c */
-    h2o_linklist_t answered;              /* http1.c: in http->answered */
-    struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
-    bool has_head;                        /* http1.c: it has looked at the present request */
-    h2o_linklist_t inflows;               /* body_stream.c */
+    uint64_t idle_since_ns, idle_written; /* h2o/http1.c: when, and after how many bytes */
+    struct timeval accepted_at;           /* of the TCP connection */
+    h2o_timeout_entry_t handshake;        /* limits the handshake of TLS */
+    h2o_linklist_t answered;              /* h2o/http1.c: in http->answered */
+    struct http_framing hidden;           /* h2o/http1.c: the body that h2o does not know of */
+    bool has_head;                        /* h2o/http1.c: it has looked at the present request */
+    h2o_linklist_t body_streams;          /* body_stream.c */
 };
 
 static inline struct http_connection *http_connection_of(const h2o_req_t *request)
@@ -135,52 +136,16 @@ static inline uint64_t http_answer_ms(uint64_t bytes)
     return HTTP_ANSWER_MS + bytes * 1000 / HTTP_ANSWER_BYTES_PER_S;
 }
 
-/* Takes over the inherited sockets. Ends the process when there is none, or when the certificate
- * cannot be used. */
-void http_open(struct http *http);
-
-/* Limits and certificates of a new configuration; what cannot be used is logged and the old one
- * stays. */
-void http_reload(struct http *http);
-
 /* The largest body of any call: that of two values. */
 uint64_t http_body_max(const struct http *http);
 
-/* No new connections; the process ends (process_exit) when those there are have been served. */
-void http_stop(struct http *http);
+/* How much memory the requests of a gateway may take together (h2o/body_memory.h). */
+uint64_t http_memory_bytes(const struct http *http);
 
-void http_end_turn(struct http *http);
-
-/* Around the time in which a request waits for its answer. h2o stops reading meanwhile, which costs
- * two calls of epoll_ctl for each write; so the socket goes on being watched, and nothing is read.
- * large: the answer will not fit one write. */
-void http_await(h2o_req_t *request);
-void http_awaited(h2o_req_t *request, bool large);
-
-/* Of a request over HTTP/1 that waits for its answer: calls left when the client has closed its
- * end, or the connection broke. It does not hear of that when the client has sent something before,
- * such as its next request: http_client_has_left tells. (Over HTTP/2 the request is freed.) */
-void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg);
-
-/* Whether the client of a request that waits has closed its end: costs nothing while nothing came.
- * (False over HTTP/2.) */
-bool http_client_has_left(h2o_req_t *request);
-
-/* The same without that shortcut, for a moment at which it matters. */
-bool http_client_has_ended(h2o_req_t *request);
-
-/* When a request is freed: whether its answer was sent as a whole, as far as this side knows. */
-bool http_was_answered(h2o_req_t *request);
-
-/* http_tell_left of an answer that lasts, once and for sure: what the client sends is thrown away.
- */
-void http_watch(h2o_req_t *request, http_left_fn *left, void *arg);
-
-/* Breaks off an answer, even during a write: HTTP/1 loses the connection, HTTP/2 only the stream.
- * The request is freed later. Until then, the bytes of that write must stay valid. */
-void http_abort(h2o_req_t *request);
-
-/* A number that changes whenever the client has taken bytes of the answer. */
-uint64_t http_taken(h2o_req_t *request);
+/* A body that is refused before it was read is still on its way. Closing the connection would reset
+ * it, and the client would lose the answer. So this keeps a second descriptor of the socket and
+ * discards what arrives, until the client closes or is silent for HTTP_LINGER_MS. That lasts for up
+ * to `rounds` times HTTP_LINGER_MS. */
+void http_linger(struct http *http, h2o_socket_t *client, unsigned rounds);
 
 #endif

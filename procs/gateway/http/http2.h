@@ -1,4 +1,4 @@
-/* http2_session.h - HTTP/2 connections. nghttp2 does the framing, HPACK and flow control. Each
+/* http2.h - HTTP/2 connections. nghttp2 does the framing, HPACK and flow control. Each
  * stream becomes one of h2o's requests, so handlers need not know the version of HTTP.
  *
  * A proxy puts the requests of different clients on one connection. So a request that is malformed,
@@ -9,23 +9,18 @@
  * have a rate: one for those of the client, and one for those that it provokes. Beyond either, the
  * client gets a GOAWAY: open streams continue, and new ones need another connection. A head may
  * take HTTP2_CONTINUATIONS further frames. Nothing is read while the client leaves our frames
- * unread. The time limits are those of http.h.
+ * unread. The time limits are those of connection.h.
  */
-#ifndef INSI_GATEWAY_HTTP2_SESSION_H
-#define INSI_GATEWAY_HTTP2_SESSION_H
+#ifndef INSI_GATEWAY_HTTP_HTTP2_H
+#define INSI_GATEWAY_HTTP_HTTP2_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
-#include <h2o.h>
+#include "procs/gateway/http/http2_stream.h"
 
 #define HTTP2_STREAMS 100
 #define HTTP2_RESETS_BURST 1000
 #define HTTP2_RESETS_PER_S 100
 #define HTTP2_CONTINUATIONS 16
 #define HTTP2_CUT_MS 500 /* from an early answer to the reset that stops the body */
-
-struct http;
 
 /* Takes over a socket whose TLS handshake has chosen HTTP/2. It may be closed on return. */
 void http2_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket);
@@ -39,18 +34,5 @@ void http2_let_go(struct http *http);
 
 /* Visits all requests, those of the oldest connection first. `visit` must not free any. */
 void http2_each_request(struct http *http, void (*visit)(h2o_req_t *request, void *arg), void *arg);
-
-/* The bytes of a body that are in memory, unless it is streamed. */
-uint64_t http2_body_bytes(const h2o_req_t *request);
-
-/* Drops a body that is still arriving. The request gets 429 when it is complete. */
-void http2_refuse(h2o_req_t *request);
-
-/* Answers a request if it was refused. False: it was not. */
-bool http2_answer_refused(struct http *http, h2o_req_t *request);
-
-/* See http_abort and http_taken (http.h). */
-void http2_abort(h2o_req_t *request);
-uint64_t http2_taken(h2o_req_t *request);
 
 #endif

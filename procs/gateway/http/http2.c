@@ -1,14 +1,11 @@
-/* http2_session.c - see http2_session.h: moves bytes between the socket and nghttp2, and decides
- * when streams and connections end. */
-#include "procs/gateway/http/http2_session.h"
+/* http2.c - moves bytes between the socket and nghttp2, and decides when streams and connections
+ * end. */
+#include "procs/gateway/http/http2.h"
 
 #include <stdlib.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "procs/gateway/http/body_stream_private.h"
-#include "procs/gateway/http/h2o/http_errors.h"
-#include "procs/gateway/http/http2_private.h"
 #include "shm/rate.h"
 
 #define HTTP2_READ_BYTES (16u << 10)     /* nghttp2 gets no more before it has to send */
@@ -264,7 +261,7 @@ static void http2_open_framing(struct http2_session *session)
     nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, http2_on_frame_sent);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, http2_on_stream_closed);
     nghttp2_option_set_no_auto_window_update(options, 1);
-    nghttp2_option_set_no_http_messaging(options, 1); /* see http2_head.h */
+    nghttp2_option_set_no_http_messaging(options, 1); /* http2_stream.c checks the fields */
     /* A library without the fixes for CVE-2023-44487 and CVE-2024-28182 lacks these two. */
     nghttp2_option_set_stream_reset_rate_limit(options, HTTP2_RESETS_BURST, HTTP2_RESETS_PER_S);
     nghttp2_option_set_max_continuations(options, HTTP2_CONTINUATIONS);

@@ -1,12 +1,12 @@
-/* http_await.c - see http.h: a client's socket while its request waits, or its answer lasts. Over
- * HTTP/1, h2o does not read the socket during that time, so we borrow it. */
+/* await.c - over HTTP/1, h2o does not read a socket until it has answered, so we borrow it. */
+#include "procs/gateway/http/h2o/await.h"
+
 #include <errno.h>
 #include <poll.h>
 #include <sys/socket.h>
 
 #include "procs/gateway/http/h2o/private.h"
-#include "procs/gateway/http/http.h"
-#include "procs/gateway/http/http2_session.h"
+#include "procs/gateway/http/http2_stream.h"
 #include "procs/gateway/http/tcp.h"
 
 #define HTTP_DISCARD_BYTES 4096
@@ -45,7 +45,7 @@ static void http_on_ready_while_awaiting(h2o_socket_t *socket, const char *error
         connection->left(connection->left_arg);
 }
 
-/* The socket of a streamed body belongs to http1_body.c. */
+/* The socket of a streamed body belongs to http1.c. */
 static bool http_can_await(const h2o_req_t *request)
 {
     return !http_is_version_2(request) && http_connection_of(request)->hidden.head_len == 0;

@@ -1,18 +1,25 @@
-/* http2_private.h - what the files of the HTTP/2 server share. http2_session.c uses
- * http2_request.c and http2_answer.c, and these use http2_stream.c.
+/* http2_stream.h - the streams of an HTTP/2 connection (http2.h): from frames to one of h2o's
+ * requests, and from its answer to frames.
  *
  * nghttp2 must not be entered again from its callbacks, and a handler may do anything. So callbacks
  * only put a stream in one of the connection's lines. The session starts, continues and frees
  * requests when nghttp2 has returned.
  */
-#ifndef INSI_GATEWAY_HTTP2_PRIVATE_H
-#define INSI_GATEWAY_HTTP2_PRIVATE_H
+#ifndef INSI_GATEWAY_HTTP_HTTP2_STREAM_H
+#define INSI_GATEWAY_HTTP_HTTP2_STREAM_H
 
 #include <nghttp2/nghttp2.h>
 
 #include "procs/gateway/http/body_stream.h"
-#include "procs/gateway/http/http.h"
-#include "procs/gateway/http/http2_head.h"
+
+struct http2_head {      /* starts as zeros */
+    size_t bytes;        /* of all fields so far */
+    unsigned pseudo;     /* a bit for each pseudo-header that has arrived */
+    bool has_regular;    /* no pseudo-header may follow */
+    bool has_length;     /* Content-Length has arrived */
+    uint64_t length;     /* its value */
+    const char *refusal; /* NULL, or the message of a 400 */
+};
 
 #define HTTP2_WINDOW_BYTES (16u << 20) /* of a connection, and of a body that is not streamed */
 
@@ -90,11 +97,12 @@ static inline struct http2_stream *http2_stream_find(struct http2_session *sessi
     return nghttp2_session_get_stream_user_data(session->framing, id);
 }
 
-/* ---- http2_stream.c -------------------------------------------------------------------------- */
+/* ---- for the connection ---------------------------------------------------------------------- */
 
-struct http2_stream *http2_stream_new(struct http2_session *session, int32_t id);
+void http2_request_set_callbacks(nghttp2_session_callbacks *callbacks);
+void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks);
+
 void http2_stream_free(struct http2_stream *stream); /* and its request */
-void http2_stream_enter(struct http2_stream *stream, enum http2_phase phase);
 void http2_stream_queue(struct http2_stream *stream, h2o_linklist_t *line);
 struct http2_stream *http2_stream_dequeue(h2o_linklist_t *line); /* NULL: it is empty */
 
@@ -104,18 +112,22 @@ void http2_wake(struct http2_session *session);
 /* Ends the stream with RST_STREAM. Its request is freed soon, but not within this call. */
 void http2_stream_reset(struct http2_stream *stream, nghttp2_error_code code);
 
-/* ---- http2_request.c ------------------------------------------------------------------------- */
-
-void http2_request_set_callbacks(nghttp2_session_callbacks *callbacks);
-
 /* Gives up a request in HTTP2_BODY: the client gets its refusal without sending the rest. */
 void http2_request_time_out(struct http2_stream *stream);
 
-/* ---- http2_answer.c -------------------------------------------------------------------------- */
+/* ---- for any request over HTTP/2 ------------------------------------------------------------- */
 
-void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks);
+/* The bytes of a body that are in memory, unless it is streamed. */
+uint64_t http2_body_bytes(const h2o_req_t *request);
 
-/* Lets the stream take the answer to its request. */
-void http2_answer_open(struct http2_stream *stream);
+/* Drops a body that is still arriving. The request gets 429 when it is complete. */
+void http2_refuse(h2o_req_t *request);
+
+/* Answers a request if it was refused. False: it was not. */
+bool http2_answer_refused(struct http *http, h2o_req_t *request);
+
+/* See http_abort and http_taken (h2o/await.h). */
+void http2_abort(h2o_req_t *request);
+uint64_t http2_taken(h2o_req_t *request);
 
 #endif
