@@ -124,6 +124,7 @@ def test_a_wait_of_more_than_a_minute_keeps_its_place_in_the_line(everyone, api,
     locks, pops = [], []
     with concurrent.futures.ThreadPoolExecutor(len(NAMES)) as threads:
         for key, db in zip(NAMES, everyone, strict=True):
+            expect(api.queue_new(key), 200)
             pops.append(db.open("queue", name=key).start("queue.pop", wait=600))
             locks.append(db.start("lock", key=key, wait=600))
             until(lambda key=key: reading.waiting(api, key) == 1, f"{key} waits", PATIENCE)

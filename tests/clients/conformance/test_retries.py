@@ -53,7 +53,7 @@ def test_a_client_stays_with_one_node_until_that_fails(db, proxy, api, fault):
 
 def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     jobs = db.open("queue", name="jobs")
-    jobs("queue.length")
+    expect(api.queue_new("jobs"), 200)
     writes = [
         (db, "counter.add", {"key": "n", "amount": "5"}),
         (db, "counter.take", {"key": "n", "amount": "1"}),
@@ -173,7 +173,7 @@ def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
     begun = time.monotonic()
     calls = [db.start("set", key="k", value="1"), db.start("get", key="k")]
     for call in calls:
-        call.error("Unavailable")
+        call.error("Unavailable", "NoLeader")  # which may be a kind of Unavailable
     timing.expect_below(time.monotonic() - begun, 4, "seconds until it gives up")
     assert {request.node for request in proxy.seen(has("/set"))} == {0, 1, 2}
     assert len(proxy.seen(has("/set"))) < 60
