@@ -1,6 +1,5 @@
-/* replica_load.c - reads log and snapshots at a start, and makes the core from them or from
- * nothing.
- */
+/* replica_load.c - reads log and snapshots at a start, and makes the core. Also founds a
+ * cluster. */
 #include <errno.h>
 #include <libgen.h>
 #include <stdio.h>

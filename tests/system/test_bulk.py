@@ -5,10 +5,11 @@ import signal
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 
-from harness.blobs import stored
+from harness.blobs import Download, Upload, stored
 from harness.client import expect
 from harness.timing import expect_below
 from harness.wait import until
@@ -90,3 +91,14 @@ def test_small_requests_do_not_wait_for_the_bulk_rate_and_a_reload_lifts_it(make
         node.process.send_signal(signal.SIGHUP)
         expect(upload.result(), 200)
     expect_below(time.monotonic() - begin, 16, "an upload that needed 32 s")
+
+
+def test_clients_that_leave_while_they_wait_for_the_bulk_rate_leave_nothing(make_cluster):
+    cluster, connect = start(make_cluster, bulkRate="4MiB")
+    node, token = cluster.nodes[0], connect().token
+    with Upload(node, token, "left", CONTENT[:MIB]), ExitStack() as downloads:
+        for _ in range(16):
+            downloads.enter_context(Download(node, token, "down"))
+    assert expect(connect().blob("GET", "down"), 200).body == CONTENT
+    until(lambda: stored(node)[2] == 0, "the upload is dropped")
+    assert not node.log.find("child_exited") + node.log.find("child_killed")

@@ -566,7 +566,7 @@ Test(pieces, of_a_blob_fill_a_slow_way_and_leave_its_queue_short)
     pass_ms(3500);
     expect_told(&client.told, 0);
     cr_assert_eq(fake.whole_count, 1);
-    cr_assert_leq(fake.way_bytes_most, 6 * BLOB_UPLOAD_PIECE_BYTES);
+    cr_assert_leq(fake.way_bytes_most, 6ull * BLOB_UPLOAD_PIECE_BYTES);
 }
 
 Test(pieces, of_both_sources_take_turns_within_the_bulk_rate)
