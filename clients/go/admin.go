@@ -1,0 +1,171 @@
+package insi
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// Admin has the calls that need the root token. Its writes have no idempotency key, so they return
+// [ErrOutcomeUnknown] when a response is lost.
+type Admin struct{ client *Client }
+
+// Admin returns the calls for the root token.
+func (c *Client) Admin() Admin { return Admin{c} }
+
+// KeyOptions restrict a new API key. The zero value gives it a new scope, with all rights.
+type KeyOptions struct {
+	Scope     string        // the id of a scope or of an API key, whose data the new key shares
+	Rights    []string      // some of "read", "write", "publish" and "subscribe"
+	Prefix    string        // of all keys and topics that it may use
+	ExpiresIn time.Duration // until the cluster revokes it
+}
+
+// An APIKey describes an API key. CreateKey sets only ID, Name and Token.
+type APIKey struct {
+	ID         string    `json:"id"` // empty for a scope without keys
+	Name       string    `json:"key_name"`
+	Token      string    `json:"key"` // the secret; only CreateKey returns it
+	Scope      string    `json:"scope"`
+	Rights     []string  `json:"rights"`
+	Prefix     string    `json:"prefix"`
+	AliasOf    string    `json:"alias_of"`
+	CreatedAt  time.Time `json:"created_at"`
+	ExpiresAt  time.Time `json:"expires_at"`
+	LastUsedAt time.Time `json:"last_used_at"`
+}
+
+// CreateKey creates an API key.
+func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (key APIKey, err error) {
+	body := fields{"key_name": name}.with("scope", options.Scope).with("prefix", options.Prefix)
+	if options.Rights != nil { // an empty list is a mistake, and must not give all rights
+		body["rights"] = options.Rights
+	}
+	err = a.client.post(ctx, "/admin/api/create", body.with("expires_in", options.ExpiresIn), &key)
+	return key, err
+}
+
+// ListKeys yields the API keys, oldest first. An error is the last item.
+func (a Admin) ListKeys(ctx context.Context) iter.Seq2[APIKey, error] {
+	return pages[APIKey](ctx, a.client, "/admin/api/list", nil)
+}
+
+// RevokeKey ends an API key, and keeps its data.
+func (a Admin) RevokeKey(ctx context.Context, id string) error {
+	return a.client.post(ctx, "/admin/api/revoke", fields{"id": id}, nil)
+}
+
+// DeleteKey ends an API key, and removes its data. It returns [ErrConflict] if other keys share it.
+func (a Admin) DeleteKey(ctx context.Context, id string) error {
+	return a.client.post(ctx, "/admin/api/delete", fields{"id": id}, nil)
+}
+
+// DeleteScope removes the data of a scope, and ends all its API keys.
+func (a Admin) DeleteScope(ctx context.Context, scope string) error {
+	return a.client.post(ctx, "/admin/api/delete", fields{"scope": scope, "data": true}, nil)
+}
+
+// Limits are numbers of a scope by their names in the HTTP API, such as "value_bytes".
+type Limits map[string]int64
+
+// Unlimited stands for no limit in [Limits].
+const Unlimited = -1
+
+// SetLimits sets limits of a scope, which its id or that of an API key names. Others stay.
+func (a Admin) SetLimits(ctx context.Context, scope string, limits Limits) error {
+	body := fields{}
+	for name, limit := range limits {
+		if body[name] = limit; limit == Unlimited {
+			body[name] = nil
+		}
+	}
+	return a.client.post(ctx, "/admin/limits", body.with("scope", scope), nil)
+}
+
+// Limits returns the limits of a scope, and what it uses.
+func (a Admin) Limits(ctx context.Context, scope string) (limits, use Limits, err error) {
+	var result struct {
+		Limits map[string]*int64
+		Use    Limits
+	}
+	if err := a.client.get(ctx, "/limits", url.Values{"scope": {scope}}, &result); err != nil {
+		return nil, nil, err
+	}
+	limits = Limits{}
+	for name, limit := range result.Limits {
+		if limits[name] = Unlimited; limit != nil {
+			limits[name] = *limit
+		}
+	}
+	return limits, result.Use, nil
+}
+
+// A Cluster describes the cluster. [Client.Call] of /admin/cluster returns more figures.
+type Cluster struct {
+	ID      string   `json:"cluster_id"`
+	Leader  string   `json:"leader"` // empty if there is none
+	Term    uint64   `json:"term"`
+	Level   int      `json:"level"`
+	Members []Member `json:"members"`
+}
+
+// A Member is a node of the cluster.
+type Member struct {
+	ID          string `json:"id"`
+	RaftAddress string `json:"raft_address"`
+	HTTPAddress string `json:"http_address"`
+	Role        string `json:"role"`  // "voter" or "learner"
+	State       string `json:"state"` // "leader", "follower" or "unreachable"
+	Lag         uint64 `json:"lag"`   // the log entries that it lacks
+	Version     string `json:"version"`
+}
+
+// Cluster describes the cluster.
+func (a Admin) Cluster(ctx context.Context) (cluster Cluster, err error) {
+	err = a.client.get(ctx, "/admin/cluster", nil, &cluster)
+	return cluster, err
+}
+
+// Join adds a node to the cluster.
+func (a Admin) Join(ctx context.Context, id, raftAddress string) error {
+	return a.client.post(ctx, "/admin/cluster/join", fields{"id": id, "raft_address": raftAddress}, nil)
+}
+
+// Remove removes a node from the cluster.
+func (a Admin) Remove(ctx context.Context, id string) error {
+	return a.client.post(ctx, "/admin/cluster/remove", fields{"id": id}, nil)
+}
+
+// Transfer makes a node the leader.
+func (a Admin) Transfer(ctx context.Context, id string) error {
+	return a.client.post(ctx, "/admin/cluster/transfer", fields{"id": id}, nil)
+}
+
+// Backup writes a backup of the whole cluster to w, and verifies its checksum. It waits up to half
+// an hour for the node's snapshot. After an error, what it has written is worthless.
+func (a Admin) Backup(ctx context.Context, w io.Writer) error {
+	var resp *response
+	r := &request{method: http.MethodGet, path: "/admin/backup", isBulk: true, wait: 30 * time.Minute}
+	if err := a.client.send(ctx, r, func(opened *response) error { resp = opened; return nil }); err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	sum, end := sha256.New(), &bytes.Buffer{}
+	_, err := io.CopyN(io.MultiWriter(w, sum), resp.Body, resp.ContentLength-sha256.Size)
+	if err == nil {
+		_, err = io.CopyN(io.MultiWriter(w, end), resp.Body, sha256.Size)
+	}
+	if err != nil {
+		return fmt.Errorf("insi: the backup is incomplete: %w", err)
+	}
+	if !bytes.Equal(sum.Sum(nil), end.Bytes()) {
+		return fmt.Errorf("%w: the backup does not match its checksum", ErrUnexpected)
+	}
+	return nil
+}

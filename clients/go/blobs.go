@@ -1,0 +1,195 @@
+package insi
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Blobs are files under keys. They pass through as streams, so their size costs no memory. The
+// client's timeout bounds a pause of a transfer, not its length.
+type Blobs struct{ client *Client }
+
+// Blobs returns the blobs.
+func (c *Client) Blobs() Blobs { return Blobs{c} }
+
+// A Blob describes one version of a blob.
+type Blob struct {
+	Key         string `json:"key"`
+	Size        int64  `json:"bytes"`
+	ContentType string `json:"content_type"`
+	Index       uint64 `json:"index"` // of its upload
+}
+
+// PutOptions are the options of [Blobs.Put]. A condition that fails gives [ErrPreconditionFailed].
+type PutOptions struct {
+	ContentType string // application/octet-stream by default
+	IfAbsent    bool   // the blob must not exist
+	IfIndex     uint64 // the blob must be this version
+}
+
+// Put stores the rest of content as a blob. If it fails, the old blob stays.
+//
+// An upload that breaks off starts again if content is an [io.Seeker]. Blobs have no idempotency
+// key, so Put returns [ErrOutcomeUnknown] if it has sent everything and gets no response. Put
+// never returns during a read of content, even if ctx ends.
+func (b Blobs) Put(ctx context.Context, key string, content io.Reader, options PutOptions) (index uint64, err error) {
+	r := &request{method: http.MethodPut, path: blobPath(key), header: http.Header{}, effect: writesOnce, isBulk: true}
+	if strings.ContainsFunc(options.ContentType, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return 0, fmt.Errorf("%w: the content type %q is not printable ASCII", ErrBadRequest, options.ContentType)
+	}
+	if options.ContentType != "" {
+		r.header.Set("Content-Type", options.ContentType)
+	}
+	if options.IfAbsent {
+		r.header.Set("If-None-Match", "*")
+	}
+	if options.IfIndex != 0 {
+		r.header.Set("If-Match", etag(options.IfIndex))
+	}
+	if r.upload, err = newUpload(content); err != nil {
+		return 0, err
+	}
+	var result struct{ Index uint64 }
+	_, err = b.client.do(ctx, r, &result)
+	return result.Index, err
+}
+
+// Get opens a blob, or returns [ErrNotFound]. ctx also bounds the reads. Close the reader.
+func (b Blobs) Get(ctx context.Context, key string) (*BlobReader, error) {
+	r := &BlobReader{Blob: Blob{Key: key}, client: b.client, ctx: ctx}
+	if err := r.open(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Stat describes a blob, or returns [ErrNotFound].
+func (b Blobs) Stat(ctx context.Context, key string) (Blob, error) {
+	// The 404 of a HEAD would not tell a missing blob from a wrong endpoint.
+	var page struct{ Data []Blob }
+	if err := b.client.get(ctx, "/blobs", url.Values{"prefix": {key}, "limit": {"1"}}, &page); err != nil {
+		return Blob{}, err
+	}
+	if len(page.Data) == 0 || page.Data[0].Key != key {
+		return Blob{}, fmt.Errorf("%w: the blob %q does not exist", ErrNotFound, key)
+	}
+	return page.Data[0], nil
+}
+
+// Delete removes a blob. It need not exist.
+func (b Blobs) Delete(ctx context.Context, key string) error {
+	_, err := b.client.do(ctx, &request{method: http.MethodDelete, path: blobPath(key), effect: writesOnce}, nil)
+	return err
+}
+
+// List yields the blobs whose keys begin with prefix, as [Client.List] does.
+func (b Blobs) List(ctx context.Context, prefix string) iter.Seq2[Blob, error] {
+	return pages[Blob](ctx, b.client, "/blobs", url.Values{"prefix": {prefix}})
+}
+
+// blobPath escapes slashes and dots, so that no proxy turns a/../b into b.
+func blobPath(key string) string {
+	return "/blobs/" + strings.ReplaceAll(url.PathEscape(key), ".", "%2E")
+}
+
+func etag(index uint64) string { return `"` + strconv.FormatUint(index, 10) + `"` }
+
+// A BlobReader reads one version of a blob. When its connection breaks, it continues at another
+// node. If the blob was replaced or deleted by then, it returns [ErrPreconditionFailed] or
+// [ErrNotFound].
+type BlobReader struct {
+	Blob
+	client   *Client
+	ctx      context.Context
+	resp     *response
+	offset   int64
+	isClosed bool
+}
+
+func (r *BlobReader) open() error {
+	req := &request{method: http.MethodGet, path: blobPath(r.Key), isBulk: true}
+	if r.Index != 0 {
+		req.header = http.Header{"If-Match": {etag(r.Index)}, "Range": {fmt.Sprintf("bytes=%d-", r.offset)}}
+	}
+	return r.client.send(r.ctx, req, func(resp *response) error {
+		index, err := strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64)
+		if r.Index == 0 && err == nil && resp.ContentLength >= 0 {
+			r.Blob = Blob{r.Key, resp.ContentLength, resp.Header.Get("Content-Type"), index}
+		} else if err != nil || index != r.Index || resp.ContentLength != r.Size-r.offset {
+			resp.Body.Close()
+			return fmt.Errorf("%w: the response lacks the blob's ETag or length", ErrUnexpected)
+		}
+		r.resp = resp
+		return nil
+	})
+}
+
+// Read implements [io.Reader].
+func (r *BlobReader) Read(p []byte) (int, error) {
+	if r.isClosed {
+		return 0, fs.ErrClosed
+	}
+	for failures, began := 1, time.Now(); r.offset < r.Size; failures++ {
+		if r.resp == nil {
+			if err := r.open(); err != nil {
+				return 0, err
+			}
+		}
+		n, err := r.resp.Body.Read(p)
+		r.offset += int64(n)
+		if err != nil && r.offset < r.Size && r.client.interrupted(r.ctx) == nil {
+			r.client.leave(r.resp.node)
+		}
+		if err != nil {
+			r.disconnect()
+		}
+		if n > 0 || err == nil {
+			return n, nil
+		}
+		if failures > len(r.client.endpoints) && time.Since(began) > r.client.timeout {
+			return 0, giveUp(false, nil, err)
+		}
+		r.client.sleep(r.ctx, backoff(failures, 25*time.Millisecond, time.Second))
+	}
+	return 0, io.EOF
+}
+
+// Seek implements [io.Seeker]. The next read fetches the blob from the new offset.
+func (r *BlobReader) Seek(offset int64, whence int) (int64, error) {
+	switch whence {
+	case io.SeekCurrent:
+		offset += r.offset
+	case io.SeekEnd:
+		offset += r.Size
+	}
+	if offset < 0 {
+		return r.offset, fmt.Errorf("%w: the offset is negative", ErrBadRequest)
+	}
+	if offset != r.offset {
+		r.disconnect()
+		r.offset = offset
+	}
+	return offset, nil
+}
+
+// Close frees the connection.
+func (r *BlobReader) Close() error {
+	r.disconnect()
+	r.isClosed = true
+	return nil
+}
+
+func (r *BlobReader) disconnect() {
+	if r.resp != nil {
+		r.resp.Body.Close()
+		r.resp = nil
+	}
+}

@@ -1,0 +1,132 @@
+package insi
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"time"
+)
+
+// A Cache holds values that expire. Its methods work as those of [Client] do. A ttl of 0 stands
+// for the cluster's default, cache.defaultTTL.
+type Cache struct{ client *Client }
+
+// Cache returns the cache.
+func (c *Client) Cache() Cache { return Cache{c} }
+
+// Get reads an entry, or returns [ErrNotFound]. It does not extend the entry's life.
+func (c Cache) Get(ctx context.Context, key string) (Entry, error) {
+	return c.client.getEntry(ctx, "/cache/get", OfCache, key)
+}
+
+// Set writes an entry.
+func (c Cache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	return c.client.post(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl), nil)
+}
+
+// Create writes an entry, or returns [ErrConflict] if it exists.
+func (c Cache) Create(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	return c.client.post(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl), nil)
+}
+
+// CAS replaces the value old, or returns [ErrConflict] if the entry does not have it.
+func (c Cache) CAS(ctx context.Context, key string, old, value []byte, ttl time.Duration) error {
+	body := fields{"key": key, "old_value": old, "new_value": value}
+	return c.client.post(ctx, "/cache/cas", body.with("ttl", ttl), nil)
+}
+
+// Touch gives an entry a new time to live, or returns [ErrNotFound].
+func (c Cache) Touch(ctx context.Context, key string, ttl time.Duration) error {
+	return c.client.post(ctx, "/cache/touch", fields{"key": key}.with("ttl", ttl), nil)
+}
+
+// Add adds an amount to the decimal number in an entry, and returns the sum, which is at least 0.
+// A missing entry counts as 0 and gets the ttl; an existing one keeps its deadline.
+func (c Cache) Add(ctx context.Context, key string, amount int64, ttl time.Duration) (int64, error) {
+	sum, _, err := c.bump(ctx, key, amount, ttl)
+	return sum, err
+}
+
+// Delete removes an entry. It need not exist.
+func (c Cache) Delete(ctx context.Context, key string) error {
+	return c.client.post(ctx, "/cache/delete", fields{"key": key}, nil)
+}
+
+// List yields the entries whose keys begin with prefix, as [Client.List] does.
+func (c Cache) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return c.client.listEntries(ctx, "/cache/iterate/prefix", OfCache, prefix)
+}
+
+// DeletePrefix removes the entries whose keys begin with prefix, as [Client.DeletePrefix] does.
+func (c Cache) DeletePrefix(ctx context.Context, prefix string) (int, error) {
+	return c.client.deletePrefix(ctx, OfCache, prefix)
+}
+
+func (c Cache) bump(ctx context.Context, key string, amount int64, ttl time.Duration) (int64, time.Duration, error) {
+	var result item
+	err := c.client.post(ctx, "/cache/bump", fields{"key": key, "value": amount}.with("ttl", ttl), &result)
+	if err != nil {
+		return 0, 0, err
+	}
+	sum, err := result.number()
+	return sum, time.Duration(result.TTL), err
+}
+
+// A Rate is the decision of [Client.RateLimit].
+type Rate struct {
+	Allowed    bool
+	Remaining  int64         // requests that this window still allows
+	RetryAfter time.Duration // until the window ends; 0 if the request is allowed
+}
+
+// RateLimit counts one request in the cache entry key, and allows limit of them in each window. A
+// window begins with its first request, and lasts for per.
+func (c *Client) RateLimit(ctx context.Context, key string, limit int64, per time.Duration) (Rate, error) {
+	if per <= 0 {
+		return Rate{}, fmt.Errorf("%w: the window of a rate limit must be above 0", ErrBadRequest)
+	}
+	count, left, err := c.Cache().bump(ctx, key, 1, per)
+	if err != nil || count > limit {
+		return Rate{RetryAfter: left}, err
+	}
+	return Rate{Allowed: true, Remaining: limit - count}, nil
+}
+
+// A Registration is a cache entry that exists while the program lives.
+type Registration struct{ stop func() error }
+
+// Register sets a cache entry, and sets it again at each third of its ttl, until the registration
+// or the client is closed. So other programs find this one with [Cache.List] or [Cache.Mirror].
+// ctx bounds only the first write.
+func (c *Client) Register(ctx context.Context, key string, value []byte, ttl time.Duration) (*Registration, error) {
+	value = bytes.Clone(value)
+	set := func(ctx context.Context) error {
+		return c.renew(ctx, "/cache/set", fields{"key": key, "value": value, "ttl": ttl}, ttl)
+	}
+	sent := time.Now()
+	if err := set(ctx); err != nil {
+		return nil, err
+	}
+	stop, err := c.background.start(func(open context.Context) error {
+		for c.sleep(open, time.Until(sent.Add(ttl/3))) {
+			// Closing lets this write finish, or it could overtake the delete.
+			ctx, cancel := context.WithTimeout(context.Background(), ttl)
+			sent = time.Now()
+			if err := set(ctx); err != nil {
+				c.report("cannot renew a registration", err, "key", key)
+			}
+			cancel()
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), max(ttl, time.Second))
+		defer cancel()
+		return c.Cache().Delete(ctx, key)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &Registration{stop}, nil
+}
+
+// Close removes the entry. If that fails, the entry expires.
+func (r *Registration) Close() error { return r.stop() }

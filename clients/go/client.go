@@ -1,0 +1,283 @@
+package insi
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	basePath       = "/db/api/v1"
+	defaultTimeout = 30 * time.Second
+	maxTimeout     = 5 * time.Minute // the cluster remembers an idempotency key for ten
+)
+
+// An Option configures a [Client].
+type Option func(*config)
+
+type config struct {
+	endpoints     []string
+	token, caFile string
+	tls           *tls.Config
+	timeout       time.Duration
+	log           *slog.Logger
+}
+
+// FromEnv takes the endpoints from INSI_ENDPOINT, separated by commas, and the token from
+// INSI_API_KEY. These are the defaults, too. As an option, a variable that is set overrides the
+// options before it.
+func FromEnv() Option {
+	return func(c *config) {
+		list := strings.Fields(strings.ReplaceAll(os.Getenv("INSI_ENDPOINT"), ",", " "))
+		if len(list) > 0 {
+			c.endpoints = list
+		}
+		c.token = cmp.Or(os.Getenv("INSI_API_KEY"), c.token)
+	}
+}
+
+// WithEndpoints names the nodes by their URLs, such as "https://10.0.0.1:8443".
+func WithEndpoints(urls ...string) Option { return func(c *config) { c.endpoints = urls } }
+
+// WithToken sets the API key or the root token.
+func WithToken(token string) Option { return func(c *config) { c.token = token } }
+
+// WithCA trusts the certificates of a PEM file instead of those of the system.
+func WithCA(file string) Option { return func(c *config) { c.caFile = file } }
+
+// WithTLS sets the whole TLS configuration.
+func WithTLS(settings *tls.Config) Option { return func(c *config) { c.tls = settings } }
+
+// WithTimeout sets how long a call tries, over all nodes: 30 seconds by default, and 5 minutes at
+// most. The context of a call can end it sooner.
+func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
+
+// WithLogger sets where errors of the background go, such as that of a job. The default is
+// [slog.Default].
+func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log } }
+
+// A Client talks to one cluster with one token. It is safe for concurrent use, and a program needs
+// only one.
+type Client struct {
+	endpoints     []string      // with the base path
+	moves         atomic.Uint64 // how often the client has moved to the next endpoint
+	authorization []string
+	timeout       time.Duration
+	log           *slog.Logger
+	calls, bulk   *http.Transport
+	queues        sync.Map // name to *Queue, for those with settings
+
+	// Close stops these in this order, because each needs those after it.
+	workers, background, connections *group
+}
+
+// Connect returns a client. It checks the options, but opens no connection before the first call.
+func Connect(options ...Option) (*Client, error) {
+	cfg := config{timeout: defaultTimeout}
+	FromEnv()(&cfg)
+	for _, option := range options {
+		option(&cfg)
+	}
+	cfg.token = strings.TrimSpace(cfg.token)
+	switch {
+	case len(cfg.endpoints) == 0:
+		return nil, errors.New("insi: no endpoint; set INSI_ENDPOINT, or use WithEndpoints")
+	case cfg.token == "":
+		return nil, errors.New("insi: no token; set INSI_API_KEY, or use WithToken")
+	case strings.ContainsFunc(cfg.token, func(r rune) bool { return r <= ' ' || r > '~' }):
+		return nil, errors.New("insi: the token has a space, or a character that is not ASCII")
+	case cfg.timeout <= 0 || cfg.timeout > maxTimeout:
+		return nil, fmt.Errorf("insi: the timeout must be above 0 and at most %v", maxTimeout)
+	}
+	c := &Client{
+		authorization: []string{"Bearer " + cfg.token},
+		timeout:       cfg.timeout,
+		log:           cfg.log,
+		workers:       newGroup(), background: newGroup(), connections: newGroup(),
+	}
+	for i, endpoint := range cfg.endpoints {
+		u, err := url.Parse(endpoint)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+			strings.ContainsAny(endpoint, "@?#") {
+			// The text might hold a token, so the error leaves it out.
+			return nil, fmt.Errorf("insi: endpoint %d is not a URL like http://127.0.0.1:8443", i+1)
+		}
+		root := strings.TrimSuffix(strings.TrimRight(endpoint, "/"), basePath)
+		c.endpoints = append(c.endpoints, root+basePath)
+	}
+	settings, err := cfg.tlsConfig()
+	if err != nil {
+		return nil, err
+	}
+	// Blobs and backups use HTTP/1.1: on a shared connection they would delay renewals and pings.
+	c.calls, c.bulk = c.newTransport(settings, true), c.newTransport(settings, false)
+	return c, nil
+}
+
+func (cfg *config) tlsConfig() (*tls.Config, error) {
+	settings := cmp.Or(cfg.tls.Clone(), &tls.Config{})
+	settings.NextProtos = nil // each transport names its own
+	if cfg.caFile == "" {
+		return settings, nil
+	}
+	pem, err := os.ReadFile(cfg.caFile)
+	if err != nil {
+		return nil, fmt.Errorf("insi: cannot read the CA: %w", err)
+	}
+	settings.RootCAs = x509.NewCertPool()
+	if !settings.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("insi: %s has no certificate in PEM format", cfg.caFile)
+	}
+	return settings, nil
+}
+
+func (c *Client) newTransport(settings *tls.Config, http2 bool) *http.Transport {
+	return &http.Transport{
+		DialContext:           c.dial,
+		TLSClientConfig:       settings.Clone(),
+		TLSHandshakeTimeout:   attemptTimeout,
+		ExpectContinueTimeout: time.Second,
+		DisableCompression:    true,
+		MaxIdleConnsPerHost:   256,
+		IdleConnTimeout:       time.Minute, // a node closes it after 75 s
+		ForceAttemptHTTP2:     http2,
+		// Without pings, requests would return to a frozen connection for ever.
+		HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 3 * time.Second},
+	}
+}
+
+// dial opens a connection that Close can end. A transport itself closes only idle ones.
+func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, leave, err := c.connections.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	conn, err := (&net.Dialer{Timeout: attemptTimeout / 2}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &connection{conn, context.AfterFunc(c.connections.ctx, func() { conn.Close() })}, nil
+}
+
+type connection struct {
+	net.Conn
+	forget func() bool
+}
+
+func (c *connection) Close() error {
+	c.forget()
+	return c.Conn.Close()
+}
+
+// Close stops [Queue.Work] and [Client.Every], and waits for their running functions, which
+// therefore must not call it. Then it releases locks, removes registrations, and ends mirrors.
+// Streams and calls that are still under way end with [ErrClosed]. No goroutine stays behind.
+func (c *Client) Close() error {
+	c.workers.stop()
+	c.background.stop()
+	c.connections.stop()
+	c.calls.CloseIdleConnections()
+	c.bulk.CloseIdleConnections()
+	return nil
+}
+
+// Call makes a call of the HTTP API for which the library has no method. The path follows
+// /db/api/v1, and may have a query. With a nil body it is a GET, and otherwise a POST of the body
+// as JSON. Call decodes the response into result, unless that is nil.
+func (c *Client) Call(ctx context.Context, path string, body, result any) error {
+	u, err := url.Parse(path)
+	if err != nil || !strings.HasPrefix(path, "/") {
+		return fmt.Errorf("%w: %q is not a path like /ping", ErrBadRequest, path)
+	}
+	r := &request{method: http.MethodGet, path: path}
+	var options struct{ Wait, Lease seconds }
+	if body == nil {
+		_ = json.Unmarshal([]byte(u.Query().Get("wait")), &options.Wait)
+		if u.Path == "/alias/set" || u.Path == "/join" {
+			r.effect = writesOnce
+		}
+	} else {
+		data, err := marshal(body)
+		if err != nil {
+			return err
+		}
+		_ = json.Unmarshal(data, &options) // the node reports what is wrong with the body
+		r = newPost(path, data)
+		if u.Path == "/queue/pop" && options.Lease == 0 {
+			r.effect, r.key = writesOnce, ""
+		}
+	}
+	r.wait = min(max(time.Duration(options.Wait), 0), time.Minute)
+	_, err = c.do(ctx, r, result)
+	return err
+}
+
+// report logs an error that no caller can receive.
+func (c *Client) report(what string, err error, args ...any) {
+	cmp.Or(c.log, slog.Default()).Error("insi: "+what, append(args, "error", err)...)
+}
+
+// A group is a set of activities that Close ends and waits for.
+type group struct {
+	ctx    context.Context
+	cancel context.CancelFunc
+	mu     sync.Mutex // orders enter and stop
+	active sync.WaitGroup
+}
+
+func newGroup() *group {
+	g := &group{}
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	return g
+}
+
+// enter adds an activity, which must call leave once. Its context also ends with the group.
+func (g *group) enter(ctx context.Context) (_ context.Context, leave func(), _ error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.ctx.Err() != nil {
+		return nil, nil, ErrClosed
+	}
+	g.active.Add(1)
+	ctx, cancel := context.WithCancel(ctx)
+	forget := context.AfterFunc(g.ctx, cancel)
+	return ctx, func() { forget(); cancel(); g.active.Done() }, nil
+}
+
+// start runs an activity in a goroutine. The function that it returns ends the activity, waits
+// for it, and returns its error, as often as it is called.
+func (g *group) start(run func(context.Context) error) (stop func() error, _ error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ctx, leave, err := g.enter(ctx)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	result := make(chan error, 1)
+	go func() {
+		defer leave()
+		result <- run(ctx)
+	}()
+	return sync.OnceValue(func() error { cancel(); return <-result }), nil
+}
+
+func (g *group) stop() {
+	g.mu.Lock()
+	g.cancel()
+	g.mu.Unlock()
+	g.active.Wait()
+}

@@ -1,0 +1,314 @@
+package insi_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"runtime"
+	"runtime/pprof"
+	"strings"
+	"sync"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"insi.internal/insi"
+)
+
+func TestConnectNamesWhatIsWrong(t *testing.T) {
+	for wanted, option := range map[string]insi.Option{
+		"no endpoint":        insi.WithEndpoints(),
+		"endpoint 2":         insi.WithEndpoints(endpoint, "127.0.0.1:8443"),
+		"endpoint 1":         insi.WithEndpoints("http://me:secret@127.0.0.1"),
+		"no token":           insi.WithToken(""),
+		"the token has":      insi.WithToken("secret\nmore"),
+		"the timeout":        insi.WithTimeout(time.Hour),
+		"cannot read the CA": insi.WithCA("missing.crt"),
+		"no certificate":     insi.WithCA("go.mod"),
+	} {
+		_, err := insi.Connect(option)
+		if text := fmt.Sprint(err); !strings.Contains(text, wanted) || strings.Contains(text, "secret") {
+			t.Errorf("got %q, want %q", text, wanted)
+		}
+	}
+}
+
+func TestStringsThatAreNotUTF8AreRefused(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	_, err := db.Set(ctx, "a\xff", nil)
+	wantErr(t, err, insi.ErrBadRequest)
+	_, err = db.Tx().Set("a", nil).Publish("topic", "\xff").Commit(ctx)
+	wantErr(t, err, insi.ErrBadRequest)
+	for entry := range db.List(ctx, "") {
+		t.Errorf("%q was written", entry.Key)
+	}
+}
+
+func TestAnyBytes(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	events := db.Subscribe(ctx, "bytes", "")
+	values := [][]byte{nil, []byte("<é\u2028>"), {0, 1}, {0xff, 0}, []byte("null")}
+	for _, value := range values {
+		must(db.Tx().Set("k", []byte("old")).CAS("k", []byte("old"), value).Publish("bytes", value).Commit(ctx))
+		entry := must(db.Get(ctx, "k"))
+		want(t, entry.Exists(), true)
+		want(t, entry.Text(), string(value))
+	}
+	for event, err := range events {
+		wantErr(t, err)
+		want(t, string(event.Bytes()), string(values[0]))
+		if values = values[1:]; len(values) == 0 {
+			break
+		}
+	}
+}
+
+func TestTxKeepsNoBytesOfItsCaller(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	buffer := []byte("one")
+	tx := db.Tx().Set("k", buffer).Get("k").Get("missing").Add("n", 1<<62+1)
+	copy(buffer, "two")
+	result := must(tx.Commit(ctx))
+	want(t, must(result.Entry(1)).Text(), "one")
+	_, err := result.Entry(2)
+	wantErr(t, err, insi.ErrNotFound)
+	want(t, must(result.Count(3)), 1<<62+1)
+}
+
+func TestWatchOneCounter(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	before := must(db.Tx().Add("n", 1).Commit(ctx)).Index
+	must(db.Tx().Add("nn", 1).Add("n", 1<<62).Commit(ctx))
+	for batch, err := range db.Watch(ctx, "n", insi.WatchOptions{Of: insi.OfCounters, Exact: true, After: before}) {
+		wantErr(t, err)
+		want(t, len(batch.Changes), 1)
+		want(t, batch.Changes[0].Text(), fmt.Sprint(1<<62+1))
+		must(db.Tx().Check(batch.Changes[0].Entry).Commit(ctx))
+		break
+	}
+}
+
+func TestSecondLoopContinuesASubscription(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	db := connect(t)
+	events := db.Subscribe(ctx, "t", "")
+	must(db.Tx().Publish("t", 0).Publish("t", 1).Commit(ctx))
+	for i := range 2 {
+		for event, err := range events {
+			wantErr(t, err)
+			want(t, string(event.Data), fmt.Sprint(i))
+			break
+		}
+	}
+	cancel()
+	var last error
+	for _, last = range events {
+	}
+	wantErr(t, last, context.Canceled)
+}
+
+func TestAdmin(t *testing.T) {
+	t.Parallel()
+	ctx, admin := t.Context(), root.Admin()
+	_, err := admin.CreateKey(ctx, "none", insi.KeyOptions{Rights: []string{}})
+	wantErr(t, err, insi.ErrBadRequest)
+	key := must(admin.CreateKey(ctx, "reader", insi.KeyOptions{Rights: []string{"read"}, ExpiresIn: time.Hour}))
+	wantErr(t, admin.SetLimits(ctx, key.ID, insi.Limits{"value_bytes": 0, "blob_bytes": 9}))
+	wantErr(t, admin.SetLimits(ctx, key.ID, insi.Limits{"blob_bytes": insi.Unlimited}))
+	limits, _, err := admin.Limits(ctx, key.ID)
+	wantErr(t, err)
+	want(t, [2]int64{limits["value_bytes"], limits["blob_bytes"]}, [2]int64{0, insi.Unlimited})
+	for listed, err := range admin.ListKeys(ctx) {
+		if wantErr(t, err); listed.ID == key.ID {
+			key = listed
+		}
+	}
+	want(t, fmt.Sprint(key.Rights, key.ExpiresAt.After(key.CreatedAt)), "[read] true")
+	wantErr(t, admin.DeleteScope(ctx, key.Scope))
+	wantErr(t, admin.Remove(ctx, "nobody"), insi.ErrNotFound)
+	want(t, must(admin.Cluster(ctx)).Members[0].State, "leader")
+}
+
+func TestPanicOfAHandlerReturnsTheJob(t *testing.T) {
+	t.Parallel()
+	var logged bytes.Buffer
+	db := connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	wantErr(t, db.Queue("q").Push(ctx, nil))
+	wantErr(t, db.Queue("q").Work(ctx, 2, func(ctx context.Context, job *insi.Job) error {
+		job.Tx.Add("runs", 1)
+		if job.Attempt == 1 {
+			panic("boom")
+		}
+		stop()
+		_, err := job.Tx.Commit(ctx) // the worker must not commit it again
+		return err
+	}))
+	want(t, must(db.Counter("runs").Get(t.Context())), 1)
+	want(t, must(db.Queue("q").Length(t.Context())), insi.QueueLength{})
+	want(t, strings.Count(logged.String(), "level=ERROR"), 1)
+	want(t, strings.Contains(logged.String(), "panic: boom"), true)
+}
+
+func TestContextOfAJobEndsWithItsLease(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	wantErr(t, db.Queue("q", insi.WithLease(time.Hour)).Push(ctx, nil))
+	job := must(db.Queue("q").Pop(ctx, 0))
+	wantErr(t, job.Extend(ctx, 100*time.Millisecond))
+	<-job.Context().Done()
+	wantErr(t, context.Cause(job.Context()), insi.ErrLeaseLost)
+}
+
+// HTTP/2 has 100 streams on a connection.
+func TestManyWaitersShareAClient(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	var all sync.WaitGroup
+	for range 120 {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			lock := must(db.Lock(ctx, "l", insi.LockOptions{}))
+			defer lock.Release()
+			old, _ := db.Get(ctx, "k")
+			must(db.Set(ctx, "k", append(old.Value, 'x')))
+		}()
+	}
+	all.Wait()
+	want(t, len(must(db.Get(ctx, "k")).Value), 120)
+}
+
+func TestContextBoundsOnlyTheWaitForALock(t *testing.T) {
+	t.Parallel()
+	db := connect(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	lock := must(db.Lock(ctx, "l", insi.LockOptions{}))
+	cancel()
+	ctx, cancel = context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, err := db.Lock(ctx, "l", insi.LockOptions{})
+	wantErr(t, err, context.DeadlineExceeded)
+	want(t, lock.Lost(), false)
+	wantErr(t, lock.Release())
+	wantErr(t, lock.Release())
+	wantErr(t, lock.Context().Err(), context.Canceled)
+}
+
+func TestCloseLeavesNothingBehind(t *testing.T) {
+	token := insi.WithToken(newKey().Token)
+	ctx, other := t.Context(), connect(t, token)
+	wantErr(t, other.Queue("q").Push(ctx, nil))
+	before := runtime.NumGoroutine()
+
+	db := connect(t, token)
+	lock := must(db.Lock(ctx, "l", insi.LockOptions{}))
+	must(db.Register(ctx, "me", nil, time.Hour))
+	mirror := must(db.Mirror(ctx, ""))
+	must(db.Blobs().Put(ctx, "b", bytes.NewReader(make([]byte, 1<<20)), insi.PutOptions{}))
+	must(db.Blobs().Get(ctx, "b"))
+	db.Subscribe(ctx, "never read", "")
+	events := db.Subscribe(ctx, "t", "")
+	began, closing, ended := make(chan bool), make(chan bool), make(chan error, 2)
+	go func() {
+		defer close(closing)
+		ended <- db.Every(ctx, "e", time.Hour, func(context.Context) error { began <- true; return nil })
+	}()
+	go func() {
+		ended <- db.Queue("q").Work(ctx, 4, func(_ context.Context, job *insi.Job) error {
+			began <- true
+			<-closing
+			job.Tx.Holds(lock).Set("done", nil)
+			return nil
+		})
+	}()
+	waiter := make(chan error)
+	go func() { _, err := db.Queue("empty").Pop(ctx, time.Hour); waiter <- err }()
+	<-began
+	<-began
+
+	wantErr(t, db.Close())
+	wantErr(t, errors.Join(<-ended, <-ended))
+	wantErr(t, <-waiter, insi.ErrClosed)
+	wantErr(t, mirror.Err(), insi.ErrClosed)
+	for _, err := range events {
+		wantErr(t, err, insi.ErrClosed)
+	}
+	_, err := db.Get(ctx, "done")
+	wantErr(t, err, insi.ErrClosed)
+	eventually(t, func() string {
+		var stacks strings.Builder
+		pprof.Lookup("goroutine").WriteTo(&stacks, 1)
+		return stacks.String()
+	}, func() bool { return runtime.NumGoroutine() <= before })
+
+	must(other.Get(ctx, "done"))
+	must(other.TryLock(ctx, "l", insi.LockOptions{}))
+	_, err = other.Cache().Get(ctx, "me")
+	wantErr(t, err, insi.ErrNotFound)
+}
+
+// A heapProbe is an empty reader that notes the size of the live heap.
+type heapProbe struct{ peak uint64 }
+
+func (p *heapProbe) Read([]byte) (int, error) {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	p.peak = max(p.peak, stats.HeapAlloc)
+	return 0, io.EOF
+}
+
+func TestBlobsTakeNoMemory(t *testing.T) {
+	const size = 32 << 20
+	ctx, blobs := t.Context(), connect(t).Blobs()
+	sent, received, probe := sha256.New(), sha256.New(), &heapProbe{}
+	content := io.TeeReader(io.LimitReader(rand.NewChaCha8([32]byte{}), size), sent)
+	must(blobs.Put(ctx, "big", io.MultiReader(content, probe), insi.PutOptions{}))
+	blob := must(blobs.Get(ctx, "big"))
+	defer blob.Close()
+	want(t, must(io.Copy(received, io.MultiReader(io.LimitReader(blob, size/2), probe, blob))), size)
+	want(t, string(received.Sum(nil)), string(sent.Sum(nil)))
+	if probe.peak > size/4 {
+		t.Errorf("the heap had %d bytes", probe.peak)
+	}
+}
+
+func TestBlobReader(t *testing.T) {
+	t.Parallel()
+	ctx, blobs := t.Context(), connect(t).Blobs()
+	for _, content := range []string{"", "0123456789"} {
+		must(blobs.Put(ctx, "..", strings.NewReader(content), insi.PutOptions{}))
+		blob := must(blobs.Get(ctx, ".."))
+		defer blob.Close()
+		wantErr(t, iotest.TestReader(blob, []byte(content)))
+	}
+	blob := must(blobs.Get(ctx, ".."))
+	defer blob.Close()
+	must(blobs.Put(ctx, "..", strings.NewReader("9876543210"), insi.PutOptions{IfIndex: blob.Index}))
+	must(blob.Seek(5, io.SeekStart))
+	_, err := io.ReadAll(blob)
+	wantErr(t, err, insi.ErrPreconditionFailed)
+}
+
+func TestFailingSourceStoresNoBlob(t *testing.T) {
+	t.Parallel()
+	ctx, blobs := t.Context(), connect(t).Blobs()
+	broken := errors.New("broken disk")
+	_, err := blobs.Put(ctx, "b", io.MultiReader(strings.NewReader("half"), iotest.ErrReader(broken)), insi.PutOptions{})
+	wantErr(t, err, broken)
+	_, err = blobs.Stat(ctx, "b")
+	wantErr(t, err, insi.ErrNotFound)
+}

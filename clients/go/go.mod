@@ -1,0 +1,3 @@
+module insi.internal/insi
+
+go 1.24

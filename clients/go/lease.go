@@ -1,0 +1,192 @@
+package insi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	defaultTTL = 30 * time.Second // of a lock, and of a job's lease
+	// waitStep is the longest wait of one request. A frozen node shows only when it is over.
+	waitStep = 10 * time.Second
+)
+
+// A lease is the time for which a lock or a job is ours. It counts from when a request was sent,
+// so it ends here before it ends in the cluster.
+type lease struct {
+	lost   Code
+	extend func(ctx context.Context, ttl time.Duration) error
+
+	ctx      context.Context // ends with the lease
+	cancel   context.CancelCauseFunc
+	deadline atomic.Pointer[time.Time]
+	expiry   *time.Timer // ends the lease, whatever a renewal is doing
+	due      *time.Timer // for the next renewal
+
+	mu  sync.Mutex // held during a renewal
+	ttl time.Duration
+}
+
+// begin starts the lease that a request has obtained, with left of its ttl. If the request has
+// waited, nobody knows since when the time runs, so begin renews the lease first.
+func (l *lease) begin(ctx context.Context, sent time.Time, left time.Duration) error {
+	l.ctx, l.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+	since := sent.Add(min(left-l.ttl, 0))
+	if time.Since(since) > l.ttl/3 {
+		since = time.Now()
+		bounded, cancel := context.WithTimeout(ctx, l.ttl)
+		defer cancel()
+		if err := l.extend(bounded, l.ttl); err != nil {
+			return cmp.Or(ctx.Err(), fmt.Errorf("%w: cannot renew it: %v", l.lost, err))
+		}
+	}
+	l.due = time.NewTimer(l.ttl)
+	l.expiry = time.AfterFunc(l.ttl, l.expire)
+	l.count(since)
+	return nil
+}
+
+func (l *lease) count(since time.Time) {
+	deadline := since.Add(l.ttl - l.ttl/100) // the cluster's clock may run a little faster
+	l.deadline.Store(&deadline)
+	l.expiry.Reset(time.Until(deadline))
+	l.due.Reset(time.Until(since.Add(l.ttl / 3)))
+}
+
+func (l *lease) expire() { l.cancel(fmt.Errorf("%w: its time is over", l.lost)) }
+
+// err returns why the lease has ended, or nil. It looks at the clock, because the timer is late
+// after a pause of the process.
+func (l *lease) err() error {
+	if time.Now().After(*l.deadline.Load()) {
+		l.expire()
+	}
+	return context.Cause(l.ctx)
+}
+
+// end ends the lease on purpose.
+func (l *lease) end() {
+	l.cancel(nil)
+	l.expiry.Stop()
+}
+
+// renew lets the lease last for ttl from now on; 0 stands for the last one. l.mu must be held.
+func (l *lease) renew(ctx context.Context, ttl time.Duration) error {
+	ttl = cmp.Or(ttl, l.ttl)
+	sent := time.Now()
+	err := l.extend(ctx, ttl)
+	switch {
+	case err == nil && l.err() == nil:
+		l.ttl = ttl
+		l.count(sent)
+	case errors.Is(err, l.lost):
+		l.cancel(err)
+	case errors.Is(err, ErrQueueNotFound):
+		l.cancel(fmt.Errorf("%w: %w", l.lost, err))
+	}
+	return err
+}
+
+// keep renews the lease until it ends, or until ctx does.
+func (l *lease) keep(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(l.ctx, cancel)()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-l.due.C:
+		}
+		l.mu.Lock()
+		if l.err() == nil && l.renew(ctx, 0) != nil {
+			l.due.Reset(min(l.ttl/10, time.Second))
+		}
+		l.mu.Unlock()
+	}
+}
+
+// renew posts a renewal. Each attempt gets a quarter of the ttl, so that a frozen node leaves time
+// for another.
+func (c *Client) renew(ctx context.Context, path string, body fields, ttl time.Duration) error {
+	r, err := body.request(path)
+	if err == nil {
+		r.patience = min(max(ttl/4, 50*time.Millisecond), attemptTimeout)
+		_, err = c.do(ctx, r, nil)
+	}
+	return err
+}
+
+// await posts a pop or an acquisition that waits until a time, and returns when the successful
+// request was sent. busy is the refusal at the end of a wait. A node that stops sends it early.
+func await[T any](ctx context.Context, c *Client, path string, body func() fields, until time.Time,
+	busy Code) (result T, sent time.Time, err error) {
+	for early := 1; ; early++ {
+		wait := min(max(time.Until(until), 0), waitStep)
+		r, err := body().with("wait", wait).request(path)
+		if err != nil {
+			return result, sent, err
+		}
+		r.wait = wait
+		if wait < waitStep {
+			sent, err = c.do(ctx, r, &result)
+		} else {
+			result, sent, err = stayInLine[T](ctx, c, r, until.Add(-wait), busy)
+		}
+		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
+			refusal.Code = busy // an earlier attempt has arrived late, and taken the place
+		}
+		pause := backoff(early, 25*time.Millisecond, time.Second)
+		if !errors.Is(err, busy) || time.Until(until) < pause {
+			return result, sent, err
+		}
+		c.sleep(ctx, pause)
+	}
+}
+
+// stayInLine sends a waiting request again before its wait is over, for the last time at last. The
+// new request takes the place of the old one, which has to stay open until then.
+func stayInLine[T any](ctx context.Context, c *Client, r *request, last time.Time, busy Code) (T, time.Time, error) {
+	type outcome struct {
+		number int
+		result T
+		sent   time.Time
+		err    error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	outcomes, done := make(chan outcome), make(chan struct{})
+	defer close(done)
+	next := time.After(0)
+	for newest, open := 0, 0; ; {
+		select {
+		case <-next:
+			newest, open = newest+1, open+1
+			go func(o outcome) {
+				o.sent, o.err = c.do(ctx, r, &o.result)
+				select {
+				case outcomes <- o:
+				case <-done:
+				}
+			}(outcome{number: newest})
+			if rest := time.Until(last); rest > 0 {
+				next = time.After(min(rest, waitStep/2))
+			}
+		case o := <-outcomes:
+			open--
+			refusal, _ := o.err.(*Error)
+			if refusal == nil || refusal.Code != busy && refusal.Code != ErrConflict {
+				return o.result, o.sent, o.err
+			}
+			// Nodes before 0.4.0 do not say that a request was replaced.
+			if open == 0 || o.number == newest && refusal.Reason != "replaced" {
+				return o.result, o.sent, o.err
+			}
+		}
+	}
+}

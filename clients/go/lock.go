@@ -1,0 +1,93 @@
+package insi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+)
+
+// LockOptions are the options of an acquisition. The zero value is a lock for one holder.
+type LockOptions struct {
+	TTL   time.Duration // how long the lock outlives its holder; 30 seconds by default
+	Wait  time.Duration // how long Lock waits; by default until its context ends
+	Owner string        // tells people who holds the lock
+	Limit int           // of holders at a time; 1 by default
+}
+
+// A Lock is a lock that is held. The client renews it until it is released or lost.
+type Lock struct {
+	Key string
+	// Fence grows with each acquisition. Another store can refuse a smaller one than its last.
+	Fence uint64
+
+	lease lease
+	stop  func() error
+}
+
+// Lock waits in line for a lock. It returns [ErrConflict] if options.Wait passes first. ctx bounds
+// only the wait: the lock is held until [Lock.Release] or [Client.Close].
+func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
+	for {
+		lock, err := c.acquire(ctx, key, options, until)
+		if !errors.Is(err, ErrLockLost) || time.Now().After(until) {
+			return lock, err
+		}
+	}
+}
+
+// TryLock is Lock without a wait: it returns [ErrConflict] if the lock is not free.
+func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	return c.acquire(ctx, key, options, time.Now())
+}
+
+func (c *Client) acquire(ctx context.Context, key string, options LockOptions, until time.Time) (*Lock, error) {
+	type grant struct {
+		Fence uint64
+		TTL   seconds
+	}
+	ttl := cmp.Or(options.TTL, defaultTTL)
+	granted, sent, err := await[grant](ctx, c, "/lock/acquire", func() fields {
+		return fields{"key": key, "ttl": ttl}.with("owner", options.Owner).with("limit", options.Limit)
+	}, until, ErrConflict)
+	if err != nil {
+		return nil, err
+	}
+	l := &Lock{Key: key, Fence: granted.Fence, lease: lease{lost: ErrLockLost, ttl: ttl}}
+	l.lease.extend = func(ctx context.Context, ttl time.Duration) error {
+		return c.renew(ctx, "/lock/renew", fields{"key": key, "fence": granted.Fence, "ttl": ttl}, ttl)
+	}
+	if err := l.lease.begin(ctx, sent, time.Duration(granted.TTL)); err != nil {
+		return nil, err
+	}
+	l.stop, err = c.background.start(func(held context.Context) error {
+		l.lease.keep(held)
+		if err := l.lease.err(); err != nil {
+			return err
+		}
+		l.lease.end() // before anybody else can get the lock
+		ctx, cancel := context.WithDeadline(context.Background(), *l.lease.deadline.Load())
+		defer cancel()
+		return c.renew(ctx, "/lock/release", fields{"key": key, "fence": granted.Fence}, ttl)
+	})
+	if err != nil {
+		l.lease.end()
+		return nil, err
+	}
+	return l, nil
+}
+
+// Context returns a context for the work that the lock protects. It ends when the lock is released
+// or lost; then its [context.Cause] is [ErrLockLost]. A lock that cannot be renewed counts as lost
+// before the cluster gives it to anybody else.
+func (l *Lock) Context() context.Context { return l.lease.ctx }
+
+// Lost reports whether the lock is no longer held. Unlike the context, it is right even in the
+// first moment after a pause of the process.
+func (l *Lock) Lost() bool { return l.lease.err() != nil }
+
+// Release gives the lock up. It returns [ErrLockLost] if the lock was lost before. It takes no
+// context, so that it works in a defer after a cancellation, and lasts for the ttl at most.
+func (l *Lock) Release() error { return l.stop() }

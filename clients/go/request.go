@@ -1,0 +1,299 @@
+package insi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	mathrand "math/rand/v2"
+	"net/http"
+	"net/http/httptrace"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// attemptTimeout leaves a node its 5 s (limits.requestTimeout) to report that it has no leader.
+const attemptTimeout = 6 * time.Second
+
+var errSilent = errors.New("no response in time")
+
+// An effect says when a request may be sent again.
+type effect int
+
+const (
+	reads      effect = iota
+	writes            // always, because it has an idempotency key
+	writesOnce        // only if nothing was written
+)
+
+// A request is what all attempts of a call have in common.
+type request struct {
+	method, path string // the path follows the base path, and has the query
+	header       http.Header
+	body         []byte
+	upload       *upload // instead of a body
+	effect       effect
+	key          string        // for idempotency
+	isStrict     bool          // the node must refuse fields that it does not know
+	isBulk       bool          // it transfers a blob or a backup
+	wait         time.Duration // how long the node may hold it back on purpose
+	patience     time.Duration // replaces attemptTimeout
+	final        Code          // a temporary refusal that the caller handles
+}
+
+func newPost(path string, body []byte) *request {
+	if strings.HasPrefix(path, "/admin/") || strings.HasPrefix(path, "/alias/") {
+		return &request{method: http.MethodPost, path: path, body: body, effect: writesOnce}
+	}
+	return &request{method: http.MethodPost, path: path, body: body, effect: writes, key: rand.Text()}
+}
+
+// A response is a success whose body is still to be read.
+type response struct {
+	*http.Response
+	body *watchedBody
+	node uint64    // Client.moves at the time
+	sent time.Time // when this attempt began
+}
+
+// send tries a request at one node after the other, until it has a result or the time is over.
+// accept must close the body sooner or later. Its error counts as a broken connection.
+func (c *Client) send(ctx context.Context, r *request, accept func(*response) error) error {
+	deadline := time.Now().Add(c.timeout)
+	patience := c.patienceFor(ctx, r)
+	var last error
+	unknown := false
+	for failures := 1; c.interrupted(ctx) == nil; failures++ {
+		node, began := c.moves.Load(), time.Now()
+		delivered, err := c.attempt(ctx, r, node, r.wait+min(patience, deadline.Sub(began)), accept)
+		if err == nil {
+			return nil
+		}
+		if failures == 1 { // neither a wait nor a transfer that went well uses up the timeout
+			deadline = deadline.Add(min(time.Since(began), r.wait) + r.upload.duration())
+		}
+		refusal, _ := err.(*Error)
+		if refusal != nil && (!refusal.isTemporary() || refusal.Code == r.final) {
+			if !unknown || refusal.isVerdict() {
+				return refusal
+			}
+			last = err
+			break
+		}
+		if refusal != nil {
+			delivered = refusal.mayHaveWritten()
+		}
+		unknown = unknown || delivered && r.effect != reads
+		if c.interrupted(ctx) != nil {
+			break
+		}
+		if refusal != nil || !isRefusal(last) || !errors.Is(err, errSilent) {
+			last = err // silence says less than a refusal before it
+		}
+		if r.upload != nil && r.upload.err != nil {
+			return r.upload.err
+		}
+		var pause time.Duration
+		triedAll := failures >= len(c.endpoints)
+		if refusal != nil && refusal.Status == http.StatusTooManyRequests {
+			pause = refusal.RetryAfter + backoff(failures, 25*time.Millisecond, time.Second)
+		} else if c.leave(node); triedAll {
+			pause = backoff(failures/len(c.endpoints), 25*time.Millisecond, min(time.Second, patience))
+		}
+		if unknown && r.effect == writesOnce || triedAll && isMisconfigured(err) || !r.upload.rewind() {
+			break
+		}
+		// If the deadline cut the next attempt short, a known outcome would become an unknown one.
+		needed := pause
+		if refusal != nil && triedAll && r.effect != reads && !unknown && r.wait == 0 {
+			needed += time.Since(began) + c.timeout/20
+		}
+		if time.Until(deadline) <= needed {
+			break
+		}
+		c.sleep(ctx, pause)
+	}
+	return giveUp(unknown, c.interrupted(ctx), last)
+}
+
+// patienceFor returns how long a node may take to respond, beyond the wait of the request.
+func (c *Client) patienceFor(ctx context.Context, r *request) time.Duration {
+	if r.effect == writesOnce && r.upload == nil {
+		return c.timeout // no other node can help once it is sent
+	}
+	patience := cmp.Or(r.patience, attemptTimeout)
+	if len(c.endpoints) > 1 { // a frozen node must leave time for another
+		patience = min(patience, c.timeout*3/5)
+		if deadline, ok := ctx.Deadline(); ok && r.wait == 0 {
+			patience = min(patience, time.Until(deadline)*3/5)
+		}
+	}
+	return patience + time.Duration(len(r.body))*time.Second/(256<<10)
+}
+
+// attempt sends a request once. If it fails, delivered says whether a node may have all of it.
+func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit time.Duration,
+	accept func(*response) error) (delivered bool, err error) {
+	var connected atomic.Bool
+	if r.effect != reads {
+		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+		ctx = httptrace.WithClientTrace(ctx, trace)
+	}
+	ctx, abort := context.WithCancelCause(ctx)
+	forget := context.AfterFunc(c.connections.ctx, func() { abort(ErrClosed) })
+	cancel := func(cause error) { forget(); abort(cause) }
+	endpoint := c.endpoints[node%uint64(len(c.endpoints))]
+	req, err := c.newHTTPRequest(ctx, r, endpoint)
+	if err != nil {
+		cancel(nil)
+		return false, &Error{Code: ErrBadRequest, Message: err.Error(), Call: -1, Path: r.path}
+	}
+	watchdog := time.AfterFunc(limit, func() { cancel(errSilent) })
+	transport, silence := c.calls, min(attemptTimeout, c.timeout)
+	if r.isBulk {
+		transport, silence = c.bulk, c.timeout
+	}
+	r.upload.attach(req, watchdog, silence)
+	sent := time.Now()
+	resp, err := transport.RoundTrip(req) // unlike http.Client, it follows no redirect
+	isComplete := r.upload.detach()
+	watchdog.Stop()
+	if err == nil {
+		body := &watchedBody{resp.Body, ctx, cancel, watchdog, silence}
+		resp.Body = body
+		if resp.StatusCode/100 == 2 {
+			if err = accept(&response{resp, body, node, sent}); err == nil {
+				return true, nil
+			}
+		} else {
+			path, _, _ := strings.Cut(r.path, "?")
+			var refusal *Error
+			if refusal, err = readRefusal(resp, path); err == nil {
+				return true, refusal
+			}
+		}
+	}
+	cancel(err) // an earlier cause stays
+	return connected.Load() && isComplete, fmt.Errorf("%s: %w", req.Host, context.Cause(ctx))
+}
+
+func (c *Client) newHTTPRequest(ctx context.Context, r *request, endpoint string) (*http.Request, error) {
+	req, err := http.NewRequestWithContext(ctx, r.method, endpoint+r.path, nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Header["Authorization"] = c.authorization
+	maps.Copy(req.Header, r.header)
+	if r.body != nil {
+		// GetBody stays nil. With it, net/http would itself repeat a request that has an
+		// Idempotency-Key, and hide that the first outcome is unknown.
+		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.body)), int64(len(r.body))
+		req.Header["Content-Type"] = []string{"application/json"}
+	}
+	if r.key != "" {
+		req.Header["Idempotency-Key"] = []string{r.key}
+	}
+	if r.isStrict {
+		req.Header["Prefer"] = []string{"handling=strict"}
+	}
+	return req, nil
+}
+
+// A watchedBody fails when the node is silent for too long. Only the time within Read counts, so
+// the reader may be as slow as it likes.
+type watchedBody struct {
+	io.ReadCloser
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	watchdog *time.Timer
+	silence  time.Duration
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	b.watchdog.Reset(b.silence)
+	n, err := b.ReadCloser.Read(p)
+	b.watchdog.Stop()
+	if err != nil && err != io.EOF {
+		err = cmp.Or(context.Cause(b.ctx), err)
+	}
+	return n, err
+}
+
+func (b *watchedBody) Close() error {
+	b.cancel(nil)
+	return b.ReadCloser.Close()
+}
+
+// leave moves to the next node, unless another call has already left this one.
+func (c *Client) leave(node uint64) { c.moves.CompareAndSwap(node, node+1) }
+
+// interrupted returns why a call must end now, or nil.
+func (c *Client) interrupted(ctx context.Context) error {
+	if c.connections.ctx.Err() != nil {
+		return ErrClosed
+	}
+	return ctx.Err()
+}
+
+// sleep reports whether the time has passed without an interruption.
+func (c *Client) sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	case <-c.connections.ctx.Done():
+	}
+	return c.interrupted(ctx) == nil
+}
+
+// backoff returns the pause after a number of failures: it doubles from first up to most, and a
+// random part of up to half is taken off.
+func backoff(failures int, first, most time.Duration) time.Duration {
+	d := max(min(first<<min(max(failures-1, 0), 20), most), time.Millisecond)
+	return d - mathrand.N(d/2)
+}
+
+// giveUp returns the error of a call that has no result. At least one of the causes is not nil.
+func giveUp(unknown bool, interruption, last error) error {
+	if unknown && last != nil {
+		// The refusal of one attempt does not hold for the call, so errors.Is must not find it.
+		last = errors.New(last.Error())
+	}
+	cause := cmp.Or(interruption, last)
+	if interruption != nil && last != nil {
+		cause = fmt.Errorf("%w, after: %w", interruption, last)
+	}
+	switch {
+	case unknown:
+		return fmt.Errorf("%w: %w", ErrOutcomeUnknown, cause)
+	case interruption == ErrClosed || interruption == context.Canceled:
+		return interruption
+	}
+	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
+}
+
+func isRefusal(err error) bool {
+	_, ok := err.(*Error)
+	return ok
+}
+
+// isMisconfigured reports whether TLS has failed in a way that waiting does not mend.
+func isMisconfigured(err error) bool {
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError))
+}
+
+// isOutage reports whether a call that has failed may succeed later, although the program does
+// not change.
+func isOutage(err error) bool {
+	for _, code := range []Code{ErrUnavailable, ErrOutcomeUnknown, ErrInternal, ErrStorageFull, ErrQuotaExceeded} {
+		if errors.Is(err, code) {
+			return true
+		}
+	}
+	return false
+}

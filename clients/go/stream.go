@@ -1,0 +1,136 @@
+package insi
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+const (
+	pingSeconds   = "2"
+	streamSilence = 5 * time.Second  // two pings, and a little more
+	oldSilence    = 65 * time.Second // the same for a node before 0.4.0, which pings every 30 s
+)
+
+// A stream reads Server-Sent Events. It resumes at another node when its connection fails.
+type stream struct {
+	client   *Client
+	path     string // with the query
+	cursor   string // the last id
+	frame    []byte // the data with that id, until next has returned it
+	resp     *response
+	lines    *bufio.Reader
+	opened   time.Time
+	failures int // connections in a row that did not last
+}
+
+// open connects. A node first sends the id from which the stream begins, and without that id a
+// subscriber could not resume. So it is part of the attempt.
+func (s *stream) open(ctx context.Context) error {
+	r := &request{method: http.MethodGet, path: s.path, patience: streamSilence * 3 / 5}
+	if s.cursor != "" {
+		r.path += "&after=" + url.QueryEscape(s.cursor)
+	}
+	return s.client.send(ctx, r, func(resp *response) error {
+		s.resp, s.lines, s.opened = resp, bufio.NewReader(resp.Body), time.Now()
+		resp.body.silence = streamSilence
+		if err := s.readBlock(); err != nil {
+			s.close()
+			return fmt.Errorf("the stream did not begin: %w", err)
+		}
+		if resp.Header.Get("Ping-Interval") == "" {
+			resp.body.silence = oldSilence
+		}
+		return nil
+	})
+}
+
+func (s *stream) close() {
+	if s.resp != nil {
+		s.resp.Body.Close()
+		s.resp = nil
+	}
+}
+
+// readBlock reads up to an empty line. The id counts only then: a frame that was cut off must come
+// again.
+func (s *stream) readBlock() error {
+	for id, data := s.cursor, []byte(nil); ; {
+		line, err := s.lines.ReadBytes('\n')
+		if err != nil {
+			return err
+		}
+		line = bytes.TrimRight(line, "\r\n")
+		if len(line) == 0 {
+			s.cursor, s.frame = id, data
+			return nil
+		}
+		name, value, _ := bytes.Cut(line, []byte(":"))
+		switch value = bytes.TrimPrefix(value, []byte(" ")); string(name) {
+		case "id":
+			id = string(value)
+		case "data":
+			data = value // a frame is one line
+		}
+	}
+}
+
+// next returns the next frame, through outages of any length.
+func (s *stream) next(ctx context.Context) ([]byte, error) {
+	for s.client.interrupted(ctx) == nil {
+		if frame := s.frame; len(frame) > 0 {
+			s.frame = nil
+			return frame, nil
+		}
+		if s.resp == nil {
+			err := s.open(ctx)
+			if err == nil || s.client.interrupted(ctx) != nil {
+				continue
+			}
+			if !isOutage(err) {
+				return nil, err
+			}
+			s.client.report("cannot resume a stream", err, "path", s.path)
+		} else {
+			if s.readBlock() == nil || s.client.interrupted(ctx) != nil {
+				continue
+			}
+			s.client.leave(s.resp.node)
+			s.close()
+			if time.Since(s.opened) > time.Second {
+				s.failures = 0
+			}
+		}
+		s.failures++
+		s.client.sleep(ctx, backoff(s.failures, 25*time.Millisecond, 2*time.Second))
+	}
+	return nil, s.client.interrupted(ctx)
+}
+
+// follow opens a stream now, and returns its decoded frames. An error is the last item. A second
+// loop continues where the first one ended.
+func follow[T any](ctx context.Context, c *Client, path string, query url.Values, after string,
+	decode func(frame []byte, cursor string) (T, error)) iter.Seq2[T, error] {
+	query.Set("ping", pingSeconds)
+	s := &stream{client: c, path: path + "?" + query.Encode(), cursor: after}
+	err := s.open(ctx)
+	return func(yield func(T, error) bool) {
+		defer s.close()
+		for err == nil {
+			var frame []byte
+			var value T
+			if frame, err = s.next(ctx); err == nil {
+				value, err = decode(frame, s.cursor)
+			}
+			if err == nil && !yield(value, nil) {
+				return
+			}
+		}
+		yield(*new(T), err)
+	}
+}

@@ -1,0 +1,152 @@
+package insi_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"insi.internal/insi"
+)
+
+// fakeNode returns a client of a server that plays a node. handle gets the number of the request,
+// from 1.
+func fakeNode(t *testing.T, handle func(int32, http.ResponseWriter, *http.Request), options ...insi.Option) *insi.Client {
+	var requests atomic.Int32
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		handle(requests.Add(1), w, r)
+	}))
+	t.Cleanup(server.Close)
+	return connect(t, append(options, insi.WithEndpoints(server.URL))...)
+}
+
+// On a connection that it has used before, net/http would repeat the request by itself, and the
+// library would see only the second response.
+func TestHiddenReplayDoesNotHideAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	db := fakeNode(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		switch number {
+		case 1:
+			io.WriteString(w, `{"index":1}`)
+		case 2:
+			panic(http.ErrAbortHandler)
+		default:
+			http.Error(w, `{"error_type":"AUTHENTICATION_FAILED"}`, http.StatusUnauthorized)
+		}
+	})
+	must(db.Set(t.Context(), "k", nil))
+	_, err := db.Set(t.Context(), "k", nil)
+	wantErr(t, err, insi.ErrOutcomeUnknown)
+	want(t, errors.Is(err, insi.ErrAuthenticationFailed), false)
+}
+
+func TestEndOfContextTellsWhetherAWriteWasSent(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	db := fakeNode(t, func(_ int32, _ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		cancel()
+		<-r.Context().Done()
+	})
+	_, err := db.Set(ctx, "k", nil)
+	wantErr(t, err, insi.ErrOutcomeUnknown, context.Canceled)
+	_, err = db.Set(ctx, "k", nil)
+	want(t, err, context.Canceled)
+}
+
+func TestBrokenUploadStartsAgainOnlyIfItCanSeek(t *testing.T) {
+	t.Parallel()
+	content := make([]byte, 32<<20) // more than the sockets hold
+	db := fakeNode(t, func(number int32, w http.ResponseWriter, r *http.Request) {
+		if number != 2 {
+			io.CopyN(io.Discard, r.Body, 1000)
+			panic(http.ErrAbortHandler)
+		}
+		if must(io.Copy(io.Discard, r.Body)) == int64(len(content)) {
+			io.WriteString(w, `{"index":7}`)
+		}
+	})
+	want(t, must(db.Blobs().Put(t.Context(), "b", bytes.NewReader(content), insi.PutOptions{})), 7)
+	_, err := db.Blobs().Put(t.Context(), "b", bytes.NewBuffer(content), insi.PutOptions{})
+	wantErr(t, err, insi.ErrUnavailable)
+}
+
+func TestDamagedBackupIsAnError(t *testing.T) {
+	t.Parallel()
+	db := fakeNode(t, func(_ int32, w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 100)) })
+	wantErr(t, db.Admin().Backup(t.Context(), io.Discard), insi.ErrUnexpected)
+}
+
+func TestUnknownCAIsNamed(t *testing.T) {
+	t.Parallel()
+	db := must(insi.Connect(insi.WithTLS(&tls.Config{RootCAs: x509.NewCertPool()}), insi.WithTimeout(5*time.Minute)))
+	defer db.Close()
+	_, err := db.Set(t.Context(), "k", nil)
+	wantErr(t, err, insi.ErrUnavailable)
+	want(t, errors.As(err, new(x509.UnknownAuthorityError)), true)
+}
+
+// A valve passes bytes on until it is shut, and then drops them.
+type valve struct {
+	io.Writer
+	isShut func() bool
+}
+
+func (v valve) Write(p []byte) (int, error) {
+	if v.isShut() {
+		return len(p), nil
+	}
+	return v.Writer.Write(p)
+}
+
+// balancer returns an endpoint that leads to the node, and a function that freezes the connections
+// that exist by then.
+func balancer(t *testing.T) (url string, freeze func() (connections int32)) {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	t.Cleanup(func() { listener.Close() })
+	var accepted, frozen atomic.Int32
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			node := must(net.Dial("tcp", strings.TrimPrefix(endpoint, "https://")))
+			number := accepted.Add(1)
+			isShut := func() bool { return number <= frozen.Load() }
+			go func() { io.Copy(valve{node, isShut}, client); node.Close() }()
+			go func() { io.Copy(valve{client, isShut}, node); client.Close() }()
+		}
+	}()
+	return "https://" + listener.Addr().String(), func() int32 {
+		frozen.Store(accepted.Load())
+		return frozen.Load()
+	}
+}
+
+// With one endpoint, each new attempt would be another stream on the same dead connection.
+func TestFrozenHTTP2ConnectionIsLeft(t *testing.T) {
+	t.Parallel()
+	url, freeze := balancer(t)
+	ctx, db := t.Context(), connect(t, insi.WithEndpoints(url))
+	events := db.Subscribe(ctx, "t", "")
+	must(db.Counter("n").Add(ctx, 1))
+	want(t, freeze(), 1) // the stream and the call have shared it
+	must(db.Tx().Add("n", 1).Publish("t", "after").Commit(ctx))
+	want(t, must(db.Counter("n").Get(ctx)), 2)
+	for event, err := range events {
+		wantErr(t, err)
+		want(t, string(event.Bytes()), "after")
+		break
+	}
+}

@@ -1,0 +1,250 @@
+package insi
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+)
+
+var errNegative = fmt.Errorf("%w: the amount is negative", ErrBadRequest)
+
+// A Tx collects calls that [Tx.Commit] applies in order: all of them, or none. Each method adds
+// one call, does no I/O, and keeps none of its arguments' bytes. Commit reports what was wrong
+// with any of them. A Tx is not safe for concurrent use.
+type Tx struct {
+	client  *Client
+	calls   []txCall
+	job     *Job // the job whose Tx this is
+	isLoose bool // it has the user's own JSON
+	err     error
+}
+
+type txCall struct {
+	path, key string
+	body      []byte
+	isTake    bool
+	acked     *Job
+}
+
+// Tx begins a transaction.
+func (c *Client) Tx() *Tx { return &Tx{client: c} }
+
+// Get reads a value; see [Result.Entry].
+func (tx *Tx) Get(key string) *Tx { return tx.add("/get", fields{"key": key}) }
+
+// Set writes a value.
+func (tx *Tx) Set(key string, value []byte) *Tx {
+	return tx.add("/set", fields{"key": key, "value": value})
+}
+
+// Create writes a value. The transaction fails with [ErrConflict] if the key exists.
+func (tx *Tx) Create(key string, value []byte) *Tx {
+	return tx.add("/setnx", fields{"key": key, "value": value})
+}
+
+// CAS replaces the value old. The transaction fails with [ErrConflict] if the key does not have it.
+func (tx *Tx) CAS(key string, old, value []byte) *Tx {
+	return tx.add("/cas", fields{"key": key, "old_value": old, "new_value": value})
+}
+
+// Append adds bytes to the end of a value.
+func (tx *Tx) Append(key string, value []byte) *Tx {
+	return tx.add("/append", fields{"key": key, "value": value})
+}
+
+// Delete removes a value.
+func (tx *Tx) Delete(key string) *Tx { return tx.add("/delete", fields{"key": key}) }
+
+// Add adds an amount to a counter; see [Result.Count].
+func (tx *Tx) Add(key string, amount int64) *Tx {
+	return tx.add("/atomic/add", fields{"key": key, "delta": amount})
+}
+
+// Take subtracts an amount from a counter. The transaction fails with [ErrInsufficient] if the
+// counter has less.
+func (tx *Tx) Take(key string, amount int64) *Tx {
+	if amount < 0 {
+		tx.fail(errNegative)
+	}
+	tx.add("/atomic/add", takeFields(key, amount)).last().isTake = true
+	return tx
+}
+
+// Push adds a job to a queue. If the queue is missing, Commit creates it, with the settings that
+// [Client.Queue] got for this name.
+func (tx *Tx) Push(queue string, value []byte) *Tx { return tx.PushAfter(queue, value, 0) }
+
+// PushAfter is Push for a job that becomes available after a delay.
+func (tx *Tx) PushAfter(queue string, value []byte, delay time.Duration) *Tx {
+	return tx.add("/queue/push", fields{"key": queue, "value": value}.with("delay", delay))
+}
+
+// Publish publishes an event, as [Client.Publish] does.
+func (tx *Tx) Publish(topic string, data any) *Tx {
+	return tx.add("/events", fields{"topic": topic, "data": eventData(data)})
+}
+
+// CacheSet writes a cache entry.
+func (tx *Tx) CacheSet(key string, value []byte, ttl time.Duration) *Tx {
+	return tx.add("/cache/set", fields{"key": key, "value": value}.with("ttl", ttl))
+}
+
+// CacheDelete removes a cache entry.
+func (tx *Tx) CacheDelete(key string) *Tx { return tx.add("/cache/delete", fields{"key": key}) }
+
+// Check makes the transaction fail with [ErrConflict] unless the key is still as it was read. It
+// compares the index if the entry has one, and otherwise the value.
+func (tx *Tx) Check(read Entry) *Tx {
+	body := fields{"key": read.Key}.with("of", string(read.of))
+	switch {
+	case read.Index != 0:
+		body["index"] = read.Index
+	case read.Exists():
+		body["value"] = read.Value
+	default:
+		body["exists"] = false
+	}
+	return tx.add("/check", body)
+}
+
+// Holds makes the transaction fail with [ErrLockLost] unless the lock is still held.
+func (tx *Tx) Holds(lock *Lock) *Tx {
+	return tx.add("/check", fields{"lock": lock.Key, "fence": lock.Fence})
+}
+
+// Ack completes a job, without the calls of its own Tx. The transaction fails with [ErrLeaseLost]
+// if the job is done, or another consumer has got it.
+func (tx *Tx) Ack(job *Job) *Tx {
+	tx.add("/queue/ack", job.fields()).last().acked = job
+	return tx
+}
+
+// Call adds any call of the HTTP API. The body must marshal to a JSON object.
+func (tx *Tx) Call(path string, body any) *Tx {
+	var members map[string]json.RawMessage
+	data, err := marshal(body)
+	if err == nil && json.Unmarshal(data, &members) != nil {
+		err = fmt.Errorf("%w: the body of %s is not a JSON object", ErrBadRequest, path)
+	}
+	tx.fail(err)
+	all := fields{}
+	for name, member := range members {
+		all[name] = member
+	}
+	tx.isLoose = true
+	return tx.add(path, all)
+}
+
+// Commit applies the calls. If one is refused, nothing happens, and the [*Error] names that call.
+// For the Tx of a [Job], the last call is the job's ack.
+func (tx *Tx) Commit(ctx context.Context) (Result, error) {
+	if tx.job != nil {
+		whole := *tx
+		whole.job = nil
+		return whole.Ack(tx.job).Commit(ctx)
+	}
+	if tx.err != nil || len(tx.calls) == 0 {
+		return Result{}, tx.err
+	}
+	body := []byte(`{"do":[`)
+	for _, call := range tx.calls {
+		if call.isPush() {
+			if err := tx.client.Queue(call.key).prepare(ctx); err != nil {
+				return Result{}, err
+			}
+		}
+		body = append(append(body, call.body...), ',')
+	}
+	body = append(body[:len(body)-1], "]}"...)
+
+	for created := 0; ; created++ {
+		r := newPost("/transaction", body) // with a new key: the old one has its refusal
+		r.isStrict = !tx.isLoose
+		result := Result{calls: tx.calls}
+		_, err := tx.client.do(ctx, r, &result)
+		if err == nil {
+			for _, call := range tx.calls {
+				if call.acked != nil {
+					call.acked.finish()
+				}
+			}
+			return result, nil
+		}
+		refusal, ok := err.(*Error)
+		if !ok || refusal.Call < 0 || refusal.Call >= len(tx.calls) {
+			return Result{}, err
+		}
+		call := tx.calls[refusal.Call]
+		refusal.Path = call.path
+		if call.isTake {
+			return Result{}, asInsufficient(err)
+		}
+		if refusal.Code != ErrQueueNotFound || !call.isPush() || created > len(tx.calls) {
+			return Result{}, err
+		}
+		if err := tx.client.Queue(call.key).create(ctx); err != nil {
+			return Result{}, err
+		}
+	}
+}
+
+func (tx *Tx) add(path string, body fields) *Tx {
+	key, _ := body["key"].(string) // empty for a Call, whose members are JSON
+	body["call"] = path
+	data, err := body.encode()
+	tx.fail(err)
+	tx.calls = append(tx.calls, txCall{path: path, key: key, body: data})
+	return tx
+}
+
+func (tx *Tx) last() *txCall { return &tx.calls[len(tx.calls)-1] }
+
+func (tx *Tx) fail(err error) {
+	if tx.err == nil && err != nil {
+		tx.err = fmt.Errorf("%w (call %d)", err, len(tx.calls))
+	}
+}
+
+func (call txCall) isPush() bool { return call.path == "/queue/push" && call.key != "" }
+
+func takeFields(key string, amount int64) fields {
+	return fields{"key": key, "delta": -amount, "exact": true}
+}
+
+// asInsufficient translates the refusal of a take, which has only one cause for a conflict.
+func asInsufficient(err error) error {
+	if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
+		refusal.Code = ErrInsufficient
+	}
+	return err
+}
+
+// A Result is what a transaction has returned. Its calls are counted from 0.
+type Result struct {
+	Index   uint64            `json:"index"`
+	Results []json.RawMessage `json:"results"` // the response of each call, as in the HTTP API
+	calls   []txCall
+}
+
+// Entry returns what the [Tx.Get] at this place has read, as [Client.Get] does.
+func (r Result) Entry(call int) (Entry, error) {
+	it := item{Key: r.calls[call].key}
+	if err := unmarshal(r.Results[call], &it); err != nil {
+		return Entry{}, err
+	}
+	entry, err := it.entry(OfValues)
+	if err == nil && !entry.Exists() {
+		err = ErrNotFound
+	}
+	return entry, err
+}
+
+// Count returns the counter after the [Tx.Add] or [Tx.Take] at this place.
+func (r Result) Count(call int) (int64, error) {
+	var it item
+	if err := unmarshal(r.Results[call], &it); err != nil {
+		return 0, err
+	}
+	return it.number()
+}

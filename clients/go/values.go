@@ -1,0 +1,136 @@
+package insi
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"net/url"
+	"time"
+)
+
+// A Space is a kind of keys. The same key may exist in each.
+type Space string
+
+// These are the spaces that can be watched.
+const (
+	OfValues   Space = ""
+	OfCache    Space = "cache"
+	OfCounters Space = "atomics"
+)
+
+// An Entry is a key with its value, as it was read.
+type Entry struct {
+	Key   string
+	Value []byte        // nil exactly if the key does not exist
+	Index uint64        // of the last write; only a Get of a value knows it
+	TTL   time.Duration // what a cache entry has left; 0 in a list
+	of    Space
+}
+
+// Text returns the value as a string.
+func (e Entry) Text() string { return string(e.Value) }
+
+// Exists reports whether the key existed.
+func (e Entry) Exists() bool { return e.Value != nil }
+
+// Get reads a value. For a missing key it returns [ErrNotFound], and an entry with which
+// [Tx.Check] checks that the key is still missing.
+func (c *Client) Get(ctx context.Context, key string) (Entry, error) {
+	return c.getEntry(ctx, "/get", OfValues, key)
+}
+
+// Set writes a value.
+func (c *Client) Set(ctx context.Context, key string, value []byte) (index uint64, err error) {
+	return c.write(ctx, "/set", fields{"key": key, "value": value})
+}
+
+// Create writes a value, or returns [ErrConflict] if the key exists.
+func (c *Client) Create(ctx context.Context, key string, value []byte) (index uint64, err error) {
+	return c.write(ctx, "/setnx", fields{"key": key, "value": value})
+}
+
+// CAS replaces the value old, or returns [ErrConflict] if the key does not have it.
+func (c *Client) CAS(ctx context.Context, key string, old, value []byte) (index uint64, err error) {
+	return c.write(ctx, "/cas", fields{"key": key, "old_value": old, "new_value": value})
+}
+
+// Append adds bytes to the end of a value, which it creates if it is missing.
+func (c *Client) Append(ctx context.Context, key string, value []byte) (index uint64, err error) {
+	return c.write(ctx, "/append", fields{"key": key, "value": value})
+}
+
+// Delete removes a value. The key need not exist.
+func (c *Client) Delete(ctx context.Context, key string) (index uint64, err error) {
+	return c.write(ctx, "/delete", fields{"key": key})
+}
+
+// List yields the entries whose keys begin with prefix, in byte order. A key that exists during
+// the whole loop comes exactly once. An error is the last item.
+func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return c.listEntries(ctx, "/iterate/prefix", OfValues, prefix)
+}
+
+// DeletePrefix removes the values whose keys begin with prefix, which must not be empty. It takes
+// several writes for many keys, and returns how many it has removed, even with an error.
+func (c *Client) DeletePrefix(ctx context.Context, prefix string) (int, error) {
+	return c.deletePrefix(ctx, OfValues, prefix)
+}
+
+// Update replaces a value with what change makes of it, and returns the new entry. If another
+// client writes the key in between, it reads the key and calls change again. The entry of a missing
+// key has a nil value. An error of change ends Update, which then has written nothing.
+func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]byte, error)) (Entry, error) {
+	for conflicts := 1; ; conflicts++ {
+		old, err := c.Get(ctx, key)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return Entry{}, err
+		}
+		value, err := change(old)
+		if err != nil {
+			return Entry{}, err
+		}
+		result, err := c.Tx().Check(old).Set(key, value).Commit(ctx)
+		if err == nil {
+			return Entry{Key: key, Value: append([]byte{}, value...), Index: result.Index}, nil
+		}
+		if !errors.Is(err, ErrConflict) {
+			return Entry{}, err
+		}
+		c.sleep(ctx, backoff(conflicts, 2*time.Millisecond, 100*time.Millisecond))
+	}
+}
+
+func (c *Client) getEntry(ctx context.Context, path string, of Space, key string) (Entry, error) {
+	it := item{Key: key}
+	if err := c.get(ctx, path, url.Values{"key": {key}}, &it); err != nil {
+		return Entry{Key: key, of: of}, err
+	}
+	return it.entry(of)
+}
+
+func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix string) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		for it, err := range pages[item](ctx, c, path, url.Values{"prefix": {prefix}, "values": {"true"}}) {
+			var entry Entry
+			if err == nil {
+				entry, err = it.entry(of)
+			}
+			if !yield(entry, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (deleted int, err error) {
+	for {
+		var step struct {
+			Deleted int
+			More    bool
+		}
+		err := c.post(ctx, "/delete/prefix", fields{"prefix": prefix}.with("of", string(of)), &step)
+		if deleted += step.Deleted; err != nil || !step.More {
+			return deleted, err
+		}
+	}
+}

@@ -1,0 +1,213 @@
+package insi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"iter"
+	"net/url"
+	"strconv"
+	"sync"
+)
+
+// WatchOptions are the options of [Client.Watch].
+type WatchOptions struct {
+	Of    Space
+	Exact bool   // watch one key instead of a prefix
+	After uint64 // resume after this index; with 0, the state comes first
+}
+
+// A Batch has the changes of one write, or a part of the state.
+type Batch struct {
+	// Reset means: forget all keys and the index. The state follows, beginning in this batch.
+	Reset   bool
+	Changes []Change
+	// Index, unless it is 0, means that the changes so far add up to the state at this index.
+	Index uint64
+}
+
+// A Change is the new state of a key. The value of a counter is its decimal number.
+type Change struct {
+	Entry
+	Deleted bool
+	Expired bool // it was deleted because its time was over; this change may come twice
+}
+
+// Watch yields the keys that begin with prefix, and then every change of them. It begins and ends
+// as [Client.Subscribe] does. [Client.Mirror] applies the batches to a map for you.
+func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions) iter.Seq2[Batch, error] {
+	query, after := url.Values{"prefix": {prefix}}, ""
+	if options.Exact {
+		query = url.Values{"key": {prefix}}
+	}
+	if options.Of != OfValues {
+		query.Set("of", string(options.Of))
+	}
+	if options.After != 0 {
+		after = strconv.FormatUint(options.After, 10)
+	}
+	return follow(ctx, c, "/watch", query, after, func(data []byte, _ string) (Batch, error) {
+		var frame struct {
+			Reset   bool
+			Index   uint64
+			Changes []struct {
+				item
+				Deleted, Expired bool
+			}
+		}
+		if err := unmarshal(data, &frame); err != nil {
+			return Batch{}, err
+		}
+		batch := Batch{Reset: frame.Reset, Index: frame.Index}
+		for _, change := range frame.Changes {
+			entry, err := change.entry(options.Of)
+			if err != nil {
+				return Batch{}, err
+			}
+			batch.Changes = append(batch.Changes, Change{entry, change.Deleted, change.Expired})
+		}
+		return batch, nil
+	})
+}
+
+// A Mirror is a local copy of the keys below a prefix that stays current. It always shows a state
+// that the database has had; during an outage, that is the last one. It is safe for concurrent use.
+type Mirror struct {
+	of   Space
+	stop func() error
+
+	mu      sync.RWMutex
+	values  map[string][]byte
+	index   uint64
+	changed chan struct{}
+	err     error
+}
+
+// Mirror returns a mirror of the values whose keys begin with prefix, once it is loaded. ctx bounds
+// only that: the mirror lives until it or the client is closed.
+func (c *Client) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
+	return c.mirror(ctx, prefix, OfValues)
+}
+
+// Mirror returns a mirror of cache entries, as [Client.Mirror] does for values.
+func (c Cache) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
+	return c.client.mirror(ctx, prefix, OfCache)
+}
+
+func (c *Client) mirror(ctx context.Context, prefix string, of Space) (_ *Mirror, err error) {
+	m := &Mirror{of: of, changed: make(chan struct{})}
+	loaded := m.changed
+	m.stop, err = c.background.start(func(open context.Context) error {
+		err := m.follow(c.Watch(open, prefix, WatchOptions{Of: of}))
+		if open.Err() != nil {
+			err = ErrClosed
+		} else if m.Index() != 0 {
+			c.report("a mirror has stopped", err, "prefix", prefix)
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.err = err
+		close(m.changed)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case <-loaded:
+		err = m.Err()
+	case <-ctx.Done():
+		err = giveUp(false, ctx.Err(), nil)
+	}
+	if err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+func (m *Mirror) follow(batches iter.Seq2[Batch, error]) error {
+	var next map[string][]byte // the state after a reset, until it is complete
+	for batch, err := range batches {
+		if err != nil {
+			return err
+		}
+		if batch.Reset {
+			next = map[string][]byte{}
+		}
+		if next != nil {
+			apply(next, batch.Changes)
+			if batch.Index == 0 {
+				continue
+			}
+		} else if len(batch.Changes) == 0 {
+			continue
+		}
+		m.mu.Lock()
+		if next != nil {
+			m.values, next = next, nil
+		} else {
+			apply(m.values, batch.Changes)
+		}
+		m.index = cmp.Or(batch.Index, m.index) // an expiry has no index
+		close(m.changed)
+		m.changed = make(chan struct{})
+		m.mu.Unlock()
+	}
+	return nil
+}
+
+func apply(values map[string][]byte, changes []Change) {
+	for _, change := range changes {
+		if change.Deleted {
+			delete(values, change.Key)
+		} else {
+			values[change.Key] = change.Value
+		}
+	}
+}
+
+// Get returns the entry of a whole key, and whether it exists.
+func (m *Mirror) Get(key string) (Entry, bool) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	value, ok := m.values[key]
+	return Entry{Key: key, Value: bytes.Clone(value), of: m.of}, ok
+}
+
+// Snapshot returns a copy of all keys and values, of one moment.
+func (m *Mirror) Snapshot() map[string][]byte {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	values := make(map[string][]byte, len(m.values))
+	for key, value := range m.values {
+		values[key] = bytes.Clone(value)
+	}
+	return values
+}
+
+// Index returns an index up to which the mirror shows all writes of its keys.
+func (m *Mirror) Index() uint64 {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.index
+}
+
+// Changed returns a channel that is closed at the next change, or when the mirror stops. To miss
+// no change, call it before you read.
+func (m *Mirror) Changed() <-chan struct{} {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.changed
+}
+
+// Err returns why the mirror has stopped, or nil: [ErrClosed], or a refusal, such as that of a
+// revoked API key. An outage does not stop it.
+func (m *Mirror) Err() error {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.err
+}
+
+// Close stops the mirror. It keeps its last state.
+func (m *Mirror) Close() error { return m.stop() }

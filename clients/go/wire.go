@@ -1,0 +1,210 @@
+package insi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"maps"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+	"unicode/utf8"
+)
+
+// fields is the body of a call. A []byte in it is a value, and a time.Duration is in seconds.
+type fields map[string]any
+
+// with adds an optional field, unless it is zero.
+func (f fields) with(name string, value any) fields {
+	switch value {
+	case "", 0, false, time.Duration(0):
+	default:
+		f[name] = value
+	}
+	return f
+}
+
+// encode returns the JSON of the fields, which it uses up.
+func (f fields) encode() ([]byte, error) {
+	isBinary := false
+	for _, value := range f {
+		if data, ok := value.([]byte); ok && !isText(data) {
+			isBinary = true // one encoding holds for all values of a call
+		}
+	}
+	for name, value := range f {
+		switch value := value.(type) {
+		case string:
+			if !utf8.ValidString(value) { // encoding/json would silently change it
+				return nil, fmt.Errorf("%w: the %s %.100q is not UTF-8", ErrBadRequest, name, value)
+			}
+		case time.Duration:
+			f[name] = seconds(value)
+		case []byte:
+			if isBinary {
+				f[name] = base64.StdEncoding.EncodeToString(value)
+			} else {
+				f[name] = string(value)
+			}
+		}
+	}
+	if isBinary {
+		f["encoding"] = "base64"
+	}
+	return marshal(f)
+}
+
+// isText is false for control characters, too: JSON would need six bytes for each.
+func isText(data []byte) bool {
+	isControl := func(b byte) bool { return b < ' ' && b != '\n' && b != '\r' && b != '\t' }
+	return utf8.Valid(data) && !slices.ContainsFunc(data, isControl)
+}
+
+// marshal is json.Marshal without the escapes for HTML, which count for the size limits.
+func marshal(value any) ([]byte, error) {
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	if err := encoder.Encode(value); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadRequest, err)
+	}
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), nil
+}
+
+func unmarshal(data []byte, result any) error {
+	if err := json.Unmarshal(data, result); err != nil {
+		return fmt.Errorf("%w: cannot decode the response: %w", ErrUnexpected, err)
+	}
+	return nil
+}
+
+// seconds is a duration in JSON. It is rounded up to milliseconds, so that it never becomes 0.
+type seconds time.Duration
+
+func (s seconds) MarshalJSON() ([]byte, error) {
+	ms := time.Duration(s).Milliseconds()
+	if time.Duration(s)%time.Millisecond > 0 {
+		ms++
+	}
+	return strconv.AppendFloat(nil, float64(ms)/1000, 'f', -1, 64), nil
+}
+
+func (s *seconds) UnmarshalJSON(data []byte) error {
+	var number float64
+	err := json.Unmarshal(data, &number)
+	*s = seconds(math.Round(number*1000)) * seconds(time.Millisecond)
+	return err
+}
+
+// An item is what the API says of a key, in any call.
+type item struct {
+	Key      string  `json:"key"`
+	Data     *string `json:"data"`  // the value, in a get
+	Value    any     `json:"value"` // the value elsewhere; a number for a counter
+	Text     *string `json:"text"`  // the digits of a counter
+	Encoding string  `json:"encoding"`
+	Index    uint64  `json:"index"`
+	TTL      seconds `json:"ttl"`
+}
+
+func (it *item) text() (text string, exists bool) {
+	if text := cmp.Or(it.Data, it.Text); text != nil {
+		return *text, true
+	}
+	text, exists = it.Value.(string)
+	return text, exists
+}
+
+func (it *item) entry(of Space) (Entry, error) {
+	e := Entry{Key: it.Key, Index: it.Index, TTL: time.Duration(it.TTL), of: of}
+	var err error
+	if text, exists := it.text(); it.Encoding == "base64" {
+		e.Value, err = base64.StdEncoding.DecodeString(text)
+	} else if exists {
+		e.Value = []byte(text)
+	}
+	return e, err
+}
+
+func (it *item) number() (int64, error) {
+	text, _ := it.text()
+	return strconv.ParseInt(text, 10, 64)
+}
+
+// do sends a request, and decodes its response. It returns when the successful attempt was sent.
+func (c *Client) do(ctx context.Context, r *request, result any) (sent time.Time, err error) {
+	var data []byte
+	err = c.send(ctx, r, func(resp *response) (err error) {
+		defer resp.Body.Close()
+		sent = resp.sent
+		data, err = io.ReadAll(resp.Body)
+		return err
+	})
+	if err != nil || result == nil {
+		return sent, err
+	}
+	return sent, unmarshal(data, result)
+}
+
+func (c *Client) get(ctx context.Context, path string, query url.Values, result any) error {
+	_, err := c.do(ctx, &request{method: http.MethodGet, path: path + "?" + query.Encode()}, result)
+	return err
+}
+
+// request returns the POST of the fields.
+func (f fields) request(path string) (*request, error) {
+	body, err := f.encode()
+	r := newPost(path, body)
+	r.isStrict = true
+	return r, err
+}
+
+func (c *Client) post(ctx context.Context, path string, body fields, result any) error {
+	r, err := body.request(path)
+	if err == nil {
+		_, err = c.do(ctx, r, result)
+	}
+	return err
+}
+
+// write posts a call whose only result is its index.
+func (c *Client) write(ctx context.Context, path string, body fields) (uint64, error) {
+	var result struct{ Index uint64 }
+	err := c.post(ctx, path, body, &result)
+	return result.Index, err
+}
+
+// pages yields the items of a list, and fetches the next page when it needs it.
+func pages[T any](ctx context.Context, c *Client, path string, filter url.Values) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		query := url.Values{"limit": {"1000"}}
+		maps.Copy(query, filter)
+		for {
+			var page struct {
+				Data []T
+				Next string
+			}
+			if err := c.get(ctx, path, query, &page); err != nil {
+				yield(*new(T), err)
+				return
+			}
+			for _, one := range page.Data {
+				if !yield(one, nil) {
+					return
+				}
+			}
+			if page.Next == "" {
+				return
+			}
+			query.Set("after", page.Next)
+		}
+	}
+}
