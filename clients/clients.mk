@@ -47,6 +47,32 @@ conformance: all programs-clients
 
 # ---- Go ---------------------------------------------------------------------------------------
 
+GO_VERSION          := 1.26.8
+STATICCHECK_VERSION := v0.8.2
+GO_ROOT     := $(CLIENTS)/go/$(GO_VERSION)
+STATICCHECK := $(CLIENTS)/go/staticcheck-$(STATICCHECK_VERSION)/staticcheck
+GO_ENV       = PATH=$(GO_ROOT)/bin:"$$PATH" GOROOT= GOTOOLCHAIN=local GOWORK=off
+GO_MODULES  := clients/go examples/shop/go tests/clients/drivers/go tests/bench/clients/go
+go_build     = $(Q)$(GO_ENV) go build -C $(1) -buildvcs=false -o $(CLIENTS_BIN)/$(2)
+
+$(GO_ROOT)/bin/go:
+	$(Q)clients/install-go.sh $(GO_VERSION) $(GO_ROOT)
+$(STATICCHECK): | $(GO_ROOT)/bin/go
+	$(Q)$(GO_ENV) GOBIN=$(@D) go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK_VERSION)
+deps-clients-go: $(STATICCHECK)
+
+programs-clients-go: | $(GO_ROOT)/bin/go
+	$(call go_build,tests/clients/drivers/go,driver-go) -race
+	$(call go_build,examples/shop/go,shop-go)
+	$(call go_build,tests/bench/clients/go,bench-go)
+
+lint-clients-go: deps-clients-go
+	$(Q)export $(GO_ENV) && ! gofmt -d $(GO_MODULES) 2>&1 | grep . && for module in $(GO_MODULES); do \
+	    (cd $$module && go vet ./... && $(STATICCHECK) -checks all ./...) || exit; done
+
+test-clients-go: all | $(GO_ROOT)/bin/go
+	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
+
 # ---- measuring --------------------------------------------------------------------------------
 .PHONY: bench-clients bench-rivals
 RIVALS := $(CLIENTS)/rivals

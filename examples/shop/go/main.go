@@ -1,0 +1,84 @@
+// Shop takes orders, and writes exactly one invoice for each, whatever fails meanwhile.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"insi.internal/insi"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	db := must(insi.Connect(insi.FromEnv()))
+	defer db.Close()
+	db.Queue("invoices", insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
+
+	switch args := os.Args[1:]; {
+	case len(args) == 2 && args[0] == "restock":
+		fmt.Println(must(db.Counter("stock").Add(ctx, must(number(args[1])))), "in stock")
+	case len(args) == 3 && args[0] == "order":
+		order(ctx, db, args[1], args[2])
+	case len(args) == 1 && args[0] == "serve":
+		serve(ctx, db)
+	default:
+		log.Fatal("usage: shop restock AMOUNT | order ID QUANTITY | serve")
+	}
+}
+
+func order(ctx context.Context, db *insi.Client, id, quantity string) {
+	_, err := db.Tx().Create("order:"+id, []byte(quantity)).Take("stock", must(number(quantity))).
+		Push("invoices", []byte(id)).Publish("orders.new", map[string]string{"id": id}).Commit(ctx)
+	switch {
+	case errors.Is(err, insi.ErrInsufficient):
+		fmt.Println("sold out")
+		os.Exit(1)
+	case errors.Is(err, insi.ErrConflict):
+		fmt.Println("order", id, "exists")
+		os.Exit(1)
+	}
+	check(err)
+	fmt.Println("order", id, "accepted")
+}
+
+func serve(ctx context.Context, db *insi.Client) {
+	config := must(db.Mirror(ctx, "cfg/"))
+	fmt.Println("open")
+	go func() {
+		check(db.Every(ctx, "report", 5*time.Second, func(ctx context.Context) error {
+			revenue, err := db.Counter("revenue").Get(ctx)
+			if err == nil {
+				fmt.Println("revenue:", revenue)
+			}
+			return err
+		}))
+	}()
+	check(db.Queue("invoices").Work(ctx, 8, func(ctx context.Context, job *insi.Job) error {
+		order, err := db.Get(ctx, "order:"+job.Text())
+		setting, _ := config.Get("cfg/price")
+		quantity, badQuantity := number(order.Text())
+		price, badPrice := number(cmp.Or(setting.Text(), "10"))
+		total := quantity * price
+		job.Tx.Set("invoice:"+job.Text(), fmt.Append(nil, total)).Add("revenue", total)
+		return cmp.Or(err, badQuantity, badPrice) // nil commits job.Tx with the ack
+	}))
+}
+
+func number(text string) (int64, error) { return strconv.ParseInt(text, 10, 64) }
+
+func must[T any](value T, err error) T { check(err); return value }
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,7 @@
+module test/bench
+
+go 1.24
+
+require insi.internal/insi v0.4.0
+
+replace insi.internal/insi => ../../../../clients/go

@@ -1,0 +1,129 @@
+// Bench measures the Go library, and net/http alone. tests/clients/README.md has its arguments.
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log"
+	mathrand "math/rand/v2"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"insi.internal/insi"
+)
+
+func main() {
+	if len(os.Args) < 3 {
+		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, or bench blob BYTES")
+	}
+	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
+	if len(os.Args) > 3 {
+		parallel = must(strconv.Atoi(os.Args[3]))
+	}
+	ctx, db := context.Background(), must(insi.Connect(insi.FromEnv()))
+	defer db.Close()
+	text := strings.Repeat("x", 100)
+	value, bare := []byte(text), newBare(parallel)
+	calls := map[string]func(){
+		"get":      func() { must(db.Get(ctx, "bench")) },
+		"set":      func() { must(db.Set(ctx, "bench", value)) },
+		"bare-get": func() { bare("/get?key=bench", nil) },
+		"bare-set": func() { bare("/set", map[string]string{"key": "bench", "value": text}) },
+	}
+
+	began := time.Now()
+	switch mode := os.Args[1]; {
+	case calls[mode] != nil:
+		repeat(count/10, parallel, calls[mode])
+		began = time.Now()
+		repeat(count, parallel, calls[mode])
+	case mode == "work":
+		work(ctx, db, count, parallel)
+	case mode == "blob":
+		transfer(ctx, db, count)
+	default:
+		log.Fatalf("unknown mode %q", mode)
+	}
+	fmt.Printf("{\"seconds\":%f}\n", time.Since(began).Seconds())
+}
+
+func repeat(count int64, parallel int, call func()) {
+	var begun atomic.Int64
+	var all sync.WaitGroup
+	for range parallel {
+		all.Add(1)
+		go func() {
+			defer all.Done()
+			for begun.Add(1) <= count {
+				call()
+			}
+		}()
+	}
+	all.Wait()
+}
+
+// newBare returns a call through net/http alone. With a body it is a POST.
+func newBare(parallel int) func(path string, body any) {
+	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: parallel}}
+	base, authorization := os.Getenv("INSI_ENDPOINT")+"/db/api/v1", "Bearer "+os.Getenv("INSI_API_KEY")
+	return func(path string, body any) {
+		var req *http.Request
+		if body == nil {
+			req = must(http.NewRequest(http.MethodGet, base+path, nil))
+		} else {
+			req = must(http.NewRequest(http.MethodPost, base+path, bytes.NewReader(must(json.Marshal(body)))))
+			req.Header.Set("Idempotency-Key", rand.Text())
+		}
+		req.Header.Set("Authorization", authorization)
+		resp := must(client.Do(req))
+		defer resp.Body.Close()
+		var result struct {
+			Data  string
+			Index uint64
+		}
+		if err := json.Unmarshal(must(io.ReadAll(resp.Body)), &result); err != nil || resp.StatusCode != http.StatusOK {
+			log.Fatal(resp.Status, err)
+		}
+	}
+}
+
+func work(ctx context.Context, db *insi.Client, count int64, parallel int) {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var done atomic.Int64
+	err := db.Queue("bench").Work(ctx, parallel, func(context.Context, *insi.Job) error {
+		if done.Add(1) == count {
+			stop()
+		}
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func transfer(ctx context.Context, db *insi.Client, size int64) {
+	content := io.LimitReader(mathrand.NewChaCha8([32]byte{}), size)
+	must(db.Blobs().Put(ctx, "bench", content, insi.PutOptions{}))
+	blob := must(db.Blobs().Get(ctx, "bench"))
+	defer blob.Close()
+	if received := must(io.Copy(io.Discard, blob)); received != size {
+		log.Fatalf("received %d of %d bytes", received, size)
+	}
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		log.Fatal(err)
+	}
+	return value
+}

@@ -1,0 +1,435 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"log"
+	"os"
+	"strings"
+	"unicode/utf8"
+
+	"insi.internal/insi"
+)
+
+func (r request) run(on int64, op string) (any, error) {
+	switch kind, call, _ := strings.Cut(op, "."); {
+	case op == "connect":
+		return nil, r.connect()
+	case op == "stop":
+		if stop, ok := stops.Load(on); ok {
+			stop.(context.CancelFunc)()
+		}
+		return nil, nil
+	case op == "close" || call == "close":
+		return nil, kept[io.Closer](on).Close()
+	case call == "":
+		return r.client(kept[*insi.Client](on), op)
+	case kind == "cache":
+		return r.cache(kept[*insi.Client](on).Cache(), call)
+	case kind == "counter":
+		return r.counter(kept[*insi.Client](on).Counter(r.Key), call)
+	case kind == "blobs":
+		return r.blobs(kept[*insi.Client](on).Blobs(), call)
+	case kind == "admin":
+		return r.admin(kept[*insi.Client](on).Admin(), call)
+	case kind == "queue":
+		return r.queue(kept[*insi.Queue](on), call)
+	case op == "job.ack":
+		return nil, kept[*insi.Job](on).Ack(r.ctx)
+	case op == "job.nack":
+		return nil, kept[*insi.Job](on).Nack(r.ctx, r.Delay.duration())
+	case op == "job.extend":
+		return nil, kept[*insi.Job](on).Extend(r.ctx, r.Lease.duration())
+	case op == "lock.lost":
+		return kept[*insi.Lock](on).Lost(), nil
+	case op == "lock.release":
+		return nil, kept[*insi.Lock](on).Release()
+	case op == "mirror.read":
+		values := object{}
+		for key, content := range kept[*insi.Mirror](on).Snapshot() {
+			values[key] = value(content)
+		}
+		return values, nil
+	}
+	return unknown(op)
+}
+
+func unknown(op string) (any, error) {
+	log.Fatalf("unknown op %q", op)
+	return nil, nil
+}
+
+func (r request) connect() error {
+	options := []insi.Option{insi.WithCA(r.CA)}
+	if r.Endpoints != nil {
+		options = append(options, insi.WithEndpoints(r.Endpoints...))
+	}
+	if r.Token != "" {
+		options = append(options, insi.WithToken(r.Token))
+	}
+	if r.Timeout != 0 {
+		options = append(options, insi.WithTimeout(r.Timeout.duration()))
+	}
+	db, err := insi.Connect(options...)
+	r.keep(db)
+	return err
+}
+
+func (r request) client(db *insi.Client, op string) (any, error) {
+	ctx := r.ctx
+	switch op {
+	case "call":
+		var body any
+		if r.Body != nil {
+			body = r.Body
+		}
+		var result json.RawMessage
+		err := db.Call(ctx, r.Path, body, &result)
+		return result, err
+	case "get":
+		return r.entry(db.Get(ctx, r.Key))
+	case "set":
+		return db.Set(ctx, r.Key, r.Value)
+	case "create":
+		return db.Create(ctx, r.Key, r.Value)
+	case "append":
+		return db.Append(ctx, r.Key, r.Value)
+	case "cas":
+		return db.CAS(ctx, r.Key, r.Old, r.Value)
+	case "delete":
+		return db.Delete(ctx, r.Key)
+	case "list":
+		return collect(db.List(ctx, r.Prefix), showEntry)
+	case "delete_prefix":
+		return db.DeletePrefix(ctx, r.Prefix)
+	case "update":
+		return r.entry(db.Update(ctx, r.Key, func(old insi.Entry) ([]byte, error) {
+			answer, err := r.ask(object{"value": value(old.Value)}, nil)
+			return answer.Value, err
+		}))
+	case "queue":
+		r.keep(db.Queue(r.Name, insi.WithLease(r.Lease.duration()), insi.WithMaxAttempts(r.MaxAttempts),
+			insi.WithDead(r.Dead)))
+		return nil, nil
+	case "lock":
+		return r.lock(db)
+	case "tx":
+		return r.commit(db)
+	case "publish":
+		return db.Publish(ctx, r.Topic, r.eventData())
+	case "subscribe":
+		return nil, r.subscribe(db)
+	case "watch":
+		return nil, r.watch(db)
+	case "mirror":
+		open := db.Mirror
+		if r.Of == "cache" {
+			open = db.Cache().Mirror
+		}
+		mirror, err := open(ctx, r.Prefix)
+		r.keep(mirror)
+		return nil, err
+	case "rate_limit":
+		rate, err := db.RateLimit(ctx, r.Key, int64(r.Limit), r.Per.duration())
+		return object{"allowed": rate.Allowed, "remaining": rate.Remaining, "retry_after": rate.RetryAfter.Seconds()}, err
+	case "register":
+		registration, err := db.Register(ctx, r.Key, r.Value, r.TTL.duration())
+		r.keep(registration)
+		return nil, err
+	case "every":
+		return nil, db.Every(ctx, r.Name, r.Interval.duration(), func(context.Context) error {
+			_, err := r.ask(object{}, nil)
+			return err
+		})
+	}
+	return unknown(op)
+}
+
+func (r request) cache(cache insi.Cache, op string) (any, error) {
+	ctx, ttl := r.ctx, r.TTL.duration()
+	switch op {
+	case "get":
+		return r.entry(cache.Get(ctx, r.Key))
+	case "set":
+		return nil, cache.Set(ctx, r.Key, r.Value, ttl)
+	case "create":
+		return nil, cache.Create(ctx, r.Key, r.Value, ttl)
+	case "cas":
+		return nil, cache.CAS(ctx, r.Key, r.Old, r.Value, ttl)
+	case "delete":
+		return nil, cache.Delete(ctx, r.Key)
+	case "touch":
+		return found(true, false, cache.Touch(ctx, r.Key, ttl))
+	case "add":
+		return digits(cache.Add(ctx, r.Key, r.Amount, ttl))
+	case "list":
+		return collect(cache.List(ctx, r.Prefix), showEntry)
+	case "delete_prefix":
+		return cache.DeletePrefix(ctx, r.Prefix)
+	}
+	return unknown(op)
+}
+
+func (r request) counter(counter insi.Counter, op string) (any, error) {
+	switch op {
+	case "get":
+		return digits(counter.Get(r.ctx))
+	case "add":
+		return digits(counter.Add(r.ctx, r.Amount))
+	case "take":
+		return digits(counter.Take(r.ctx, r.Amount))
+	case "set":
+		return nil, counter.Set(r.ctx, r.Amount)
+	case "delete":
+		return nil, counter.Delete(r.ctx)
+	}
+	return unknown(op)
+}
+
+func (r request) queue(queue *insi.Queue, op string) (any, error) {
+	show := func(job *insi.Job) object { return object{"value": value(job.Value), "attempt": job.Attempt} }
+	switch op {
+	case "push":
+		return nil, queue.PushAfter(r.ctx, r.Value, r.Delay.duration())
+	case "pop":
+		var wait seconds
+		if r.Wait != nil {
+			wait = *r.Wait
+		}
+		job, err := queue.Pop(r.ctx, wait.duration())
+		if errors.Is(err, insi.ErrQueueEmpty) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		r.keep(job)
+		return show(job), nil
+	case "length":
+		length, err := queue.Length(r.ctx)
+		return length.Ready, err
+	case "delete":
+		return nil, queue.Delete(r.ctx)
+	case "work":
+		return nil, queue.Work(r.ctx, r.Concurrency, func(ctx context.Context, job *insi.Job) error {
+			answer, err := r.ask(show(job), ctx.Done())
+			addCalls(job.Tx, answer.Calls)
+			return err
+		})
+	}
+	return unknown(op)
+}
+
+func (r request) lock(db *insi.Client) (any, error) {
+	acquire, options := db.Lock, insi.LockOptions{TTL: r.TTL.duration(), Owner: r.Owner, Limit: r.Limit}
+	if r.Wait != nil {
+		if options.Wait = r.Wait.duration(); options.Wait == 0 {
+			acquire = db.TryLock
+		}
+	}
+	lock, err := acquire(r.ctx, r.Key, options)
+	if err != nil {
+		return nil, err
+	}
+	r.keep(lock)
+	return object{"fence": lock.Fence}, nil
+}
+
+func (r request) commit(db *insi.Client) (any, error) {
+	result, err := addCalls(db.Tx(), r.Calls).Commit(r.ctx)
+	reads := []any{}
+	for i, call := range r.Calls {
+		if call.Op == "get" && err == nil {
+			var read any
+			read, err = r.entry(result.Entry(i))
+			reads = append(reads, read)
+		}
+	}
+	return object{"index": result.Index, "reads": reads}, err
+}
+
+func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
+	for _, c := range calls {
+		switch c.Op {
+		case "get":
+			tx.Get(c.Key)
+		case "set":
+			tx.Set(c.Key, c.Value)
+		case "create":
+			tx.Create(c.Key, c.Value)
+		case "cas":
+			tx.CAS(c.Key, c.Old, c.Value)
+		case "delete":
+			tx.Delete(c.Key)
+		case "append":
+			tx.Append(c.Key, c.Value)
+		case "publish":
+			tx.Publish(c.Topic, c.eventData())
+		case "add":
+			tx.Add(c.Key, c.Amount)
+		case "take":
+			tx.Take(c.Key, c.Amount)
+		case "cache_set":
+			tx.CacheSet(c.Key, c.Value, c.TTL.duration())
+		case "cache_delete":
+			tx.CacheDelete(c.Key)
+		case "push":
+			tx.PushAfter(kept[*insi.Queue](c.Queue).Name(), c.Value, c.Delay.duration())
+		case "check":
+			tx.Check(kept[insi.Entry](c.Entry))
+		case "holds":
+			tx.Holds(kept[*insi.Lock](c.Lock))
+		case "ack":
+			tx.Ack(kept[*insi.Job](c.Job))
+		case "call":
+			tx.Call(c.Path, c.Body)
+		default:
+			unknown(c.Op)
+		}
+	}
+	return tx
+}
+
+func (a arguments) eventData() any {
+	if a.Base64 != nil {
+		return a.Base64
+	}
+	return a.Data
+}
+
+func (r request) subscribe(db *insi.Client) error {
+	for event, err := range db.Subscribe(r.ctx, r.Topic, r.After) {
+		if err != nil {
+			return err
+		}
+		item := object{"cursor": event.Cursor}
+		if event.Gap != nil {
+			item["gap"] = true
+		} else if data := event.Bytes(); !utf8.Valid(data) {
+			item["topic"], item["base64"] = event.Topic, data
+		} else {
+			item["topic"], item["data"] = event.Topic, event.Data
+		}
+		write(object{"id": r.id, "item": item})
+	}
+	return nil
+}
+
+func (r request) watch(db *insi.Client) error {
+	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{}) {
+		if err != nil {
+			return err
+		}
+		if batch.Reset {
+			write(object{"id": r.id, "item": object{"reset": true}})
+		}
+		for _, change := range batch.Changes {
+			item := object{"key": change.Key, "value": value(change.Value)}
+			if change.Deleted {
+				item = object{"key": change.Key, "deleted": true}
+			}
+			write(object{"id": r.id, "item": item})
+		}
+	}
+	return nil
+}
+
+func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
+	show := func(blob insi.Blob) any {
+		return object{"key": blob.Key, "size": blob.Size, "content_type": blob.ContentType}
+	}
+	switch op {
+	case "put":
+		file, err := os.Open(r.File)
+		if err != nil {
+			return nil, err
+		}
+		defer file.Close()
+		return blobs.Put(r.ctx, r.Key, file, insi.PutOptions{ContentType: r.ContentType, IfAbsent: r.IfAbsent})
+	case "get":
+		blob, err := blobs.Get(r.ctx, r.Key)
+		if err != nil {
+			return found(true, false, err)
+		}
+		defer blob.Close()
+		return true, r.save(func(file io.Writer) error { _, err := io.Copy(file, blob); return err })
+	case "stat":
+		blob, err := blobs.Stat(r.ctx, r.Key)
+		return found(show(blob), nil, err)
+	case "delete":
+		return nil, blobs.Delete(r.ctx, r.Key)
+	case "list":
+		return collect(blobs.List(r.ctx, r.Prefix), show)
+	}
+	return unknown(op)
+}
+
+func (r request) admin(admin insi.Admin, op string) (any, error) {
+	switch op {
+	case "create_key":
+		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{Rights: r.Rights, Prefix: r.Prefix})
+		return object{"id": key.ID, "key": key.Token}, err
+	case "list_keys":
+		return collect(admin.ListKeys(r.ctx), func(key insi.APIKey) any { return key.ID })
+	case "revoke_key":
+		return nil, admin.RevokeKey(r.ctx, r.ID)
+	case "delete_key":
+		return nil, admin.DeleteKey(r.ctx, r.ID)
+	case "set_limits":
+		return nil, admin.SetLimits(r.ctx, r.Scope, insi.Limits{"value_bytes": r.ValueBytes})
+	case "cluster":
+		cluster, err := admin.Cluster(r.ctx)
+		return object{"leader": cluster.Leader}, err
+	case "backup":
+		return nil, r.save(func(file io.Writer) error { return admin.Backup(r.ctx, file) })
+	}
+	return unknown(op)
+}
+
+func (r request) save(fill func(io.Writer) error) error {
+	file, err := os.Create(r.File)
+	if err != nil {
+		return err
+	}
+	return errors.Join(fill(file), file.Close())
+}
+
+func (r request) entry(entry insi.Entry, err error) (any, error) {
+	r.keep(entry)
+	return found(showEntry(entry), nil, err)
+}
+
+func showEntry(entry insi.Entry) any {
+	shown := object{"key": entry.Key, "value": value(entry.Value)}
+	if entry.Index != 0 {
+		shown["index"] = entry.Index
+	}
+	if entry.TTL != 0 {
+		shown["ttl"] = entry.TTL.Seconds()
+	}
+	return shown
+}
+
+// found turns ErrNotFound into the result missing.
+func found(result, missing any, err error) (any, error) {
+	if errors.Is(err, insi.ErrNotFound) {
+		return missing, nil
+	}
+	return result, err
+}
+
+func digits(number int64, err error) (any, error) { return fmt.Sprint(number), err }
+
+func collect[T any](items iter.Seq2[T, error], show func(T) any) (any, error) {
+	all := []any{}
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, show(item))
+	}
+	return all, nil
+}

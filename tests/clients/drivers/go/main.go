@@ -1,0 +1,166 @@
+// Driver steers the Go library for the conformance suite. ../../README.md has the protocol.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode/utf8"
+
+	"insi.internal/insi"
+)
+
+type object = map[string]any
+
+// A message is a request, or the answer to an ask.
+type message struct {
+	ID, On int64
+	Op     string
+	Args   arguments
+
+	Answer int64
+	Calls  []arguments
+	Value  value
+	Fail   string
+}
+
+// arguments has those of all requests, and of the calls of a transaction.
+type arguments struct {
+	Op, Key, Prefix, Name, Topic, After, Of, Path, File, Owner, Dead, Token, CA, ID, Scope string
+
+	Value, Old                                value
+	Timeout, TTL, Lease, Delay, Per, Interval seconds
+	Wait                                      *seconds
+	Queue, Job, Lock, Entry                   int64
+	Limit, Concurrency                        int
+	Endpoints, Rights                         []string
+	Data, Body                                json.RawMessage
+	Base64                                    []byte
+	Calls                                     []arguments
+	Amount                                    int64  `json:",string"`
+	MaxAttempts                               int    `json:"max_attempts"`
+	ContentType                               string `json:"content_type"`
+	IfAbsent                                  bool   `json:"if_absent"`
+	ValueBytes                                int64  `json:"value_bytes"`
+}
+
+type seconds float64
+
+func (s seconds) duration() time.Duration { return time.Duration(float64(s) * float64(time.Second)) }
+
+// A value is a string in JSON if it is text.
+type value []byte
+
+func (v value) MarshalJSON() ([]byte, error) {
+	switch {
+	case v == nil:
+		return []byte("null"), nil
+	case utf8.Valid(v):
+		return json.Marshal(string(v))
+	}
+	return json.Marshal(object{"base64": []byte(v)})
+}
+
+func (v *value) UnmarshalJSON(data []byte) error {
+	var text string
+	if json.Unmarshal(data, &text) == nil {
+		*v = value(text)
+		return nil
+	}
+	var binary struct{ Base64 []byte }
+	err := json.Unmarshal(data, &binary)
+	*v = binary.Base64
+	return err
+}
+
+var (
+	objects, stops, answers sync.Map // by the number of a request, or of an ask
+	asks                    atomic.Int64
+	writing                 sync.Mutex
+)
+
+func main() {
+	for input := json.NewDecoder(os.Stdin); ; {
+		var m message
+		if err := input.Decode(&m); err == io.EOF {
+			return
+		} else if err != nil {
+			log.Fatal(err)
+		}
+		if answer, ok := answers.LoadAndDelete(m.Answer); ok {
+			answer.(chan message) <- m
+			continue
+		}
+		ctx, stop := context.WithCancel(context.Background())
+		stops.Store(m.ID, stop)
+		go func() {
+			defer stops.Delete(m.ID)
+			defer stop()
+			result, err := request{ctx, m.ID, m.Args}.run(m.On, m.Op)
+			if err != nil && !(errors.Is(err, context.Canceled) && ctx.Err() != nil) {
+				write(object{"id": m.ID, "error": describe(err)})
+			} else {
+				write(object{"id": m.ID, "result": result})
+			}
+		}()
+	}
+}
+
+func write(line object) {
+	writing.Lock()
+	defer writing.Unlock()
+	if err := json.NewEncoder(os.Stdout).Encode(line); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func describe(err error) object {
+	code := insi.Code("OTHER")
+	errors.As(err, &code)
+	described := object{"type": string(code), "message": err.Error()}
+	if refusal := (*insi.Error)(nil); errors.As(err, &refusal) {
+		described["reason"] = refusal.Reason
+		if refusal.Call >= 0 {
+			described["call"] = refusal.Call
+		}
+	}
+	return described
+}
+
+type request struct {
+	ctx context.Context
+	id  int64
+	arguments
+}
+
+func (r request) keep(thing any) { objects.Store(r.id, thing) }
+
+func kept[T any](id int64) T {
+	thing, _ := objects.Load(id)
+	return thing.(T)
+}
+
+// ask lets the suite play the user's function. lost may be nil.
+func (r request) ask(with object, lost <-chan struct{}) (message, error) {
+	number, answer := asks.Add(1), make(chan message, 1)
+	answers.Store(number, answer)
+	write(object{"id": r.id, "ask": number, "with": with})
+	for {
+		select {
+		case <-lost:
+			write(object{"id": r.id, "lost": number})
+			lost = nil
+		case m := <-answer:
+			if m.Fail != "" {
+				return m, errors.New(m.Fail)
+			}
+			return m, nil
+		}
+	}
+}
