@@ -1,5 +1,7 @@
 """Queues, jobs and workers."""
 
+import asyncio
+import threading
 import time
 
 import pytest
@@ -202,6 +204,43 @@ def test_a_worker_that_ends_finishes_its_jobs_and_gives_back_the_rest(db, api, p
     assert reading.counter(api, "effects") == 2
     rest = expect(api.pop("jobs", count=10), 200).json["items"]
     assert [item["attempt"] for item in rest] == [1] * 8
+
+
+@pytest.mark.timing
+def test_a_worker_that_stops_gives_back_a_job_that_was_on_its_way(db, api, proxy):
+    jobs = fill(db, ["x"], lease=600)
+    stopping = threading.Event()
+
+    async def answer_after_stop(connection, request):
+        answer = await connection.forward(request)
+        await asyncio.to_thread(stopping.wait, PATIENCE)
+        await asyncio.sleep(0.2)
+        await connection.respond(request, answer)
+
+    proxy.on(has("/queue/pop"), answer_after_stop)
+    work = jobs.start("queue.work", handler=lambda job: job.answer(calls=EFFECT), concurrency=1)
+    until(lambda: reading.items(api, "jobs") == (0, 1, 0), "the job is leased", PATIENCE)
+    work.start("stop")
+    stopping.set()
+    work.result()
+    # A busy machine may deliver the answer before the stop, or after the worker has ended.
+    timing.expect_below(reading.counter(api, "effects"), 1, "jobs begun after the stop")
+    ready, leased, _ = reading.items(api, "jobs")
+    timing.expect_below(leased, 1, "jobs that a stopped worker has kept")
+    if ready:
+        assert api.pop("jobs").json["attempt"] == 1
+
+
+@pytest.mark.slow
+@pytest.mark.timing
+def test_an_idle_worker_leaves_a_frozen_node(db, api, proxy):
+    expect(api.queue_new("jobs"), 200)
+    work = db.open("queue", name="jobs", lease=LEASE).start("queue.work", concurrency=1)
+    proxy.freeze(proxy.wait_for(has("/queue/pop")).node)
+    begun = time.monotonic()
+    expect(api.push("jobs", "x"), 200)
+    assert work.next().value == "x"
+    timing.expect_below(time.monotonic() - begun, 20, "seconds that the frozen node has cost")
 
 
 @pytest.mark.timing

@@ -70,6 +70,15 @@ def test_a_lock_is_renewed_at_a_third_of_its_ttl_also_if_a_renewal_hangs(db, api
     timing.expect_below(third - second, ttl / 3 + 0.7, "seconds between renewals")
 
 
+@pytest.mark.slow
+def test_a_lock_outlasts_a_frozen_node(db, api, proxy):
+    ttl = 6
+    lock = db.open("lock", key="l", ttl=ttl)
+    proxy.freeze(proxy.wait_for(has("/lock/acquire")).node)
+    expect(api.acquire("l", wait=ttl + 0.5), 409, "CONFLICT")
+    assert lock("lock.lost") is False
+
+
 @pytest.mark.timing
 def test_a_lock_is_lost_as_soon_as_a_node_says_so(db, api):
     lock = db.open("lock", key="l", ttl=6)
@@ -111,7 +120,9 @@ def test_a_lock_is_held_after_a_wait_that_was_longer_than_its_ttl(db, api, proxy
 
 
 @pytest.mark.slow
-def test_a_wait_of_more_than_a_minute_keeps_its_place_in_the_line(everyone, api, proxy, three):
+def test_a_wait_that_may_last_over_a_minute_keeps_its_place_in_the_line(
+    everyone, api, proxy, three
+):
     def wait_behind(key):
         with contextlib.closing(three.nodes[0].client(api.token, timeout=90)) as rival:
             return rival.acquire(key, wait=60)

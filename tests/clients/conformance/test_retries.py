@@ -157,10 +157,12 @@ def test_every_other_error_has_its_type_and_is_not_repeated(db, proxy):
     ]
     assert len(errors) > 20
     for number, (status, error_type) in enumerate(errors, 1):
-        proxy.on(is_write, reply(refusal(status, error_type, "the server's words")))
-        error = db.fails("call", error_type, path="/set", body={"key": "k", "value": "1"})
+        proxy.on(is_any, reply(refusal(status, error_type, "the server's words")))
+        # A write that meets INTERNAL may count as one of unknown outcome.
+        body = {"body": {"key": "k", "value": "1"}} if status != 500 else {}
+        error = db.fails("call", error_type, path="/set", **body)
         assert "the server's words" in error.message
-        assert len(proxy.seen(is_write)) == number
+        assert len(proxy.seen()) == number
 
     proxy.on(is_write, reply(answer(409, error_type="OF_A_LATER_RELEASE", message="news")))
     assert "news" in db.fails("set", key="k", value="1").message
