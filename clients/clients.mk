@@ -45,6 +45,40 @@ conformance: all programs-clients
 
 # ---- TypeScript -------------------------------------------------------------------------------
 
+JS_TOOLS    := clients/js/node_modules/.bin
+JS_DEPS     := clients/js/node_modules/.package-lock.json
+JS_DIST     := clients/js/dist/index.js
+JS_DRIVER   := tests/clients/drivers/driver.mjs
+JS_BENCH    := tests/bench/clients/bench.mjs
+JS_SHOP     := examples/shop/js/shop.js
+JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP)
+
+# Keyv's test suite depends on SQLite without using it. Its install script would compile that.
+deps-clients-js: $(JS_DEPS)
+$(JS_DEPS): clients/js/package-lock.json
+	$(call say,NPM,clients/js)
+	$(Q)cd clients/js && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
+
+$(JS_DIST): $(JS_DEPS) $(wildcard clients/js/src/*.ts) clients/js/tsconfig.build.json
+	$(call say,TSC,clients/js)
+	$(Q)rm -rf $(@D) && $(JS_TOOLS)/tsc -p clients/js/tsconfig.build.json
+
+# The programs import "insi", so they run in a folder that has it installed.
+programs-clients-js: $(JS_DIST)
+	$(Q)mkdir -p $(CLIENTS)/js/node_modules && ln -sfn $(CURDIR)/clients/js $(CLIENTS)/js/node_modules/insi
+	$(Q)cp $(JS_DRIVER) $(JS_BENCH) $(CLIENTS)/js && cp $(JS_SHOP) $(CLIENTS)/js/shop.mjs
+	$(call launcher,driver-js,node $(CLIENTS)/js/driver.mjs)
+	$(call launcher,bench-js,node $(CLIENTS)/js/bench.mjs)
+	$(call launcher,shop-js,node $(CLIENTS)/js/shop.mjs)
+
+lint-clients-js: $(JS_DIST)
+	$(Q)$(JS_TOOLS)/prettier --check --log-level warn --config clients/js/package.json \
+	    --ignore-path clients/js/.gitignore $(JS_LINTED) '!**/*.md'
+	$(Q)$(JS_TOOLS)/eslint --max-warnings 0 --config clients/js/eslint.config.js $(JS_LINTED)
+
+test-clients-js: all $(JS_DIST)
+	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) tests/clients/test_js.py $(PYTEST_ARGS)
+
 # ---- Go ---------------------------------------------------------------------------------------
 
 GO_VERSION          := 1.26.8

@@ -1,0 +1,148 @@
+import { download } from "./blobs.js";
+import { post, type CallOptions, type Transport } from "./transport.js";
+
+export type Right = "read" | "write" | "publish" | "subscribe";
+
+export interface CreateKeyOptions extends CallOptions {
+  /** The id of a key or scope whose data the new key shares. Default: a new, empty scope. */
+  scope?: string | undefined;
+  /** Default: all four. */
+  rights?: readonly Right[] | undefined;
+  /** The key can use only keys and topics that begin with this. */
+  prefix?: string | undefined;
+  /** The seconds until the cluster revokes the key. */
+  expiresIn?: number | undefined;
+}
+
+export interface ApiKey {
+  /** Is null for a scope that has no keys left. */
+  id: string | null;
+  keyName: string;
+  scope: string;
+  rights: Right[];
+  prefix?: string | null;
+  aliasOf?: string;
+  createdAt: string;
+  expiresAt?: string | null;
+  lastUsedAt: string | null;
+}
+
+/** The limits of a scope. `null` means no limit. */
+export type Limits = Record<keyof Use | "requestsPerSecond", number | null>;
+
+export type Use = Record<
+  "valueBytes" | "cacheBytes" | "queueBytes" | "blobBytes" | "eventBytes" | "subscribers",
+  number
+>;
+
+/** Members and the cluster also have the other fields of the HTTP API, in camelCase. */
+export interface Member extends Record<string, unknown> {
+  id: string;
+  raftAddress: string;
+  httpAddress: string;
+  role: string;
+  state: string;
+  lag: number;
+  version: string | null;
+}
+
+export interface Cluster extends Record<string, unknown> {
+  clusterId: string;
+  /** Is empty if the node knows no leader. */
+  leader: string;
+  term: number;
+  level: number | null;
+  members: Member[];
+}
+
+/** A node answers a change of its cluster within nine seconds. */
+const CHANGE_PATIENCE = 12;
+
+function camelCase(json: unknown): unknown {
+  if (Array.isArray(json)) return json.map(camelCase);
+  if (typeof json !== "object" || json === null) return json;
+  const rename = (name: string) => name.replace(/_(.)/g, (_, first: string) => first.toUpperCase());
+  return Object.fromEntries(Object.entries(json).map(([k, v]) => [rename(k), camelCase(v)]));
+}
+
+/** The calls of the root token. Its writes have no idempotency key, and are not repeated blindly. */
+export class Admin {
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** Creates an API key. No other call ever shows `key`. */
+  async createKey(name: string, options?: CreateKeyOptions): Promise<{ id: string; key: string }> {
+    // The server refuses an unknown option. To drop it could give the key more than was meant.
+    const { signal, expiresIn, ...others } = options ?? {};
+    const fields = { ...others, key_name: name, expires_in: expiresIn };
+    const created = await this.#write("/admin/api/create", fields, { signal });
+    const { id, key } = created as { id: string; key: string };
+    return { id, key };
+  }
+
+  async *listKeys(options?: CallOptions): AsyncGenerator<ApiKey, void> {
+    for await (const key of this.#transport.pages("/admin/api/list", {}, options)) {
+      yield camelCase(key) as ApiKey;
+    }
+  }
+
+  /** Ends an API key, and keeps its data. */
+  async revokeKey(id: string, options?: CallOptions): Promise<void> {
+    await this.#write("/admin/api/revoke", { id }, options);
+  }
+
+  /** Deletes an API key and its data. If other keys share the data, it needs `data: true`. */
+  async deleteKey(id: string, options?: CallOptions & { data?: boolean }): Promise<void> {
+    await this.#write("/admin/api/delete", { id, data: options?.data }, options);
+  }
+
+  /** The limits and the use of a scope. Any token may ask for its own, without `scope`. */
+  async limits(scope?: string, options?: CallOptions): Promise<{ limits: Limits; use: Use }> {
+    const body = await this.#transport.read("/limits", { scope }, options);
+    return camelCase(body) as { limits: Limits; use: Use };
+  }
+
+  /** Changes these limits of a scope, which is named by its id or that of one of its keys. */
+  async setLimits(scope: string, limits: Partial<Limits>, options?: CallOptions): Promise<void> {
+    const fields: Record<string, unknown> = { scope };
+    for (const [name, limit] of Object.entries(limits)) {
+      fields[name.replace(/[A-Z]/g, (first) => `_${first.toLowerCase()}`)] = limit;
+    }
+    await this.#write("/admin/limits", fields, options);
+  }
+
+  async cluster(options?: CallOptions): Promise<Cluster> {
+    return camelCase(await this.#transport.read("/admin/cluster", {}, options)) as Cluster;
+  }
+
+  /** Adds a node to the cluster. */
+  async join(id: string, raftAddress: string, options?: CallOptions): Promise<void> {
+    await this.#write("/admin/cluster/join", { id, raft_address: raftAddress }, options);
+  }
+
+  /** Removes a node from the cluster. */
+  async remove(id: string, options?: CallOptions): Promise<void> {
+    await this.#write("/admin/cluster/remove", { id }, options);
+  }
+
+  /** Makes a node the leader. */
+  async transfer(id: string, options?: CallOptions): Promise<void> {
+    await this.#write("/admin/cluster/transfer", { id }, options);
+  }
+
+  /** The state of the whole cluster, after minutes perhaps. The stream fails if it ends short. */
+  async backup(options?: CallOptions): Promise<ReadableStream<Uint8Array>> {
+    const policy = { signal: options?.signal, patience: Infinity };
+    return (await download(this.#transport, "/admin/backup", policy)).body;
+  }
+
+  async #write(path: string, fields: object, options: CallOptions | undefined): Promise<unknown> {
+    const patience = Math.min(CHANGE_PATIENCE, this.#transport.timeout);
+    const policy = { effect: "once", signal: options?.signal, patience } as const;
+    return (await this.#transport.send(post(path, fields, { keyed: false }), policy)).body;
+  }
+}

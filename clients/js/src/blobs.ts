@@ -1,0 +1,233 @@
+import { OutcomeUnknown, Unavailable, UnexpectedResponse } from "./errors.js";
+import { Exchange } from "./exchange.js";
+import { isTransient } from "./failures.js";
+import type { CallOptions, Policy, Transport } from "./transport.js";
+import { bytesOf, isBytes, type Value } from "./value.js";
+
+/** A stream is read once, so its upload is not repeated after it has begun. */
+export type BlobSource = Value | Blob | ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>;
+
+export interface BlobInfo {
+  key: string;
+  size: number;
+  contentType: string;
+  /** The index of the upload, which names this version. */
+  index: number;
+}
+
+export interface Download extends BlobInfo {
+  /** The content. Read it to its end or cancel it, since it holds a connection. */
+  body: ReadableStream<Uint8Array>;
+}
+
+export interface BlobConditions extends CallOptions {
+  /** Throws PreconditionFailed unless the blob has this index. */
+  ifIndex?: number | undefined;
+}
+
+export interface PutOptions extends BlobConditions {
+  /** Default: the type of a Blob, or else `application/octet-stream`. */
+  contentType?: string | undefined;
+  /** Throws PreconditionFailed if the blob exists. */
+  ifAbsent?: boolean | undefined;
+}
+
+interface BlobBody {
+  key: string;
+  bytes: number;
+  content_type: string;
+  index: number;
+}
+
+/** The bytes a second below which a node ends an upload. */
+const SLOWEST_UPLOAD = 64 * 1024;
+
+function pathOf(key: string): string {
+  // URLs lose such parts, even if they are encoded. Encoded slashes keep them inside a longer key.
+  if (/^\.{0,2}$/.test(key)) throw new RangeError(`fetch cannot name the blob '${key}'`);
+  return `/blobs/${encodeURIComponent(key)}`;
+}
+
+function conditions({ ifIndex, ifAbsent }: PutOptions): Record<string, string> {
+  return {
+    ...(ifIndex !== undefined && { "if-match": `"${ifIndex}"` }),
+    ...(ifAbsent && { "if-none-match": "*" }),
+  };
+}
+
+function infoOf(body: BlobBody): BlobInfo {
+  return { key: body.key, size: body.bytes, contentType: body.content_type, index: body.index };
+}
+
+/** A stream that is being uploaded. It reads its source only when fetch asks for more. */
+class Upload {
+  state: "unread" | "begun" | "ended" = "unread";
+  readonly #source: Pick<AsyncIterator<Uint8Array, unknown>, "next" | "return">;
+
+  constructor(source: ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>) {
+    if ("getReader" in source) {
+      const reader = source.getReader(); // Safari cannot iterate over a stream.
+      const cancel = () => reader.cancel().then((value) => ({ done: true as const, value }));
+      this.#source = { next: () => reader.read(), return: cancel };
+    } else {
+      this.#source = source[Symbol.asyncIterator]();
+    }
+  }
+
+  /** The body for one attempt. The time that the source takes does not count against the node. */
+  body(exchange: Exchange, patience: number): ReadableStream<Uint8Array> {
+    const pull = async (controller: ReadableStreamDefaultController<Uint8Array>) => {
+      if (exchange.isClosed) return;
+      this.state = "begun";
+      exchange.expect(Infinity);
+      try {
+        const next = await this.#source.next();
+        if (next.done) this.state = "ended";
+        if (next.done) controller.close();
+        else if (isBytes(next.value)) controller.enqueue(next.value);
+        else throw new TypeError("the stream of a blob must yield Uint8Arrays");
+        exchange.expect(patience + (next.done ? 0 : next.value.length / SLOWEST_UPLOAD));
+      } catch (error) {
+        exchange.fail(error);
+      }
+    };
+    return new ReadableStream({ pull }, { highWaterMark: 0 });
+  }
+
+  /** Lets the source free what it holds. It may be stuck in a read, so nobody waits for it. */
+  close(): void {
+    if (this.state !== "ended") Promise.resolve(this.#source.return?.()).catch(() => undefined);
+  }
+}
+
+/** Files of any size. Their writes have no idempotency key, and are not repeated blindly. */
+export class Blobs {
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** Stores a blob as a whole, and resolves to its index. */
+  async put(key: string, source: BlobSource, options: PutOptions = {}): Promise<number> {
+    const transport = this.#transport;
+    const { signal } = options;
+    const path = pathOf(key);
+    const content = typeof source === "string" ? bytesOf(source) : source;
+    const whole = isBytes(content) || content instanceof Blob ? content : undefined;
+    const upload = whole ? undefined : new Upload(content as AsyncIterable<Uint8Array>);
+    const size = whole instanceof Blob ? whole.size : (whole?.length ?? 0);
+    const headers = conditions(options);
+    if (options.contentType !== undefined) {
+      headers["content-type"] = options.contentType;
+      new Headers(headers); // throws now what fetch would report as a broken connection
+    }
+    const mayRepeat = () => !upload || upload.state === "unread";
+    try {
+      return await transport.retry({ effect: "once", signal, mayRepeat }, async (node) => {
+        const exchange = new Exchange(node, transport.closed, signal);
+        // A node slows uploads down while it serves others, so silence means less here.
+        const patience = transport.timeout + size / SLOWEST_UPLOAD;
+        try {
+          const body = whole ?? upload?.body(exchange, patience);
+          await transport.start(exchange, { method: "PUT", path, headers, body }, patience);
+          return (await exchange.json<{ index: number }>(transport.patience)).index;
+        } catch (error) {
+          // A node stores nothing of an upload that breaks off.
+          const isCut = error instanceof OutcomeUnknown && upload && upload.state !== "ended";
+          throw isCut ? new Unavailable(error.message, { cause: error }) : error;
+        } finally {
+          exchange.close();
+        }
+      });
+    } finally {
+      upload?.close();
+    }
+  }
+
+  /** Begins a download, or resolves to undefined. A download that breaks off resumes by itself. */
+  async get(key: string, options?: CallOptions): Promise<Download | undefined> {
+    const opening = download(this.#transport, pathOf(key), { signal: options?.signal });
+    const opened = await this.#transport.orMissing(opening, options);
+    if (!opened) return undefined;
+    const { headers, body } = opened;
+    return {
+      key,
+      size: Number(headers.get("content-length") ?? NaN),
+      contentType: headers.get("content-type") ?? "",
+      index: Number(/\d+/.exec(headers.get("etag") ?? "")?.[0]),
+      body,
+    };
+  }
+
+  async stat(key: string, options?: CallOptions): Promise<BlobInfo | undefined> {
+    // The response to HEAD has no body that could tell a missing blob from a wrong path.
+    type Page = { data: BlobBody[] };
+    const page = await this.#transport.read<Page>("/blobs", { prefix: key, limit: 1 }, options);
+    return page.data[0]?.key === key ? infoOf(page.data[0]) : undefined;
+  }
+
+  /** Deletes a blob, which need not exist. */
+  async delete(key: string, options: BlobConditions = {}): Promise<void> {
+    const request = { method: "DELETE", path: pathOf(key), headers: conditions(options) };
+    await this.#transport.send(request, { effect: "once", signal: options.signal });
+  }
+
+  async *list(prefix = "", options?: CallOptions): AsyncGenerator<BlobInfo, void> {
+    for await (const body of this.#transport.pages<BlobBody>("/blobs", { prefix }, options)) {
+      yield infoOf(body);
+    }
+  }
+}
+
+/** GETs a response of any size. One with an ETag resumes as long as each connection brings more. */
+export async function download(
+  transport: Transport,
+  path: string,
+  { signal, patience = transport.patience }: Pick<Policy, "signal" | "patience">,
+): Promise<{ headers: Headers; body: ReadableStream<Uint8Array> }> {
+  let exchange: Exchange;
+  const open = (headers: Record<string, string>) =>
+    transport.retry({ effect: "none", signal }, (node) => {
+      exchange = new Exchange(node, transport.closed, signal, cancelled.signal);
+      return transport.start(exchange, { method: "GET", path, headers }, patience);
+    });
+  const cancelled = new AbortController();
+  const { headers } = await open({});
+  const etag = headers.get("etag");
+  let [received, resumedAt] = [0, -1];
+
+  async function read(): Promise<Uint8Array | undefined> {
+    try {
+      return await exchange.read(transport.patience);
+    } catch (error) {
+      exchange.close();
+      if (!isTransient(error)) throw error;
+      transport.leave(exchange.node);
+      if (!etag || received === resumedAt) {
+        throw new Unavailable(`the download broke off: ${error.message}`, { cause: error });
+      }
+    }
+    resumedAt = received;
+    const { status } = await open({ "if-match": etag, range: `bytes=${received}-` });
+    if (status === 206) return read();
+    exchange.close();
+    throw new UnexpectedResponse("the download broke off, and a proxy does not resume it");
+  }
+
+  const source: UnderlyingDefaultSource<Uint8Array> = {
+    async pull(controller) {
+      const piece = await read();
+      if (piece) {
+        received += piece.length;
+        controller.enqueue(piece);
+      } else {
+        exchange.close();
+        controller.close();
+      }
+    },
+    cancel: () => cancelled.abort(),
+  };
+  return { headers, body: new ReadableStream(source) };
+}

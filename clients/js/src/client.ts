@@ -1,0 +1,155 @@
+import { Admin } from "./admin.js";
+import { Blobs } from "./blobs.js";
+import { Context } from "./context.js";
+import { Conflict } from "./errors.js";
+import { subscribe, type Gap, type TopicEvent } from "./events.js";
+import { Cache, Counter, Keys } from "./keys.js";
+import { acquire, type Lock, type LockOptions } from "./lock.js";
+import { Queue, type QueueOptions } from "./queue.js";
+import { every, rateLimit, register } from "./recipes.js";
+import type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
+import { settingsOf, type ConnectOptions } from "./settings.js";
+import type { Stream, StreamOptions } from "./stream.js";
+import { backoff, sleep } from "./time.js";
+import { Transaction } from "./transaction.js";
+import { post, type CallOptions, type Transport } from "./transport.js";
+import { encode, Entry, eventFields, type Value } from "./value.js";
+import { Mirror, watch, type MirrorOptions, type Update, type WatchOptions } from "./watch.js";
+
+/** Creates a client. It opens connections only when calls need them. */
+export function connect(options: ConnectOptions = {}): Client {
+  return new Client(new Context(settingsOf(options)));
+}
+
+/** A client of one cluster, for a whole program. Its own calls for keys work on durable values. */
+export class Client extends Keys<CallOptions> implements AsyncDisposable {
+  readonly cache: Cache;
+  readonly blobs: Blobs;
+  readonly admin: Admin;
+  readonly #context: Context;
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(context: Context) {
+    super(context.transport, "values");
+    this.#context = context;
+    this.#transport = context.transport;
+    this.cache = new Cache(context.transport);
+    this.blobs = new Blobs(context.transport);
+    this.admin = new Admin(context.transport);
+  }
+
+  /** Adds to the end of a value, which need not exist. Resolves to its new length in bytes. */
+  async append(key: string, value: Value, options?: CallOptions): Promise<number> {
+    const fields = { key, ...encode({ value }) };
+    return (await this.#transport.write<{ length: number }>("/append", fields, options)).length;
+  }
+
+  /** Replaces a value by what `change` makes of it. Calls it again if somebody else was faster. */
+  async update(
+    key: string,
+    change: (entry: Entry | undefined) => Value | Promise<Value>,
+    options?: CallOptions,
+  ): Promise<Entry> {
+    for (let conflicts = 1; ; conflicts++) {
+      const entry = await this.get(key, options);
+      const value = await change(entry);
+      try {
+        const { index } = await this.tx().check(key, entry).set(key, value).commit(options);
+        return new Entry("values", key, value, index);
+      } catch (error) {
+        if (!(error instanceof Conflict)) throw error;
+      }
+      await sleep(backoff(conflicts, 0.002, 0.2), options?.signal ?? this.#transport.closed);
+    }
+  }
+
+  counter(key: string): Counter {
+    return new Counter(this.#transport, key);
+  }
+
+  queue(name: string, options: QueueOptions = {}): Queue {
+    return new Queue(this.#context, name, options);
+  }
+
+  /** Waits for a lock. The signal cancels only the wait. */
+  lock(key: string, options: LockOptions = {}): Promise<Lock> {
+    return acquire(this.#context, key, options);
+  }
+
+  tx(): Transaction {
+    return new Transaction(this.#transport);
+  }
+
+  /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
+  async publish(topic: string, value: unknown, options?: CallOptions): Promise<number> {
+    return (await this.#transport.write("/events", eventFields(topic, value), options)).index;
+  }
+
+  /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */
+  subscribe(topic: string, options: StreamOptions = {}): Stream<TopicEvent | Gap> {
+    return subscribe(this.#transport, topic, options);
+  }
+
+  /** The keys with a prefix, and then every change of them. */
+  watch(prefix: string, options: WatchOptions = {}): Stream<Update> {
+    return watch(this.#transport, prefix, options);
+  }
+
+  /** A map of the keys with a prefix, which stays current. Resolves when it is loaded. */
+  mirror(prefix: string, options: MirrorOptions = {}): Promise<Mirror> {
+    return Mirror.load(this.#transport, prefix, options, this.#context.report);
+  }
+
+  /** Counts a call in a fixed window, which is the cache entry `key`. */
+  rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
+    return rateLimit(this.#transport, key, options);
+  }
+
+  /** Keeps a cache entry alive while this program lives, so that others can discover it. */
+  register(key: string, value: Value, options: RegisterOptions = {}): Promise<Registration> {
+    return register(this.#context, key, value, options);
+  }
+
+  /**
+   * Runs a task every `interval` seconds, at most once among all programs that use this name.
+   * The value `name` records the last run. Resolves after `signal` or `close()`.
+   */
+  every(name: string, interval: number, task: () => unknown, options?: CallOptions): Promise<void> {
+    return every(this.#context, this, name, interval, task, options?.signal);
+  }
+
+  /** Makes any call of the HTTP API: a POST of the body, or else a GET. Resolves to its JSON. */
+  async call<Body = unknown>(path: string, body?: object, options?: CallOptions): Promise<Body> {
+    if (!path.startsWith("/")) throw new TypeError("a path begins with a slash, as /get does");
+    const [route = "", query] = path.split("?");
+    const fields = body ?? Object.fromEntries(new URLSearchParams(query));
+    const { wait, lease } = fields as Record<string, unknown>;
+    const takesNoKey = body
+      ? /^\/(admin\/|alias\/|blob|join$)/.test(route) || (route === "/queue/pop" && !lease)
+      : route === "/alias/set" || route === "/join";
+    const effect = takesNoKey ? "once" : body ? "keyed" : "none";
+    const request = body
+      ? post(path, body, { keyed: !takesNoKey, strict: false })
+      : { method: "GET", path };
+    const patience = this.#transport.patience * (takesNoKey ? 2 : 1) + (Number(wait) || 0);
+    const reply = this.#transport.send<Body>(request, {
+      effect,
+      signal: options?.signal,
+      patience,
+    });
+    return (await reply).body;
+  }
+
+  /**
+   * Stops workers and schedules, and waits for what they are running, so do not await it there.
+   * Then it releases locks and registrations, ends streams, and cancels all other calls.
+   */
+  close(): Promise<void> {
+    return this.#context.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

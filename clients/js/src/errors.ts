@@ -1,0 +1,72 @@
+/** What an error knows beyond its message. */
+export interface ErrorDetails {
+  status?: number | undefined;
+  reason?: string | undefined;
+  call?: number | undefined;
+  retryAfter?: number | undefined;
+  cause?: unknown;
+}
+
+/** The base of all errors of INSI. */
+export class InsiError extends Error {
+  /** The HTTP status, if a server has answered. */
+  readonly status: number | undefined;
+  /** Why a Conflict or NotFound happened, such as `exists`. Nodes before 0.4.0 give none. */
+  readonly reason: string | undefined;
+  /** The place of the refused call in its transaction, counted from 0. */
+  readonly call: number | undefined;
+  /** The seconds that the server asks the client to wait. */
+  readonly retryAfter: number | undefined;
+
+  constructor(message: string, details: ErrorDetails = {}) {
+    super(message, details.cause === undefined ? {} : { cause: details.cause });
+    this.name = new.target.name;
+    this.status = details.status;
+    this.reason = details.reason;
+    this.call = details.call;
+    this.retryAfter = details.retryAfter;
+  }
+}
+
+/** The client has given up, and nothing was written. */
+export class Unavailable extends InsiError {}
+/** The client has given up, and the write may or may not have happened. */
+export class OutcomeUnknown extends InsiError {}
+/** A response did not come from an INSI server. Check the endpoint. */
+export class UnexpectedResponse extends InsiError {}
+/** The client was closed. */
+export class Closed extends InsiError {}
+/** A condition is not met, or somebody else holds the lock. */
+export class Conflict extends InsiError {}
+/** `take` asked for more than the counter has. */
+export class Insufficient extends Conflict {}
+
+// The others are the `error_type`s of the HTTP API, whose reference explains them.
+export class ApiKeyNotFound extends InsiError {}
+export class AuthenticationFailed extends InsiError {}
+export class BadRequest extends InsiError {}
+export class BatchTooLarge extends InsiError {}
+export class Forbidden extends InsiError {}
+export class Internal extends InsiError {}
+export class KeyReused extends InsiError {}
+export class KeyTooLong extends InsiError {}
+export class LeaseLost extends InsiError {}
+export class LockLost extends InsiError {}
+export class MethodNotAllowed extends InsiError {}
+export class NoLeader extends Unavailable {}
+export class NotANumber extends InsiError {}
+export class NotFound extends InsiError {}
+export class Overflow extends InsiError {}
+export class PayloadTooLarge extends InsiError {}
+export class PreconditionFailed extends InsiError {}
+export class QueueEmpty extends InsiError {}
+export class QueueNotFound extends InsiError {}
+export class QuotaExceeded extends InsiError {}
+export class RangeNotSatisfiable extends InsiError {}
+export class RateLimited extends InsiError {}
+export class StorageFull extends InsiError {}
+export class TooManySessions extends Unavailable {}
+export class TtlTooLong extends InsiError {}
+export class UpgradePending extends Unavailable {}
+export class UpgradeRequired extends InsiError {}
+export class ValueTooLarge extends InsiError {}

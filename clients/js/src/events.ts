@@ -1,0 +1,40 @@
+import { Stream, type StreamOptions } from "./stream.js";
+import type { Transport } from "./transport.js";
+import { decode } from "./value.js";
+
+export interface TopicEvent {
+  type: "event";
+  topic: string;
+  /** What was published: any JSON value, or a Uint8Array for bytes that are not UTF-8. */
+  value: unknown;
+  /** The place in the cluster's log. The events of a transaction share it. */
+  index: number;
+  emittedAt: Date;
+  /** Pass it as `after` to resume after this event. */
+  cursor: string;
+}
+
+/** Events with indexes from `from` to `to` may be missing, because no node retains them. */
+export interface Gap {
+  type: "gap";
+  from: number;
+  to: number;
+  /** The cursor was ahead of the log, as after the cluster was set up again. */
+  rewound: boolean;
+  cursor: string;
+}
+
+type Frame =
+  | { topic: string; data: unknown; encoding?: string; index: number; emitted_at: string }
+  | { gap: { from: number; to: number }; rewound?: boolean };
+
+function parse(frame: Frame, cursor = ""): TopicEvent | Gap {
+  if ("gap" in frame) return { type: "gap", ...frame.gap, rewound: !!frame.rewound, cursor };
+  const { topic, data, encoding, index } = frame;
+  const value = typeof data === "string" ? decode(data, encoding) : data;
+  return { type: "event", topic, value, index, emittedAt: new Date(frame.emitted_at), cursor };
+}
+
+export function subscribe(transport: Transport, topic: string, options: StreamOptions) {
+  return new Stream(transport, "/events/stream", { topic, rewind: true }, options, parse);
+}

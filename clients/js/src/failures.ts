@@ -1,0 +1,120 @@
+// Turns whatever went wrong with a request into an error, and says what follows from it.
+
+import * as errors from "./errors.js";
+
+const CLASSES: Partial<Record<string, typeof errors.InsiError>> = {
+  API_KEY_NOT_FOUND: errors.ApiKeyNotFound,
+  AUTHENTICATION_FAILED: errors.AuthenticationFailed,
+  BAD_REQUEST: errors.BadRequest,
+  BATCH_TOO_LARGE: errors.BatchTooLarge,
+  CONFLICT: errors.Conflict,
+  FORBIDDEN: errors.Forbidden,
+  INTERNAL: errors.Internal,
+  KEY_REUSED: errors.KeyReused,
+  KEY_TOO_LONG: errors.KeyTooLong,
+  LEASE_LOST: errors.LeaseLost,
+  LOCK_LOST: errors.LockLost,
+  METHOD_NOT_ALLOWED: errors.MethodNotAllowed,
+  NO_LEADER: errors.NoLeader,
+  NOT_A_NUMBER: errors.NotANumber,
+  NOT_FOUND: errors.NotFound,
+  OUTCOME_UNKNOWN: errors.OutcomeUnknown,
+  OVERFLOW: errors.Overflow,
+  PAYLOAD_TOO_LARGE: errors.PayloadTooLarge,
+  PRECONDITION_FAILED: errors.PreconditionFailed,
+  QUEUE_EMPTY: errors.QueueEmpty,
+  QUEUE_NOT_FOUND: errors.QueueNotFound,
+  QUOTA_EXCEEDED: errors.QuotaExceeded,
+  RANGE_NOT_SATISFIABLE: errors.RangeNotSatisfiable,
+  RATE_LIMITED: errors.RateLimited,
+  STORAGE_FULL: errors.StorageFull,
+  TOO_MANY_SESSIONS: errors.TooManySessions,
+  TTL_TOO_LONG: errors.TtlTooLong,
+  UPGRADE_PENDING: errors.UpgradePending,
+  UPGRADE_REQUIRED: errors.UpgradeRequired,
+  VALUE_TOO_LARGE: errors.ValueTooLarge,
+};
+
+/** Node's codes for a certificate that is not trusted, and for a port that speaks no TLS. */
+const TLS_REFUSED = /CERT|^UNABLE_TO_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
+
+/** The node cannot be used until somebody changes a setting. Nothing was sent to it. */
+export class Untrusted extends errors.Unavailable {
+  override name = "Unavailable";
+}
+
+interface ErrorBody {
+  error_type?: string;
+  message?: string;
+  reason?: string;
+  call?: number;
+}
+
+interface SystemError extends Error {
+  code?: unknown;
+  syscall?: string;
+}
+
+/** The error that a response stands for. */
+export function refusalOf(node: string, response: Response, text: string): errors.InsiError {
+  const { status } = response;
+  const retryAfter = Number(response.headers.get("retry-after")) || undefined;
+  let body: ErrorBody | null = null;
+  try {
+    body = JSON.parse(text) as ErrorBody | null;
+  } catch {
+    // A proxy or another server has answered.
+  }
+  if (typeof body?.error_type === "string") {
+    const { error_type: type, message = type, reason, call } = body;
+    const known = reason === "below_zero" ? errors.Insufficient : CLASSES[type];
+    const Class = known ?? (status === 503 ? errors.Unavailable : errors.InsiError);
+    return new Class(message, { status, reason, call, retryAfter });
+  }
+  const message = `a response of ${node} (status ${status}) did not come from an INSI server`;
+  if (status === 429) return new errors.RateLimited(message, { status, retryAfter });
+  // A proxy also answers like this when it has lost the node's response.
+  if (status >= 500) return new errors.OutcomeUnknown(message, { status });
+  return new errors.UnexpectedResponse(message, { status });
+}
+
+/** The error for a failure of fetch. Browsers do not tell whether the request was sent. */
+export function breakdownOf(node: string, cause: unknown): errors.InsiError {
+  let root = (cause instanceof Error ? cause : new Error(String(cause))) as SystemError;
+  while (root.cause instanceof Error) root = root.cause;
+  // Node tries each address of a name.
+  if (root instanceof AggregateError) root = (root.errors[0] ?? root) as SystemError;
+  const message = `${node}: ${root.message}`;
+  if (TLS_REFUSED.test(String(root.code))) return new Untrusted(message, { cause });
+  if (root.message === "unexpected redirect") {
+    return new errors.UnexpectedResponse(`${message}; check the endpoint`, { cause });
+  }
+  const isUnsent =
+    root.syscall === "connect" ||
+    root.syscall === "getaddrinfo" ||
+    root.message === "bad port" ||
+    root.code === "UND_ERR_CONNECT_TIMEOUT";
+  return new (isUnsent ? errors.Unavailable : errors.OutcomeUnknown)(message, { cause });
+}
+
+/** Whether the same request may succeed in a moment, perhaps at another node. */
+export function isTransient(error: unknown): error is errors.InsiError {
+  return (
+    error instanceof errors.Unavailable ||
+    error instanceof errors.OutcomeUnknown ||
+    error instanceof errors.RateLimited
+  );
+}
+
+/** Whether work in the background should wait for the cause to pass, which may take long. */
+export function isOutage(error: unknown): error is errors.InsiError {
+  return isTransient(error) || (error instanceof errors.InsiError && (error.status ?? 0) >= 500);
+}
+
+/** Whether the refusal of a repeated write shows that its earlier attempts had no effect either. */
+export function isVerdict(error: unknown): boolean {
+  if (error instanceof errors.UnexpectedResponse || error instanceof errors.NotFound) {
+    return error.reason === "key";
+  }
+  return error instanceof errors.InsiError && [400, 404, 409, 413].includes(error.status ?? 0);
+}

@@ -1,0 +1,22 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+
+export { connect } from "./client.js";
+export * from "./errors.js";
+
+export type { Admin, ApiKey, Cluster, CreateKeyOptions, Limits, Member } from "./admin.js";
+export type { Right, Use } from "./admin.js";
+export type { BlobConditions, BlobInfo, Blobs, BlobSource, Download, PutOptions } from "./blobs.js";
+export type { Client } from "./client.js";
+export type { Gap, TopicEvent } from "./events.js";
+export type { Job, NackOptions } from "./job.js";
+export type { Cache, CacheOptions, Counter } from "./keys.js";
+export type { Lock, LockOptions } from "./lock.js";
+export type { PopOptions, PushOptions, Queue, QueueOptions } from "./queue.js";
+export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
+export type { ConnectOptions } from "./settings.js";
+export type { Stream, StreamOptions } from "./stream.js";
+export type { Committed, Transaction } from "./transaction.js";
+export type { CallOptions } from "./transport.js";
+export type { Amount, Entry, Value } from "./value.js";
+export type { Change, Mirror, MirrorOptions, Update, WatchOptions } from "./watch.js";
+export type { Handler, WorkOptions } from "./worker.js";

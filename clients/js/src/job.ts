@@ -1,0 +1,123 @@
+import { LeaseLost, UpgradePending } from "./errors.js";
+import { Lease } from "./lease.js";
+import { now } from "./time.js";
+import { Transaction } from "./transaction.js";
+import { post, type CallOptions, type Transport } from "./transport.js";
+import { decode, Payload } from "./value.js";
+
+/** An item in the response of a pop. */
+export interface JobBody {
+  id: string;
+  value: string;
+  encoding?: string;
+  attempt: number;
+  lease: number;
+}
+
+export interface NackOptions extends CallOptions {
+  /** The seconds until the job can be popped again. */
+  delay?: number | undefined;
+}
+
+/** One attempt at an item of a queue. The item returns to the queue unless it is acknowledged. */
+export class Job extends Payload {
+  /** Names this attempt. */
+  readonly id: string;
+  /** Counts from 1. */
+  readonly attempt: number;
+  /** A transaction that begins with the ack of this job. What you add happens exactly once. */
+  readonly tx: Transaction;
+  readonly #transport: Transport;
+  readonly #lease: Lease;
+  #isSettled = false;
+
+  /** @internal */
+  constructor(
+    transport: Transport,
+    readonly queue: string,
+    body: JobBody,
+    ttl: number,
+    sentAt: number,
+  ) {
+    super(decode(body.value, body.encoding));
+    this.id = body.id;
+    this.attempt = body.attempt;
+    this.tx = new Transaction(transport).ack(this);
+    this.#transport = transport;
+    const fields = { key: queue, id: body.id, lease: ttl };
+    const expired = () => new LeaseLost(`the lease of a job of '${queue}' is over`);
+    const terms = { path: "/queue/extend", fields, ttl, expired };
+    this.#lease = new Lease(transport, terms, sentAt + Math.min(body.lease, ttl));
+  }
+
+  /** Aborts when the lease is lost, so that somebody else may get the job. */
+  get lost(): AbortSignal {
+    return this.#lease.lost;
+  }
+
+  /** Completes the job, together with all calls of `tx`. Throws LeaseLost if it is too late. */
+  async ack(options?: CallOptions): Promise<void> {
+    if (this.tx.size === 1) {
+      this.tx.seal();
+      await this.#send("/queue/ack", {}, options);
+    } else if (!this.tx.isCommitted) {
+      await this.tx.commit(options);
+    }
+    this.settle();
+  }
+
+  /** Returns the job to its queue as a failed attempt. The calls of `tx` do not happen. */
+  async nack(options?: NackOptions): Promise<void> {
+    this.settle();
+    await this.#send("/queue/nack", { delay: options?.delay }, options);
+  }
+
+  /** Lets the lease end this many seconds from now. */
+  async extend(lease: number, options?: CallOptions): Promise<void> {
+    const sentAt = now();
+    await this.#send("/queue/extend", { lease }, options);
+    this.#lease.moveEnd(sentAt + lease);
+  }
+
+  /** @internal */
+  get lease(): Lease {
+    return this.#lease;
+  }
+
+  /** @internal */
+  get isSettled(): boolean {
+    return this.#isSettled;
+  }
+
+  /** @internal */
+  settle(): void {
+    this.#isSettled = true;
+    this.tx.seal();
+    this.#lease.stop();
+  }
+
+  /**
+   * Returns a job that was not begun. The attempt counts only in a cluster before 0.4.0.
+   * @internal
+   */
+  async giveBack(): Promise<void> {
+    this.settle();
+    const request = post("/queue/nack", { key: this.queue, id: this.id, counts: false });
+    const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
+    try {
+      await this.#transport.send(request, { effect: "keyed", mayRepeat });
+    } catch (error) {
+      if (mayRepeat(error)) throw error;
+      await this.nack();
+    }
+  }
+
+  async #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
+    try {
+      await this.#transport.write(path, { key: this.queue, id: this.id, ...fields }, options);
+    } catch (error) {
+      if (error instanceof LeaseLost) this.#lease.lose(error);
+      throw error;
+    }
+  }
+}

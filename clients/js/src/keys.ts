@@ -1,0 +1,164 @@
+// Values, the cache and counters.
+
+import { Conflict, Insufficient, NotFound } from "./errors.js";
+import { Transaction, takeFields } from "./transaction.js";
+import type { CallOptions, Transport } from "./transport.js";
+import { decode, digits, encode, Entry, entryOf } from "./value.js";
+import type { Amount, EntryBody, Value } from "./value.js";
+
+export interface CacheOptions extends CallOptions {
+  /** The seconds until the entry expires. Default: the cluster's `cache.defaultTTL`. */
+  ttl?: number | undefined;
+}
+
+/** The calls that values and the cache have in common. A write resolves to its index in the log. */
+export abstract class Keys<WriteOptions extends CallOptions> {
+  readonly #transport: Transport;
+  readonly #of: Entry["of"];
+  readonly #base: string;
+
+  /** @internal */
+  constructor(transport: Transport, of: Entry["of"]) {
+    this.#transport = transport;
+    this.#of = of;
+    this.#base = of === "cache" ? "/cache" : "";
+  }
+
+  /** The entry, or undefined if the key does not exist. */
+  async get(key: string, options?: CallOptions): Promise<Entry | undefined> {
+    const read = this.#transport.read<EntryBody>(`${this.#base}/get`, { key }, options);
+    const body = await this.#transport.orMissing(read, options);
+    return body && entryOf(this.#of, key, body);
+  }
+
+  set(key: string, value: Value, options?: WriteOptions): Promise<number> {
+    return this.#store("/set", key, { value }, options);
+  }
+
+  /** Sets a key that does not exist, or throws Conflict. */
+  create(key: string, value: Value, options?: WriteOptions): Promise<number> {
+    return this.#store("/setnx", key, { value }, options);
+  }
+
+  /** Sets a key that has the value `old`, or throws Conflict. */
+  cas(key: string, old: Value, value: Value, options?: WriteOptions): Promise<number> {
+    return this.#store("/cas", key, { old_value: old, new_value: value }, options);
+  }
+
+  /** Deletes a key, which need not exist. */
+  async delete(key: string, options?: CallOptions): Promise<number> {
+    return (await this.#transport.write(`${this.#base}/delete`, { key }, options)).index;
+  }
+
+  /** The entries whose keys begin with the prefix, in byte order. */
+  async *list(prefix = "", options?: CallOptions): AsyncGenerator<Entry, void> {
+    type Item = { key: string; value: string; encoding?: string };
+    const path = `${this.#base}/iterate/prefix`;
+    for await (const item of this.#transport.pages<Item>(path, { prefix, values: true }, options)) {
+      yield new Entry(this.#of, item.key, decode(item.value, item.encoding));
+    }
+  }
+
+  /** Deletes the keys with this prefix in steps, and counts them. An empty prefix needs `all`. */
+  async deletePrefix(prefix: string, options?: CallOptions & { all?: boolean }): Promise<number> {
+    const fields = { prefix, of: this.#of, all: options?.all };
+    for (let count = 0; ;) {
+      type Body = { deleted: number; more: boolean };
+      const { deleted, more } = await this.#transport.write<Body>(
+        "/delete/prefix",
+        fields,
+        options,
+      );
+      count += deleted;
+      if (!more) return count;
+    }
+  }
+
+  async #store(path: string, key: string, values: Record<string, Value>, options?: CacheOptions) {
+    // The server refuses a ttl for a value, which is better than to drop it here.
+    const fields = { key, ...encode(values), ttl: options?.ttl };
+    return (await this.#transport.write(this.#base + path, fields, options)).index;
+  }
+}
+
+/** Values that expire. They have their own keys. */
+export class Cache extends Keys<CacheOptions> {
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(transport: Transport) {
+    super(transport, "cache");
+    this.#transport = transport;
+  }
+
+  /** Gives an entry a new time to live. Resolves to false if the entry does not exist. */
+  async touch(key: string, ttl: number, options?: CallOptions): Promise<boolean> {
+    try {
+      await this.#transport.write("/cache/touch", { key, ttl }, options);
+      return true;
+    } catch (error) {
+      // Without a reason, the node is too old to know this call.
+      if (error instanceof NotFound && error.reason === "key") return false;
+      throw error;
+    }
+  }
+
+  /** Adds to the integer in an entry, and resolves to the sum. Only a new entry gets the ttl. */
+  async add(key: string, amount: Amount, options?: CacheOptions): Promise<bigint> {
+    const fields = { key, value: digits(amount), ttl: options?.ttl };
+    const sum = await this.#transport.write<{ value: string }>("/cache/bump", fields, options);
+    return BigInt(sum.value);
+  }
+}
+
+/** A durable 64-bit integer that is never below 0. One that does not exist is 0. */
+export class Counter {
+  readonly #transport: Transport;
+
+  /** @internal */
+  constructor(
+    transport: Transport,
+    readonly key: string,
+  ) {
+    this.#transport = transport;
+  }
+
+  async get(options?: CallOptions): Promise<bigint> {
+    const { key } = this;
+    const body = await this.#transport.read<{ text: string }>("/atomic/get", { key }, options);
+    return BigInt(body.text);
+  }
+
+  /** Resolves to the sum. A sum below 0 becomes 0. */
+  async add(amount: Amount, options?: CallOptions): Promise<bigint> {
+    return this.#change({ key: this.key, delta: digits(amount) }, options);
+  }
+
+  /** Resolves to what is left, or throws Insufficient and takes nothing. */
+  async take(amount: Amount, options?: CallOptions): Promise<bigint> {
+    try {
+      return await this.#change(takeFields(this.key, amount), options);
+    } catch (error) {
+      // Nodes before 0.4.0 give no reason.
+      const isShort = error instanceof Conflict && error.reason === undefined;
+      throw isShort ? new Insufficient(error.message, { status: error.status }) : error;
+    }
+  }
+
+  async set(amount: Amount, options?: CallOptions): Promise<void> {
+    if (amount < 0) throw new RangeError(`a counter cannot be set to ${amount}`);
+    // Nodes before 0.4.0 ignore the `value` of this call.
+    const zero = { key: this.key, overwrite: true };
+    const tx = new Transaction(this.#transport).call("/atomic/new", zero);
+    await tx.add(this.key, amount).commit(options);
+  }
+
+  async delete(options?: CallOptions): Promise<void> {
+    await this.#transport.write("/atomic/delete", { key: this.key }, options);
+  }
+
+  async #change(fields: object, options: CallOptions | undefined): Promise<bigint> {
+    const body = await this.#transport.write<{ text: string }>("/atomic/add", fields, options);
+    return BigInt(body.text);
+  }
+}

@@ -1,0 +1,80 @@
+// A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
+
+import { Conflict, connect, type Client, type ConnectOptions } from "./index.js";
+
+export interface KeyvInsiOptions extends ConnectOptions {
+  /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
+  client?: Client | undefined;
+  /** What the store's keys begin with in the cache. Default: `keyv/`. */
+  prefix?: string | undefined;
+  /** The longest life of an entry in seconds, at most the cluster's `cache.maxTTL`. Default: a day. */
+  maxTtl?: number | undefined;
+}
+
+export class KeyvInsi {
+  /** Keyv sets this, so each Keyv needs its own store. */
+  namespace: string | undefined;
+  /** Keyv offers `iterator` only for the dialects that it knows, and uses this for nothing else. */
+  readonly opts = { dialect: "etcd" };
+  readonly client: Client;
+  readonly #ownsClient: boolean;
+  readonly #prefix: string;
+  readonly #maxTtl: number;
+
+  constructor({ client, prefix = "keyv/", maxTtl = 86_400, ...options }: KeyvInsiOptions = {}) {
+    this.client = client ?? connect(options);
+    this.#ownsClient = !client;
+    this.#prefix = prefix;
+    this.#maxTtl = maxTtl;
+  }
+
+  async get(key: string): Promise<string | undefined> {
+    return (await this.client.cache.get(this.#base + key))?.text;
+  }
+
+  /** Keyv counts `ttl` in milliseconds. */
+  async set(key: string, value: string, ttl?: number): Promise<void> {
+    const seconds = ttl ? Math.min(Math.ceil(ttl) / 1000, this.#maxTtl) : this.#maxTtl;
+    if (seconds > 0) await this.client.cache.set(this.#base + key, value, { ttl: seconds });
+    else await this.client.cache.delete(this.#base + key);
+  }
+
+  /** Resolves to whether the entry existed. */
+  async delete(key: string): Promise<boolean> {
+    const exists = { key: this.#base + key, of: "cache", exists: true };
+    try {
+      await this.client.tx().call("/check", exists).cacheDelete(exists.key).commit();
+      return true;
+    } catch (error) {
+      if (error instanceof Conflict) return false;
+      throw error;
+    }
+  }
+
+  async clear(): Promise<void> {
+    await this.client.cache.deletePrefix(this.#base);
+  }
+
+  async *iterator(): AsyncGenerator<[key: string, value: string], void> {
+    const base = this.#base;
+    for await (const entry of this.client.cache.list(base)) {
+      yield [entry.key.slice(base.length), entry.text];
+    }
+  }
+
+  async disconnect(): Promise<void> {
+    if (this.#ownsClient) await this.client.close();
+  }
+
+  /** Keyv listens for errors here. The store has none but those that its calls throw. */
+  on(): this {
+    return this;
+  }
+
+  /** No namespace begins with another one here, and `clear` works without Keyv's key prefix. */
+  get #base(): string {
+    return `${this.#prefix}${encodeURIComponent(this.namespace ?? "")}/`;
+  }
+}
+
+export default KeyvInsi;

@@ -1,0 +1,122 @@
+import type { InsiError } from "./errors.js";
+import { isOutage } from "./failures.js";
+import { backoff, now, onAbort, sleep } from "./time.js";
+import { post, type Transport } from "./transport.js";
+
+export interface Terms {
+  /** The call that renews the lease for `ttl` seconds. */
+  path: string;
+  fields: object;
+  ttl: number;
+  /** The error with which the lease is lost when its time is over. */
+  expired: () => InsiError;
+}
+
+/**
+ * The time for which a lock or a job belongs to this client. It counts from when a request was
+ * sent, so it is over here before it is over in the cluster.
+ */
+export class Lease {
+  readonly #transport: Transport;
+  readonly #terms: Terms;
+  readonly #lost = new AbortController();
+  readonly #unlink: (() => void) | undefined;
+  #end: number;
+  #isActive = true;
+  #isKept = false;
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #renewal: AbortController | undefined;
+
+  constructor(transport: Transport, terms: Terms, end: number) {
+    this.#transport = transport;
+    this.#terms = terms;
+    this.#end = end;
+    this.#unlink = onAbort(transport.closed, () => this.lose(transport.closed.reason));
+  }
+
+  /** Looks at the clock first, because timers are late in a process that was busy or stopped. */
+  get lost(): AbortSignal {
+    if (this.#isActive && now() >= this.#end) this.lose(this.#terms.expired());
+    return this.#lost.signal;
+  }
+
+  /** Whether a renewal is due, as after a wait in line, when little time may seem to be left. */
+  get isStale(): boolean {
+    return now() >= this.#renewalTime;
+  }
+
+  /** Renews a lease that is not yet watched, or loses it. */
+  async refresh(signal: AbortSignal | undefined): Promise<void> {
+    try {
+      // After a slow renewal, the time may be over again.
+      do await this.#renew(signal);
+      while (now() >= this.#end);
+    } catch (error) {
+      this.lose(error);
+      throw error;
+    }
+  }
+
+  /** Signals the loss on time from now on, and perhaps renews the lease in the background. */
+  watch({ renew }: { renew: boolean }): void {
+    this.#isKept = renew;
+    this.#schedule();
+  }
+
+  /** Records that the cluster has moved the end. */
+  moveEnd(end: number): void {
+    this.#end = end;
+    this.#schedule();
+  }
+
+  /** Ends the lease without a signal. */
+  stop(): void {
+    this.#isActive = false;
+    clearTimeout(this.#timer);
+    this.#renewal?.abort();
+    this.#unlink?.();
+  }
+
+  lose(reason: unknown): void {
+    if (!this.#isActive) return;
+    this.stop();
+    this.#lost.abort(reason);
+  }
+
+  get #renewalTime(): number {
+    return this.#end - (this.#terms.ttl * 2) / 3;
+  }
+
+  #schedule(): void {
+    clearTimeout(this.#timer);
+    if (!this.#isActive || this.lost.aborted) return;
+    const renews = this.#isKept && !this.#renewal;
+    if (renews && this.isStale) void this.#renewUntilLost();
+    const next = renews && !this.#renewal ? this.#renewalTime : this.#end;
+    this.#timer = setTimeout(() => this.#schedule(), Math.max(next - now(), 0) * 1000);
+  }
+
+  async #renew(signal: AbortSignal | undefined): Promise<void> {
+    const { path, fields, ttl } = this.#terms;
+    const patience = Math.min(ttl / 4, this.#transport.patience);
+    // Any attempt may be the one that counts, so the time runs from the first.
+    const sentAt = now();
+    await this.#transport.send(post(path, fields), { effect: "keyed", signal, patience });
+    this.#end = sentAt + ttl;
+  }
+
+  async #renewUntilLost(): Promise<void> {
+    const { signal } = (this.#renewal = new AbortController());
+    for (let failures = 1; !signal.aborted; failures++) {
+      try {
+        await this.#renew(signal);
+        break;
+      } catch (error) {
+        if (!isOutage(error)) this.lose(error);
+        else await sleep(error.retryAfter ?? backoff(failures), signal);
+      }
+    }
+    this.#renewal = undefined;
+    this.#schedule();
+  }
+}

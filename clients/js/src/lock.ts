@@ -1,0 +1,93 @@
+import type { Context } from "./context.js";
+import { LockLost } from "./errors.js";
+import { Lease } from "./lease.js";
+import { waitInLine } from "./line.js";
+import { checkDuration, now } from "./time.js";
+import type { CallOptions } from "./transport.js";
+
+export interface LockOptions extends CallOptions {
+  /** The seconds for which the lock outlives its holder. Default: 30. */
+  ttl?: number | undefined;
+  /** The seconds to wait for the lock, after which the call throws Conflict. Default: no limit. */
+  wait?: number | undefined;
+  /** A name that others see, for people. */
+  owner?: string | undefined;
+  /** How many may hold the lock at a time. Default: 1. */
+  limit?: number | undefined;
+}
+
+/** A lock that this client holds, and renews until it is released or lost. */
+export class Lock implements AsyncDisposable {
+  readonly #context: Context;
+  readonly #lease: Lease;
+  #released: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(
+    context: Context,
+    lease: Lease,
+    readonly key: string,
+    /** Grows with each acquisition. Send it to whatever the lock protects. */
+    readonly fence: number,
+  ) {
+    this.#context = context;
+    this.#lease = lease;
+    const release = () => this.release();
+    context.held.add(release);
+    lease.lost.addEventListener("abort", () => context.held.delete(release));
+    lease.watch({ renew: true });
+  }
+
+  /** Aborts before anybody else can get the lock: when it is lost, or released. */
+  get lost(): AbortSignal {
+    return this.#lease.lost;
+  }
+
+  /** Releases the lock. A lock that was already lost or released is no error. */
+  release(options?: CallOptions): Promise<void> {
+    return (this.#released ??= this.#release(options));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+
+  async #release(options: CallOptions | undefined): Promise<void> {
+    const { key, fence } = this;
+    const wasLost = this.lost.aborted;
+    this.#lease.lose(new LockLost(`the lock '${key}' was released`));
+    // What is left of a lost lock ends by itself, and the cluster may be out of reach.
+    if (wasLost) return;
+    try {
+      await this.#context.transport.write("/lock/release", { key, fence }, options);
+    } catch (error) {
+      if (!(error instanceof LockLost)) throw error;
+    }
+  }
+}
+
+export async function acquire(context: Context, key: string, options: LockOptions): Promise<Lock> {
+  const { ttl = 30, wait = Infinity, owner, limit, signal } = options;
+  checkDuration("ttl", ttl);
+  const end = now() + wait;
+  const expired = () => new LockLost(`the lock '${key}' was not renewed in time`);
+  for (let left = wait; ; left = Math.max(end - now(), 0)) {
+    try {
+      const { body, sentAt } = await waitInLine<{ fence: number; ttl: number }>(
+        context.transport,
+        "/lock/acquire",
+        { key, ttl, owner, limit },
+        left,
+        signal,
+      );
+      const terms = { path: "/lock/renew", fields: { key, fence: body.fence, ttl }, ttl, expired };
+      const lease = new Lease(context.transport, terms, sentAt + Math.min(body.ttl, ttl));
+      if (lease.isStale) await lease.refresh(signal);
+      lease.lost.throwIfAborted();
+      return new Lock(context, lease, key, body.fence);
+    } catch (error) {
+      // The lock was granted, but its time was over before the response arrived.
+      if (!(error instanceof LockLost) || now() >= end) throw error;
+    }
+  }
+}

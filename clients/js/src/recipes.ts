@@ -1,0 +1,144 @@
+// Conventions on plain keys. The libraries of all languages share them.
+
+import type { Context } from "./context.js";
+import { Conflict, NotANumber } from "./errors.js";
+import { isOutage } from "./failures.js";
+import type { Keys } from "./keys.js";
+import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
+import { Transaction } from "./transaction.js";
+import { post, type CallOptions, type Transport } from "./transport.js";
+import { encode, type Value } from "./value.js";
+
+export interface RateLimit {
+  allowed: boolean;
+  /** How many more calls this window allows. */
+  remaining: number;
+  /** The seconds until the next window, or 0 if the call is allowed. */
+  retryAfter: number;
+}
+
+export interface RateLimitOptions extends CallOptions {
+  /** The calls that a window allows. */
+  limit: number;
+  /** The seconds that a window lasts, from its first call. */
+  per: number;
+}
+
+export interface RegisterOptions extends CallOptions {
+  /** The seconds for which the entry outlives the program. Default: 30. */
+  ttl?: number | undefined;
+}
+
+/** A cache entry that is set again and again, until it is closed. */
+export interface Registration extends AsyncDisposable {
+  /** Deletes the entry. */
+  close(): Promise<void>;
+}
+
+/** The wall clock may be set during a pause, and timers cannot wait for weeks. */
+const LONGEST_PAUSE = 60;
+
+export async function rateLimit(
+  transport: Transport,
+  key: string,
+  options: RateLimitOptions,
+): Promise<RateLimit> {
+  const { limit, per } = options;
+  if (!Number.isInteger(limit) || limit < 0) throw new RangeError("limit must be a whole number");
+  checkDuration("per", per);
+  type Body = { value: string; ttl: number };
+  const body = await transport.write<Body>("/cache/bump", { key, value: 1, ttl: per }, options);
+  const left = limit - Number(body.value);
+  return { allowed: left >= 0, remaining: Math.max(left, 0), retryAfter: left < 0 ? body.ttl : 0 };
+}
+
+export async function register(
+  context: Context,
+  key: string,
+  value: Value,
+  { ttl = 30, signal }: RegisterOptions,
+): Promise<Registration> {
+  const { transport } = context;
+  checkDuration("ttl", ttl);
+  const fields = { key, ...encode({ value }), ttl };
+  let sentAt = now();
+  await transport.write("/cache/set", fields, { signal });
+
+  const scope = new Scope(transport.closed);
+  const period = Math.min(ttl / 3, 86_400);
+  const patience = Math.min(ttl / 4, transport.patience);
+  const timeout = Math.min(period, transport.timeout);
+  const renewing = (async () => {
+    while (await sleep(sentAt + period - now(), scope.signal)) {
+      sentAt = now();
+      await transport
+        .send(post("/cache/set", fields), { effect: "keyed", patience, timeout })
+        .catch(context.report);
+    }
+  })();
+
+  let closing: Promise<void> | undefined;
+  const close = () =>
+    (closing ??= (async () => {
+      scope.abort();
+      try {
+        await renewing; // A renewal that is under way must not bring the entry back.
+        await transport.write("/cache/delete", { key });
+      } finally {
+        context.held.delete(close);
+      }
+    })());
+  context.held.add(close);
+  return { close, [Symbol.asyncDispose]: close };
+}
+
+export function every(
+  context: Context,
+  values: Keys<CallOptions>,
+  name: string,
+  interval: number,
+  task: () => unknown,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  /** Raises the value to the slot. Resolves to false if somebody else has done that. */
+  async function claim(slot: number, signal: AbortSignal): Promise<boolean> {
+    for (;;) {
+      const entry = await values.get(name, { signal });
+      if (entry && !(typeof entry.value === "string" && /^-?\d+$/.test(entry.value))) {
+        throw new NotANumber(`every: the value '${name}' is not an integer; choose another name`);
+      }
+      if (entry && Number(entry.value) >= slot) return false;
+      try {
+        const tx = new Transaction(context.transport).check(name, entry);
+        // Without the signal: a claim that is cut short may lose its slot for everybody.
+        await tx.set(name, String(slot)).commit();
+        return true;
+      } catch (error) {
+        if (!(error instanceof Conflict)) throw error;
+      }
+    }
+  }
+
+  return context.run(signal, async (stop) => {
+    checkDuration("interval", interval);
+    const length = Math.round(interval * 1000);
+    const isStopped = () => stop.aborted;
+    for (let failures = 0, done = NaN; !isStopped();) {
+      const time = Date.now();
+      const slot = time - (time % length); // its start, in milliseconds of Unix time
+      if (slot === done) {
+        await sleep(Math.min((slot + length - time) / 1000, LONGEST_PAUSE), stop);
+        continue;
+      }
+      try {
+        if (await claim(slot, stop)) await Promise.resolve().then(task).catch(context.report);
+        [failures, done] = [0, slot];
+      } catch (error) {
+        if (isStopped()) break;
+        if (!isOutage(error)) throw error;
+        context.report(error);
+        await sleep(error.retryAfter ?? backoff(++failures), stop);
+      }
+    }
+  });
+}

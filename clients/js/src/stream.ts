@@ -1,0 +1,168 @@
+// Follows a stream of Server-Sent Events from node to node.
+
+import { InsiError, RateLimited, Unavailable, UnexpectedResponse } from "./errors.js";
+import { Exchange } from "./exchange.js";
+import { isOutage } from "./failures.js";
+import { now, Scope, sleep } from "./time.js";
+import { withQuery, type Query, type Transport } from "./transport.js";
+
+export interface StreamOptions {
+  /** The cursor after which to resume. */
+  after?: string | undefined;
+  /** Ends the iteration, without an error. */
+  signal?: AbortSignal | undefined;
+}
+
+/** The lines up to an empty one. */
+interface Block {
+  id?: string;
+  data?: string;
+}
+
+/** The seconds between two pings. A stream is dead when two are missing, and a second more. */
+const PING = 2;
+
+/** Nodes before 0.4.0 ping by their own setting, and do not name it. */
+const SILENCE_OF_OLD_NODES = 300;
+
+async function* blocksOf(exchange: Exchange, silence: number): AsyncGenerator<Block, void> {
+  const decoder = new TextDecoder();
+  let block: Block = {};
+  let begun = "";
+  for (let piece; (piece = await exchange.read(silence));) {
+    const lines = decoder.decode(piece, { stream: true }).split("\n");
+    lines[0] = begun + (lines[0] ?? "");
+    begun = lines.pop() ?? "";
+    for (const line of lines) {
+      const field = /^(id|data): ?/.exec(line);
+      if (field) block[field[1] as keyof Block] = line.slice(field[0].length);
+      if (line) continue;
+      yield block;
+      block = {};
+    }
+  }
+}
+
+/**
+ * The items of a subscription or a watch, for one `for await` loop. It connects with the first
+ * `next()` or `ready()`. From then on it outlasts any outage, and resumes where it left off.
+ */
+export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposable {
+  readonly #stop = new AbortController();
+  readonly #items: AsyncGenerator<Item | undefined, void>;
+  #opened: Promise<unknown> | undefined;
+  #cursor: string | undefined;
+
+  /** @internal */
+  constructor(
+    transport: Transport,
+    path: string,
+    query: Query,
+    options: StreamOptions,
+    parse: (frame: never, cursor: string | undefined) => Item,
+  ) {
+    this.#cursor = options.after;
+    this.#items = this.#follow(transport, path, query, options.signal, parse);
+  }
+
+  /** Where to resume after the items so far. It also advances while the stream is quiet. */
+  get cursor(): string | undefined {
+    return this.#cursor;
+  }
+
+  /** Resolves when a node has accepted the stream. It misses nothing that happens afterwards. */
+  async ready(): Promise<this> {
+    await (this.#opened ??= this.#items.next());
+    return this;
+  }
+
+  async next(): Promise<IteratorResult<Item, void>> {
+    await this.ready();
+    return this.#items.next() as Promise<IteratorResult<Item, void>>;
+  }
+
+  /** Ends the stream, even while a `next()` is waiting. */
+  async return(): Promise<IteratorResult<Item, void>> {
+    this.#stop.abort();
+    await this.#items.return();
+    return { done: true, value: undefined };
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.return();
+  }
+
+  /** Yields undefined once, when the first node has accepted the stream, and then the items. */
+  async *#follow(
+    transport: Transport,
+    path: string,
+    query: Query,
+    signal: AbortSignal | undefined,
+    parse: (frame: never, cursor: string | undefined) => Item,
+  ): AsyncGenerator<Item | undefined, void> {
+    transport.closed.throwIfAborted();
+    const scope = new Scope(transport.closed, signal, this.#stop.signal);
+    const isOver = () => scope.signal.aborted;
+    const deadline = now() + transport.timeout;
+    let wasOpen = false;
+    try {
+      for (let failures = 1; !isOver(); failures++) {
+        const exchange = new Exchange(transport.node, scope.signal);
+        try {
+          const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
+          let count = 0;
+          for await (const { id, data } of connect(transport, exchange, target)) {
+            // The first block proves little, since a node may end each stream right after it.
+            if (++count > 1) failures = 1;
+            const cursor = id === undefined ? this.#cursor : id || undefined;
+            if (data === undefined) this.#cursor = cursor;
+            if (!wasOpen) {
+              wasOpen = true;
+              yield undefined;
+            }
+            if (isOver()) return;
+            this.#cursor = cursor;
+            if (data !== undefined) yield parse(JSON.parse(data) as never, cursor);
+          }
+        } catch (error) {
+          if (isOver()) return;
+          if (!isOutage(error)) throw error;
+          transport.leave(exchange.node);
+          const pause = transport.pause(error, failures);
+          if (!wasOpen && now() + pause >= deadline) throw nothingWritten(error);
+          await sleep(pause, scope.signal);
+        } finally {
+          exchange.close();
+        }
+      }
+    } finally {
+      scope.detach();
+    }
+  }
+}
+
+/** The blocks of one connection. Its end is an error. */
+async function* connect(transport: Transport, exchange: Exchange, path: string) {
+  const { node } = exchange;
+  const { headers } = await transport.start(exchange, { method: "GET", path }, transport.patience);
+  if (!headers.get("content-type")?.startsWith("text/event-stream")) {
+    throw new UnexpectedResponse(`the response of ${node} is not a stream of an INSI server`);
+  }
+  const ping = Number(headers.get("ping-interval"));
+  let isAccepted = false;
+  for await (const block of blocksOf(exchange, ping ? 2 * ping + 1 : SILENCE_OF_OLD_NODES)) {
+    isAccepted ||= block.id !== undefined || block.data !== undefined;
+    if (isAccepted) yield block;
+  }
+  // In place of 429 and 503, a node sends browsers and Node's fetch a stream without content.
+  throw new Unavailable(`${node} has ${isAccepted ? "ended" : "refused"} the stream`);
+}
+
+function nothingWritten(error: InsiError): InsiError {
+  const isClear = error instanceof Unavailable || error instanceof RateLimited;
+  return isClear ? error : new Unavailable(error.message, { cause: error });
+}

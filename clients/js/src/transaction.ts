@@ -1,0 +1,203 @@
+import { Conflict, InsiError, Insufficient, QueueNotFound } from "./errors.js";
+import type { Job } from "./job.js";
+import type { Lock } from "./lock.js";
+import type { Queue } from "./queue.js";
+import type { CallOptions, Transport } from "./transport.js";
+import { digits, encode, entryOf, eventFields } from "./value.js";
+import type { Amount, Entry, EntryBody, Value } from "./value.js";
+
+export interface Committed {
+  /** The place of the transaction in the cluster's log. */
+  index: number;
+  /**
+   * One result for each call: an Entry or undefined for `get`, the new number for `add` and `take`,
+   * and the server's JSON for all others.
+   */
+  results: unknown[];
+}
+
+interface Step {
+  /** The method and its subject, for messages. */
+  label: string;
+  body: object;
+  result?: (body: never) => unknown;
+  queue?: Queue | string;
+  job?: Job;
+}
+
+const sum = (body: { text: string }) => BigInt(body.text);
+
+/** The fields of `/atomic/add` that take an amount, or fail. */
+export function takeFields(key: string, amount: Amount): object {
+  if (amount < 0) throw new RangeError(`take needs an amount of 0 or more, not ${amount}`);
+  return { key, delta: digits(-amount), exact: true };
+}
+
+/** Calls that happen together or not at all. Nothing is sent before `commit`. */
+export class Transaction {
+  readonly #transport: Transport;
+  readonly #steps: Step[] = [];
+  #isSealed = false;
+  #isCommitted = false;
+
+  /** @internal */
+  constructor(transport: Transport) {
+    this.#transport = transport;
+  }
+
+  /** The number of calls so far. */
+  get size(): number {
+    return this.#steps.length;
+  }
+
+  /** @internal */
+  get isCommitted(): boolean {
+    return this.#isCommitted;
+  }
+
+  /**
+   * Refuses further calls, which nobody would send.
+   * @internal
+   */
+  seal(): void {
+    this.#isSealed = true;
+  }
+
+  get(key: string): this {
+    const result = (body: EntryBody | null) => (body ? entryOf("values", key, body) : undefined);
+    return this.#add("get", key, "/get", { key }, { result });
+  }
+
+  set(key: string, value: Value): this {
+    return this.#add("set", key, "/set", { key, ...encode({ value }) });
+  }
+
+  /** Refuses the transaction with Conflict if the key exists. */
+  create(key: string, value: Value): this {
+    return this.#add("create", key, "/setnx", { key, ...encode({ value }) });
+  }
+
+  /** Refuses the transaction with Conflict unless the key has the value `old`. */
+  cas(key: string, old: Value, value: Value): this {
+    return this.#add("cas", key, "/cas", { key, ...encode({ old_value: old, new_value: value }) });
+  }
+
+  delete(key: string): this {
+    return this.#add("delete", key, "/delete", { key });
+  }
+
+  append(key: string, value: Value): this {
+    return this.#add("append", key, "/append", { key, ...encode({ value }) });
+  }
+
+  /** Adds to a counter. A sum below 0 becomes 0. */
+  add(key: string, amount: Amount): this {
+    return this.#add("add", key, "/atomic/add", { key, delta: digits(amount) }, { result: sum });
+  }
+
+  /** Takes from a counter, or refuses the transaction with Insufficient. */
+  take(key: string, amount: Amount): this {
+    return this.#add("take", key, "/atomic/add", takeFields(key, amount), { result: sum });
+  }
+
+  /** Pushes a job, which can be popped after `delay` seconds. Creates a queue that is missing. */
+  push(queue: Queue | string, value: Value, options?: { delay?: number | undefined }): this {
+    const key = typeof queue === "string" ? queue : queue.name;
+    const fields = { key, ...encode({ value }), delay: options?.delay };
+    return this.#add("push", key, "/queue/push", fields, { queue });
+  }
+
+  publish(topic: string, value: unknown): this {
+    // The caller may change the object before the commit.
+    const fields = JSON.parse(JSON.stringify(eventFields(topic, value))) as object;
+    return this.#add("publish", topic, "/events", fields);
+  }
+
+  cacheSet(key: string, value: Value, options?: { ttl?: number | undefined }): this {
+    const fields = { key, ...encode({ value }), ttl: options?.ttl };
+    return this.#add("cacheSet", key, "/cache/set", fields);
+  }
+
+  cacheDelete(key: string): this {
+    return this.#add("cacheDelete", key, "/cache/delete", { key });
+  }
+
+  /**
+   * Refuses the transaction with Conflict if an entry has changed since it was read. An entry
+   * without an index is compared by its value. `undefined` means that the value must not exist.
+   */
+  check(...read: [entry: Entry] | [key: string, entry: Entry | undefined]): this {
+    const [key, entry] = read.length === 1 ? [read[0].key, read[0]] : read;
+    let condition: object = { exists: false };
+    if (entry?.index !== undefined) condition = { index: entry.index };
+    else if (entry) condition = { of: entry.of, ...encode({ value: entry.value }) };
+    return this.#add("check", key, "/check", { key, ...condition });
+  }
+
+  /** Refuses the transaction with LockLost unless the lock is still held. */
+  holds(lock: Pick<Lock, "key" | "fence">): this {
+    return this.#add("holds", lock.key, "/check", { lock: lock.key, fence: lock.fence });
+  }
+
+  /** Completes a job, or refuses the transaction with LeaseLost. */
+  ack(job: Job): this {
+    return this.#add("ack", job.queue, "/queue/ack", { key: job.queue, id: job.id }, { job });
+  }
+
+  /** Adds any call of the HTTP API, such as `call("/cache/get", { key })`. */
+  call(path: string, body: object): this {
+    return this.#add("call", path, path, body);
+  }
+
+  /** Applies the calls. The error of a refusal names the call that caused it. */
+  async commit(options?: CallOptions): Promise<Committed> {
+    this.#checkOpen();
+    this.seal();
+    const steps = this.#steps;
+    const fields = { do: steps.map((step) => step.body) };
+    for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);
+    const created = new Set<Step>();
+    for (;;) {
+      try {
+        type Body = { index: number; results: never[] };
+        const { index, results } = await this.#transport.write<Body>(
+          "/transaction",
+          fields,
+          options,
+        );
+        this.#isCommitted = true;
+        for (const step of steps) step.job?.settle();
+        return { index, results: results.map((body, at) => (steps[at]?.result ?? same)(body)) };
+      } catch (error) {
+        const step = error instanceof InsiError ? steps[error.call ?? -1] : undefined;
+        if (!step) throw error;
+        if (!(error instanceof QueueNotFound) || !step.queue || created.has(step)) {
+          throw blame(step, error as InsiError);
+        }
+        created.add(step);
+        if (typeof step.queue === "object") await step.queue.create(options);
+        else await this.#transport.prepare("/queue/new", { key: step.queue }, options);
+      }
+    }
+  }
+
+  #add(method: string, subject: string, call: string, fields: object, more?: Partial<Step>): this {
+    this.#checkOpen();
+    this.#steps.push({ label: `${method}('${subject}')`, body: { ...fields, call }, ...more });
+    return this;
+  }
+
+  #checkOpen(): void {
+    if (this.#isSealed) throw new TypeError("this transaction is over; begin a new one");
+  }
+}
+
+const same = (body: unknown) => body;
+
+function blame(step: Step, error: InsiError): InsiError {
+  const { status, reason, call, retryAfter } = error;
+  // Nodes before 0.4.0 give no reason.
+  const isShort = error instanceof Conflict && step.label.startsWith("take(");
+  const Class = isShort ? Insufficient : (error.constructor as typeof InsiError);
+  return new Class(`${step.label}: ${error.message}`, { status, reason, call, retryAfter });
+}

@@ -1,0 +1,221 @@
+// Sends calls to a cluster: chooses the node, repeats what is safe to repeat, and gives up honestly.
+
+import { InsiError, NotFound, OutcomeUnknown, RateLimited, Unavailable } from "./errors.js";
+import { Exchange, type HttpRequest } from "./exchange.js";
+import { isTransient, isVerdict, Untrusted } from "./failures.js";
+import type { Settings } from "./settings.js";
+import { backoff, now, Scope, sleep } from "./time.js";
+
+export interface CallOptions {
+  /** Cancels the call. A write that may have happened rejects with OutcomeUnknown. */
+  signal?: AbortSignal | undefined;
+}
+
+/** How a call is attempted. Durations are seconds. */
+export interface Policy extends CallOptions {
+  /** A `keyed` write has an idempotency key. A `once` write is never repeated blindly. */
+  effect: "none" | "keyed" | "once";
+  /** Replaces the client's timeout. */
+  timeout?: number | undefined;
+  /** How long a node may be silent before it counts as frozen. */
+  patience?: number | undefined;
+  /** Can forbid another attempt. */
+  mayRepeat?: (error: InsiError) => boolean;
+}
+
+export type Query = Record<string, string | number | boolean | undefined>;
+
+export interface Reply<Body> {
+  body: Body;
+  /** When the request that got this reply was sent. */
+  sentAt: number;
+}
+
+/** Longer than `limits.requestTimeout`, after which a node without a leader answers by itself. */
+const PATIENCE = 6;
+
+/** A large body gets time to travel at this many bytes a second. */
+const SLOW_LINK = 256 * 1024;
+
+export function withQuery(path: string, query: Query): string {
+  let separator = "?";
+  for (const [name, value] of Object.entries(query)) {
+    if (value === undefined) continue;
+    // URLSearchParams would turn a lone surrogate into another key. This refuses it.
+    path += `${separator}${name}=${encodeURIComponent(value)}`;
+    separator = "&";
+  }
+  return path;
+}
+
+/** A POST of these fields, serialized once for all attempts. Undefined fields are left out. */
+export function post(path: string, fields: unknown, { keyed = true, strict = true } = {}) {
+  const headers: Record<string, string> = { "content-type": "application/json" };
+  if (strict) headers.prefer = "handling=strict";
+  // Pages that came over plain HTTP have no crypto.randomUUID.
+  if (keyed) headers["idempotency-key"] = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  return { method: "POST", path, headers, body: JSON.stringify(fields) } satisfies HttpRequest;
+}
+
+export class Transport {
+  readonly timeout: number;
+  readonly patience: number;
+  readonly nodeCount: number;
+  readonly #settings: Settings;
+  #current = 0;
+  #hasRightPath = false;
+
+  constructor(
+    settings: Settings,
+    /** Ends all calls. */
+    readonly closed: AbortSignal,
+  ) {
+    this.#settings = settings;
+    this.timeout = settings.timeout;
+    this.nodeCount = settings.nodes.length;
+    // One frozen node must not use up the time of a call.
+    this.patience = Math.min(PATIENCE, this.timeout / Math.min(this.nodeCount, 2));
+  }
+
+  /** The node that calls go to. */
+  get node(): string {
+    return this.#settings.nodes[this.#current] ?? "";
+  }
+
+  async read<Body>(path: string, query: Query, options?: CallOptions): Promise<Body> {
+    const request = { method: "GET", path: withQuery(path, query) };
+    return (await this.send<Body>(request, { signal: options?.signal, effect: "none" })).body;
+  }
+
+  async write<Body = { index: number }>(
+    path: string,
+    fields: object,
+    options?: CallOptions,
+  ): Promise<Body> {
+    const policy: Policy = { signal: options?.signal, effect: "keyed" };
+    return (await this.send<Body>(post(path, fields), policy)).body;
+  }
+
+  /** A write that only prepares another one. If it fails, the caller's write has not happened. */
+  async prepare(path: string, fields: object, options?: CallOptions): Promise<void> {
+    await this.send(post(path, fields), { signal: options?.signal, effect: "none" });
+  }
+
+  /** The items of all pages of a list. */
+  async *pages<Item>(path: string, query: Query, options?: CallOptions): AsyncGenerator<Item> {
+    let after: string | undefined;
+    do {
+      type Page = { data: Item[]; next?: string };
+      const page = await this.read<Page>(path, { ...query, limit: 1000, after }, options);
+      yield* page.data;
+      after = page.next;
+    } while (after !== undefined);
+  }
+
+  /** The result of a read, or undefined if its key does not exist. */
+  async orMissing<Result>(read: Promise<Result>, options?: CallOptions) {
+    try {
+      return await read;
+    } catch (error) {
+      if (!(error instanceof NotFound) || error.reason === "path") throw error;
+      // Nodes before 0.4.0 answer a wrong base path in the same way, but then ping fails, too.
+      if (error.reason === undefined && !this.#hasRightPath) {
+        await this.read("/ping", {}, options);
+        this.#hasRightPath = true;
+      }
+      return undefined;
+    }
+  }
+
+  /** Makes a call whose response is JSON. */
+  send<Body>(request: HttpRequest, policy: Policy): Promise<Reply<Body>> {
+    return this.retry(policy, (node) => this.ask<Body>(node, request, policy));
+  }
+
+  /** One attempt of such a call. */
+  async ask<Body>(
+    node: string,
+    request: HttpRequest,
+    { signal, patience = this.patience }: Pick<Policy, "signal" | "patience">,
+  ): Promise<Reply<Body>> {
+    const exchange = new Exchange(node, this.closed, signal);
+    const travel = typeof request.body === "string" ? request.body.length / SLOW_LINK : 0;
+    try {
+      await this.start(exchange, request, patience + travel);
+      return { body: await exchange.json<Body>(patience), sentAt: exchange.sentAt };
+    } finally {
+      exchange.close();
+    }
+  }
+
+  /** Sends the request of an exchange with the token. The exchange is closed if that fails. */
+  async start(exchange: Exchange, request: HttpRequest, patience: number): Promise<Response> {
+    const { fetch, token } = this.#settings;
+    const headers = { ...request.headers, authorization: `Bearer ${token}` };
+    try {
+      return await exchange.send(fetch, { ...request, headers }, patience);
+    } catch (error) {
+      exchange.close();
+      throw error;
+    }
+  }
+
+  /** Runs `attempt` with the current node, and again as far as the policy allows. */
+  async retry<Result>(policy: Policy, attempt: (node: string) => Promise<Result>): Promise<Result> {
+    const { effect, signal, timeout = this.timeout } = policy;
+    const deadline = now() + timeout;
+    let doubt: Error | undefined; // why an attempt may have written
+    let untrusted = 0;
+    for (let failures = 1; ; failures++) {
+      const { node } = this;
+      let isUnderWay = false;
+      try {
+        this.closed.throwIfAborted();
+        signal?.throwIfAborted();
+        isUnderWay = true;
+        return await attempt(node);
+      } catch (error) {
+        const stopped = [this.closed, signal].find((s) => s?.aborted && s.reason === error);
+        if (effect !== "none" && (stopped ? isUnderWay : error instanceof OutcomeUnknown)) {
+          doubt = error instanceof Error ? error : new Error(String(error));
+        }
+        if (!stopped && isTransient(error)) {
+          if (!(error instanceof RateLimited)) this.leave(node);
+          untrusted = error instanceof Untrusted ? untrusted + 1 : 0;
+          const pause = this.pause(error, failures, policy.patience);
+          const mayRepeat =
+            !(doubt && effect === "once") &&
+            untrusted < this.nodeCount &&
+            now() + pause < deadline &&
+            (policy.mayRepeat?.(error) ?? true);
+          if (mayRepeat) {
+            const scope = new Scope(this.closed, signal);
+            await sleep(pause, scope.signal);
+            scope.detach();
+            continue;
+          }
+        }
+        if (doubt && !isVerdict(error)) {
+          throw new OutcomeUnknown(`the write may have happened: ${doubt.message}`, {
+            cause: error,
+          });
+        }
+        const isLostRead = !stopped && error instanceof OutcomeUnknown;
+        throw isLostRead ? new Unavailable(error.message, { cause: error }) : error;
+      }
+    }
+  }
+
+  /** The pause after a number of failures in a row. Each node gets one attempt without any. */
+  pause(error: InsiError, failures: number, longest = Infinity): number {
+    const isLimited = error instanceof RateLimited;
+    if (!isLimited && failures < this.nodeCount) return 0;
+    const pause = Math.min(backoff(Math.ceil(failures / this.nodeCount)), longest);
+    return pause + (isLimited ? (error.retryAfter ?? 0) : 0);
+  }
+
+  /** Moves on to the next node, unless another call has already left this one. */
+  leave(node: string): void {
+    if (this.node === node) this.#current = (this.#current + 1) % this.nodeCount;
+  }
+}

@@ -1,0 +1,166 @@
+import { Closed } from "./errors.js";
+import { Stream, type StreamOptions } from "./stream.js";
+import type { Transport } from "./transport.js";
+import { decode, type Value } from "./value.js";
+
+export interface WatchOptions extends StreamOptions {
+  /** The kind of keys. The value of a counter is its digits. Default: `values`. */
+  of?: "values" | "cache" | "counters" | undefined;
+}
+
+export interface Change {
+  key: string;
+  /** The new value, or undefined if the key was deleted or has expired. */
+  value: Value | undefined;
+  /** The seconds that a cache entry has left. */
+  ttl: number | undefined;
+}
+
+/** Changes that happened together, or a part of the state that follows a reset. */
+export interface Update {
+  /** Forget all keys first. The whole state follows, and is complete at the next `index`. */
+  reset: boolean;
+  changes: Change[];
+  /** If present, the keys are now as they were at this place in the cluster's log. */
+  index: number | undefined;
+  /** Pass it as `after` to resume after this update. */
+  cursor: string | undefined;
+}
+
+export interface MirrorOptions extends Omit<WatchOptions, "after"> {
+  /** Is called after each change of the mirror, but not for its first state. */
+  onChange?: ((mirror: Mirror) => void) | undefined;
+}
+
+interface Frame {
+  reset?: boolean;
+  index?: number;
+  changes: { key: string; value?: string; text?: string; encoding?: string; ttl?: number }[];
+}
+
+function parse(frame: Frame, cursor: string | undefined): Update {
+  const changes = frame.changes.map(({ key, value, text = value, encoding, ttl }) => {
+    return { key, value: text === undefined ? undefined : decode(text, encoding), ttl };
+  });
+  return { reset: !!frame.reset, changes, index: frame.index, cursor };
+}
+
+export function watch(transport: Transport, prefix: string, options: WatchOptions) {
+  const of = options.of === "counters" ? "atomics" : options.of;
+  return new Stream(transport, "/watch", { prefix, of }, options, parse);
+}
+
+/**
+ * A map that follows the keys of a prefix, and always shows a state that the cluster has had.
+ * During an outage it keeps the last one. Once it no longer follows, reading it throws the cause.
+ */
+export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
+  readonly #updates: Stream<Update>;
+  #shown = new Map<string, Value>();
+  #index = 0;
+  #failure: Error | undefined;
+
+  private constructor(updates: Stream<Update>) {
+    this.#updates = updates;
+  }
+
+  /** @internal */
+  static load(
+    transport: Transport,
+    prefix: string,
+    options: MirrorOptions,
+    report: (error: unknown) => void,
+  ): Promise<Mirror> {
+    const { of, signal, onChange } = options;
+    const mirror = new Mirror(watch(transport, prefix, { of, signal }));
+    return new Promise((resolve, reject) => {
+      let isLoaded = false;
+      const announce = () => {
+        try {
+          if (isLoaded) onChange?.(mirror);
+        } catch (error) {
+          report(error);
+        }
+        isLoaded = true;
+        resolve(mirror);
+      };
+      mirror.#follow(announce).then(
+        () => {
+          mirror.#failure = new Closed("the mirror is closed");
+          reject(signal?.aborted ? (signal.reason as Error) : mirror.#failure);
+        },
+        (error: unknown) => {
+          mirror.#failure = error as Error;
+          (isLoaded ? report : reject)(error);
+        },
+      );
+    });
+  }
+
+  /** The index of the last change. It reaches that of a write when the mirror shows the write. */
+  get index(): number {
+    return this.#index;
+  }
+
+  get size(): number {
+    return this.#map.size;
+  }
+
+  get(key: string): Value | undefined {
+    return this.#map.get(key);
+  }
+
+  has(key: string): boolean {
+    return this.#map.has(key);
+  }
+
+  keys(): MapIterator<string> {
+    return this.#map.keys();
+  }
+
+  values(): MapIterator<Value> {
+    return this.#map.values();
+  }
+
+  entries(): MapIterator<[string, Value]> {
+    return this.#map.entries();
+  }
+
+  [Symbol.iterator](): MapIterator<[string, Value]> {
+    return this.entries();
+  }
+
+  forEach(visit: (value: Value, key: string, mirror: this) => void, thisArg?: unknown): void {
+    for (const [key, value] of this) visit.call(thisArg, value, key, this);
+  }
+
+  async close(): Promise<void> {
+    this.#failure ??= new Closed("the mirror is closed");
+    await this.#updates.return();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  get #map(): Map<string, Value> {
+    if (this.#failure) throw this.#failure;
+    return this.#shown;
+  }
+
+  async #follow(announce: () => void): Promise<void> {
+    let loading: Map<string, Value> | undefined;
+    for await (const { reset, changes, index } of this.#updates) {
+      if (reset) loading = new Map();
+      const map = loading ?? this.#shown;
+      for (const { key, value } of changes) {
+        if (value === undefined) map.delete(key);
+        else map.set(key, value);
+      }
+      if (loading && index === undefined) continue;
+      const hasChanged = loading !== undefined || changes.length > 0;
+      [this.#shown, this.#index, loading] = [map, index ?? this.#index, undefined];
+      if (hasChanged) announce();
+    }
+  }
+}

@@ -1,0 +1,49 @@
+// A shop on INSI: node shop.js restock AMOUNT | order ID QUANTITY | serve
+import { Conflict, connect, Insufficient } from "insi";
+
+const db = connect();
+const invoices = db.queue("invoices", { lease: 30, maxAttempts: 5, dead: "invoices.dead" });
+
+async function order(id, quantity) {
+  try {
+    await db
+      .tx()
+      .create(`order:${id}`, quantity)
+      .take("stock", BigInt(quantity))
+      .push(invoices, id)
+      .publish("orders.new", { id })
+      .commit();
+    console.log(`order ${id} accepted`);
+  } catch (error) {
+    if (!(error instanceof Conflict)) throw error;
+    console.log(error instanceof Insufficient ? "sold out" : `order ${id} exists`);
+    process.exitCode = 1;
+  }
+}
+
+async function serve() {
+  for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => db.close());
+  const config = await db.mirror("cfg/");
+  console.log("open");
+
+  async function bill(job) {
+    const quantity = await db.get(`order:${job.text}`);
+    const total = BigInt(quantity.text) * BigInt(config.get("cfg/price") ?? 10);
+    job.tx.set(`invoice:${job.text}`, String(total)).add("revenue", total); // commits with the ack
+  }
+  const report = async () => console.log(`revenue: ${await db.counter("revenue").get()}`);
+  await Promise.all([invoices.work(bill, { concurrency: 8 }), db.every("report", 5, report)]);
+}
+
+async function restock(amount) {
+  console.log(`${await db.counter("stock").add(BigInt(amount))} in stock`);
+}
+
+const [name, ...args] = process.argv.slice(2);
+const command = [restock, order, serve].find((command) => command.name === name);
+if (command?.length === args.length) {
+  await command(...args).finally(() => db.close());
+} else {
+  console.error("usage: shop restock AMOUNT | order ID QUANTITY | serve");
+  process.exitCode = 2;
+}

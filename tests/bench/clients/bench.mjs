@@ -1,0 +1,58 @@
+// The bench program of the TypeScript library. tests/clients/README.md describes its arguments.
+import assert from "node:assert/strict";
+
+import { connect } from "insi";
+
+const db = connect();
+const api = `${process.env.INSI_ENDPOINT}/db/api/v1`;
+const authorization = `Bearer ${process.env.INSI_API_KEY}`;
+const value = "x".repeat(100);
+
+async function bare(path, init) {
+  const response = await fetch(api + path, init);
+  if (!response.ok) throw new Error(`${path}: status ${response.status}`);
+  return response.json();
+}
+
+const CALLS = {
+  get: () => db.get("bench"),
+  set: () => db.set("bench", value),
+  "bare-get": () => bare("/get?key=bench", { headers: { authorization } }),
+  "bare-set": () =>
+    bare("/set", {
+      method: "POST",
+      headers: { authorization, "idempotency-key": crypto.randomUUID() },
+      body: JSON.stringify({ key: "bench", value }),
+    }),
+};
+
+async function repeat(call, count, tasks) {
+  const task = async () => {
+    while (count-- > 0) await call();
+  };
+  await Promise.all(Array.from({ length: tasks }, task));
+}
+
+async function work(count, concurrency) {
+  const stop = new AbortController();
+  const handler = () => --count === 0 && stop.abort();
+  await db.queue("bench").work(handler, { concurrency, signal: stop.signal });
+}
+
+async function blob(size) {
+  async function* generate() {
+    for (let left = size; left > 0; left -= 65536) yield Buffer.alloc(Math.min(left, 65536), 1);
+  }
+  await db.blobs.put("bench", generate());
+  let received = 0;
+  for await (const piece of (await db.blobs.get("bench")).body) received += piece.length;
+  assert.equal(received, size);
+}
+
+const mode = process.argv[2];
+const [count, tasks] = process.argv.slice(3).map(Number);
+if (mode in CALLS) await repeat(CALLS[mode], Math.floor(count / 10), tasks);
+const begun = performance.now();
+await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
+console.log(JSON.stringify({ seconds: (performance.now() - begun) / 1000 }));
+await db.close();

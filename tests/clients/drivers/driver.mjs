@@ -1,0 +1,221 @@
+// The driver of the TypeScript library. ../README.md describes the protocol.
+import { createReadStream, createWriteStream, readFileSync } from "node:fs";
+import { pipeline } from "node:stream/promises";
+
+import { connect } from "insi";
+
+const objects = new Map(); // by the id of the request that returned them
+const stoppers = new Map(); // by the id of a call that lasts
+const answerers = new Map(); // by the number of a question
+let questions = 0;
+
+const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
+const valueIn = (value) =>
+  typeof value === "string" ? value : Buffer.from(value.base64, "base64");
+const base64 = (bytes) => ({ base64: Buffer.from(bytes).toString("base64") });
+const valueOut = (value) => (typeof value === "string" ? value : base64(value));
+const eventIn = (args) => ("base64" in args ? valueIn(args) : args.data);
+const entryOut = (entry) => entry && { ...entry, value: valueOut(entry.value) };
+const jobOut = (job) => job && { value: valueOut(job.value), attempt: job.attempt };
+const blobOut = (blob) =>
+  blob && { key: blob.key, size: blob.size, content_type: blob.contentType };
+
+async function collect(items, convert) {
+  const all = [];
+  for await (const item of items) all.push(convert(item));
+  return all;
+}
+
+/** Keeps an object for later requests, and returns the result that stands for it. */
+function keep(id, object, result = null) {
+  objects.set(id, object);
+  return result;
+}
+
+function signalOf(id) {
+  stoppers.set(id, new AbortController());
+  return stoppers.get(id).signal;
+}
+
+/** Lets the suite play the user's function. */
+async function ask(id, question, job) {
+  const number = ++questions;
+  const announce = () => write({ id, lost: number });
+  const answered = new Promise((resolve) => answerers.set(number, resolve));
+  write({ id, ask: number, with: question });
+  job?.lost.addEventListener("abort", announce);
+  const answer = await answered;
+  job?.lost.removeEventListener("abort", announce);
+  answerers.delete(number);
+  if (job) addCalls(job.tx, answer.calls ?? []);
+  if (answer.fail !== undefined) throw new Error(answer.fail);
+  return answer;
+}
+
+const TX_CALLS = {
+  get: (tx, a) => tx.get(a.key),
+  set: (tx, a) => tx.set(a.key, valueIn(a.value)),
+  create: (tx, a) => tx.create(a.key, valueIn(a.value)),
+  cas: (tx, a) => tx.cas(a.key, valueIn(a.old), valueIn(a.value)),
+  delete: (tx, a) => tx.delete(a.key),
+  append: (tx, a) => tx.append(a.key, valueIn(a.value)),
+  publish: (tx, a) => tx.publish(a.topic, eventIn(a)),
+  add: (tx, a) => tx.add(a.key, BigInt(a.amount)),
+  take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
+  cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), { ttl: a.ttl }),
+  cache_delete: (tx, a) => tx.cacheDelete(a.key),
+  push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), { delay: a.delay }),
+  check: (tx, a) => tx.check(a.key, objects.get(a.entry)),
+  holds: (tx, a) => tx.holds(objects.get(a.lock)),
+  ack: (tx, a) => tx.ack(objects.get(a.job)),
+  call: (tx, a) => tx.call(a.path, a.body),
+};
+
+function addCalls(tx, calls) {
+  for (const call of calls) TX_CALLS[call.op](tx, call);
+  return tx;
+}
+
+/** The operations of values and of the cache. */
+function keyOperations(prefix, keysOf) {
+  const operations = {
+    async get(keys, a, id) {
+      const entry = await keys.get(a.key);
+      return keep(id, entry, entryOut(entry));
+    },
+    set: (keys, a) => keys.set(a.key, valueIn(a.value), { ttl: a.ttl }),
+    create: (keys, a) => keys.create(a.key, valueIn(a.value), { ttl: a.ttl }),
+    cas: (keys, a) => keys.cas(a.key, valueIn(a.old), valueIn(a.value), { ttl: a.ttl }),
+    delete: (keys, a) => keys.delete(a.key),
+    list: (keys, a) => collect(keys.list(a.prefix), entryOut),
+    delete_prefix: (keys, a) => keys.deletePrefix(a.prefix),
+  };
+  return Object.fromEntries(
+    Object.entries(operations).map(([name, operation]) => [
+      prefix + name,
+      (db, ...rest) => operation(keysOf(db), ...rest),
+    ]),
+  );
+}
+
+const OPERATIONS = {
+  connect: (_, a, id) => keep(id, connect({ ...a, ca: a.ca && readFileSync(a.ca) })),
+  close: (db) => db.close(),
+  stop: (_, __, ___, on) => stoppers.get(on).abort(),
+  call: (db, a) => db.call(a.path, a.body),
+
+  ...keyOperations("", (db) => db),
+  ...keyOperations("cache.", (db) => db.cache),
+  append: (db, a) => db.append(a.key, valueIn(a.value)),
+  async update(db, a, id) {
+    await db.update(a.key, async (entry) => {
+      return valueIn((await ask(id, { value: entryOut(entry)?.value ?? null })).value);
+    });
+  },
+  "cache.touch": (db, a) => db.cache.touch(a.key, a.ttl),
+  "cache.add": (db, a) => db.cache.add(a.key, BigInt(a.amount), { ttl: a.ttl }),
+  "counter.get": (db, a) => db.counter(a.key).get(),
+  "counter.add": (db, a) => db.counter(a.key).add(BigInt(a.amount)),
+  "counter.take": (db, a) => db.counter(a.key).take(BigInt(a.amount)),
+  "counter.set": (db, a) => db.counter(a.key).set(BigInt(a.amount)),
+  "counter.delete": (db, a) => db.counter(a.key).delete(),
+  async tx(db, { calls }) {
+    const { index, results } = await addCalls(db.tx(), calls).commit();
+    return { index, reads: results.filter((_, at) => calls[at].op === "get").map(entryOut) };
+  },
+
+  queue: (db, a, id) => keep(id, db.queue(a.name, { ...a, maxAttempts: a.max_attempts })),
+  "queue.push": (queue, a) => queue.push(valueIn(a.value), { delay: a.delay }),
+  async "queue.pop"(queue, a, id) {
+    const job = await queue.pop(a);
+    return keep(id, job, jobOut(job));
+  },
+  "queue.length": (queue) => queue.length(),
+  "queue.delete": (queue) => queue.delete(),
+  "queue.work": (queue, a, id) =>
+    queue.work((job) => ask(id, jobOut(job), job), { ...a, signal: signalOf(id) }),
+  "job.ack": (job) => job.ack(),
+  "job.nack": (job, a) => job.nack(a),
+  "job.extend": (job, a) => job.extend(a.lease),
+
+  async lock(db, a, id) {
+    const lock = await db.lock(a.key, a);
+    return keep(id, lock, { fence: lock.fence });
+  },
+  "lock.lost": (lock) => lock.lost.aborted,
+  "lock.release": (lock) => lock.release(),
+
+  publish: (db, a) => db.publish(a.topic, eventIn(a)),
+  async subscribe(db, a, id) {
+    for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
+      const { topic, value, cursor } = event;
+      const data = value instanceof Uint8Array ? base64(value) : { data: value };
+      write({
+        id,
+        item: { ...(event.type === "gap" ? { gap: true } : { topic, ...data }), cursor },
+      });
+    }
+  },
+  async watch(db, a, id) {
+    for await (const { reset, changes } of db.watch(a.prefix, { signal: signalOf(id) })) {
+      if (reset) write({ id, item: { reset } });
+      for (const { key, value } of changes) {
+        const change = value === undefined ? { deleted: true } : { value: valueOut(value) };
+        write({ id, item: { key, ...change } });
+      }
+    }
+  },
+  mirror: async (db, a, id) => keep(id, await db.mirror(a.prefix, { of: a.of })),
+  "mirror.read": (mirror) => Object.fromEntries([...mirror].map(([k, v]) => [k, valueOut(v)])),
+  "mirror.close": (mirror) => mirror.close(),
+
+  async rate_limit(db, a) {
+    const { allowed, remaining, retryAfter } = await db.rateLimit(a.key, a);
+    return { allowed, remaining, retry_after: retryAfter };
+  },
+  register: async (db, a, id) => keep(id, await db.register(a.key, valueIn(a.value), a)),
+  "registration.close": (registration) => registration.close(),
+  every: (db, a, id) => db.every(a.name, a.interval, () => ask(id, {}), { signal: signalOf(id) }),
+
+  "blobs.put": (db, { key, file, content_type: contentType, if_absent: ifAbsent }) =>
+    db.blobs.put(key, createReadStream(file), { contentType, ifAbsent }),
+  async "blobs.get"(db, a) {
+    const blob = await db.blobs.get(a.key);
+    if (blob) await pipeline(blob.body, createWriteStream(a.file));
+    return blob !== undefined;
+  },
+  "blobs.stat": async (db, a) => blobOut(await db.blobs.stat(a.key)),
+  "blobs.delete": (db, a) => db.blobs.delete(a.key),
+  "blobs.list": (db, a) => collect(db.blobs.list(a.prefix), blobOut),
+
+  "admin.create_key": (db, { name, ...options }) => db.admin.createKey(name, options),
+  "admin.list_keys": (db) => collect(db.admin.listKeys(), (key) => key.id),
+  "admin.revoke_key": (db, a) => db.admin.revokeKey(a.id),
+  "admin.delete_key": (db, a) => db.admin.deleteKey(a.id),
+  "admin.set_limits": (db, a) => db.admin.setLimits(a.scope, { valueBytes: a.value_bytes }),
+  "admin.cluster": (db) => db.admin.cluster(),
+  "admin.backup": async (db, a) => pipeline(await db.admin.backup(), createWriteStream(a.file)),
+};
+
+async function serve({ id, on, op, args }) {
+  try {
+    const result = (await OPERATIONS[op](objects.get(on), args, id, on)) ?? null;
+    write({ id, result: typeof result === "bigint" ? String(result) : result });
+  } catch (error) {
+    const { name: type, message, reason, call } = error;
+    write({ id, error: { type, message, reason, call } });
+  }
+}
+
+// readline would also split at U+2028.
+let begun = "";
+for await (const piece of process.stdin.setEncoding("utf8")) {
+  const lines = piece.split("\n");
+  lines[0] = begun + lines[0];
+  begun = lines.pop();
+  for (const message of lines.map((line) => JSON.parse(line))) {
+    if ("answer" in message) answerers.get(message.answer)(message);
+    else serve(message);
+  }
+}
+process.exit();
