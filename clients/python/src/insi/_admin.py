@@ -1,0 +1,86 @@
+"""API keys, limits, the cluster and backups."""
+
+from collections.abc import AsyncIterator, Sequence
+from dataclasses import dataclass, field
+
+from ._blobs import Download
+from ._session import Request, Session, write_request
+from ._values import Json, present
+
+_BACKUP_WAIT = 35 * 60  # the node answers when it has made a snapshot
+_CLUSTER_WAIT = 10
+
+
+@dataclass(frozen=True, slots=True)
+class ApiKey:
+    id: str
+    key: str = field(repr=False)
+    """The token. The server shows it only this once."""
+
+
+class Admin:
+    """Calls for the root token. Changes are not repeated after an unknown outcome."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    async def _change(self, path: str, body: Json, wait: float = 0) -> Json:
+        request = write_request(path, body, idempotent=False)
+        request.wait = wait
+        return (await self._session.send(request)).json
+
+    async def create_key(
+        self,
+        name: str,
+        *,
+        scope: str | None = None,
+        rights: Sequence[str] | None = None,
+        prefix: str | None = None,
+        expires_in: float | None = None,
+    ) -> ApiKey:
+        """Creates an API key; by default with all rights, for a new, empty scope."""
+        options = present(scope=scope, rights=rights, prefix=prefix, expires_in=expires_in)
+        created = await self._change("/admin/api/create", {"key_name": name} | options)
+        return ApiKey(created["id"], created["key"])
+
+    def list_keys(self) -> AsyncIterator[Json]:
+        """All API keys as the server describes them, oldest first."""
+        return self._session.pages("/admin/api/list")
+
+    async def revoke_key(self, id: str) -> None:
+        """Ends an API key, and keeps its data."""
+        await self._change("/admin/api/revoke", {"id": id})
+
+    async def delete_key(self, id: str, *, data: bool = False) -> None:
+        """Deletes an API key with its data. If other keys share the data, this needs `data`."""
+        await self._change("/admin/api/delete", present(id=id, data=data or None))
+
+    async def limits(self, scope: str | None = None) -> Json:
+        """The limits and the use of a scope. Any token may ask for its own."""
+        return await self._session.read("/limits", scope=scope)
+
+    async def set_limits(self, /, scope: str, **limits: int | None) -> None:
+        """Sets limits such as `value_bytes`. None removes one, and the others stay."""
+        await self._change("/admin/limits", {"scope": scope, **limits})
+
+    async def cluster(self) -> Json:
+        """The leader, the members and their state."""
+        return await self._session.read("/admin/cluster")
+
+    async def join(self, id: str, raft_address: str) -> None:
+        """Adds a node to the cluster."""
+        body = {"id": id, "raft_address": raft_address}
+        await self._change("/admin/cluster/join", body, _CLUSTER_WAIT)
+
+    async def remove(self, id: str) -> None:
+        """Removes a node from the cluster."""
+        await self._change("/admin/cluster/remove", {"id": id}, _CLUSTER_WAIT)
+
+    async def transfer(self, id: str) -> None:
+        """Makes a node the leader."""
+        await self._change("/admin/cluster/transfer", {"id": id}, _CLUSTER_WAIT)
+
+    async def backup(self) -> Download:
+        """Begins to download a backup of the whole cluster."""
+        request = Request("GET", "/admin/backup", wait=_BACKUP_WAIT, streams=True)
+        return Download(self._session, request.path, await self._session.send(request))

@@ -1,0 +1,184 @@
+"""The runtime for asyncio, on aiohttp."""
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from typing import Any, Generic
+
+import aiohttp
+from yarl import URL
+
+from ._runtime import CONNECT_TIMEOUT, Coro, NetworkError, T
+
+_CONCURRENT_CALLS = 100
+_FAILURES = (aiohttp.ClientError, OSError)
+
+
+def _failure(error: BaseException) -> NetworkError:
+    unsent = isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError)
+    untrusted = isinstance(error, aiohttp.ClientConnectorCertificateError)
+    return NetworkError(error, sent=not unsent, untrusted=untrusted)
+
+
+async def _send_once(
+    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Hides failures from aiohttp, which would repeat a PUT or DELETE whose response is lost."""
+    try:
+        return await send(request)
+    except _FAILURES as error:
+        raise _failure(error) from error
+
+
+class _Response:
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self.status = response.status
+        self.headers: Mapping[str, str] = response.headers
+        self._response = response
+
+    async def read(self, timeout: float) -> bytes:
+        try:
+            async with asyncio.timeout(timeout):
+                return await self._response.content.readany()
+        except _FAILURES as error:
+            raise _failure(error) from error
+
+    async def read_all(self, timeout: float) -> bytes:
+        content, chunks = self._response.content, []
+        while not content.at_eof():
+            arrived = content.is_eof() and not content.exception()
+            chunks.append(content.read_nowait() if arrived else await self.read(timeout))
+        return b"".join(chunks)
+
+    def close(self) -> None:
+        if not self._response.content.is_eof():
+            self._response.content.set_exception(aiohttp.ClientConnectionError("closed"))
+        self._response.close()
+
+
+async def _within(timeout: float | None, awaitable: Awaitable[T]) -> T | None:
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout):
+            return await awaitable
+    return None
+
+
+class _Flag:
+    def __init__(self) -> None:
+        self._event = asyncio.Event()
+
+    def set(self) -> None:
+        self._event.set()
+
+    def is_set(self) -> bool:
+        return self._event.is_set()
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        await _within(timeout, self._event.wait())
+        return self._event.is_set()
+
+
+class _Mailbox(Generic[T]):
+    def __init__(self) -> None:
+        self._queue: asyncio.Queue[T] = asyncio.Queue()
+
+    def put(self, item: T) -> None:
+        self._queue.put_nowait(item)
+
+    def empty(self) -> bool:
+        return self._queue.empty()
+
+    async def get(self, timeout: float | None = None) -> T | None:
+        return await _within(timeout, self._queue.get())
+
+
+class _Task:
+    def __init__(self, task: asyncio.Task[None]) -> None:
+        self._task = task
+
+    async def join(self) -> None:
+        await asyncio.shield(self._task)
+
+
+class AsyncioRuntime:
+    def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
+        self.slots: contextlib.AbstractAsyncContextManager[Any]
+        self.slots = asyncio.Semaphore(_CONCURRENT_CALLS)
+        self._tls = tls
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._http: aiohttp.ClientSession | None = None
+        self._tasks: set[asyncio.Task[None]] = set()  # the loop holds tasks only weakly
+
+    def _own_loop(self) -> asyncio.AbstractEventLoop:
+        self._loop = self._loop or asyncio.get_running_loop()
+        if self._loop is not asyncio.get_running_loop():
+            raise RuntimeError("this client belongs to another event loop; connect in each loop")
+        return self._loop
+
+    async def request(
+        self,
+        endpoint: str,
+        method: str,
+        path: str,
+        headers: Mapping[str, str],
+        body: bytes | AsyncIterator[bytes] | None,
+        timeout: float,
+    ) -> _Response:
+        loop = self._own_loop()
+        self._http = self._http or aiohttp.ClientSession(
+            connector=aiohttp.TCPConnector(limit=0, ssl=self._tls or True),
+            timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            skip_auto_headers=["Accept-Encoding"],
+            middlewares=[_send_once],
+        )
+        limit, is_sending = asyncio.timeout(timeout), True
+
+        async def paced(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+            """Gives the node `timeout` for each chunk. The time of the source does not count."""
+            while is_sending and not limit.expired():
+                limit.reschedule(None)
+                chunk = await anext(chunks, None)
+                if is_sending:
+                    limit.reschedule(loop.time() + timeout)
+                if chunk is None:
+                    return
+                yield chunk
+            raise ConnectionAbortedError  # a normal end would complete the truncated body
+
+        url = URL(endpoint + path, encoded=True)
+        data = body if body is None or isinstance(body, bytes) else paced(body)
+        try:
+            async with limit:
+                response = await self._http.request(
+                    method, url, headers=headers, data=data, allow_redirects=False
+                )
+        except _FAILURES as error:
+            raise _failure(error) from error
+        finally:
+            is_sending = False
+        return _Response(response)
+
+    def flag(self) -> _Flag:
+        return _Flag()
+
+    def mailbox(self) -> _Mailbox[Any]:
+        return _Mailbox()
+
+    def spawn(self, coroutine: Coro[None]) -> _Task:
+        task = self._own_loop().create_task(coroutine, name="insi")
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return _Task(task)
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        return await asyncio.to_thread(function)
+
+    def call_from_signal(self, function: Callable[[], None]) -> None:
+        assert self._loop
+        self._loop.call_soon_threadsafe(function)
+
+    async def close(self) -> None:
+        if self._http:
+            await self._http.close()

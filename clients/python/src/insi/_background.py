@@ -1,0 +1,172 @@
+"""The lifetime of things that run beside the caller: workers, schedules, registrations."""
+
+import contextlib
+import contextvars
+import signal
+import threading
+from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from typing import Any, Generic, Self, TypeVar
+
+from . import errors
+from ._runtime import Coro, Flag, T, log
+from ._session import Resource, Session
+
+OUTAGE = (errors.Unavailable, errors.OutcomeUnknown)
+FATAL = (
+    errors.AuthenticationFailed,
+    errors.BadRequest,
+    errors.Closed,
+    errors.Forbidden,
+    errors.NotANumber,
+)
+"""Errors that no repetition cures. All others make a background task pause and try again."""
+
+R = TypeVar("R", bound=Resource)
+
+_enclosing: contextvars.ContextVar[tuple["Background", ...]]
+_enclosing = contextvars.ContextVar("insi_enclosing", default=())
+
+
+class Closing:
+    """Makes `async with` close the object."""
+
+    async def close(self) -> None:
+        raise NotImplementedError
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self.close()
+
+
+class Opening(Generic[R]):
+    """Something that is about to be opened. Use it with `await` or `async with`."""
+
+    def __init__(self, open: Callable[[], Coro[R]]) -> None:
+        self._open = open
+
+    def __await__(self) -> Generator[Any, None, R]:
+        return self._open().__await__()
+
+    async def __aenter__(self) -> R:
+        self._opened = await self._open()
+        return self._opened
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self._opened.close()
+
+
+class OpeningStream(Opening[R], Generic[R, T]):
+    """A stream that is about to be opened. It also works with `async for`."""
+
+    async def __aiter__(self) -> AsyncIterator[T]:
+        async with self as stream:
+            async for item in stream:  # type: ignore[attr-defined]
+                yield item
+
+
+class Background(Closing):
+    """A task that runs until it is closed, or its client is."""
+
+    def __init__(self, session: Session, name: str, run: Callable[[Flag], Coro[None]]) -> None:
+        self._session = session
+        self._name = name
+        self._error: BaseException | None = None
+        self._stop = session.runtime.flag()
+        self._ended = session.runtime.flag()
+        if session.closed.is_set():
+            raise errors.Closed("the client is closed")
+        session.resources[self] = None
+        session.runtime.spawn(self._run(run))
+
+    async def _run(self, run: Callable[[Flag], Coro[None]]) -> None:
+        _enclosing.set((*_enclosing.get(), self))
+        try:
+            await run(self._stop)
+        except (Exception, SystemExit) as error:  # noqa: BLE001 (wait raises it)
+            log.error("%s has ended: %r", self._name, error)
+            self._error = error
+        finally:
+            self._session.resources.pop(self, None)
+            self._ended.set()
+
+    async def wait(self) -> None:
+        """Waits for the end of the task, and raises the error that ended it, if any."""
+        if self in self._session.resources:  # not in the child of a fork
+            await self._ended.wait()
+        if self._error:
+            raise self._error
+
+    async def close(self) -> None:
+        """Stops the task, and waits for handlers that are running, unless one of them calls it."""
+        if self in self._session.resources:
+            self._stop.set()
+            if self not in _enclosing.get():
+                await self._ended.wait()
+
+    async def _wait_for_signal(self) -> None:
+        runtime = self._session.runtime
+        try:
+            with _on_signal(lambda: runtime.call_from_signal(self._stop.set)):
+                await self.wait()
+        except KeyboardInterrupt:
+            self._stop.set()  # a second Ctrl-C does not wait for the jobs
+            raise
+        except BaseException:
+            await self.close()
+            raise
+
+
+async def close_session(session: Session) -> None:
+    tasks = [task for task in list(session.resources) if isinstance(task, Background)]
+    for task in tasks:
+        task._stop.set()
+
+    async def finish() -> None:
+        _enclosing.set(())
+        for task in tasks:  # first, because running jobs may need their locks
+            await task.close()
+        for resource in reversed(list(session.resources)):
+            await resource.close()
+        await session.disconnect()
+
+    if any(task in tasks for task in _enclosing.get()):
+        session.runtime.spawn(finish())  # a handler cannot wait for its own end
+    else:
+        await finish()
+
+
+_DEFAULT_HANDLERS: dict[int, Any] = {
+    signal.SIGINT: signal.default_int_handler,
+    signal.SIGTERM: signal.SIG_DFL,
+}
+_signal_callbacks: list[Callable[[], None]] = []
+
+
+def _swap_handlers(install: bool) -> None:
+    """Leaves the handlers alone that the program has set itself."""
+    for number, default in _DEFAULT_HANDLERS.items():
+        if signal.getsignal(number) == (default if install else _handle_signal):
+            signal.signal(number, _handle_signal if install else default)
+
+
+def _handle_signal(number: int, frame: object) -> None:
+    _swap_handlers(install=False)  # a second signal ends the program as usual
+    for callback in _signal_callbacks:
+        callback()
+
+
+@contextlib.contextmanager
+def _on_signal(callback: Callable[[], None]) -> Iterator[None]:
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    _signal_callbacks.append(callback)
+    _swap_handlers(install=True)
+    try:
+        yield
+    finally:
+        _signal_callbacks.remove(callback)
+        if not _signal_callbacks:
+            _swap_handlers(install=False)

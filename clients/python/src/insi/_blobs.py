@@ -1,0 +1,217 @@
+"""Blobs, which pass through memory one chunk at a time."""
+
+import io
+import threading
+from collections.abc import AsyncIterable, AsyncIterator, Iterable
+from dataclasses import dataclass
+from functools import partial
+from typing import IO, Any, Self, TypeAlias
+from urllib.parse import quote
+
+from . import errors
+from ._background import Closing
+from ._runtime import CHUNK_BYTES, NetworkError, Runtime
+from ._session import ATTEMPT_TIMEOUT, Reply, Request, Session
+from ._values import Json, Value, present, to_bytes
+
+Content: TypeAlias = Value | IO[bytes] | io.BufferedIOBase | Iterable[bytes]
+
+_RESUMES_WITHOUT_PROGRESS = 3
+
+
+@dataclass(frozen=True, slots=True)
+class BlobInfo:
+    key: str
+    size: int
+    content_type: str
+    index: int
+
+
+def _info(item: Json) -> BlobInfo:
+    return BlobInfo(item["key"], item["bytes"], item["content_type"], item["index"])
+
+
+def _path(key: str) -> str:
+    return "/blobs/" + quote(key, safe="")  # also the slashes, so that no proxy resolves "a/../b"
+
+
+class _Upload:
+    """The content of a blob. A file that can seek has a size, and can be sent again."""
+
+    def __init__(self, runtime: Runtime, content: Any) -> None:
+        if isinstance(content, str | bytes | bytearray | memoryview):
+            content = io.BytesIO(to_bytes(content))  # type: ignore[arg-type]
+        self.size: int | None = None
+        self._runtime = runtime
+        self._content = content
+        self._is_begun = False
+        self._error: Exception | None = None
+        self._file_lock = threading.Lock()  # the read of a failed attempt may still be running
+        if hasattr(content, "seekable") and content.seekable():
+            self._start = content.tell()
+            content.seek(0, io.SEEK_END)
+            self.size = max(content.tell() - self._start, 0)
+
+    def _read_at(self, offset: int, size: int) -> Any:
+        with self._file_lock:
+            self._content.seek(self._start + offset)
+            return self._content.read(min(size, CHUNK_BYTES))
+
+    async def _read(self) -> AsyncIterator[bytes]:
+        content, offload = self._content, self._runtime.offload
+        if self.size is not None:
+            sent = 0
+            while sent < self.size:
+                if not (chunk := await offload(partial(self._read_at, sent, self.size - sent))):
+                    raise OSError("the file has become shorter during the upload")
+                sent += len(chunk)
+                yield chunk
+        elif isinstance(content, AsyncIterable):
+            async for chunk in content:
+                yield chunk
+        elif hasattr(content, "read"):
+            while chunk := await offload(partial(content.read, CHUNK_BYTES)):
+                yield chunk
+        else:
+            for chunk in content:
+                yield chunk
+
+    async def chunks(self) -> AsyncIterator[bytes]:
+        self._is_begun = True
+        try:
+            async for chunk in self._read():
+                if not isinstance(chunk, bytes | bytearray | memoryview):
+                    raise TypeError(f"a blob consists of bytes, not {type(chunk).__name__}")
+                yield chunk
+        except Exception as error:  # the HTTP library would report it as a broken connection
+            self._error = error
+            raise
+
+    def can_repeat(self) -> bool:
+        if self._error:
+            raise self._error
+        return self.size is not None or not self._is_begun
+
+
+class Download(Closing):
+    """Content that arrives in chunks. A blob resumes at another node if its own one fails."""
+
+    def __init__(self, session: Session, path: str, reply: Reply) -> None:
+        headers = reply.response.headers
+        if "Content-Length" not in headers:  # without it, a truncated body would look complete
+            reply.response.close()
+            raise errors.BadResponse(f"{reply.endpoint} sent a download without its length")
+        self.size = int(headers["Content-Length"])
+        self.content_type = headers.get("Content-Type", "")
+        self._etag = headers.get("ETag")
+        self._session, self._path, self._reply = session, path, reply
+        self._received = 0
+        self._rest = b""
+        self._is_closed = False
+
+    async def _receive(self) -> bytes:
+        resumes = 0
+        while self._received < self.size:
+            if self._is_closed:
+                raise errors.Closed("the download is closed")
+            try:
+                if chunk := await self._reply.response.read(2 * ATTEMPT_TIMEOUT):
+                    self._received += len(chunk)
+                    return chunk
+            except NetworkError:
+                pass
+            self._reply.response.close()
+            self._session.leave(self._reply.endpoint)
+            resumes += 1
+            if not self._etag or resumes > _RESUMES_WITHOUT_PROGRESS:
+                raise errors.Unavailable(
+                    f"the download ended at {self._received} of {self.size} bytes"
+                )
+            headers = {"Range": f"bytes={self._received}-", "If-Match": self._etag}
+            request = Request("GET", self._path, headers=headers, streams=True)
+            self._reply = await self._session.send(request)
+            if self._reply.response.status != 206:
+                await self.close()
+                raise errors.BadResponse(f"{self._reply.endpoint} did not resume the download")
+        return b""
+
+    async def read(self, size: int = -1) -> bytes:
+        """The next `size` bytes, or fewer at the end; by default all that are left."""
+        chunks, length = [self._rest], len(self._rest)
+        try:
+            while (size < 0 or length < size) and (chunk := await self._receive()):
+                chunks.append(chunk)
+                length += len(chunk)
+        finally:  # an interrupted read loses nothing
+            data = self._rest = b"".join(chunks)
+        data, self._rest = (data, b"") if size < 0 else (data[:size], data[size:])
+        return data
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        chunk, self._rest = self._rest or await self._receive(), b""
+        if not chunk:
+            raise StopAsyncIteration
+        return chunk
+
+    async def close(self) -> None:
+        """Drops the rest. This is not needed after everything was read."""
+        self._is_closed = True
+        self._reply.response.close()
+
+
+class Blobs:
+    """Files under keys. `put` and `delete` are not repeated after an unknown outcome."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    async def put(
+        self,
+        key: str,
+        content: Content | AsyncIterable[bytes],
+        *,
+        content_type: str = "application/octet-stream",
+        if_absent: bool = False,
+        if_index: int | None = None,
+    ) -> int:
+        """Stores bytes, a binary file or chunks of bytes, and returns the blob's index.
+
+        Raises PreconditionFailed if `if_absent` or `if_index` does not hold.
+        """
+        upload = _Upload(self._session.runtime, content)
+        headers = {
+            "Content-Type": content_type,
+            "Content-Length": None if upload.size is None else str(upload.size),
+            "If-None-Match": "*" if if_absent else None,
+            "If-Match": None if if_index is None else f'"{if_index}"',
+        }
+        request = Request("PUT", _path(key), None, present(**headers), upload, writes=True)
+        return int((await self._session.send(request)).json["index"])
+
+    async def get(self, key: str) -> Download | None:
+        """Begins a download, or returns None if the blob does not exist."""
+        try:
+            reply = await self._session.send(Request("GET", _path(key), streams=True))
+        except errors.NotFound as error:
+            if error.reason == "path":
+                raise
+            return None
+        return Download(self._session, _path(key), reply)
+
+    async def stat(self, key: str) -> BlobInfo | None:
+        """Describes a blob, or returns None if it does not exist."""
+        # Not HEAD, whose 404 has no body, and so may also stand for a wrong endpoint.
+        found = (await self._session.read("/blobs", prefix=key, limit=1))["data"]
+        return _info(found[0]) if found and found[0]["key"] == key else None
+
+    async def delete(self, key: str) -> None:
+        """Deletes a blob, if it exists."""
+        await self._session.send(Request("DELETE", _path(key), writes=True))
+
+    async def list(self, prefix: str = "") -> AsyncIterator[BlobInfo]:
+        """The blobs whose keys begin with `prefix`, in byte order."""
+        async for item in self._session.pages("/blobs", prefix=prefix):
+            yield _info(item)

@@ -1,0 +1,195 @@
+"""The client, which ties all parts together."""
+
+import contextlib
+import time
+from collections.abc import Awaitable, Callable, Generator
+from typing import Any, Self
+from urllib.parse import parse_qsl, quote
+
+from . import _lock, _streams, errors
+from ._admin import Admin
+from ._background import FATAL, Background, Closing, Opening, OpeningStream, close_session
+from ._blobs import Blobs
+from ._data import Cache, Counter, Values
+from ._lock import Lock
+from ._queue import Queue
+from ._runtime import Flag, log, now
+from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
+from ._streams import Changes, Event, Gap, Mirror, Stream
+from ._tx import event_body
+from ._values import Json, Kind, RateLimit, Value, encode, present
+
+# The server ignores an idempotency key here, so the client must not repeat these.
+_WITHOUT_IDEMPOTENCY = ("/admin/", "/alias/", "/blob", "/join")
+_URL_SAFE = "/?&=%+:*,"
+
+
+class Client(Values, Closing):
+    """A cluster, as one token sees it. Make one with `connect`, and share it."""
+
+    def __init__(self, session: Session) -> None:
+        super().__init__(session)
+        self.cache = Cache(session)
+        self.blobs = Blobs(session)
+        self.admin = Admin(session)
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    def counter(self, key: str) -> Counter:
+        """Names a counter, without any I/O."""
+        return Counter(self._session, key)
+
+    def queue(
+        self,
+        name: str,
+        *,
+        lease: float | None = None,
+        max_attempts: int | None = None,
+        dead: str | None = None,
+    ) -> Queue:
+        """Names a queue, without any I/O. Its first use applies the settings that are given.
+
+        A job is ours for `lease` seconds; by default the queue's own setting, or else 30. After
+        `max_attempts` failures it moves to the queue `dead`.
+        """
+        return Queue(
+            self._session, name, present(lease=lease, max_attempts=max_attempts, dead=dead)
+        )
+
+    def lock(
+        self,
+        key: str,
+        *,
+        ttl: float = 30,
+        wait: float | None = None,
+        owner: str | None = None,
+        limit: int | None = None,
+    ) -> Opening[Lock]:
+        """Acquires a lock, or raises Conflict after `wait` seconds. None waits without end.
+
+        If this process dies, the lock is free after `ttl` seconds. `owner` is a text for people.
+        `limit` allows that many holders at a time.
+        """
+        return Opening(lambda: _lock.acquire(self._session, key, ttl, wait, owner, limit))
+
+    async def publish(self, topic: str, data: Any) -> int:
+        """Publishes bytes, or anything that JSON can hold. Returns the event's index."""
+        reply = await self._session.send(write_request("/events", event_body(topic, data)))
+        return int(reply.json["index"])
+
+    def subscribe(
+        self, topic: str, *, after: str | int | None = None
+    ) -> OpeningStream[Stream[Event | Gap], Event | Gap]:
+        """The events of a topic, or of all that match `prefix*`: from now on, or after a cursor."""
+        return OpeningStream(lambda: _streams.subscribe(self._session, topic, after))
+
+    def watch(
+        self, prefix: str = "", *, of: Kind = "values", after: str | int | None = None
+    ) -> OpeningStream[Stream[Changes], Changes]:
+        """The keys that begin with `prefix`, and then every change of them."""
+        return OpeningStream(lambda: _streams.watch(self._session, prefix, of, after))
+
+    def mirror(self, prefix: str = "", *, of: Kind = "values") -> Opening[Mirror]:
+        """Loads the keys that begin with `prefix` into a mapping that stays current."""
+        return Opening(lambda: _streams.mirror(self._session, prefix, of))
+
+    async def rate_limit(self, key: str, limit: int, per: float) -> RateLimit:
+        """Counts a request in the cache entry `key`, and allows `limit` in `per` seconds."""
+        window = await self._session.write("/cache/bump", key=key, value=1, ttl=per)
+        left = limit - int(window["value"])
+        return RateLimit(left >= 0, max(left, 0), 0 if left >= 0 else window["ttl"])
+
+    def register(self, key: str, value: Value, *, ttl: float = 10) -> Opening[Background]:
+        """Sets a cache entry, keeps it alive, and deletes it when it is closed."""
+        session, body = self._session, encode(value=value) | {"key": key, "ttl": ttl}
+
+        async def send(request: Request, stop: Flag | None = None) -> None:
+            deadline, attempt = now() + min(ttl, session.timeout), min(ttl / 4, ATTEMPT_TIMEOUT)
+            await session.send_until(request, deadline, attempt_timeout=attempt, stop=stop)
+
+        async def keep(stop: Flag, renewed: float) -> None:
+            while not await stop.wait(max(renewed + ttl / 3 - now(), 0)):
+                renewed = now()
+                try:
+                    await send(write_request("/cache/set", body), stop)
+                except FATAL:
+                    raise
+                except errors.Error as error:
+                    log.warning("cannot renew the registration %r: %r", key, error)
+            await send(write_request("/cache/delete", {"key": key}))
+
+        async def start() -> Background:
+            began = now()
+            await session.write("/cache/set", **body)
+            return Background(session, f"the registration {key!r}", lambda stop: keep(stop, began))
+
+        return Opening(start)
+
+    def every(
+        self, name: str, interval: float, task: Callable[[], Awaitable[object]]
+    ) -> Background:
+        """Runs `task` in the background, at most once in each interval in the whole cluster.
+
+        Intervals are counted from 1970, and the current one counts. The value `name` holds the
+        beginning of the last one that was claimed, in milliseconds.
+        """
+        if (step := round(interval * 1000)) < 1:
+            raise ValueError(f"interval must be at least a millisecond: {interval}")
+
+        async def run(stop: Flag) -> None:
+            failures, pause = 0, 0.0
+            while not await stop.wait(pause):
+                slot = time.time_ns() // 1_000_000 // step * step
+                try:
+                    is_ours = await self._claim(name, slot)
+                except FATAL:
+                    raise
+                except errors.Error as error:
+                    log.warning("cannot claim a run of %r: %r", name, error)
+                    failures += 1
+                    pause = backoff(failures, first=0.2, longest=5)
+                    continue
+                try:
+                    if is_ours:
+                        await task()
+                except Exception:  # noqa: BLE001 (a failed run must not end the schedule)
+                    log.exception("a run of %r failed", name)
+                failures, pause = 0, max((slot + step) / 1000 - time.time(), 0)
+
+        return Background(self._session, f"the schedule {name!r}", run)
+
+    async def _claim(self, name: str, slot: int) -> bool:
+        while True:
+            last = await self.get(name)
+            try:
+                if last and int(last.value) >= slot:
+                    return False
+            except ValueError:
+                raise errors.NotANumber(f"key {name!r} does not hold the time of a run") from None
+            try:
+                await self._unchanged(name, last).set(name, str(slot)).commit()
+                return True
+            except errors.Conflict:
+                pass
+
+    async def call(self, path: str, body: Json | None = None) -> Json:
+        """Makes any call of the HTTP API: a POST of `body`, or without one a GET."""
+        if not path.startswith("/"):
+            raise ValueError(f"path must begin with a slash: {path!r}")
+        if body is None:
+            request = Request("GET", quote(path, safe=_URL_SAFE), writes=path == "/alias/set")
+            wait = dict(parse_qsl(path.partition("?")[2])).get("wait", 0)
+        else:
+            loses_item = path == "/queue/pop" and not body.get("lease")
+            idempotent = not (loses_item or path.startswith(_WITHOUT_IDEMPOTENCY))
+            request = write_request(quote(path, safe=_URL_SAFE), body, idempotent=idempotent)
+            del request.headers["Prefer"]
+            wait = body.get("wait", 0)
+        with contextlib.suppress(TypeError, ValueError):  # the server names the mistake
+            request.wait = min(max(0, float(wait)), 60)
+        return (await self._session.send(request)).json
+
+    async def close(self) -> None:
+        """Lets running jobs finish, releases locks, and ends everything else of this client."""
+        await close_session(self._session)

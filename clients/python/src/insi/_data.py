@@ -1,0 +1,189 @@
+"""Values, cache entries and counters."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+
+from . import errors
+from ._queue import Tx
+from ._session import Session, backoff
+from ._tx import as_insufficient, commit, make_call
+from ._values import Entry, Json, Kind, Value, encode, not_negative, read_entry
+
+
+class Keys:
+    """The calls that values and the cache have in common."""
+
+    _kind: Kind
+    _base: str
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+
+    async def _write(self, path: str, key: str, body: Json, ttl: float | None = None) -> int:
+        written = await self._session.write(self._base + path, key=key, ttl=ttl, **body)
+        return int(written["index"])
+
+    async def get(self, key: str) -> Entry | None:
+        """The entry of a key, or None."""
+        try:
+            found = await self._session.read(self._base + "/get", key=key)
+        except errors.NotFound as error:
+            if error.reason == "path":
+                raise
+            return None
+        return read_entry(key, found, self._kind)
+
+    async def delete(self, key: str) -> int:
+        """Deletes a key, if it exists."""
+        return await self._write("/delete", key, {})
+
+    async def list(self, prefix: str = "") -> AsyncIterator[Entry]:
+        """The entries whose keys begin with `prefix`, in byte order. This is not a snapshot."""
+        path = self._base + "/iterate/prefix"
+        async for item in self._session.pages(path, prefix=prefix, values="true"):
+            yield read_entry(item["key"], item, self._kind)
+
+    async def delete_prefix(self, prefix: str, *, all: bool = False) -> int:
+        """Deletes the keys that begin with `prefix`, in steps, and returns their number.
+
+        An empty prefix needs `all=True`.
+        """
+        deleted = 0
+        while True:
+            try:
+                step = await self._session.write(
+                    "/delete/prefix", prefix=prefix, of=self._kind, all=all or None
+                )
+            except errors.Unavailable as error:
+                if not deleted:
+                    raise
+                raise errors.OutcomeUnknown(f"deleted only {deleted} keys: {error}") from error
+            deleted += int(step["deleted"])
+            if not step["more"]:
+                return deleted
+
+
+class Values(Keys):
+    """Writes return their index in the log."""
+
+    _kind, _base = "values", ""
+
+    async def set(self, key: str, value: Value) -> int:
+        """Sets a key."""
+        return await self._write("/set", key, encode(value=value))
+
+    async def create(self, key: str, value: Value) -> int:
+        """Sets a key, or raises Conflict if it exists."""
+        return await self._write("/setnx", key, encode(value=value))
+
+    async def cas(self, key: str, old: Value, value: Value) -> int:
+        """Sets a key, or raises Conflict unless it holds `old`."""
+        return await self._write("/cas", key, encode(old_value=old, new_value=value))
+
+    async def append(self, key: str, value: Value) -> int:
+        """Adds to the end of a value, and creates a key that is missing."""
+        return await self._write("/append", key, encode(value=value))
+
+    def tx(self) -> Tx:
+        """Begins a transaction over values, cache, counters, locks, queues and events."""
+        return Tx([], lambda calls: commit(self._session, calls))
+
+    def _unchanged(self, key: str, entry: Entry | None) -> Tx:
+        return self.tx().check(entry) if entry else self.tx().check(key, exists=False)
+
+    async def update(
+        self, key: str, change: Callable[[Value | None], Value | None | Awaitable[Value | None]]
+    ) -> Entry | None:
+        """Replaces a value by `change(value)`, and returns the new entry.
+
+        None stands for a missing key, in both directions. `change` is called again whenever
+        somebody else has written the key in between.
+        """
+        conflicts = 0
+        while True:
+            old = await self.get(key)
+            value = change(old.value if old else None)
+            if isinstance(value, Awaitable):
+                value = await value
+            tx = self._unchanged(key, old)
+            try:
+                if value is None:
+                    await tx.delete(key).commit()
+                    return None
+                return Entry(key, value, (await tx.set(key, value).commit()).index)
+            except errors.Conflict:
+                conflicts += 1
+                await self._session.closed.wait(backoff(conflicts, first=0.002, longest=0.2))
+
+
+class Cache(Keys):
+    """Values that expire after `ttl` seconds; by default, the server's `cache.defaultTTL`."""
+
+    _kind, _base = "cache", "/cache"
+
+    async def set(self, key: str, value: Value, ttl: float | None = None) -> int:
+        """Sets an entry."""
+        return await self._write("/set", key, encode(value=value), ttl)
+
+    async def create(self, key: str, value: Value, ttl: float | None = None) -> int:
+        """Sets an entry, or raises Conflict if it exists."""
+        return await self._write("/setnx", key, encode(value=value), ttl)
+
+    async def cas(self, key: str, old: Value, value: Value, ttl: float | None = None) -> int:
+        """Sets an entry, or raises Conflict unless it holds `old`."""
+        return await self._write("/cas", key, encode(old_value=old, new_value=value), ttl)
+
+    async def touch(self, key: str, ttl: float) -> bool:
+        """Gives an entry a new time to live. Returns whether it exists."""
+        try:
+            await self._write("/touch", key, {}, ttl)
+        except errors.NotFound as error:
+            if error.reason == "path":
+                raise
+            return False
+        return True
+
+    async def add(self, key: str, amount: int, ttl: float | None = None) -> int:
+        """Adds to the integer in an entry, and returns the sum, which stops at 0.
+
+        Only a new entry gets `ttl`.
+        """
+        return int(
+            (await self._session.write("/cache/bump", key=key, value=amount, ttl=ttl))["value"]
+        )
+
+
+class Counter:
+    """A durable integer from 0 to 2**63 - 1. One that does not exist is 0."""
+
+    def __init__(self, session: Session, key: str) -> None:
+        self.key = key
+        self._session = session
+
+    async def get(self) -> int:
+        """The number."""
+        return int((await self._session.read("/atomic/get", key=self.key))["text"])
+
+    async def add(self, amount: int = 1) -> int:
+        """Adds, and returns the new number. A negative amount stops at 0."""
+        return int((await self._session.write("/atomic/add", key=self.key, delta=amount))["text"])
+
+    async def take(self, amount: int = 1) -> int:
+        """Subtracts, and returns the new number; or raises Insufficient, and changes nothing."""
+        delta = -not_negative(amount)
+        try:
+            taken = await self._session.write("/atomic/add", key=self.key, delta=delta, exact=True)
+        except errors.Conflict as error:
+            raise as_insufficient(error) from None
+        return int(taken["text"])
+
+    async def set(self, amount: int) -> None:
+        """Sets the number."""
+        # Two calls, because nodes before 0.4.0 ignore the value of /atomic/new.
+        label = f"set({self.key!r})"
+        reset = make_call(label, "/atomic/new", {"key": self.key, "overwrite": True})
+        add = make_call(label, "/atomic/add", {"key": self.key, "delta": not_negative(amount)})
+        await commit(self._session, [reset, add])
+
+    async def delete(self) -> None:
+        """Deletes the counter, if it exists."""
+        await self._session.write("/atomic/delete", key=self.key)

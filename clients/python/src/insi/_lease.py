@@ -1,0 +1,111 @@
+"""What locks and jobs share: a time to live that is renewed, and the signal of its end."""
+
+import math
+
+from . import errors
+from ._runtime import Flag, Task, log, now
+from ._session import ATTEMPT_TIMEOUT, Session, backoff, write_request
+from ._values import Json
+
+_GONE = (
+    errors.LockLost,
+    errors.LeaseLost,
+    errors.QueueNotFound,
+    errors.AuthenticationFailed,
+    errors.Closed,
+)
+
+
+class Lost:
+    """Signals that a lock or a job is no longer ours. It is used like an `Event`.
+
+    It reads the clock itself. So it is right even in a process that has just been paused, before
+    any other thread or task has run.
+    """
+
+    def __init__(self, session: Session, expiry: float) -> None:
+        self._flag = session.runtime.flag()
+        self._expiry = expiry
+
+    def is_set(self) -> bool:
+        if now() >= self._expiry:
+            self._flag.set()
+        return self._flag.is_set()
+
+    __bool__ = is_set
+
+    async def wait(self, timeout: float | None = None) -> bool:
+        """Waits for the loss, up to `timeout` seconds. Returns whether it has happened."""
+        deadline = math.inf if timeout is None else now() + timeout
+        while not self.is_set() and now() < deadline:
+            await self._flag.wait(min(self._expiry, deadline) - now())
+        return self.is_set()
+
+
+class Lease:
+    """Counts its time from when a request was sent, so it ends here before it does in the cluster.
+
+    A renewal sends `body` to `path`, with the seconds in the field `field`.
+    """
+
+    def __init__(
+        self, session: Session, path: str, body: Json, field: str, ttl: float, expiry: float
+    ) -> None:
+        self.ttl = ttl
+        self.lost = Lost(session, expiry)
+        self._session = session
+        self._path, self._body, self._field = path, body, field
+        self._keeper: Task | None = None
+        self._is_returned = False
+
+    @property
+    def left(self) -> float:
+        return self.lost._expiry - now()
+
+    @property
+    def _until_renewal(self) -> float:
+        return self.left - self.ttl * 2 / 3
+
+    async def renew(self, ttl: float, timeout: float, stop: Flag | None = None) -> None:
+        request = write_request(self._path, self._body | {self._field: ttl})
+        began = now()  # a replayed response stands for the first attempt
+        try:
+            await self._session.send_until(
+                request, began + timeout, attempt_timeout=min(ttl / 4, ATTEMPT_TIMEOUT), stop=stop
+            )
+        except _GONE:
+            self.lost._flag.set()
+            raise
+        self.ttl, self.lost._expiry = ttl, began + ttl
+
+    async def confirm(self) -> None:
+        """Renews at once if a wait has used up the time. Call it before anybody sees `lost`."""
+        if self._until_renewal <= 0:
+            await self.renew(self.ttl, self._session.timeout)
+        if self._until_renewal <= 0:  # that took long, for example because a node has failed
+            await self.renew(self.ttl, self._session.timeout)
+
+    def keep(self) -> None:
+        """Renews in the background from now on."""
+        self._keeper = self._keeper or self._session.runtime.spawn(self._keep())
+
+    async def _keep(self) -> None:
+        failures = 0
+        while not await self.lost.wait(backoff(failures) if failures else self._until_renewal):
+            try:
+                await self.renew(self.ttl, min(self.left, self._session.timeout), self.lost._flag)
+                failures = 0
+            except errors.Error as error:
+                failures += 1
+                if not self._is_returned:
+                    log.warning("%s of %r failed: %r", self._path, self._body["key"], error)
+
+    def end(self) -> None:
+        """The holder gives it up."""
+        self._is_returned = True
+        self.lost._flag.set()
+
+    async def join(self) -> None:
+        """Waits until no renewal is under way. Call it after `end`."""
+        if self._keeper:
+            await self._keeper.join()

@@ -1,0 +1,63 @@
+"""Locks."""
+
+import math
+
+from . import errors
+from ._background import Closing
+from ._lease import Lease
+from ._runtime import log, now
+from ._session import Session, write_request
+from ._values import Json, present
+from ._waiting import wait_in_line
+
+
+class Lock(Closing):
+    """A lock that is held, and renewed in the background."""
+
+    def __init__(self, session: Session, key: str, fence: int, lease: Lease) -> None:
+        self.key = key
+        self.fence = fence
+        """Grows with each acquisition. Send it to whatever the lock protects outside of INSI."""
+        self.lost = lease.lost
+        """Set once the lock is released, or may belong to somebody else."""
+        self._session = session
+        self._lease = lease
+        session.resources[self] = None
+        lease.keep()
+
+    async def release(self) -> None:
+        """Releases the lock. This never fails: a lock that cannot be released expires."""
+        if self._session.resources.pop(self, False) is False:  # released, or the parent's
+            return
+        self._lease.end()
+        request = write_request("/lock/release", {"key": self.key, "fence": self.fence})
+        timeout = min(max(self._lease.left, 1), self._session.timeout)
+        try:
+            await self._session.send_until(request, now() + timeout, attempt_timeout=timeout / 3)
+        except errors.LockLost:
+            pass
+        except errors.Error as error:
+            log.warning("cannot release lock %r, which will expire: %r", self.key, error)
+
+    close = release
+
+
+async def acquire(
+    session: Session, key: str, ttl: float, wait: float | None, owner: str | None, limit: int | None
+) -> Lock:
+    async def give_back(late: Json, taken: Json | None) -> None:
+        if not taken or late["fence"] != taken["fence"]:
+            await session.write("/lock/release", key=key, fence=late["fence"])
+
+    body = present(key=key, ttl=ttl, owner=owner, limit=limit)
+    deadline = math.inf if wait is None else now() + wait
+    while True:
+        try:
+            reply = await wait_in_line(session, "/lock/acquire", body, deadline - now(), give_back)
+            fence, expiry = reply.json["fence"], reply.sent + min(reply.json["ttl"], ttl)
+            lease = Lease(session, "/lock/renew", {"key": key, "fence": fence}, "ttl", ttl, expiry)
+            await lease.confirm()
+            return Lock(session, key, fence, lease)
+        except (errors.LockLost, errors.Unavailable, errors.OutcomeUnknown):
+            if now() >= deadline:  # otherwise the lock was ours, but could not be confirmed
+                raise

@@ -1,0 +1,304 @@
+"""Queues, their jobs, and the worker that runs them."""
+
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TypeAlias
+
+from . import errors
+from ._background import FATAL, OUTAGE, Background
+from ._lease import Lease
+from ._lock import Lock
+from ._runtime import Flag, Mailbox, log, now
+from ._session import Reply, Session, backoff, write_request
+from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call, with_queues
+from ._values import HasValue, Json, Value, decode, encode
+from ._waiting import wait_in_line
+
+DEFAULT_LEASE = 30.0
+
+_WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
+_LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
+_MAX_POP_COUNT = 1000
+
+Handler: TypeAlias = Callable[["Job"], Awaitable[object]]
+
+
+class Tx(TxBuilder["Queue", Lock, "Job"]):
+    async def commit(self) -> Commit:
+        """Applies all calls, or none. An error names the refused call, and has its place."""
+        return await self._commit(self._calls)
+
+
+class Job(HasValue):
+    """An item of a queue, which is ours while its lease lasts."""
+
+    def __init__(self, session: Session, queue: str, item: Json, lease: float, sent: float) -> None:
+        self.queue = queue
+        self.id: str = item["id"]
+        """Names this attempt."""
+        self.value = decode(item)
+        self.attempt: int = item["attempt"]
+        """1 for the first attempt."""
+        self._session = session
+        self._name = {"key": queue, "id": self.id}
+        expiry = sent + min(item["lease"], lease)
+        self._lease = Lease(session, "/queue/extend", self._name, "lease", lease, expiry)
+        self.lost = self._lease.lost
+        """Set once the job is settled, or may belong to somebody else."""
+        self._calls: list[Call] = []
+        self._is_settled = False
+
+    @property
+    def tx(self) -> Tx:
+        """The calls that commit together with the ack, and so exactly once."""
+        return Tx(self._calls, self._commit)
+
+    async def ack(self) -> None:
+        """Commits `tx`, and deletes the job. Raises LeaseLost if somebody else has it."""
+        await self._commit(self._calls)
+
+    async def _commit(self, calls: list[Call]) -> Commit:
+        if calls:
+            ack = make_call(f"ack({self.queue!r})", "/queue/ack", self._name)
+            result = await commit(self._session, calls, first=ack)
+        else:
+            result = Commit((await self._session.write("/queue/ack", **self._name))["index"], [])
+        self._settle()
+        return result
+
+    def _settle(self) -> None:
+        self._is_settled = True
+        self._calls.clear()
+        self._lease.end()
+
+    async def nack(self, delay: float | None = None) -> None:
+        """Returns the job to the queue as a failed attempt. `tx` is dropped."""
+        self._settle()
+        await self._lease.join()  # a renewal that came later would take the job back
+        await self._session.write("/queue/nack", delay=delay, **self._name)
+
+    async def extend(self, lease: float | None = None) -> None:
+        """Lets the lease end this many seconds from now. A worker does this by itself."""
+        await self._lease.renew(self._lease.ttl if lease is None else lease, self._session.timeout)
+
+    async def _give_back(self) -> None:
+        """Returns a job that was not begun. Before level 3 the attempt counts nevertheless."""
+        request = write_request("/queue/nack", self._name | {"counts": False})
+        deadline = now() + self._session.timeout
+        try:
+            await self._session.send_until(request, deadline, final=(errors.UpgradePending,))
+        except errors.UpgradePending:
+            await self.nack()
+
+
+class Queue:
+    """A queue of jobs. The first push or pop creates it, and so does one after it was deleted."""
+
+    def __init__(self, session: Session, name: str, settings: Json) -> None:
+        self.name = name
+        self._session = session
+        self._spec = QueueSpec(name, settings)
+        self._lease: float | None = settings.get("lease")
+
+    async def push(self, value: Value, *, delay: float | None = None) -> None:
+        """Adds a job, which can be popped after `delay` seconds."""
+        session, body = self._session, encode(value=value)
+        await with_queues(
+            session,
+            [self._spec],
+            lambda: session.write("/queue/push", key=self.name, delay=delay, **body),
+        )
+
+    async def pop(self, wait: float = 0) -> Job | None:
+        """Leases the next job, or returns None if none comes within `wait` seconds."""
+        session, deadline = self._session, now() + wait
+        lease = await self._find_lease(session)
+
+        async def give_back(late: Json, taken: Json | None) -> None:
+            if not taken or late["id"] != taken["id"]:
+                await Job(session, self.name, late, lease, now())._give_back()
+
+        async def send() -> Reply:
+            body = {"key": self.name, "lease": lease}
+            return await wait_in_line(session, "/queue/pop", body, deadline - now(), give_back)
+
+        while True:
+            try:
+                reply = await with_queues(session, [self._spec], send)
+            except errors.QueueEmpty:
+                return None
+            job = Job(session, self.name, reply.json, lease, reply.sent)
+            with contextlib.suppress(errors.LeaseLost):
+                await job._lease.confirm()
+                return job
+
+    async def length(self) -> int:
+        """The number of jobs that can be popped now, without leased and delayed ones."""
+        try:
+            return int((await self._session.read("/queue/length", key=self.name))["length"])
+        except errors.QueueNotFound:
+            return 0
+
+    async def delete(self) -> None:
+        """Deletes the queue with all its jobs."""
+        await self._session.write("/queue/delete", key=self.name)
+        self._spec.is_applied = False
+
+    async def work(self, handler: Handler, *, concurrency: int = 1) -> None:
+        """Runs `handler` for each job, until the client is closed, or SIGINT or SIGTERM arrives.
+
+        When the handler returns, `job.tx` commits with the ack. When it raises, or the transaction
+        is refused, the job returns after a delay that grows with its attempts. At the end, running
+        jobs finish first; so they do if the task of an asyncio worker is cancelled.
+        """
+        await self.worker(handler, concurrency=concurrency)._wait_for_signal()
+
+    def worker(self, handler: Handler, *, concurrency: int = 1) -> Background:
+        """Does what `work` does, but in the background, until it is closed."""
+        if concurrency < 1:
+            raise ValueError(f"concurrency must be at least 1: {concurrency}")
+        return Background(
+            self._session,
+            f"the worker of queue {self.name!r}",
+            lambda stop: _Worker(self, handler, stop).run(concurrency),
+        )
+
+    async def _find_lease(self, session: Session) -> float:
+        """Every pop names its lease, because one without may delete the job at once."""
+        if not self._lease:
+            found = (await session.read("/queue/list", prefix=self.name, limit=1))["data"]
+            settings = found[0] if found and found[0]["key"] == self.name else {}
+            self._lease = settings.get("lease") or DEFAULT_LEASE
+        return self._lease
+
+
+class _Worker:
+    """One task pops as many jobs as runners are idle. Another one starts the renewals."""
+
+    def __init__(self, queue: Queue, handler: Handler, stop: Flag) -> None:
+        self._queue = queue
+        self._session = queue._session
+        self._pops = queue._session.sibling()
+        self._handler = handler
+        self._stop = stop
+        self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
+        self._idle: Mailbox[None] = self._session.runtime.mailbox()
+        self._running: dict[str, Job] = {}
+
+    async def run(self, concurrency: int) -> None:
+        runtime = self._session.runtime
+        runners = [runtime.spawn(self._run_jobs()) for _ in range(concurrency)]
+        finished = runtime.flag()
+        runtime.spawn(self._keep_leases(finished))
+        popped = runtime.flag()
+        breaker = runtime.spawn(self._break_off_last_pop(popped))
+        try:
+            await self._pop_jobs()
+        finally:
+            popped.set()
+            self._stop.set()
+            for _ in runners:
+                self._jobs.put(None)
+            try:
+                async with contextlib.AsyncExitStack() as joins:  # joins all, even if one raises
+                    for task in (breaker, *runners):
+                        joins.push_async_callback(task.join)
+            finally:
+                finished.set()
+
+    async def _break_off_last_pop(self, popped: Flag) -> None:
+        try:
+            await self._stop.wait()
+            await popped.wait(_LAST_POP_GRACE)
+        finally:
+            await self._pops.disconnect()
+
+    async def _pop_jobs(self) -> None:
+        idle = failures = 0
+        while not self._stop.is_set():
+            while not idle or not self._idle.empty():
+                await self._idle.get()
+                idle += 1
+            try:
+                jobs = [] if self._stop.is_set() else await self._pop(min(idle, _MAX_POP_COUNT))
+            except errors.Error as error:
+                if self._stop.is_set():
+                    return
+                if isinstance(error, FATAL):
+                    raise
+                failures += 1
+                log.warning("cannot pop from queue %r: %r", self._queue.name, error)
+                await self._stop.wait(backoff(failures, first=0.2, longest=5))
+                continue
+            idle, failures = idle - len(jobs), 0
+            for job in jobs:
+                self._jobs.put(job)
+
+    async def _pop(self, count: int) -> list[Job]:
+        session, name = self._pops, self._queue.name
+        lease = await self._queue._find_lease(session)
+
+        async def send() -> Reply:
+            body = {"key": name, "lease": lease, "count": count, "wait": _WORKER_WAIT}
+            request = write_request("/queue/pop", body)
+            request.wait = _WORKER_WAIT
+            return await session.send_until(request, now() + session.timeout, stop=self._stop)
+
+        try:
+            reply = await with_queues(session, [self._queue._spec], send)
+        except errors.QueueEmpty:
+            return []
+        items = reply.json.get("items", [reply.json])  # before 0.4.0, a count of 1 has no items
+        return [Job(self._session, name, item, lease, reply.sent) for item in items]
+
+    async def _keep_leases(self, finished: Flag) -> None:
+        """Most jobs end long before their first renewal, and never need a task for it."""
+        while not await finished.wait(min((self._queue._lease or 1) / 6, 1)):
+            for job in list(self._running.values()):
+                job._lease.keep()
+
+    async def _run_jobs(self) -> None:
+        try:
+            self._idle.put(None)
+            while job := await self._jobs.get():
+                try:
+                    await self._run(job)
+                except errors.Error as error:
+                    log.warning("cannot settle a job of queue %r: %r", job.queue, error)
+                finally:
+                    self._running.pop(job.id, None)
+                    job._lease.end()
+                self._idle.put(None)
+        finally:  # also after a handler has called sys.exit()
+            self._stop.set()
+            self._idle.put(None)
+
+    async def _run(self, job: Job) -> None:
+        await job._lease.confirm()
+        if self._stop.is_set():
+            await job._give_back()
+            return
+        self._running[job.id] = job
+        try:
+            await self._handler(job)
+            await self._ack(job)
+        except Exception:  # noqa: BLE001 (a failed job must not end the worker)
+            log.exception("attempt %d of a job of queue %r failed", job.attempt, job.queue)
+            if not job._is_settled:
+                with contextlib.suppress(errors.LeaseLost):
+                    await job.nack(round(backoff(job.attempt, first=1, longest=300), 3))
+
+    async def _ack(self, job: Job) -> None:
+        """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
+        if job._is_settled and job._calls:
+            raise RuntimeError("job.tx got calls after the ack or nack; they were not applied")
+        while not job._is_settled:
+            try:
+                await job.ack()
+            except errors.LeaseLost as error:
+                log.warning("a job of queue %r is no longer ours: %r", job.queue, error)
+                return
+            except OUTAGE as error:
+                log.warning("cannot acknowledge a job of queue %r: %r", job.queue, error)
+                if await self._stop.wait(backoff(1, first=1)):
+                    return

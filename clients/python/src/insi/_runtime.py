@@ -1,0 +1,103 @@
+"""What differs between threads and asyncio: HTTP, waiting, and tasks.
+
+All logic is written once, as coroutines that await nothing but a `Runtime`. With asyncio they run
+on the event loop. With threads, the runtime blocks instead of suspending, so a coroutine runs from
+its beginning to its end in one step of the calling thread.
+"""
+
+import logging
+import time
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from contextlib import AbstractAsyncContextManager
+from typing import Any, Protocol, TypeAlias, TypeVar
+
+T = TypeVar("T")
+Coro: TypeAlias = Coroutine[Any, Any, T]
+
+CHUNK_BYTES = 256 * 1024
+CONNECT_TIMEOUT = 3.0
+
+log = logging.getLogger("insi")
+
+# CLOCK_BOOTTIME also runs while the machine is suspended, as the time of a lease does.
+_CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", None)
+
+
+def now() -> float:
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
+
+
+class NetworkError(Exception):
+    """A node did not answer. Unless `sent`, it cannot have received the request."""
+
+    def __init__(self, cause: BaseException, *, sent: bool = True, untrusted: bool = False):
+        super().__init__("timed out" if isinstance(cause, TimeoutError) else str(cause))
+        self.sent = sent
+        self.untrusted = untrusted
+
+
+class Response(Protocol):
+    """A response whose head has arrived. Reads raise NetworkError after `timeout` of silence."""
+
+    status: int
+    headers: Mapping[str, str]
+
+    async def read(self, timeout: float) -> bytes:
+        """The next bytes that arrive; empty at the end."""
+
+    async def read_all(self, timeout: float) -> bytes: ...
+
+    def close(self) -> None:
+        """Also ends a read that another task or thread waits for."""
+
+
+class Flag(Protocol):
+    def set(self) -> None: ...
+
+    def is_set(self) -> bool: ...
+
+    async def wait(self, timeout: float | None = None) -> bool: ...
+
+
+class Mailbox(Protocol[T]):
+    def put(self, item: T) -> None: ...
+
+    def empty(self) -> bool: ...
+
+    async def get(self, timeout: float | None = None) -> T | None:
+        """The oldest item, or None after `timeout`."""
+
+
+class Task(Protocol):
+    async def join(self) -> None:
+        """Raises what the task raised. Interrupting this does not affect the task."""
+
+
+class Runtime(Protocol):
+    slots: AbstractAsyncContextManager[Any]
+    """Held during each short call, to bound the number of connections."""
+
+    async def request(
+        self,
+        endpoint: str,
+        method: str,
+        path: str,
+        headers: Mapping[str, str],
+        body: bytes | AsyncIterator[bytes] | None,
+        timeout: float,
+    ) -> Response:
+        """Sends a request exactly once, without proxies or redirects."""
+
+    def flag(self) -> Flag: ...
+
+    def mailbox(self) -> Mailbox[Any]: ...
+
+    def spawn(self, coroutine: Coro[None]) -> Task: ...
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        """Calls a function that may block."""
+
+    def call_from_signal(self, function: Callable[[], None]) -> None: ...
+
+    async def close(self) -> None:
+        """Breaks all connections, also those in use."""

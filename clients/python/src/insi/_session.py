@@ -1,0 +1,319 @@
+"""Sends requests to a cluster: chooses the node, repeats what is safe, and decides when to stop."""
+
+import copy
+import functools
+import json
+import os
+import random
+import ssl
+from collections.abc import AsyncIterator, Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Any, Protocol, TypeAlias
+from urllib.parse import urlencode, urlsplit
+
+from . import errors
+from ._runtime import Flag, NetworkError, Response, Runtime, now
+from ._values import Json, present
+
+Endpoints: TypeAlias = str | Iterable[str] | None
+Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
+
+BASE_PATH = "/db/api/v1"
+ATTEMPT_TIMEOUT = 6.0  # a node that is alive answers within limits.requestTimeout, 5 s by default
+MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
+_SLOWEST_BYTES_PER_SECOND = 1e6
+_ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+
+# Objects from the parent of a fork. Finalizing them would disturb the parent's connections.
+inherited: list[object] = []
+
+
+def dumps(body: Any) -> bytes:
+    return _ENCODER.encode(body).encode()
+
+
+def backoff(failures: int, first: float = 0.02, longest: float = 1.0) -> float:
+    """Seconds to pause after this many failures in a row, with jitter."""
+    return min(first * 2.0 ** min(failures - 1, 32), longest) * random.uniform(0.5, 1)
+
+
+class Source(Protocol):
+    """A body that is too large for memory."""
+
+    def chunks(self) -> AsyncIterator[bytes]: ...
+
+    def can_repeat(self) -> bool:
+        """Called after a failed attempt. Raises the source's own error, if that was the cause."""
+
+
+@dataclass(slots=True)
+class Request:
+    """One call. Every attempt sends the same bytes and headers."""
+
+    method: str
+    path: str
+    body: bytes | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    source: Source | None = None
+    writes: bool = False
+    wait: float = 0
+    """Seconds for which the node may hold back its response."""
+    streams: bool = False
+    """The caller reads the body of a success itself."""
+    may_be_written: bool = False
+    """An attempt has had an unknown outcome."""
+
+    @property
+    def is_idempotent(self) -> bool:
+        return not self.writes or "Idempotency-Key" in self.headers
+
+
+def read_request(path: str, **query: Any) -> Request:
+    path = f"{path}?{urlencode(fields)}" if (fields := present(**query)) else path
+    return Request("GET", path, headers={"Prefer": "handling=strict"})
+
+
+def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> Request:
+    headers = {"Content-Type": "application/json", "Prefer": "handling=strict"}
+    if idempotent:
+        headers["Idempotency-Key"] = os.urandom(16).hex()
+    data = body if isinstance(body, bytes) else dumps(body)
+    return Request("POST", path, data, headers, writes=True)
+
+
+@dataclass(slots=True)
+class Reply:
+    json: Json
+    response: Response
+    endpoint: str
+    sent: float
+    """When the attempt that got this reply began."""
+
+
+class Resource(Protocol):
+    async def close(self) -> None: ...
+
+
+class Session:
+    """The state of one client, which all its objects share."""
+
+    def __init__(
+        self,
+        make_runtime: Callable[[list[str], ssl.SSLContext | None], Runtime],
+        endpoints: Endpoints,
+        token: str | None,
+        ca: Authority,
+        timeout: float,
+    ) -> None:
+        if not 0 < timeout <= MAX_TIMEOUT:
+            raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")
+        self.timeout = timeout
+        self.endpoints = _parse_endpoints(endpoints)
+        self._headers = {"Authorization": f"Bearer {_parse_token(token)}"}
+        self._current = self.endpoints[:1]  # a list, so that siblings share it
+        tls = ca if isinstance(ca, ssl.SSLContext) else None
+        if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
+            tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
+        self._make_runtime = functools.partial(make_runtime, self.endpoints, tls)
+        self._begin_process()
+
+    def _begin_process(self) -> None:
+        self._runtime = self._make_runtime()
+        self._resources: dict[Resource, None] = {}
+        self.closed = self._runtime.flag()
+        self._pid = os.getpid()
+
+    def _notice_fork(self) -> None:
+        if self._pid != os.getpid():
+            inherited.append(self._runtime)
+            was_closed = self.closed.is_set()
+            self._begin_process()
+            if was_closed:
+                self.closed.set()
+
+    @property
+    def runtime(self) -> Runtime:
+        self._notice_fork()
+        return self._runtime
+
+    @property
+    def resources(self) -> dict[Resource, None]:
+        """The locks and background tasks of this process, oldest first."""
+        self._notice_fork()
+        return self._resources
+
+    def leave(self, endpoint: str) -> None:
+        """Moves to the next node, unless another call has done so already."""
+        following = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
+        if self._current[0] == endpoint:
+            self._current[0] = following
+
+    def sibling(self) -> "Session":
+        """A session with connections of its own, whose requests can be broken off separately."""
+        sibling = copy.copy(self)
+        sibling._begin_process()
+        return sibling
+
+    async def disconnect(self) -> None:
+        self.closed.set()
+        await self.runtime.close()
+
+    async def read(self, path: str, **query: Any) -> Json:
+        return (await self.send(read_request(path, **query))).json
+
+    async def write(self, path: str, **body: Any) -> Json:
+        return (await self.send(write_request(path, present(**body)))).json
+
+    async def pages(self, path: str, **query: Any) -> AsyncIterator[Json]:
+        """The items of all pages of a list."""
+        after = None
+        while True:
+            page = await self.read(path, limit=1000, after=after, **query)
+            for item in page["data"]:
+                yield item
+            if (after := page.get("next")) is None:
+                return
+
+    async def send(self, request: Request) -> Reply:
+        """Sends an ordinary call."""
+        deadline = now() + self.timeout
+        if request.wait or request.source:
+            return await self.send_until(request, deadline)
+        async with self.runtime.slots:
+            return await self.send_until(request, deadline)
+
+    async def send_until(
+        self,
+        request: Request,
+        deadline: float,
+        *,
+        attempt_timeout: float = ATTEMPT_TIMEOUT,
+        stop: Flag | None = None,
+        final: tuple[type[errors.Error], ...] = (),
+    ) -> Reply:
+        """Repeats a request until it has a result, `deadline` has passed, or `stop` is set.
+
+        The errors in `final` count as results, although they would be repeated otherwise.
+        """
+        runtime = self.runtime
+        if request.is_idempotent:  # leave time for other nodes
+            attempt_timeout = min(attempt_timeout, self.timeout / min(len(self.endpoints), 3))
+        else:
+            attempt_timeout = self.timeout
+        extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
+        error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
+        failures, untrusted = 0, set()
+        while not self.closed.is_set() and (left := deadline - now()) > 0:
+            endpoint = self._current[0]
+            failures += 1
+            pause = backoff(failures)
+            timeout = min(attempt_timeout, left) + extra
+            try:
+                outcome = await self._attempt(runtime, request, endpoint, timeout)
+            except NetworkError as failure:
+                error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
+                error.__cause__ = failure.__cause__
+                request.may_be_written |= request.writes and failure.sent
+                if failure.untrusted:
+                    untrusted.add(endpoint)
+                self.leave(endpoint)
+            else:
+                if isinstance(outcome, Reply):
+                    return outcome
+                error, response = outcome
+                if _leaves_outcome_open(error, response):
+                    request.may_be_written |= request.writes
+                if isinstance(error, final):
+                    break
+                if response.status == 429:
+                    after = response.headers.get("Retry-After", "")
+                    pause += int(after) if after.isdecimal() else 1
+                elif response.status in (502, 503, 504):
+                    self.leave(endpoint)
+                elif request.is_idempotent and _is_verdict(error, response):
+                    raise error
+                else:
+                    break
+            if (
+                (request.source and not request.source.can_repeat())
+                or (request.may_be_written and not request.is_idempotent)
+                or len(untrusted) == len(self.endpoints)
+                or now() + pause >= deadline
+                or await (stop or self.closed).wait(pause)
+            ):
+                break
+        if request.may_be_written:
+            raise errors.OutcomeUnknown(f"the write may have happened: {error}") from error
+        raise errors.Closed("the client is closed") if self.closed.is_set() else error
+
+    async def _attempt(
+        self, runtime: Runtime, request: Request, endpoint: str, timeout: float
+    ) -> Reply | tuple[errors.Error, Response]:
+        sent = now()
+        body = request.source.chunks() if request.source else request.body
+        headers = self._headers | request.headers
+        response = await runtime.request(
+            endpoint, request.method, request.path, headers, body, timeout
+        )
+        succeeded = response.status in (200, 206)
+        if succeeded and request.streams:
+            return Reply({}, response, endpoint, sent)
+        try:
+            answer = json.loads(await response.read_all(timeout))
+        except ValueError:
+            answer = None
+        except BaseException:
+            response.close()
+            raise
+        if isinstance(answer, dict) and succeeded:
+            return Reply(answer, response, endpoint, sent)
+        if isinstance(answer, dict) and "error_type" in answer:
+            error = errors.Error.from_response(answer)
+            if error.reason == "path":
+                error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
+        elif response.status in (429, 502, 503, 504):
+            error = errors.Unavailable(f"a proxy at {endpoint} answered {response.status}")
+        else:
+            error = errors.BadResponse(f"{endpoint} is not an INSI server ({response.status})")
+        return error, response
+
+
+def _leaves_outcome_open(error: errors.Error, response: Response) -> bool:
+    """A node says so itself. A proxy that fails cannot know what the node has done."""
+    is_from_proxy = error.error_type is None
+    return isinstance(error, errors.OutcomeUnknown) or (is_from_proxy and response.status >= 500)
+
+
+def _is_verdict(error: errors.Error, response: Response) -> bool:
+    """Whether a refusal came from the log, and so also speaks for earlier attempts."""
+    if error.error_type is None or error.reason == "path":
+        return False
+    return response.status in (404, 409, 412) or "Idempotency-Replayed" in response.headers
+
+
+def _parse_endpoints(endpoints: Endpoints) -> list[str]:
+    if endpoints is None:
+        endpoints = os.environ.get("INSI_ENDPOINT", "")
+    parsed = []
+    for text in endpoints.split(",") if isinstance(endpoints, str) else endpoints:
+        if not (text := text.strip()):
+            continue
+        url = urlsplit(text)
+        if "@" in text or url.query or url.fragment:
+            raise ValueError("an endpoint must not have a user, a query or a fragment")
+        if url.scheme not in ("http", "https") or not url.hostname or url.port == 0:
+            raise ValueError(f"endpoint {text!r} is not a URL such as http://127.0.0.1:8443")
+        base = url.path.rstrip("/").removesuffix(BASE_PATH)
+        parsed.append(f"{url.scheme}://{url.netloc}{base}{BASE_PATH}")
+    if not parsed:
+        raise ValueError("no endpoint: pass one to connect(), or set INSI_ENDPOINT")
+    return list(dict.fromkeys(parsed))
+
+
+def _parse_token(token: str | None) -> str:
+    token = (os.environ.get("INSI_API_KEY", "") if token is None else token).strip()
+    if not token:
+        raise ValueError("no token: pass one to connect(), or set INSI_API_KEY")
+    if not (token.isascii() and token.isprintable()):  # the HTTP libraries would print it
+        raise ValueError("the token has characters that are not printable ASCII")
+    return token

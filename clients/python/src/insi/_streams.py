@@ -1,0 +1,310 @@
+"""Subscriptions, watchers and mirrors: Server-Sent Events that resume at any node."""
+
+import json
+import threading
+from collections import deque
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
+from dataclasses import dataclass
+from typing import Any, Generic, Self
+
+from . import errors
+from ._background import FATAL, Closing
+from ._runtime import NetworkError, T, log, now
+from ._session import Reply, Session, backoff, read_request
+from ._values import Entry, Json, Kind, Value, decode, kind_name, read_entry
+
+_PING = 2
+_OLD_PING = 30  # nodes before 0.4.0 ignore `ping`, and have this default
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    topic: str
+    data: Any
+    """What was published. Bytes arrive as `str` if they are UTF-8."""
+    index: int
+    emitted_at: str
+    cursor: str
+    """Pass it as `after` to resume after this event."""
+
+
+@dataclass(frozen=True, slots=True)
+class Gap:
+    """Events may be missing here: the node no longer retains them, or the log is a new one."""
+
+    cursor: str
+
+
+@dataclass(frozen=True, slots=True)
+class Deleted:
+    key: str
+    expired: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """Changes that happened together, or a part of the state that follows a reset."""
+
+    reset: bool
+    """Forget all keys before you apply these changes."""
+    changes: list[Entry | Deleted]
+    index: int | None
+    """If set, the changes so far give the exact state at this index. Resume with it as `after`."""
+
+
+class _Parser:
+    """Splits bytes into messages of an `id` and `data`, each of which may be None."""
+
+    def __init__(self) -> None:
+        self.messages: deque[tuple[bytes | None, bytes | None]] = deque()
+        self._partial: list[bytes] = []
+        self._fields: dict[bytes, bytes] = {}
+
+    def feed(self, chunk: bytes) -> None:
+        *lines, rest = chunk.split(b"\n")
+        if lines:
+            lines[0] = b"".join([*self._partial, lines[0]])
+            self._partial = []
+        self._partial.append(rest)
+        for line in lines:
+            if line:
+                name, _, value = line.partition(b":")
+                self._fields[name] = value.removeprefix(b" ")
+            else:
+                self.messages.append((self._fields.get(b"id"), self._fields.get(b"data")))
+                self._fields = {}
+
+
+class Stream(Closing, Generic[T]):
+    """Yields items through any failover or outage, until it or its client is closed."""
+
+    def __init__(
+        self,
+        session: Session,
+        path: str,
+        query: Json,
+        after: str | int | None,
+        convert: Callable[[Json, str], T],
+    ) -> None:
+        self.cursor = None if after is None else str(after)
+        """The position after the last item. It also advances while nothing happens."""
+        self._session = session
+        self._path, self._query, self._convert = path, query, convert
+        self._stop = session.runtime.flag()
+        self._reply: Reply | None = None
+        self._parser = _Parser()
+        self._failures = 0
+
+    async def _connect(self) -> None:
+        request = read_request(self._path, after=self.cursor, ping=_PING, **self._query)
+        request.streams = True
+        deadline = now() + self._session.timeout
+        reply = await self._session.send_until(request, deadline, stop=self._stop)
+        if not reply.response.headers.get("Content-Type", "").startswith("text/event-stream"):
+            reply.response.close()
+            raise errors.BadResponse(f"{reply.endpoint} did not answer with a stream")
+        self._reply, self._parser = reply, _Parser()
+
+    async def _receive(self) -> None:
+        """Reads what arrives next, or connects again."""
+        if reply := self._reply:
+            ping = float(reply.response.headers.get("Ping-Interval", _OLD_PING))
+            try:
+                chunk = await reply.response.read(2 * ping + 1)
+            except NetworkError:
+                chunk = b""
+            if chunk:
+                self._parser.feed(chunk)
+                return
+            reply.response.close()
+            self._reply = None
+            if not self._stop.is_set():
+                self._session.leave(reply.endpoint)
+            if now() - reply.sent > _PING:
+                self._failures = 0
+            return
+        self._failures += 1
+        if not await self._stop.wait(backoff(self._failures)):
+            try:
+                await self._connect()
+            except errors.Closed:
+                pass
+            except FATAL:
+                raise
+            except errors.Error as error:
+                log.warning("cannot resume %s, and will try again: %r", self._path, error)
+
+    async def _has_message(self) -> bool:
+        """Waits for a message. Returns False once the stream or its client is closed."""
+        while not (self._stop.is_set() or self._session.closed.is_set()):
+            if self._parser.messages:
+                return True
+            await self._receive()
+        await self.close()
+        return False
+
+    def _take_message(self) -> bytes | None:
+        position, data = self._parser.messages.popleft()
+        if position is not None:
+            self.cursor = position.decode() or None
+        return data
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        while await self._has_message():
+            if data := self._take_message():
+                return self._convert(json.loads(data), self.cursor or "")
+        raise StopAsyncIteration
+
+    async def close(self) -> None:
+        """Ends the iteration, also in another thread or task."""
+        self._stop.set()
+        if reply := self._reply:
+            reply.response.close()
+
+
+async def subscribe(session: Session, topic: str, after: str | int | None) -> Stream[Event | Gap]:
+    def convert(frame: Json, cursor: str) -> Event | Gap:
+        if "gap" in frame:
+            return Gap(cursor)
+        data = decode(frame, "data")
+        return Event(frame["topic"], data, frame["index"], frame["emitted_at"], cursor)
+
+    stream = Stream(session, "/events/stream", {"topic": topic, "rewind": "true"}, after, convert)
+    await stream._connect()
+    try:
+        # The first message has the cursor. Without it, a reconnect would skip events in silence.
+        while stream.cursor is None and await stream._has_message():
+            if stream._parser.messages[0][1]:
+                break
+            stream._take_message()
+    except BaseException:
+        await stream.close()
+        raise
+    return stream
+
+
+async def watch(
+    session: Session, prefix: str, of: Kind, after: str | int | None
+) -> Stream[Changes]:
+    def convert(frame: Json, cursor: str) -> Changes:
+        changes = [
+            Deleted(item["key"], item.get("expired", False))
+            if item.get("deleted")
+            else read_entry(item["key"], item, of)
+            for item in frame["changes"]
+        ]
+        return Changes(frame.get("reset", False), changes, frame.get("index"))
+
+    stream = Stream(session, "/watch", {"prefix": prefix, "of": kind_name(of)}, after, convert)
+    await stream._connect()
+    return stream
+
+
+class Replica:
+    """The state of a mirror. Readers see only whole transactions, and no half-loaded map."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.values: dict[str, Value] = {}
+        self.index: int | None = None
+        self.error: Exception | None = None
+        self._loading: dict[str, Value] | None = None
+
+    def apply(self, frame: Changes) -> None:
+        if frame.reset:
+            self._loading = {}
+        with self.lock:
+            values = self.values if self._loading is None else self._loading
+            for change in frame.changes:
+                if isinstance(change, Deleted):
+                    values.pop(change.key, None)
+                else:
+                    values[change.key] = change.value
+            if frame.index is not None:
+                self.values, self.index, self._loading = values, frame.index, None
+
+
+class MirrorView(Mapping[str, Value]):
+    """Reads a mirror without any I/O. Reads raise the error that has ended it, if any."""
+
+    def _replica(self) -> Replica:
+        raise NotImplementedError
+
+    def _current(self) -> Replica:
+        replica = self._replica()
+        if replica.error:
+            raise replica.error.with_traceback(None)
+        return replica
+
+    @property
+    def index(self) -> int:
+        """The mirror has all changes up to this index."""
+        return self._current().index or 0
+
+    def snapshot(self) -> dict[str, Value]:
+        """A copy of all keys at one moment."""
+        replica = self._current()
+        with replica.lock:
+            return replica.values.copy()
+
+    def __getitem__(self, key: str) -> Value:
+        replica = self._current()
+        with replica.lock:
+            return replica.values[key]
+
+    def __len__(self) -> int:
+        replica = self._current()
+        with replica.lock:
+            return len(replica.values)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self.snapshot())
+
+    def items(self) -> ItemsView[str, Value]:
+        return self.snapshot().items()
+
+    def values(self) -> ValuesView[Value]:
+        return self.snapshot().values()
+
+    def __repr__(self) -> str:
+        return f"Mirror({self.snapshot()!r})"
+
+
+class Mirror(MirrorView, Closing):
+    """A mapping that follows the cluster. During an outage it keeps its last state."""
+
+    def __init__(self, stream: Stream[Changes], replica: Replica) -> None:
+        self._stream = stream
+        self._state = replica
+        stream._session.runtime.spawn(self._follow())
+
+    def _replica(self) -> Replica:
+        return self._state
+
+    async def _follow(self) -> None:
+        try:
+            async for frame in self._stream:
+                self._state.apply(frame)
+        except Exception as error:  # noqa: BLE001 (reads raise it)
+            log.error("a mirror has ended: %r", error)
+            self._state.error = error
+
+    async def close(self) -> None:
+        """Stops following. The last state stays readable."""
+        await self._stream.close()
+
+
+async def mirror(session: Session, prefix: str, of: Kind) -> Mirror:
+    stream, replica = await watch(session, prefix, of, None), Replica()
+    try:
+        async for frame in stream:
+            replica.apply(frame)
+            if replica.index is not None:
+                return Mirror(stream, replica)
+        raise errors.Closed("the client is closed")
+    except BaseException:
+        await stream.close()
+        raise

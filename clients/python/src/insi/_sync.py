@@ -1,0 +1,361 @@
+"""The interface for threads. Each class wraps its namesake of `insi.aio`, and adds no logic."""
+
+import functools
+import inspect
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import Concatenate, Generic, ParamSpec, Self, TypeVar
+
+from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _queue, _streams
+from ._runtime import Coro, T
+from ._session import Authority, Endpoints, Resource, Session, inherited
+from ._streams import Changes, Event, Gap, MirrorView, Replica
+from ._threads import ThreadRuntime, iterate, run
+from ._tx import Commit, TxBuilder
+from ._values import Entry, HasValue, Kind, Value
+
+P = ParamSpec("P")
+Inner_co = TypeVar("Inner_co", covariant=True)
+Closable_co = TypeVar("Closable_co", bound=Resource, covariant=True)
+
+
+class _Wrapper(Generic[Inner_co]):
+    def __init__(self, inner: Inner_co) -> None:
+        self._inner = inner
+
+
+class _Closing(_Wrapper[Closable_co]):
+    def close(self) -> None:
+        """Ends it, as leaving its `with` block does."""
+        run(self._inner.close())
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+
+def _blocking(
+    method: Callable[Concatenate[Inner_co, P], Coro[T]],
+) -> Callable[Concatenate[_Wrapper[Inner_co], P], T]:
+    """The method of a wrapper, with the signature and the documentation of a coroutine."""
+
+    @functools.wraps(method)
+    def call(self: _Wrapper[Inner_co], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run(method(self._inner, *args, **kwargs))
+
+    return call
+
+
+def _iterating(
+    method: Callable[Concatenate[Inner_co, P], AsyncIterator[T]],
+) -> Callable[Concatenate[_Wrapper[Inner_co], P], Iterator[T]]:
+    @functools.wraps(method)
+    def call(self: _Wrapper[Inner_co], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
+        return iterate(method(self._inner, *args, **kwargs))
+
+    return call
+
+
+def _like(original: object) -> Callable[[T], T]:
+    """Gives a class or method the documentation of `original`."""
+
+    def document(target: T) -> T:
+        target.__doc__ = original.__doc__
+        return target
+
+    return document
+
+
+def _open(opening: Awaitable[T]) -> T:
+    async def wait() -> T:
+        return await opening
+
+    return run(wait())
+
+
+def _as_coroutine(function: Callable[P, object]) -> Callable[P, Coro[None]]:
+    async def call(*args: P.args, **kwargs: P.kwargs) -> None:
+        if inspect.iscoroutine(result := function(*args, **kwargs)):
+            result.close()  # it has not run, so it must not count as done
+            raise TypeError("an async function needs a client of insi.aio.connect()")
+
+    return call
+
+
+@_like(_background.Background)
+class Background(_Closing[_background.Background]):
+    wait = _blocking(_background.Background.wait)
+
+
+@_like(_lease.Lost)
+class Lost(_Wrapper[_lease.Lost]):
+    wait = _blocking(_lease.Lost.wait)
+
+    def is_set(self) -> bool:
+        return self._inner.is_set()
+
+    __bool__ = is_set
+
+
+@_like(_lock.Lock)
+class Lock(_Closing[_lock.Lock]):
+    def __init__(self, inner: _lock.Lock) -> None:
+        super().__init__(inner)
+        self.key, self.fence, self.lost = inner.key, inner.fence, Lost(inner.lost)
+
+    release = _blocking(_lock.Lock.release)
+
+
+@_like(TxBuilder)
+class Tx(TxBuilder["Queue", Lock, "Job"]):
+    @_like(_queue.Tx.commit)
+    def commit(self) -> Commit:
+        return run(self._commit(self._calls))
+
+
+@_like(_queue.Job)
+class Job(_Wrapper[_queue.Job], HasValue):
+    def __init__(self, inner: _queue.Job) -> None:
+        super().__init__(inner)
+        self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
+        self.value, self.lost = inner.value, Lost(inner.lost)
+        self.tx = Tx(inner._calls, inner._commit)
+
+    ack = _blocking(_queue.Job.ack)
+    nack = _blocking(_queue.Job.nack)
+    extend = _blocking(_queue.Job.extend)
+
+
+@_like(_queue.Queue)
+class Queue(_Wrapper[_queue.Queue]):
+    def __init__(self, inner: _queue.Queue) -> None:
+        super().__init__(inner)
+        self.name, self._spec = inner.name, inner._spec
+
+    push = _blocking(_queue.Queue.push)
+    length = _blocking(_queue.Queue.length)
+    delete = _blocking(_queue.Queue.delete)
+
+    @_like(_queue.Queue.pop)
+    def pop(self, wait: float = 0) -> Job | None:
+        job = run(self._inner.pop(wait))
+        return Job(job) if job else None
+
+    @_like(_queue.Queue.work)
+    def work(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
+        run(self.worker(handler, concurrency=concurrency)._inner._wait_for_signal())
+
+    @_like(_queue.Queue.worker)
+    def worker(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> Background:
+        handle = _as_coroutine(handler)
+        return Background(self._inner.worker(lambda job: handle(Job(job)), concurrency=concurrency))
+
+
+@_like(_streams.Stream)
+class Stream(_Closing[_streams.Stream[T]]):
+    @property
+    def cursor(self) -> str | None:
+        """The position after the last item. It also advances while nothing happens."""
+        return self._inner.cursor
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> T:
+        try:
+            return run(self._inner.__anext__())
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+
+@_like(_streams.Mirror)
+class Mirror(MirrorView, _Closing[_streams.Mirror]):
+    def __init__(self, opening: Awaitable[_streams.Mirror]) -> None:
+        super().__init__(_open(opening))
+        self._opening = opening
+        self._pid: int | None = os.getpid()  # None once it is closed
+
+    def _replica(self) -> Replica:
+        if self._pid not in (None, os.getpid()):  # a fork has left the following thread behind
+            inherited.append(self._inner)
+            loaded = _open(self._opening)
+            if self._pid == os.getpid():  # another thread was faster
+                run(loaded.close())
+            else:
+                self._inner, self._pid = loaded, os.getpid()
+        return self._inner._replica()
+
+    @_like(_streams.Mirror.close)
+    def close(self) -> None:
+        if self._pid == os.getpid():
+            super().close()
+        self._pid = None
+
+
+@_like(_blobs.Download)
+class Download(_Closing[_blobs.Download]):
+    def __init__(self, inner: _blobs.Download) -> None:
+        super().__init__(inner)
+        self.size, self.content_type = inner.size, inner.content_type
+
+    read = _blocking(_blobs.Download.read)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iterate(self._inner)
+
+
+@_like(_blobs.Blobs)
+class Blobs(_Wrapper[_blobs.Blobs]):
+    put = _blocking(_blobs.Blobs.put)
+    stat = _blocking(_blobs.Blobs.stat)
+    delete = _blocking(_blobs.Blobs.delete)
+    list = _iterating(_blobs.Blobs.list)
+
+    @_like(_blobs.Blobs.get)
+    def get(self, key: str) -> Download | None:
+        download = run(self._inner.get(key))
+        return Download(download) if download else None
+
+
+@_like(_admin.Admin)
+class Admin(_Wrapper[_admin.Admin]):
+    create_key = _blocking(_admin.Admin.create_key)
+    list_keys = _iterating(_admin.Admin.list_keys)
+    revoke_key = _blocking(_admin.Admin.revoke_key)
+    delete_key = _blocking(_admin.Admin.delete_key)
+    limits = _blocking(_admin.Admin.limits)
+    set_limits = _blocking(_admin.Admin.set_limits)
+    cluster = _blocking(_admin.Admin.cluster)
+    join = _blocking(_admin.Admin.join)
+    remove = _blocking(_admin.Admin.remove)
+    transfer = _blocking(_admin.Admin.transfer)
+
+    @_like(_admin.Admin.backup)
+    def backup(self) -> Download:
+        return Download(run(self._inner.backup()))
+
+
+@_like(_data.Cache)
+class Cache(_Wrapper[_data.Cache]):
+    get = _blocking(_data.Cache.get)
+    set = _blocking(_data.Cache.set)
+    create = _blocking(_data.Cache.create)
+    cas = _blocking(_data.Cache.cas)
+    delete = _blocking(_data.Cache.delete)
+    touch = _blocking(_data.Cache.touch)
+    add = _blocking(_data.Cache.add)
+    list = _iterating(_data.Cache.list)
+    delete_prefix = _blocking(_data.Cache.delete_prefix)
+
+
+@_like(_data.Counter)
+class Counter(_Wrapper[_data.Counter]):
+    def __init__(self, inner: _data.Counter) -> None:
+        super().__init__(inner)
+        self.key = inner.key
+
+    get = _blocking(_data.Counter.get)
+    add = _blocking(_data.Counter.add)
+    take = _blocking(_data.Counter.take)
+    set = _blocking(_data.Counter.set)
+    delete = _blocking(_data.Counter.delete)
+
+
+@_like(_client.Client)
+class Client(_Closing[_client.Client]):
+    def __init__(self, inner: _client.Client) -> None:
+        super().__init__(inner)
+        self.cache = Cache(inner.cache)
+        self.blobs = Blobs(inner.blobs)
+        self.admin = Admin(inner.admin)
+
+    get = _blocking(_client.Client.get)
+    set = _blocking(_client.Client.set)
+    create = _blocking(_client.Client.create)
+    cas = _blocking(_client.Client.cas)
+    delete = _blocking(_client.Client.delete)
+    append = _blocking(_client.Client.append)
+    list = _iterating(_client.Client.list)
+    delete_prefix = _blocking(_client.Client.delete_prefix)
+    publish = _blocking(_client.Client.publish)
+    rate_limit = _blocking(_client.Client.rate_limit)
+    call = _blocking(_client.Client.call)
+
+    @_like(_client.Client.update)
+    def update(self, key: str, change: Callable[[Value | None], Value | None]) -> Entry | None:
+        return run(self._inner.update(key, change))
+
+    @_like(_client.Client.tx)
+    def tx(self) -> Tx:
+        return Tx([], self._inner.tx()._commit)
+
+    @_like(_client.Client.counter)
+    def counter(self, key: str) -> Counter:
+        return Counter(self._inner.counter(key))
+
+    @_like(_client.Client.queue)
+    def queue(
+        self,
+        name: str,
+        *,
+        lease: float | None = None,
+        max_attempts: int | None = None,
+        dead: str | None = None,
+    ) -> Queue:
+        return Queue(self._inner.queue(name, lease=lease, max_attempts=max_attempts, dead=dead))
+
+    @_like(_client.Client.lock)
+    def lock(
+        self,
+        key: str,
+        *,
+        ttl: float = 30,
+        wait: float | None = None,
+        owner: str | None = None,
+        limit: int | None = None,
+    ) -> Lock:
+        return Lock(_open(self._inner.lock(key, ttl=ttl, wait=wait, owner=owner, limit=limit)))
+
+    @_like(_client.Client.subscribe)
+    def subscribe(self, topic: str, *, after: str | int | None = None) -> Stream[Event | Gap]:
+        return Stream(_open(self._inner.subscribe(topic, after=after)))
+
+    @_like(_client.Client.watch)
+    def watch(
+        self, prefix: str = "", *, of: Kind = "values", after: str | int | None = None
+    ) -> Stream[Changes]:
+        return Stream(_open(self._inner.watch(prefix, of=of, after=after)))
+
+    @_like(_client.Client.mirror)
+    def mirror(self, prefix: str = "", *, of: Kind = "values") -> Mirror:
+        return Mirror(self._inner.mirror(prefix, of=of))
+
+    @_like(_client.Client.register)
+    def register(self, key: str, value: Value, *, ttl: float = 10) -> Background:
+        return Background(_open(self._inner.register(key, value, ttl=ttl)))
+
+    @_like(_client.Client.every)
+    def every(self, name: str, interval: float, task: Callable[[], object]) -> Background:
+        return Background(self._inner.every(name, interval, _as_coroutine(task)))
+
+    @_like(_client.Client.close)
+    def close(self) -> None:
+        super().close()
+
+
+def connect(
+    endpoints: Endpoints = None,
+    token: str | None = None,
+    *,
+    ca: Authority = None,
+    timeout: float = 30,
+) -> Client:
+    """Makes a client, without any I/O. Threads may share it, and it survives `fork()`.
+
+    `endpoints` are the URLs of nodes, as a list or separated by commas. They and `token` default to
+    INSI_ENDPOINT and INSI_API_KEY. `ca` is the file of a private CA, or an SSLContext. A call gives
+    up after `timeout` seconds.
+    """
+    return Client(_client.Client(Session(ThreadRuntime, endpoints, token, ca, timeout)))

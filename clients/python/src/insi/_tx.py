@@ -1,0 +1,212 @@
+"""Transactions."""
+
+import contextlib
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, Protocol, Self, TypeVar
+
+from . import errors
+from ._runtime import Coro, T
+from ._session import Session, dumps, write_request
+from ._values import Entry, Json, Kind, Value, encode, kind_name, not_negative, present, read_entry
+
+
+@dataclass(slots=True)
+class QueueSpec:
+    """The name and settings of a queue, and whether the cluster has got these settings."""
+
+    name: str
+    settings: Json
+    is_applied: bool = False
+
+
+async def with_queues(
+    session: Session, queues: Sequence[QueueSpec], call: Callable[[], Coro[T]]
+) -> T:
+    """Makes a call that needs these queues, and creates them where necessary."""
+
+    async def create(queue: QueueSpec) -> None:
+        try:
+            await session.write("/queue/new", key=queue.name, **queue.settings)
+        except errors.OutcomeUnknown as error:  # the caller's own write has not happened
+            raise errors.Unavailable(f"cannot create queue {queue.name!r}: {error}") from error
+        queue.is_applied = True
+
+    for queue in queues:
+        if queue.settings and not queue.is_applied:
+            await create(queue)
+    with contextlib.suppress(errors.QueueNotFound):
+        return await call()
+    for queue in queues:
+        await create(queue)
+    return await call()  # with a new idempotency key, because the old one replays the refusal
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    label: str
+    """Names the call in errors."""
+    data: bytes
+    queue: QueueSpec | None = None
+    reads: tuple[str, Kind] | None = None
+    counts: bool = False
+
+
+def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
+    return Call(label, dumps({**body, "call": path}), **traits)
+
+
+@dataclass(frozen=True, slots=True)
+class Commit:
+    """A transaction that was applied."""
+
+    index: int
+    results: list[Any]
+    """One for each call: an Entry or None for `get`; the new number for `add` and `take`; for
+    all others, the server's JSON."""
+
+
+async def commit(session: Session, calls: Sequence[Call], first: Call | None = None) -> Commit:
+    """Commits `calls`. `first` precedes them, but has no place in results and errors."""
+    everything = [first, *calls] if first else list(calls)
+    hidden = len(everything) - len(calls)
+    body = b'{"do":[%b]}' % b",".join(call.data for call in everything)
+    queues = list({call.queue.name: call.queue for call in calls if call.queue}.values())
+    try:
+        reply = await with_queues(
+            session, queues, lambda: session.send(write_request("/transaction", body))
+        )
+    except errors.Error as error:
+        if error.call is None:
+            raise
+        call = everything[error.call]
+        if call.counts and isinstance(error, errors.Conflict):
+            error = as_insufficient(error)
+        error.call = None if call is first else error.details["call"] - hidden
+        error.args = (f"{call.label}: {error}",)
+        raise error from None
+    results = reply.json["results"][hidden:]
+    return Commit(reply.json["index"], list(map(_result, calls, results)))
+
+
+def as_insufficient(error: errors.Conflict) -> errors.Error:
+    """The refusal of a `take`, to which nodes before 0.4.0 give no reason."""
+    return errors.Error.from_response({**error.details, "reason": "below_zero"})
+
+
+def _result(call: Call, result: Any) -> Any:
+    if call.reads:
+        return result and read_entry(call.reads[0], result, call.reads[1])
+    return result["new_value"] if call.counts else result
+
+
+class _Queue(Protocol):
+    _spec: QueueSpec
+
+
+class _Lock(Protocol):
+    key: str
+    fence: int
+
+
+class _Job(Protocol):
+    queue: str
+    id: str
+
+
+QueueT = TypeVar("QueueT", bound=_Queue)
+LockT = TypeVar("LockT", bound=_Lock)
+JobT = TypeVar("JobT", bound=_Job)
+
+
+class TxBuilder(Generic[QueueT, LockT, JobT]):
+    """Collects calls without any I/O. `commit` applies them in order: all of them, or none."""
+
+    def __init__(self, calls: list[Call], commit: Callable[[list[Call]], Coro[Commit]]) -> None:
+        self._calls = calls
+        self._commit = commit
+
+    def _add(self, name: str, path: str, key: str, body: Json, **traits: Any) -> Self:
+        self._calls.append(make_call(f"{name}({key!r})", path, {"key": key} | body, **traits))
+        return self
+
+    def get(self, key: str) -> Self:
+        """Reads a value into the results."""
+        return self._add("get", "/get", key, {}, reads=(key, "values"))
+
+    def set(self, key: str, value: Value) -> Self:
+        return self._add("set", "/set", key, encode(value=value))
+
+    def create(self, key: str, value: Value) -> Self:
+        """Sets a key, or refuses with Conflict if it exists."""
+        return self._add("create", "/setnx", key, encode(value=value))
+
+    def cas(self, key: str, old: Value, value: Value) -> Self:
+        """Sets a key, or refuses with Conflict unless it holds `old`."""
+        return self._add("cas", "/cas", key, encode(old_value=old, new_value=value))
+
+    def delete(self, key: str) -> Self:
+        return self._add("delete", "/delete", key, {})
+
+    def append(self, key: str, value: Value) -> Self:
+        return self._add("append", "/append", key, encode(value=value))
+
+    def add(self, key: str, amount: int) -> Self:
+        """Adds to a counter."""
+        return self._add("add", "/atomic/add", key, {"delta": amount}, counts=True)
+
+    def take(self, key: str, amount: int) -> Self:
+        """Takes from a counter, or refuses with Insufficient if it has less."""
+        body = {"delta": -not_negative(amount), "exact": True}
+        return self._add("take", "/atomic/add", key, body, counts=True)
+
+    def push(self, queue: QueueT | str, value: Value, *, delay: float | None = None) -> Self:
+        """Adds a job. The queue is created if it is missing."""
+        spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
+        body = encode(value=value) | present(delay=delay)
+        return self._add("push", "/queue/push", spec.name, body, queue=spec)
+
+    def publish(self, topic: str, data: Any) -> Self:
+        """Publishes an event. `data` is bytes, or anything that JSON can hold."""
+        self._calls.append(make_call(f"publish({topic!r})", "/events", event_body(topic, data)))
+        return self
+
+    def cache_set(self, key: str, value: Value, ttl: float | None = None) -> Self:
+        return self._add("cache_set", "/cache/set", key, encode(value=value) | present(ttl=ttl))
+
+    def cache_delete(self, key: str) -> Self:
+        return self._add("cache_delete", "/cache/delete", key, {})
+
+    def check(self, entry: Entry | str, *, exists: bool | None = None) -> Self:
+        """Refuses with Conflict if an entry has changed since it was read.
+
+        An entry without an index, such as one of the cache, is compared by its value.
+        `check(key, exists=False)` stands for a read that found nothing.
+        """
+        if isinstance(entry, Entry) and exists is None:
+            has_index = entry.index is not None and entry.kind != "cache"
+            body = {"index": entry.index} if has_index else encode(value=entry.value)
+            return self._add("check", "/check", entry.key, body | {"of": kind_name(entry.kind)})
+        if isinstance(entry, str) and exists is not None:
+            return self._add("check", "/check", entry, {"exists": exists})
+        raise TypeError("check takes an Entry, or a key with exists=True or exists=False")
+
+    def holds(self, lock: LockT) -> Self:
+        """Refuses with LockLost unless the lock is still held."""
+        body = {"lock": lock.key, "fence": lock.fence}
+        self._calls.append(make_call(f"holds({lock.key!r})", "/check", body))
+        return self
+
+    def ack(self, job: JobT) -> Self:
+        """Acknowledges a job, or refuses with LeaseLost. `job.tx` does this by itself."""
+        return self._add("ack", "/queue/ack", job.queue, {"id": job.id})
+
+    def call(self, path: str, body: Json) -> Self:
+        """Adds any other call of the HTTP API."""
+        self._calls.append(make_call(f"call({path!r})", path, body))
+        return self
+
+
+def event_body(topic: str, data: Any) -> Json:
+    is_binary = isinstance(data, bytes | bytearray | memoryview)
+    return {"topic": topic} | (encode(data=data) if is_binary else {"data": data})

@@ -1,0 +1,92 @@
+"""Values, the records that calls return, and their form in JSON."""
+
+import base64
+import builtins
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypeAlias
+
+Value: TypeAlias = str | bytes
+"""Text or any bytes. A value that is read is a `str` exactly if it is UTF-8."""
+
+Kind: TypeAlias = Literal["values", "cache", "counters"]
+Json: TypeAlias = dict[str, Any]
+
+
+def kind_name(kind: Kind) -> str:
+    """The server's name for a kind of keys."""
+    return "atomics" if kind == "counters" else kind
+
+
+def to_bytes(value: Value) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
+
+
+def encode(**values: Value) -> Json:
+    """The fields of a body for these values. One `encoding` applies to all of them."""
+    if all(isinstance(value, str) for value in values.values()):
+        return values
+    fields = {name: base64.b64encode(to_bytes(value)).decode() for name, value in values.items()}
+    return fields | {"encoding": "base64"}
+
+
+def decode(item: Json, name: str = "value") -> Any:
+    return base64.b64decode(item[name]) if item.get("encoding") == "base64" else item[name]
+
+
+def present(**fields: Any) -> Json:
+    """The fields that are set. The server refuses `null` for an option."""
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def not_negative(amount: int) -> int:
+    if amount < 0:
+        raise ValueError(f"amount must not be negative: {amount}")
+    return amount
+
+
+class HasValue:
+    __slots__ = ()
+    value: Value
+
+    @property
+    def text(self) -> str:
+        """The value as text. Raises UnicodeDecodeError if it is not UTF-8."""
+        return self.value if isinstance(self.value, str) else self.value.decode()
+
+    @property
+    def bytes(self) -> builtins.bytes:
+        """The value as bytes."""
+        return to_bytes(self.value)
+
+
+@dataclass(frozen=True, slots=True)
+class Entry(HasValue):
+    """A key and its value. `index` (of its last write) and `ttl` are None where not known."""
+
+    key: str
+    value: Value
+    index: int | None = None
+    ttl: float | None = None
+    kind: Kind = field(default="values", repr=False)
+
+
+def read_entry(key: str, item: Json, kind: Kind) -> Entry:
+    name = "text" if kind == "counters" else "data" if "data" in item else "value"
+    return Entry(key, decode(item, name), item.get("index"), item.get("ttl"), kind)
+
+
+@dataclass(frozen=True, slots=True)
+class RateLimit:
+    """The verdict on one request. It is true if the request is allowed."""
+
+    allowed: bool
+    remaining: int
+    retry_after: float
+    """Seconds until requests are allowed again; 0 if this one is."""
+
+    def __bool__(self) -> bool:
+        return self.allowed

@@ -1,0 +1,98 @@
+"""Waits in line for a lock or a job, for any length of time.
+
+The server ends a wait after a minute at most, and a frozen node never ends it. So each request
+waits only briefly. Halfway through, the same bytes are sent again with the same idempotency key,
+and the new request takes over the place in line.
+"""
+
+import contextlib
+import dataclasses
+from collections.abc import Callable
+
+from . import errors
+from ._background import OUTAGE
+from ._runtime import Coro, Flag, Mailbox, log, now
+from ._session import Reply, Request, Session, backoff, write_request
+from ._values import Json
+
+_TURN = 10.0  # seconds that one request waits at most
+
+# The turn is over, its node has stopped, or no node answers: line up again while time is left.
+_AGAIN = (errors.Conflict, errors.LockLost, errors.QueueEmpty, *OUTAGE)
+
+
+async def wait_in_line(
+    session: Session,
+    path: str,
+    body: Json,
+    wait: float,
+    give_back: Callable[[Json, Json | None], Coro[None]],
+) -> Reply:
+    """Sends `body` to `path` until it succeeds, or `wait` seconds are over.
+
+    A request can succeed when nobody waits for it any more, for example after a cancellation.
+    Then `give_back` gets its response, and the one that was returned to the caller, if any.
+    """
+    if wait <= 0:
+        return await session.send(write_request(path, body))
+    runtime, deadline = session.runtime, now() + wait
+    outcomes: Mailbox[tuple[Flag, Reply | Exception]] = runtime.mailbox()
+    pending: dict[Flag, Request] = {}  # a request is not repeated once its flag is set
+    taken: Json | None = None
+
+    async def send(request: Request, replaced: Flag) -> None:
+        try:
+            until = now() + session.timeout
+            outcomes.put((replaced, await session.send_until(request, until, stop=replaced)))
+        except Exception as error:  # noqa: BLE001 (the caller raises it)
+            outcomes.put((replaced, error))
+
+    async def sweep() -> None:
+        while pending and (item := await outcomes.get()):
+            del pending[item[0]]
+            if isinstance(item[1], Reply):
+                with contextlib.suppress(errors.Error):  # it expires by itself
+                    await give_back(item[1].json, taken)
+
+    async def line_up() -> Reply:
+        turn = round(max(min(deadline - now(), _TURN), 0), 3)
+        request = write_request(path, body | {"wait": turn})
+        while True:
+            # The last request begins one turn before the deadline, so that it ends on time.
+            lead = min(deadline - now() - turn, turn / 2)
+            is_last = lead < 0.01
+            request = dataclasses.replace(request, wait=turn if is_last else lead)
+            latest, due = runtime.flag(), now() + lead
+            pending[latest] = request
+            runtime.spawn(send(request, latest))
+            try:
+                while item := await outcomes.get(None if is_last else max(due - now(), 0)):
+                    flag, outcome = item
+                    earlier = pending.pop(flag)
+                    if isinstance(outcome, Reply):
+                        return outcome
+                    if isinstance(outcome, OUTAGE) and now() < deadline:
+                        log.warning("%s of %r continues to wait: %r", path, body["key"], outcome)
+                    if flag is latest:
+                        raise outcome
+                    if isinstance(outcome, errors.OutcomeUnknown):
+                        request.may_be_written |= earlier.headers is request.headers
+                        break  # it was not replaced, so the latest may be at a frozen node, too
+            finally:
+                latest.set()
+
+    failures = 0
+    try:
+        while True:
+            try:
+                reply = await line_up()
+                taken = reply.json
+                return reply
+            except _AGAIN:
+                if now() >= deadline:
+                    raise
+                failures += 1
+                await session.closed.wait(min(backoff(failures), deadline - now()))
+    finally:
+        if pending:
+            runtime.spawn(sweep())

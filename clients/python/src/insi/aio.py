@@ -1,0 +1,44 @@
+"""The interface for asyncio: the same calls as in `insi`, to be awaited."""
+
+from ._admin import Admin
+from ._asyncio import AsyncioRuntime
+from ._background import Background, Opening, OpeningStream
+from ._blobs import Blobs, Download
+from ._client import Client
+from ._data import Cache, Counter
+from ._lease import Lost
+from ._lock import Lock
+from ._queue import Job, Queue, Tx
+from ._session import Authority, Endpoints, Session
+from ._streams import Mirror, Stream
+
+__all__ = [
+    "Admin",
+    "Background",
+    "Blobs",
+    "Cache",
+    "Client",
+    "Counter",
+    "Download",
+    "Job",
+    "Lock",
+    "Lost",
+    "Mirror",
+    "Opening",
+    "OpeningStream",
+    "Queue",
+    "Stream",
+    "Tx",
+    "connect",
+]
+
+
+def connect(
+    endpoints: Endpoints = None,
+    token: str | None = None,
+    *,
+    ca: Authority = None,
+    timeout: float = 30,
+) -> Client:
+    """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
+    return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout))
