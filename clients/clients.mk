@@ -43,6 +43,38 @@ conformance: all programs-clients
 
 # ---- Python -----------------------------------------------------------------------------------
 
+PYTHON_VENV := $(CLIENTS)/python
+VENV_PYTHON := $(PYTHON_VENV)/bin/python
+DJANGO      := $(shell sed -n 's/^Django==//p' clients/python/requirements-dev.txt)
+
+# Django's own tests are only in its source distribution.
+$(PYTHON_VENV)/installed: clients/python/requirements-dev.txt clients/python/pyproject.toml
+	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
+	$(Q)$(VENV_PYTHON) -m pip install -q -r $< -e clients/python
+	$(Q)$(VENV_PYTHON) -m pip download -q --no-deps --no-binary Django -d $(@D) Django==$(DJANGO)
+	$(Q)tar -xzf $(@D)/django-$(DJANGO).tar.gz -C $(@D) --strip-components=1 \
+	    django-$(DJANGO)/tests/cache django-$(DJANGO)/tests/sessions_tests
+	$(Q)touch $@
+
+deps-clients-python: $(PYTHON_VENV)/installed
+
+programs-clients-python: deps-clients-python
+	$(call launcher,driver-python,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/python.py threads)
+	$(call launcher,driver-asyncio,$(VENV_PYTHON) $(CURDIR)/tests/clients/drivers/python.py asyncio)
+	$(call launcher,shop-python,$(VENV_PYTHON) $(CURDIR)/examples/shop/python/shop.py)
+	$(call launcher,bench-python,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_threads.py)
+	$(call launcher,bench-asyncio,$(VENV_PYTHON) $(CURDIR)/tests/bench/clients/python_asyncio.py)
+
+lint-clients-python: deps-clients-python $(RUFF)
+	$(Q)$(RUFF) check -q --no-cache clients/python examples/shop/python
+	$(Q)$(RUFF) format -q --no-cache --diff clients/python examples/shop/python
+	$(Q)cd clients/python && $(VENV_PYTHON) -m mypy --cache-dir $(PYTHON_VENV)/mypy \
+	    src tests/signatures.py ../../examples/shop/python
+
+test-clients-python: all deps-clients-python
+	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
+	    tests/clients/test_python.py $(PYTEST_ARGS)
+
 # ---- TypeScript -------------------------------------------------------------------------------
 
 JS_TOOLS    := clients/js/node_modules/.bin

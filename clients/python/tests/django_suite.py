@@ -1,0 +1,105 @@
+"""Runs Django's own tests of caches and sessions against the backend, and a few more.
+
+PYTHONPATH must have the folder `tests` of Django's source distribution.
+"""
+
+import asyncio
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import django
+from django.conf import settings
+from django.core.cache import CacheKeyWarning, cache
+from django.test import SimpleTestCase, TestCase, override_settings
+from django.test.runner import DiscoverRunner
+
+import insi
+
+BACKEND = "insi.django.Cache"
+settings.configure(
+    CACHES={"default": {"BACKEND": BACKEND}},
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3"}},
+    INSTALLED_APPS=["django.contrib.sessions", "cache", "sessions_tests"],
+    ALLOWED_HOSTS=["testserver"],
+    SECRET_KEY="for tests",
+    USE_TZ=False,
+)
+django.setup()
+
+# These need the settings.
+from cache import tests as cache_tests
+from sessions_tests import tests as session_tests
+
+no_eviction = unittest.skip("INSI evicts nothing")
+
+
+@override_settings(CACHES=cache_tests.caches_setting_for_tests(BACKEND=BACKEND))
+class CacheTests(cache_tests.BaseCacheTests, TestCase):
+    test_cull = no_eviction(cache_tests.BaseCacheTests.test_cull)
+    test_zero_cull = no_eviction(cache_tests.BaseCacheTests.test_zero_cull)
+    test_cull_delete_when_store_empty = no_eviction(
+        cache_tests.BaseCacheTests.test_cull_delete_when_store_empty
+    )
+
+
+class CacheSessionTests(session_tests.CacheSessionTests):
+    pass
+
+
+class CacheDBSessionTests(session_tests.CacheDBSessionTests):
+    pass
+
+
+class OwnTests(SimpleTestCase):
+    def setUp(self):
+        self.db = self.enterContext(insi.connect())
+        self.addCleanup(cache.clear)
+
+    def test_concurrent_increments_all_count_and_keep_the_timeout(self):
+        async def increment():
+            await asyncio.gather(*(cache.aincr("n") for _ in range(10)))
+
+        cache.set("n", -20, 1000)
+        with ThreadPoolExecutor(4) as threads:
+            sums = list(threads.map(lambda _: cache.incr("n"), range(40)))
+        asyncio.run(increment())
+        self.assertEqual(sorted(sums), list(range(-19, 21)))
+        self.assertEqual(cache.get("n"), 30)
+        self.assertGreater(self.db.cache.get("django::1:n").ttl, 900)
+
+    def test_integers_have_no_limit(self):
+        cache.set("n", 2**63 - 1)
+        self.assertEqual(cache.incr("n"), 2**63)
+        self.assertEqual(cache.decr("n", 2**64), -(2**63))
+
+    def test_a_timeout_above_the_servers_limit_is_shortened(self):
+        for timeout in (None, 14 * 86400):
+            cache.set("k", "v", timeout)
+            self.assertAlmostEqual(self.db.cache.get("django::1:k").ttl, 86400, delta=100)
+
+    def test_keys_that_the_server_refuses_stay_distinct(self):
+        values = {"x" * 500 + "a": 1, "x" * 500 + "b": 2, "nul\0": 3}
+        with self.assertWarns(CacheKeyWarning):
+            cache.set_many(values)
+            self.assertEqual(cache.get_many(values), values)
+
+    def test_many_keys_exceed_no_limit_of_a_transaction(self):
+        values = {f"small{n}": n for n in range(1100)} | {
+            f"large{n}": bytes(900_000) for n in range(8)
+        }
+        cache.set_many(values)
+        self.assertEqual(cache.get_many(values), values)
+        cache.delete_many(values)
+        self.assertEqual(list(self.db.cache.list()), [])
+
+    def test_clear_leaves_other_entries_alone(self):
+        self.db.cache.set("other", "v")
+        self.addCleanup(self.db.cache.delete, "other")
+        cache.set("k", "v")
+        cache.clear()
+        self.assertEqual([entry.key for entry in self.db.cache.list()], ["other"])
+
+
+if __name__ == "__main__":
+    sys.exit(bool(DiscoverRunner().run_tests(["__main__"])))

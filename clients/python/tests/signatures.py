@@ -1,0 +1,34 @@
+"""For mypy alone: both interfaces have exact types, and reject mistakes.
+
+In strict mode, an ignore comment without an error is an error itself.
+"""
+
+from collections.abc import Iterator
+from typing import assert_type
+
+import insi
+
+
+def threads(db: insi.Client, other: insi.aio.Client) -> None:
+    assert_type(db.get("k"), insi.Entry | None)
+    assert_type(db.cache.set("k", b"v", ttl=1), int)
+    assert_type(db.list(prefix="k"), Iterator[insi.Entry])
+    assert_type(next(db.subscribe("t")), insi.Event | insi.Gap)
+    assert_type(db.mirror()["k"], str | bytes)
+    with db.lock("l") as lock:
+        assert_type(lock.lost.wait(1), bool)
+        assert_type(db.tx().holds(lock).push(db.queue("q"), "v").commit(), insi.Commit)
+    db.set("k", 1)  # type: ignore[arg-type]
+    db.cache.set("k", "v", timeout=1)  # type: ignore[call-arg]
+    db.tx().push(other.queue("q"), "v")  # type: ignore[arg-type]
+
+
+async def coroutines(db: insi.aio.Client) -> None:
+    assert_type(await db.get("k"), insi.Entry | None)
+    async for event in db.subscribe("t"):
+        assert_type(event, insi.Event | insi.Gap)
+    assert_type(await db.watch(), insi.aio.Stream[insi.Changes])
+    async with db.lock("l") as lock:
+        assert_type(await db.tx().holds(lock).commit(), insi.Commit)
+    db.set("k", "v")  # type: ignore[unused-coroutine]
+    await db.queue("q").work(print)  # type: ignore[arg-type]

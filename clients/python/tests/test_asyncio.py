@@ -1,0 +1,130 @@
+"""The interface for asyncio: cancellation, event loops and memory."""
+
+import asyncio
+import os
+import signal
+import tracemalloc
+
+import pytest
+
+import insi
+
+
+def with_client(test):
+    """Runs a coroutine as a test. It gets a client, and must leave no task behind."""
+
+    async def main():
+        async with asyncio.timeout(60):
+            async with insi.aio.connect() as db:
+                await test(db)
+            await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+
+    return lambda: asyncio.run(main())
+
+
+async def until_waiting(db, count):
+    while (await db.call("/lock/get?key=l"))["waiting"] != count:
+        await asyncio.sleep(0.005)
+
+
+@with_client
+async def test_a_lock_that_comes_after_a_cancellation_is_released(db):
+    async with db.lock("l"):
+        waiter = asyncio.ensure_future(db.lock("l", ttl=600))
+        await until_waiting(db, 1)
+        waiter.cancel()
+        await asyncio.wait([waiter])
+    await db.lock("l", wait=20)
+
+
+@with_client
+async def test_a_job_that_comes_after_a_cancellation_keeps_its_attempt(db):
+    jobs = db.queue("q", lease=600)
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(jobs.pop(wait=20), 0.2)
+    await jobs.push("x")
+    assert (await jobs.pop(wait=20)).attempt == 1
+
+
+@with_client
+async def test_a_signal_ends_all_workers_after_their_jobs(db):
+    both = asyncio.Barrier(2)
+
+    async def handle(job):
+        if await both.wait() == 0:
+            os.kill(os.getpid(), signal.SIGTERM)
+        job.tx.add("done", 1)
+
+    await db.tx().push("a", "x").push("b", "x").commit()
+    await asyncio.gather(db.queue("a").work(handle), db.queue("b").work(handle))
+    assert await db.counter("done").get() == 2
+    assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+
+
+@with_client
+async def test_a_stream_survives_a_cancelled_read(db):
+    async with db.subscribe("t") as events:
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(anext(events), 0.05)
+        cursor = events.cursor
+        await db.publish("t", 1)
+        assert (await anext(events)).data == 1
+    async for event in db.subscribe("t", after=cursor):
+        assert event.data == 1
+        break
+
+
+@with_client
+async def test_close_ends_streams_and_mirrors(db):
+    await db.mirror()
+    reader = asyncio.ensure_future(anext(await db.subscribe("t"), "the end"))
+    await db.get("k")
+    await db.close()
+    assert await reader == "the end"
+
+
+@with_client
+async def test_a_burst_of_calls_needs_few_connections(db):
+    await asyncio.gather(*(db.counter("n").add() for _ in range(500)))
+    assert len(os.listdir("/proc/self/fd")) < 200
+    assert await db.counter("n").get() == 500
+
+
+@with_client
+async def test_a_blob_passes_through_little_memory(db):
+    chunk, count, received = os.urandom(1 << 18), 128, 0
+
+    async def chunks():
+        for _ in range(count):
+            yield chunk
+
+    tracemalloc.start()
+    try:
+        await db.blobs.put("b", chunks())
+        async for part in await db.blobs.get("b"):
+            received += len(part)
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert received == len(chunk) * count
+    assert peak < received / 8
+
+
+@with_client
+async def test_a_source_that_fails_raises_its_own_error_and_stores_nothing(db):
+    async def chunks():
+        yield b"half"
+        raise OSError("the disk is on fire")
+
+    with pytest.raises(OSError, match="on fire"):
+        await db.blobs.put("b", chunks())
+    assert await db.blobs.stat("b") is None
+
+
+def test_a_client_refuses_a_second_event_loop():
+    db = insi.aio.connect()
+    with asyncio.Runner() as first:
+        first.run(db.get("k"))
+        with pytest.raises(RuntimeError, match="another event loop"):
+            asyncio.run(db.get("k"))
+        first.run(db.close())

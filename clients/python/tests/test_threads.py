@@ -1,0 +1,207 @@
+"""The interface for threads: arguments, signals, closing, fork and memory."""
+
+import inspect
+import io
+import multiprocessing
+import os
+import pickle
+import signal
+import sys
+import threading
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from conftest import until
+
+import insi
+
+
+def waiting(db, key):
+    return db.call(f"/lock/get?key={key}")["waiting"]
+
+
+def test_both_interfaces_have_the_same_calls():
+    def calls(cls):
+        methods = inspect.getmembers(cls, inspect.isfunction)
+        return {
+            name: [(one.name, one.kind, one.default) for one in parameters.values()]
+            for name, method in methods
+            if not name.startswith("_") and (parameters := inspect.signature(method).parameters)
+        }
+
+    for name in set(insi.aio.__all__) - {"Opening", "OpeningStream", "connect"}:
+        assert calls(getattr(insi, name)) == calls(getattr(insi.aio, name)), name
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"endpoints": ""}, "INSI_ENDPOINT"),
+        ({"endpoints": "localhost:8443"}, "not a URL"),
+        ({"endpoints": "http://ada:secret@localhost"}, "must not have a user"),
+        ({"token": ""}, "INSI_API_KEY"),
+        ({"token": "insi_\nsecret"}, "printable"),
+        ({"timeout": 600}, "at most 300"),
+    ],
+)
+def test_connect_names_a_bad_argument_and_no_secret(options, message):
+    with pytest.raises(ValueError, match=message) as raised:
+        insi.connect(**options)
+    assert "secret" not in str(raised.value)
+
+
+def test_only_text_and_bytes_are_values(db):
+    for wrong in (3, None, {"a": 1}):
+        with pytest.raises(TypeError, match="str or bytes"):
+            db.set("k", wrong)
+    db.set("k", bytearray("é".encode()))
+    entry = db.get("k")
+    assert (entry.value, entry.text, entry.bytes) == ("é", "é", b"\xc3\xa9")
+
+
+def test_an_error_survives_pickling(db):
+    with pytest.raises(insi.Insufficient, match=r"^take\('n'\): ") as raised:
+        db.tx().set("k", "v").take("n", 1).commit()
+    copy = pickle.loads(pickle.dumps(raised.value))
+    assert (type(copy), copy.call, copy.reason) == (insi.Insufficient, 1, "below_zero")
+
+
+def test_a_pop_takes_the_lease_of_the_queue(db):
+    db.queue("q", lease=500).push("x")
+    assert db.queue("q").pop()._inner._lease.ttl == 500
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_ends_work_after_the_running_job(db, number):
+    def handle(job):
+        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        os.kill(os.getpid(), number)
+        until(lambda: signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
+        job.tx.set("done", job.value)
+
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell may have disabled it
+    db.tx().push("q", "first").push("q", "second").commit()
+    db.queue("q").work(handle)
+    assert db.get("done").value == "first"
+    assert db.queue("q").pop().attempt == 1
+
+
+def test_a_handler_may_close_the_client(db):
+    def handle(job):
+        other.close()
+        job.tx.set("done", "yes")
+
+    other = insi.connect()
+    other.lock("l")
+    db.queue("q").push("x")
+    other.queue("q").work(handle)
+    assert db.get("done")
+    db.lock("l", wait=20)
+
+
+def test_a_handler_may_end_the_program(db):
+    db.queue("q").push("x")
+    with pytest.raises(SystemExit):
+        db.queue("q").work(lambda job: sys.exit(3), concurrency=2)
+
+
+def test_an_async_handler_does_not_pass_for_done(db, caplog):
+    async def handle(job):
+        pass
+
+    jobs = db.queue("q", max_attempts=1, dead="dead")
+    jobs.push("x")
+    with jobs.worker(handle):
+        assert db.queue("dead").pop(wait=20).value == "x"
+    assert "insi.aio.connect()" in caplog.text
+
+
+def test_close_ends_what_other_threads_wait_for(db):
+    db.lock("l")
+    other = insi.connect()
+    events = other.subscribe("t")
+    with ThreadPoolExecutor() as threads:
+        lock, received = threads.submit(other.lock, "l"), threads.submit(list, events)
+        until(lambda: waiting(db, "l"))
+        other.close()
+        assert isinstance(lock.exception(), insi.Closed | insi.OutcomeUnknown)
+        assert received.result() == []
+    until(lambda: not waiting(db, "l"))
+    db.close()
+    until(lambda: not any(thread.name == "insi" for thread in threading.enumerate()))
+    with pytest.raises(insi.Closed):
+        other.get("k")
+    with pytest.raises(insi.Closed):
+        other.queue("q").work(print)
+
+
+def test_a_mirror_that_cannot_follow_raises(db, scope, caplog):
+    mirror = db.mirror()
+    scope()
+    until(lambda: "a mirror has ended" in caplog.text)
+    with pytest.raises(insi.AuthenticationFailed):
+        until(lambda: mirror.get("k"))
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_the_child_of_a_fork_shares_nothing_with_its_parent(db):
+    def own_answers(name):
+        for number in range(100):
+            db.set(name, f"{name} {number}")
+            assert db.get(name).value == f"{name} {number}"
+
+    def child():
+        own_answers("child")
+        db.set("cfg/by", "child")
+        until(lambda: mirror.get("cfg/by") == "child")
+        assert next(events).data == "for both"
+        lock.release()
+        registration.close()
+        db.close()
+
+    mirror, events = db.mirror("cfg/"), db.subscribe("t")
+    lock, registration = db.lock("l"), db.register("me", "here")
+    db.publish("t", "for both")
+    process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
+    process.start()
+    own_answers("parent")
+    process.join()
+
+    assert process.exitcode == 0
+    assert next(events).data == "for both"
+    assert db.cache.get("me")
+    db.tx().holds(lock).set("cfg/by", "parent").commit()
+    until(lambda: mirror.get("cfg/by") == "parent")
+
+
+def test_a_blob_passes_through_little_memory(db):
+    chunk, count = os.urandom(1 << 18), 128
+    tracemalloc.start()
+    try:
+        db.blobs.put("b", (chunk for _ in range(count)))
+        assert sum(map(len, db.blobs.get("b"))) == len(chunk) * count
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peak < len(chunk) * count / 8
+
+
+def test_a_file_is_uploaded_from_its_position_and_read_like_one(db):
+    file = io.BytesIO(b"skip" + bytes(range(256)) * 4000)
+    file.seek(4)
+    db.blobs.put("b", file)
+    with db.blobs.get("b") as blob:
+        assert blob.read(3) + blob.read(500_000) + blob.read() == file.getvalue()[4:]
+
+
+def test_a_source_that_fails_raises_its_own_error_and_stores_nothing(db):
+    def chunks():
+        yield b"half"
+        raise OSError("the disk is on fire")
+
+    with pytest.raises(OSError, match="on fire"):
+        db.blobs.put("b", chunks())
+    with pytest.raises(TypeError, match="bytes, not str"):
+        db.blobs.put("b", io.StringIO("text"))
+    assert db.blobs.stat("b") is None

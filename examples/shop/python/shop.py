@@ -1,0 +1,47 @@
+"""A small shop: `shop.py restock 5`, `shop.py order 9 2`, `shop.py serve`."""
+
+import sys
+
+import insi
+
+db = insi.connect()  # INSI_ENDPOINT, INSI_API_KEY
+invoices = db.queue("invoices", lease=30, max_attempts=5, dead="invoices.dead")
+
+
+def order(number: str, quantity: int) -> int:
+    tx = db.tx().create(f"order:{number}", str(quantity)).take("stock", quantity)
+    try:
+        tx.push(invoices, number).publish("orders.new", {"id": number}).commit()  # all or nothing
+    except insi.Conflict as refusal:
+        print("sold out" if isinstance(refusal, insi.Insufficient) else f"order {number} exists")
+        return 1
+    print(f"order {number} accepted")
+    return 0
+
+
+def serve() -> None:
+    config = db.mirror("cfg/")  # a mapping that stays current
+
+    def bill(job: insi.Job) -> None:
+        if ordered := db.get(f"order:{job.text}"):
+            total = int(ordered.value) * int(config.get("cfg/price", "10"))
+            job.tx.set(f"invoice:{job.text}", str(total)).add("revenue", total)  # exactly once
+
+    def report() -> None:
+        print(f"revenue: {db.counter('revenue').get()}", flush=True)
+
+    print("open", flush=True)
+    db.every("report", 5, report)  # on one of all machines that serve
+    invoices.work(bill, concurrency=8)  # until SIGINT or SIGTERM
+
+
+with db:
+    match sys.argv[1:]:
+        case ["restock", amount]:
+            print(f"{db.counter('stock').add(int(amount))} in stock")
+        case ["order", number, quantity]:
+            sys.exit(order(number, int(quantity)))
+        case ["serve"]:
+            serve()
+        case _:
+            sys.exit(__doc__)

@@ -1,0 +1,78 @@
+"""The bench program of clients/python with asyncio. tests/clients/README.md describes it."""
+
+import asyncio
+import itertools
+import json
+import os
+import sys
+import time
+
+import aiohttp
+import insi.aio
+
+VALUE = "x" * 100
+CHUNK = bytes(1 << 18)
+db = insi.aio.connect()
+
+
+def bare(http):
+    base = os.environ["INSI_ENDPOINT"].removesuffix("/db/api/v1") + "/db/api/v1"
+    token = {"Authorization": f"Bearer {os.environ['INSI_API_KEY']}"}
+
+    async def send(method, path, body=None, headers=token):
+        async with http.request(method, base + path, data=body, headers=headers) as response:
+            assert response.status == 200, await response.text()
+            return json.loads(await response.read())
+
+    def write():
+        body = json.dumps({"key": "bench", "value": VALUE}).encode()
+        return send("POST", "/set", body, token | {"Idempotency-Key": os.urandom(16).hex()})
+
+    return {"bare-get": lambda: send("GET", "/get?key=bench"), "bare-set": write}
+
+
+async def repeat(call, count, tasks):
+    numbers = itertools.count()
+
+    async def loop():
+        while next(numbers) < count:
+            await call()
+
+    await asyncio.gather(*(loop() for _ in range(tasks)))
+
+
+async def work(count, tasks):
+    numbers, enough = itertools.count(1), asyncio.Event()
+
+    async def handle(job):
+        if next(numbers) == count:
+            enough.set()
+
+    async with db.queue("bench").worker(handle, concurrency=tasks):
+        await enough.wait()
+
+
+async def blob(size):
+    await db.blobs.put("bench", (CHUNK[: size - sent] for sent in range(0, size, len(CHUNK))))
+    received = 0
+    async for chunk in await db.blobs.get("bench"):
+        received += len(chunk)
+    assert received == size
+
+
+async def main(mode, *numbers):
+    async with db, aiohttp.ClientSession() as http:
+        if mode in ("work", "blob"):
+            began = time.perf_counter()
+            await {"work": work, "blob": blob}[mode](*numbers)
+        else:
+            count, tasks = numbers
+            calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}
+            call = (calls | bare(http))[mode]
+            await repeat(call, count // 10, tasks)
+            began = time.perf_counter()
+            await repeat(call, count, tasks)
+        print(json.dumps({"seconds": time.perf_counter() - began}))
+
+
+asyncio.run(main(sys.argv[1], *map(int, sys.argv[2:])))

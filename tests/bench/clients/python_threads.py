@@ -1,0 +1,78 @@
+"""The bench program of clients/python with threads. tests/clients/README.md describes it."""
+
+import concurrent.futures
+import itertools
+import json
+import os
+import sys
+import threading
+import time
+
+import insi
+import urllib3
+
+VALUE = "x" * 100
+CHUNK = bytes(1 << 18)
+db = insi.connect()
+
+
+def bare(threads):
+    pool = urllib3.connection_from_url(os.environ["INSI_ENDPOINT"], maxsize=threads)
+    token = {"Authorization": f"Bearer {os.environ['INSI_API_KEY']}"}
+
+    def send(method, path, body=None, headers=token):
+        response = pool.urlopen(method, "/db/api/v1" + path, body, headers, retries=False)
+        assert response.status == 200, response.data
+        return json.loads(response.data)
+
+    def write():
+        body = json.dumps({"key": "bench", "value": VALUE}).encode()
+        return send("POST", "/set", body, token | {"Idempotency-Key": os.urandom(16).hex()})
+
+    return {"bare-get": lambda: send("GET", "/get?key=bench"), "bare-set": write}
+
+
+def repeat(call, count, threads):
+    numbers = itertools.count()
+
+    def loop():
+        while next(numbers) < count:
+            call()
+
+    with concurrent.futures.ThreadPoolExecutor(threads) as executor:
+        for future in [executor.submit(loop) for _ in range(threads)]:
+            future.result()
+
+
+def work(count, threads):
+    numbers, enough = itertools.count(1), threading.Event()
+
+    def handle(job):
+        if next(numbers) == count:
+            enough.set()
+
+    with db.queue("bench").worker(handle, concurrency=threads):
+        enough.wait()
+
+
+def blob(size):
+    db.blobs.put("bench", (CHUNK[: size - sent] for sent in range(0, size, len(CHUNK))))
+    assert sum(map(len, db.blobs.get("bench"))) == size
+
+
+def main(mode, *numbers):
+    if mode in ("work", "blob"):
+        began = time.perf_counter()
+        {"work": work, "blob": blob}[mode](*numbers)
+    else:
+        count, threads = numbers
+        calls = {"get": lambda: db.get("bench"), "set": lambda: db.set("bench", VALUE)}
+        call = (calls | bare(threads))[mode]
+        repeat(call, count // 10, threads)
+        began = time.perf_counter()
+        repeat(call, count, threads)
+    print(json.dumps({"seconds": time.perf_counter() - began}))
+
+
+with db:
+    main(sys.argv[1], *map(int, sys.argv[2:]))

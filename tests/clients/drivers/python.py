@@ -1,0 +1,275 @@
+"""The driver of clients/python: `python.py threads` or `python.py asyncio`.
+
+Both interfaces have the same calls, so each operation is written once, as a coroutine. With threads
+it never suspends, and runs in a thread of its own.
+"""
+
+import asyncio
+import base64
+import concurrent.futures
+import contextlib
+import inspect
+import itertools
+import json
+import sys
+import threading
+
+import insi
+
+IS_ASYNC = sys.argv[1] == "asyncio"
+objects, stops, answers = {}, {}, {}
+ask_numbers = itertools.count(1)
+output = threading.Lock()
+tasks = set()
+
+
+# ---- what differs between threads and asyncio
+
+
+def run(coroutine):
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a coroutine of the driver for threads has suspended")
+
+
+def spawn(coroutine):
+    if IS_ASYNC:
+        tasks.add(task := asyncio.create_task(coroutine))
+        task.add_done_callback(tasks.discard)
+    else:
+        threading.Thread(target=run, args=(coroutine,), daemon=True).start()
+
+
+def callback(function):
+    return function if IS_ASYNC else lambda *arguments: run(function(*arguments))
+
+
+async def done(result):
+    return await result if IS_ASYNC and inspect.isawaitable(result) else result
+
+
+async def result_of(future):
+    return await asyncio.wrap_future(future) if IS_ASYNC else future.result()
+
+
+async def each(items):
+    if IS_ASYNC:
+        async for item in items:
+            yield item
+    else:
+        for item in items:
+            yield item
+
+
+# ---- the protocol
+
+
+def write(**message):
+    line = json.dumps(message, default=lambda data: {"base64": base64.b64encode(data).decode()})
+    with output:
+        print(line, flush=True)
+
+
+def decode(members):
+    return base64.b64decode(members["base64"]) if list(members) == ["base64"] else members
+
+
+async def ask(request, job=None, **arguments):
+    number = next(ask_numbers)
+    answer = answers[number] = concurrent.futures.Future()
+
+    async def report_loss():
+        if await done(job.lost.wait()) and not answer.done():
+            write(id=request, lost=number)
+
+    write(id=request, ask=number, **{"with": arguments})
+    if job:
+        spawn(report_loss())
+    reply = await result_of(answer)
+    if job:
+        add_calls(job.tx, reply.get("calls", []))
+    if "fail" in reply:
+        raise RuntimeError(reply["fail"])
+    return reply.get("value")
+
+
+def on_stop(request, action):
+    stop = stops.get(request)
+
+    async def wait():
+        if stop:  # otherwise it has come already
+            await result_of(stop)
+        await done(action())
+
+    spawn(wait())
+
+
+def prepare(arguments):
+    """Turns the arguments of the protocol into those of the library."""
+    if "amount" in arguments:
+        arguments["amount"] = int(arguments["amount"])
+    if "base64" in arguments:
+        arguments["data"] = base64.b64decode(arguments.pop("base64"))
+    for name in arguments.keys() & {"queue", "job", "lock", "entry"}:
+        arguments[name] = objects[arguments[name]]
+    return arguments
+
+
+def add_calls(tx, calls):
+    for call in calls:
+        arguments = prepare(dict(call))
+        op = arguments.pop("op")
+        if op != "check":
+            getattr(tx, op)(**arguments)
+        elif arguments["entry"]:
+            tx.check(arguments["entry"])
+        else:
+            tx.check(arguments["key"], exists=False)
+    return tx
+
+
+SHOWN = {
+    "Entry": ("key", "value", "index", "ttl"),
+    "Job": ("value", "attempt"),
+    "Lock": ("fence",),
+    "RateLimit": ("allowed", "remaining", "retry_after"),
+    "BlobInfo": ("key", "size", "content_type"),
+    "ApiKey": ("id", "key"),
+}
+
+
+def show(thing):
+    if isinstance(thing, list):
+        return [show(item) for item in thing]
+    if names := SHOWN.get(type(thing).__name__):
+        return {name: getattr(thing, name) for name in names}
+    return thing if isinstance(thing, str | int | dict) else None
+
+
+def items_of(item):
+    match item:
+        case insi.Gap():
+            yield {"gap": True, "cursor": item.cursor}
+        case insi.Event(data=bytes()):
+            data = base64.b64encode(item.data).decode()
+            yield {"topic": item.topic, "base64": data, "cursor": item.cursor}
+        case insi.Event():
+            yield {"topic": item.topic, "data": item.data, "cursor": item.cursor}
+        case insi.Changes():
+            if item.reset:
+                yield {"reset": True}
+            for change in item.changes:
+                is_deleted = isinstance(change, insi.Deleted)
+                state = {"deleted": True} if is_deleted else {"value": change.value}
+                yield {"key": change.key} | state
+
+
+async def save(download, path):
+    with open(path, "wb") as file:  # noqa: ASYNC230
+        async for chunk in each(download):
+            file.write(chunk)
+
+
+async def last(request, background):
+    on_stop(request, background.close)
+    await done(background.wait())
+
+
+async def perform(request, on, op, arguments):
+    group, _, name = op.rpartition(".")
+    match op:
+        case "connect":
+            return (insi.aio if IS_ASYNC else insi).connect(**arguments)
+        case "update":
+            change = callback(lambda value: ask(request, value=value))
+            return await done(on.update(arguments["key"], change))
+        case "tx":
+            commit = await done(add_calls(on.tx(), arguments["calls"]).commit())
+            pairs = zip(arguments["calls"], commit.results, strict=True)
+            reads = [show(result) for call, result in pairs if call["op"] == "get"]
+            return {"index": commit.index, "reads": reads}
+        case "subscribe" | "watch":
+            stream = await done(getattr(on, op)(**arguments))
+            on_stop(request, stream.close)
+            async for item in each(stream):
+                for shown in items_of(item):
+                    write(id=request, item=shown)
+        case "every":
+            await last(request, on.every(**arguments, task=callback(lambda: ask(request))))
+        case "queue.work":
+            handler = callback(lambda job: ask(request, job, value=job.value, attempt=job.attempt))
+            if not IS_ASYNC:
+                return await last(request, on.worker(handler, **arguments))
+            on_stop(request, asyncio.current_task().cancel)
+            with contextlib.suppress(asyncio.CancelledError):
+                await on.work(handler, **arguments)
+        case "lock.lost":
+            return on.lost.is_set()
+        case "mirror.read":
+            return on.snapshot()
+        case "blobs.put":
+            with open(arguments.pop("file"), "rb") as file:  # noqa: ASYNC230
+                await done(on.blobs.put(content=file, **arguments))
+        case "blobs.get":
+            if download := await done(on.blobs.get(arguments["key"])):
+                await save(download, arguments["file"])
+            return bool(download)
+        case "admin.backup":
+            await save(await done(on.admin.backup()), arguments["file"])
+        case "admin.list_keys":
+            return [key["id"] async for key in each(on.admin.list_keys())]
+        case _:
+            if group == "counter":
+                on = on.counter(arguments.pop("key"))
+            elif group in ("cache", "blobs", "admin"):
+                on = getattr(on, group)
+            result = await done(getattr(on, name)(**arguments))
+            if name == "list":
+                return [item async for item in each(result)]
+            return str(result) if group == "counter" or op == "cache.add" else result
+
+
+async def serve(message):
+    request = message["id"]
+    try:
+        on, arguments = objects.get(message.get("on")), prepare(message.get("args") or {})
+        objects[request] = await perform(request, on, message["op"], arguments)
+        write(id=request, result=show(objects[request]))
+    except Exception as error:  # noqa: BLE001
+        # Giving up raises a subclass of Unavailable, which names the last answer.
+        kind = insi.Unavailable if isinstance(error, insi.Unavailable) else type(error)
+        details = {name: getattr(error, name, None) for name in ("reason", "call")}
+        write(id=request, error={"type": kind.__name__, "message": str(error)} | details)
+    finally:
+        stop(request)
+
+
+def stop(request):
+    if future := stops.pop(request, None):
+        future.set_result(None)
+
+
+def receive(line):
+    message = json.loads(line, object_hook=decode)
+    if "answer" in message:
+        answers.pop(message["answer"]).set_result(message)
+    elif message["op"] == "stop":
+        stop(message["on"])
+        write(id=message["id"], result=None)
+    else:
+        stops[message["id"]] = concurrent.futures.Future()
+        spawn(serve(message))
+
+
+async def main():
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        receive(line)
+
+
+if IS_ASYNC:
+    asyncio.run(main())
+else:
+    for line in sys.stdin.buffer:
+        receive(line)

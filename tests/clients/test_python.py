@@ -1,0 +1,61 @@
+"""Runs the tests of clients/python against a node, and installs the library as a user would."""
+
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import binaries
+
+LIBRARY = os.path.join(binaries.SOURCE, "clients/python")
+# `make deps-clients-python` makes this environment.
+VENV = os.environ.get("INSI_TEST_VENV") or os.path.join(binaries.SOURCE, "build/clients/python")
+PYTHON = os.path.join(VENV, "bin/python")
+OFFLINE = ["--no-index", "--no-deps", "--no-build-isolation", "-q"]
+
+
+@pytest.fixture
+def run(shared, token, tmp_path):
+    def run(*command, **variables):
+        endpoint = f"http://127.0.0.1:{shared.http_port}"
+        environment = os.environ | {"INSI_ENDPOINT": endpoint, "INSI_API_KEY": token} | variables
+        ended = subprocess.run(
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+        )
+        assert ended.returncode == 0, ended.stdout + ended.stderr
+        return ended.stdout + ended.stderr
+
+    return run
+
+
+@pytest.mark.slow
+def test_djangos_own_tests_pass(run):
+    output = run(PYTHON, f"{LIBRARY}/tests/django_suite.py", PYTHONPATH=f"{VENV}/tests")
+    assert "OK (skipped=3)" in output
+
+
+def test_the_tests_of_the_library_pass(run, shared_cluster):
+    options = ["-q", "-p", "no:cacheprovider", "-W", "error"]
+    root = shared_cluster.settings.root_token()
+    run(PYTHON, "-m", "pytest", *options, f"{LIBRARY}/tests", INSI_API_KEY=root)
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_it_installs_outside_the_checkout(run, tmp_path, source):
+    copy, site = tmp_path / "repository", tmp_path / "site"
+    shutil.copytree(LIBRARY, copy / "clients/python", ignore=shutil.ignore_patterns("__pycache__"))
+    if source == "wheel":
+        run(PYTHON, "-m", "pip", "wheel", *OFFLINE, copy / "clients/python")
+        (package,) = tmp_path.glob("insi-*-py3-none-any.whl")
+    else:
+        git = ["git", "-C", copy, "-c", "user.name=test", "-c", "user.email=test@example.org"]
+        for command in (["init"], ["add", "."], ["commit", "--no-gpg-sign", "-m", "test"]):
+            run(*git, *command)
+        package = f"git+file://{copy}#subdirectory=clients/python"
+    run(PYTHON, "-m", "pip", "install", *OFFLINE, "--target", site, package)
+    shutil.rmtree(copy)
+
+    program = "import insi.aio; print(insi.__file__, insi.connect().counter('n').add(7))"
+    assert run(PYTHON, "-c", program, PYTHONPATH=site) == f"{site}/insi/__init__.py 7\n"
+    assert (site / "insi/py.typed").exists()
