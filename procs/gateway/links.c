@@ -1,160 +1,52 @@
-/* links.c - see links.h. */
+/* links.c - what the gateway sends to raft and the workers, and who gets what they send. */
 #include "procs/gateway/links.h"
 
 #include <fcntl.h>
-#include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
 #include "ipc/gateway_raft.h"
 #include "ipc/worker_gateway.h"
-#include "procs/gateway/events_link.h"
-#include "procs/gateway/gateway.h"
+#include "procs/gateway/request/delivery.h"
+#include "procs/gateway/watch/feed.h"
+#include "shm/map/map_crashes.h"
 
-/* ---- descriptors in h2o's loop ---------------------------------------------------------------
- */
+_Static_assert(1 + BLOCKING_WORKERS * BLOCKING_SESSIONS < WORKER_GATEWAY_SESSIONS,
+               "a worker keeps the sessions of all writes, pops and acquisitions");
 
-/* Watches a duplicate, because h2o closes its descriptor, and this one has another owner. */
-static h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data)
+struct link *links_find(const struct links *links, enum proc peer)
 {
-    int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    CHECK(copy >= 0);
-    h2o_socket_t *watch = h2o_evloop_socket_create(loop, copy, H2O_SOCKET_FLAG_DONT_READ);
-    watch->data = data;
-    h2o_socket_read_start(watch, ready);
-    return watch;
+    return peer == PROC_RAFT ? links->raft.link : links->workers[PROC_WORKER_SLOT(peer)].link;
 }
 
-static void links_on_control(h2o_socket_t *socket, const char *error)
+/* ---- the wire of proposals ------------------------------------------------------------------- */
+
+static int links_send_proposal(void *arg, struct slice entry)
 {
-    (void)error;
-    process_drain_control(socket->data);
+    const struct msg_propose msg = {entry};
+    return msg_propose_send(links_find(arg, PROC_RAFT), &msg);
 }
 
-static void links_on_signal(h2o_socket_t *socket, const char *error)
+static int links_send_recall(void *arg, enum proc worker, uint64_t session, uint64_t sequence)
 {
-    (void)error;
-    process_drain_signals(socket->data);
+    const struct msg_recall msg = {session, sequence};
+    return msg_recall_send(links_find(arg, worker), &msg);
 }
 
-void links_watch_supervisor(struct gateway *gateway)
+static uint32_t links_level(void *arg)
 {
-    struct process *process = &gateway->process;
-    links_watch(gateway->loop, process->control_fd, links_on_control, process);
-    links_watch(gateway->loop, process->signal_fd, links_on_signal, process);
+    const struct links *links = arg;
+    const struct board *board = links->shared->board;
+    return board_knows_level(board) ? board_level(board) : INFLIGHT_LEVEL_UNKNOWN;
 }
 
-/* ---- raft ------------------------------------------------------------------------------------
- */
-
-static void links_on_raft_up(void *arg, const struct link_peer *peer)
+static void links_on_unclaimed(void *arg, const struct command *command,
+                               const struct inflight_outcome *outcome)
 {
-    struct link_host *host = arg;
-    LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
-    admin_rpc_on_up(&host->gateway->shared.asks);
-    /* Nothing else is sent until raft reports whether there is a leader, which it does on every
-     * connect. */
-}
-
-static void links_on_raft_down(void *arg)
-{
-    struct link_host *host = arg;
-    LOG_INFO("link_down", LOG_STR("peer", proc_name(host->peer)));
-    inflight_on_raft_down(host->gateway->shared.inflight);
-    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
-        blocking_on_raft_down(host->gateway->shared.pops[i]);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        reads_on_raft_down(host->gateway->shared.reads[i]);
-    admin_rpc_on_down(&host->gateway->shared.asks);
-}
-
-static void links_on_leader(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_leader msg;
-    if (msg_leader_decode(&msg, body) != 0)
-        return;
-    inflight_on_leader(gateway->shared.inflight, msg.is_known);
-    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
-        blocking_on_leader(gateway->shared.pops[i], msg.is_known);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        reads_on_leader(gateway->shared.reads[i], msg.is_known);
-}
-
-static void links_on_refuse(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_refuse msg;
-    if (msg_refuse_decode(&msg, body) != 0)
-        return;
-    inflight_on_refuse(gateway->shared.inflight, msg.session, msg.sequence, (int)msg.error);
-    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
-        blocking_on_refuse(gateway->shared.pops[i], msg.session, msg.sequence, (int)msg.error);
-}
-
-static void links_on_answer(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_read_index_reply msg;
-    if (msg_read_index_reply_decode(&msg, body) == 0)
-        gateway_on_answer(gateway, msg.id, (int)msg.error, msg.index);
-}
-
-static void links_on_cluster(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_cluster_answer msg;
-    if (msg_cluster_answer_decode(&msg, body) == 0)
-        admin_rpc_on_cluster(&gateway->shared.asks, &msg);
-}
-
-static void links_on_change(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_change_answer msg;
-    if (msg_change_answer_decode(&msg, body) == 0)
-        admin_rpc_on_change(&gateway->shared.asks, &msg);
-}
-
-static void links_on_backup(struct gateway *gateway, struct unpack *body)
-{
-    struct msg_backup_answer msg;
-    if (msg_backup_answer_decode(&msg, body) == 0)
-        admin_rpc_on_backup(&gateway->shared.asks, &msg);
-}
-
-static void links_on_raft_message(void *arg, enum msg type, struct unpack *body)
-{
-    struct link_host *host = arg;
-    switch (type) {
-    case MSG_LEADER:
-        links_on_leader(host->gateway, body);
-        break;
-    case MSG_REFUSE:
-        links_on_refuse(host->gateway, body);
-        break;
-    case MSG_READ_INDEX_REPLY:
-        links_on_answer(host->gateway, body);
-        break;
-    case MSG_CLUSTER_ANSWER:
-        links_on_cluster(host->gateway, body);
-        break;
-    case MSG_BACKUP_ANSWER:
-        links_on_backup(host->gateway, body);
-        break;
-    case MSG_CHANGE_ANSWER:
-        links_on_change(host->gateway, body);
-        break;
-    default:
-        unpack_refuse(body);
-    }
-}
-
-_Static_assert(1 + BLOCKING_KINDS * BLOCKING_SESSIONS < WORKER_GATEWAY_SESSIONS,
-               "a worker keeps more than there are");
-
-/* ---- the state workers -----------------------------------------------------------------------
- */
-
-static struct reads *links_view(const struct link_host *host)
-{
-    return request_reads(&host->gateway->shared, host->peer);
+    const struct links *links = arg;
+    delivery_on_unclaimed(links->shared, command, outcome);
 }
 
 static void links_tell_session_to(const struct link_host *host, uint64_t session)
@@ -168,49 +60,312 @@ static void links_tell_session_to(const struct link_host *host, uint64_t session
 
 static void links_tell_sessions_to(const struct link_host *host)
 {
-    links_tell_session_to(host, inflight_session(host->gateway->shared.inflight));
-    for (unsigned kind = 0; kind < BLOCKING_KINDS; kind++) {
+    const struct request_shared *shared = host->links->shared;
+    links_tell_session_to(host, inflight_session(shared->inflight));
+    for (unsigned kind = 0; kind < BLOCKING_WORKERS; kind++) {
         uint64_t sessions[BLOCKING_SESSIONS];
-        unsigned count = blocking_sessions(host->gateway->shared.pops[kind], sessions);
+        unsigned count = blocking_sessions(shared->blocking[kind], sessions);
         for (unsigned i = 0; i < count; i++)
             links_tell_session_to(host, sessions[i]);
     }
 }
 
+/* Reports all sessions, because a worker remembers only those that were reported last. */
+static void links_on_session_begun(void *arg)
+{
+    const struct links *links = arg;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        links_tell_sessions_to(&links->workers[i]);
+}
+
+static uint64_t links_count_bulk(void *arg, size_t bytes)
+{
+    const struct request_shared *shared = arg;
+    return rate_count_bulk(shared->rate, shared->process->config.limits.bulk_rate, (uint32_t)bytes,
+                           clock_boot_ns());
+}
+
+/* ---- the wire of reads; its arg is the worker's host ----------------------------------------- */
+
+/* The reads of each worker number their own questions. Raft needs ids that are unique for all. */
+static int links_send_question(void *arg, uint64_t question)
+{
+    const struct link_host *host = arg;
+    const struct msg_read_index msg = {question * PROC_WORKER_COUNT + PROC_WORKER_SLOT(host->peer)};
+    return msg_read_index_send(host->links->raft.link, &msg);
+}
+
+static int links_send_await(void *arg, uint64_t index)
+{
+    const struct link_host *host = arg;
+    return msg_wait_applied_send(host->link, &(struct msg_wait_applied){index});
+}
+
+static int links_send_damage(void *arg, uint64_t generation)
+{
+    const struct link_host *host = arg;
+    return msg_map_damaged_send(host->link, &(struct msg_map_damaged){generation});
+}
+
+/* ---- the wire of admin calls ----------------------------------------------------------------- */
+
+static int links_send_call(void *arg, const struct admin_call *call, uint64_t id)
+{
+    struct link *raft = links_find(arg, PROC_RAFT);
+    struct msg_change change = call->change;
+    switch (call->kind) {
+    case ADMIN_CALL_CLUSTER:
+        return msg_cluster_ask_send(raft, &(struct msg_cluster_ask){id});
+    case ADMIN_CALL_CHANGE:
+        change.id = id;
+        return msg_change_send(raft, &change);
+    case ADMIN_CALL_BACKUP:
+        return msg_backup_ask_send(raft, &(struct msg_backup_ask){id, call->index});
+    default:
+        CHECK(call->kind == ADMIN_CALL_DISMISS);
+        return msg_dismiss_send(links_find(arg, PROC_EVENTS),
+                                &(struct msg_dismiss){id, call->owner});
+    }
+}
+
+/* ---- what raft sends ------------------------------------------------------------------------- */
+
+/* Nothing else is sent until raft reports whether there is a leader, which it does on every
+ * connect. */
+static void links_on_raft_up(void *arg, const struct link_peer *peer)
+{
+    const struct link_host *host = arg;
+    LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
+    admin_rpc_on_up(&host->links->shared->raft_rpc);
+}
+
+static void links_on_raft_down(void *arg)
+{
+    const struct link_host *host = arg;
+    struct request_shared *shared = host->links->shared;
+    LOG_INFO("link_down", LOG_STR("peer", proc_name(host->peer)));
+    inflight_on_raft_down(shared->inflight);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        blocking_on_raft_down(shared->blocking[i]);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        reads_on_raft_down(shared->reads[i]);
+    admin_rpc_on_down(&shared->raft_rpc);
+}
+
+static void links_on_leader(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_leader msg;
+    if (msg_leader_decode(&msg, body) != 0)
+        return;
+    inflight_on_leader(shared->inflight, msg.is_known);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        blocking_on_leader(shared->blocking[i], msg.is_known);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        reads_on_leader(shared->reads[i], msg.is_known);
+}
+
+static void links_on_refuse(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_refuse msg;
+    if (msg_refuse_decode(&msg, body) != 0)
+        return;
+    inflight_on_refuse(shared->inflight, msg.session, msg.sequence, (int)msg.error);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        blocking_on_refuse(shared->blocking[i], msg.session, msg.sequence, (int)msg.error);
+}
+
+static void links_on_read_index(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_read_index_reply msg;
+    if (msg_read_index_reply_decode(&msg, body) == 0)
+        reads_on_answer(shared->reads[msg.id % PROC_WORKER_COUNT], msg.id / PROC_WORKER_COUNT,
+                        (int)msg.error, msg.index);
+}
+
+static void links_on_cluster(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_cluster_answer msg;
+    if (msg_cluster_answer_decode(&msg, body) == 0)
+        admin_rpc_on_result(&shared->raft_rpc, ADMIN_CALL_CLUSTER, msg.id,
+                            &(struct admin_result){.cluster = &msg});
+}
+
+static void links_on_change(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_change_answer msg;
+    if (msg_change_answer_decode(&msg, body) == 0)
+        admin_rpc_on_result(&shared->raft_rpc, ADMIN_CALL_CHANGE, msg.id,
+                            &(struct admin_result){.error = (int)msg.error, .detail = msg.detail});
+}
+
+static void links_on_backup(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_backup_answer msg;
+    if (msg_backup_answer_decode(&msg, body) == 0)
+        admin_rpc_on_result(&shared->raft_rpc, ADMIN_CALL_BACKUP, msg.id,
+                            &(struct admin_result){.error = (int)msg.error, .index = msg.index});
+}
+
+static void links_on_raft_message(void *arg, enum msg type, struct unpack *body)
+{
+    const struct link_host *host = arg;
+    struct request_shared *shared = host->links->shared;
+    switch (type) {
+    case MSG_LEADER:
+        links_on_leader(shared, body);
+        break;
+    case MSG_REFUSE:
+        links_on_refuse(shared, body);
+        break;
+    case MSG_READ_INDEX_REPLY:
+        links_on_read_index(shared, body);
+        break;
+    case MSG_CLUSTER_ANSWER:
+        links_on_cluster(shared, body);
+        break;
+    case MSG_BACKUP_ANSWER:
+        links_on_backup(shared, body);
+        break;
+    case MSG_CHANGE_ANSWER:
+        links_on_change(shared, body);
+        break;
+    default:
+        unpack_refuse(body);
+    }
+}
+
+/* ---- what only the events worker sends ------------------------------------------------------- */
+
+static void links_on_place(struct subscribers *subscribers, struct unpack *body,
+                           void (*on_place)(struct subscribers *, const struct msg_event_place *))
+{
+    struct msg_event_place msg;
+    if (msg_event_place_decode(&msg, body) == 0)
+        on_place(subscribers, &msg);
+}
+
+static void links_on_subscribed(struct subscribers *subscribers, struct unpack *body)
+{
+    struct msg_subscribed msg;
+    if (msg_subscribed_decode(&msg, body) == 0)
+        subscribers_on_subscribed(subscribers, &msg);
+}
+
+static void links_on_event(struct subscribers *subscribers, struct unpack *body)
+{
+    struct msg_event msg;
+    if (msg_event_decode(&msg, body) == 0)
+        subscribers_on_event(subscribers, &msg);
+}
+
+static void links_on_gap(struct subscribers *subscribers, struct unpack *body)
+{
+    struct msg_event_gap msg;
+    if (msg_event_gap_decode(&msg, body) == 0)
+        subscribers_on_gap(subscribers, &msg);
+}
+
+static void links_on_reached(struct subscribers *subscribers, struct unpack *body)
+{
+    struct msg_event_reached msg;
+    if (msg_event_reached_decode(&msg, body) == 0)
+        subscribers_on_reached(subscribers, &msg);
+}
+
+static void links_on_dismissed(struct request_shared *shared, struct unpack *body)
+{
+    struct msg_dismiss_answer msg;
+    if (msg_dismiss_answer_decode(&msg, body) == 0)
+        admin_rpc_on_result(&shared->events_rpc, ADMIN_CALL_DISMISS, msg.id,
+                            &(struct admin_result){.count = msg.count});
+}
+
+/* False: it is no such message. */
+static bool links_on_events_message(struct request_shared *shared, enum msg type,
+                                    struct unpack *body)
+{
+    struct subscribers *subscribers = request_subscribers(shared, PROC_EVENTS);
+    switch (type) {
+    case MSG_SUBSCRIBED:
+        links_on_subscribed(subscribers, body);
+        return true;
+    case MSG_EVENT:
+        links_on_event(subscribers, body);
+        return true;
+    case MSG_EVENT_GAP:
+        links_on_gap(subscribers, body);
+        return true;
+    case MSG_EVENT_REACHED:
+        links_on_reached(subscribers, body);
+        return true;
+    case MSG_EVENT_OUTRUN:
+        links_on_place(subscribers, body, subscribers_on_outrun);
+        return true;
+    case MSG_EVENT_CAUGHT_UP:
+        links_on_place(subscribers, body, subscribers_on_caught_up);
+        return true;
+    case MSG_EVENT_BEHIND:
+        links_on_place(subscribers, body, subscribers_on_behind);
+        return true;
+    case MSG_EVENT_DISMISSED:
+        links_on_place(subscribers, body, subscribers_on_dismissed);
+        return true;
+    case MSG_DISMISS_ANSWER:
+        links_on_dismissed(shared, body);
+        return true;
+    default:
+        return false;
+    }
+}
+
+/* ---- what all state workers send ------------------------------------------------------------- */
+
+/* NULL for the events worker. */
+static struct feed *links_feed(const struct link_host *host)
+{
+    return host->links->shared->feeds[PROC_WORKER_SLOT(host->peer)];
+}
+
 static void links_on_worker_up(void *arg, const struct link_peer *peer)
 {
-    struct link_host *host = arg;
+    const struct link_host *host = arg;
+    struct request_shared *shared = host->links->shared;
     LOG_INFO("link_up", LOG_STR("peer", proc_name(peer->proc)));
     links_tell_sessions_to(host);
-    inflight_on_worker_up(host->gateway->shared.inflight, host->peer);
-    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
-        blocking_on_worker_up(host->gateway->shared.pops[i], host->peer);
-    reads_on_worker_up(links_view(host));
-    subscriber_source_on_worker_up(host->gateway, host->peer);
-    if (host->peer == PROC_EVENTS)
-        events_link_on_up(host->gateway);
+    inflight_on_worker_up(shared->inflight, host->peer);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        blocking_on_worker_up(shared->blocking[i], host->peer);
+    reads_on_worker_up(request_reads(shared, host->peer));
+    if (host->peer == PROC_EVENTS) {
+        subscribers_on_up(request_subscribers(shared, PROC_EVENTS));
+        admin_rpc_on_up(&shared->events_rpc);
+    } else {
+        feed_on_worker_up(links_feed(host));
+    }
 }
 
 static void links_on_worker_down(void *arg)
 {
-    struct link_host *host = arg;
+    const struct link_host *host = arg;
+    struct request_shared *shared = host->links->shared;
     LOG_INFO("link_down", LOG_STR("peer", proc_name(host->peer)));
-    reads_on_worker_down(links_view(host));
-    if (host->peer == PROC_EVENTS)
-        events_link_on_down(host->gateway);
+    reads_on_worker_down(request_reads(shared, host->peer));
+    if (host->peer == PROC_EVENTS) {
+        subscribers_on_down(request_subscribers(shared, PROC_EVENTS));
+        admin_rpc_on_down(&shared->events_rpc);
+    }
 }
 
 static void links_on_result(struct link_host *host, struct unpack *body)
 {
+    const struct request_shared *shared = host->links->shared;
     struct msg_result msg;
     if (msg_result_decode(&msg, body) != 0)
         return;
     const struct inflight_outcome outcome = {(int)msg.error, msg.index, msg.detail, NULL};
-    inflight_on_result(host->gateway->shared.inflight, host->peer, msg.session, msg.sequence,
-                       &outcome);
-    for (unsigned i = 0; i < BLOCKING_KINDS; i++)
-        blocking_on_result(host->gateway->shared.pops[i], host->peer, msg.session, msg.sequence,
-                           &outcome);
+    inflight_on_result(shared->inflight, host->peer, msg.session, msg.sequence, &outcome);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        blocking_on_result(shared->blocking[i], host->peer, msg.session, msg.sequence, &outcome);
 }
 
 static void links_on_applied(struct link_host *host, struct unpack *body)
@@ -218,8 +373,9 @@ static void links_on_applied(struct link_host *host, struct unpack *body)
     struct msg_applied_at msg;
     if (msg_applied_at_decode(&msg, body) != 0)
         return;
-    reads_on_applied(links_view(host), msg.index);
-    subscriber_source_on_applied(host->gateway, host->peer);
+    reads_on_applied(request_reads(host->links->shared, host->peer), msg.index);
+    if (host->peer != PROC_EVENTS)
+        feed_on_applied(links_feed(host));
 }
 
 static void links_on_worker_message(void *arg, enum msg type, struct unpack *body)
@@ -233,49 +389,72 @@ static void links_on_worker_message(void *arg, enum msg type, struct unpack *bod
         links_on_applied(host, body);
         break;
     default:
-        if (host->peer != PROC_EVENTS || !events_link_on_message(host->gateway, type, body))
+        if (host->peer != PROC_EVENTS || !links_on_events_message(host->links->shared, type, body))
             unpack_refuse(body);
     }
 }
 
 static void links_on_worker_batch_end(void *arg)
 {
-    struct link_host *host = arg;
+    const struct link_host *host = arg;
     if (host->peer == PROC_EVENTS)
-        events_link_on_batch_end(host->gateway);
+        subscribers_on_batch_end(request_subscribers(host->links->shared, PROC_EVENTS));
     else
-        subscriber_source_on_batch_end(host->gateway, host->peer);
+        feed_wake(links_feed(host));
 }
 
-/* ---- open, flush ----------------------------------------------------------------------
- */
+/* ---- the links in the loop ------------------------------------------------------------------- */
+
+/* Watches a duplicate, because h2o closes its descriptor, and this one has another owner. */
+h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data)
+{
+    int copy = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    CHECK(copy >= 0);
+    h2o_socket_t *watch = h2o_evloop_socket_create(loop, copy, H2O_SOCKET_FLAG_DONT_READ);
+    watch->data = data;
+    h2o_socket_read_start(watch, ready);
+    return watch;
+}
+
+static bool links_must_pause(const struct link_host *host)
+{
+    return host->peer == PROC_EVENTS &&
+           subscribers_are_behind(request_subscribers(host->links->shared, PROC_EVENTS));
+}
 
 static void links_on_ready(h2o_socket_t *socket, const char *error)
 {
     struct link_host *host = socket->data;
     (void)error;
     link_drain(host->link);
-    host->is_resting =
-        host->peer == PROC_EVENTS &&
-        subscribers_are_behind(request_subscribers(&host->gateway->shared, PROC_EVENTS));
-    if (host->is_resting)
+    host->is_paused = links_must_pause(host);
+    if (host->is_paused)
         h2o_socket_read_stop(host->watch);
 }
 
-void links_resume_events(struct gateway *gateway)
+void links_resume_events(struct links *links)
 {
-    for (unsigned i = 0; i < LINKS_COUNT; i++) {
-        struct link_host *host = &gateway->links.hosts[i];
-        if (!host->is_resting ||
-            subscribers_are_behind(request_subscribers(&gateway->shared, PROC_EVENTS)))
-            continue;
-        host->is_resting = false;
-        h2o_socket_read_start(host->watch, links_on_ready);
-    }
+    struct link_host *host = &links->workers[PROC_WORKER_SLOT(PROC_EVENTS)];
+    if (!host->is_paused || links_must_pause(host))
+        return;
+    host->is_paused = false;
+    h2o_socket_read_start(host->watch, links_on_ready);
 }
 
-static void links_open_one(struct gateway *gateway, struct link_host *host, enum proc peer)
+void links_flush(struct links *links)
 {
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        reads_flush(links->shared->reads[i]);
+    link_flush(links->raft.link);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        link_flush(links->workers[i].link);
+}
+
+/* ---- start ----------------------------------------------------------------------------------- */
+
+static void links_open_one(struct link_host *host, struct process *process, h2o_loop_t *loop)
+{
+    const enum proc peer = host->peer;
     static const struct link_handlers of_raft = {.on_up = links_on_raft_up,
                                                  .on_down = links_on_raft_down,
                                                  .on_message = links_on_raft_message};
@@ -283,53 +462,68 @@ static void links_open_one(struct gateway *gateway, struct link_host *host, enum
                                                    .on_down = links_on_worker_down,
                                                    .on_message = links_on_worker_message,
                                                    .on_batch_end = links_on_worker_batch_end};
-    const struct link_options options = {.run_dir = gateway->process.paths.run,
-                                         .node = gateway->process.node,
+    const struct link_options options = {.run_dir = process->paths.run,
+                                         .node = process->node,
                                          .self = PROC_GATEWAY,
-                                         .self_index = gateway->process.index,
+                                         .self_index = process->index,
                                          .peer = peer,
-                                         .start_id = gateway->process.start_id,
+                                         .start_id = process->start_id,
                                          .handlers = peer == PROC_RAFT ? of_raft : of_worker,
                                          .arg = host};
-    host->gateway = gateway;
-    host->peer = peer;
     int error = link_open(&host->link, &options);
     if (error != 0) {
         LOG_ERROR("worker_start_failed", LOG_STR("reason", "link"),
                   LOG_STR("peer", proc_name(peer)), LOG_STR("error", error_text(error)));
-        process_exit(&gateway->process, 1);
+        process_exit(process, 1);
     }
-    host->watch = links_watch(gateway->loop, link_fd(host->link), links_on_ready, host);
+    host->watch = links_watch(loop, link_fd(host->link), links_on_ready, host);
 }
 
-void links_open(struct gateway *gateway)
+static void links_open_reads(struct links *links, enum proc worker, enum map_kind kind,
+                             const char *folder)
 {
-    struct link_host *hosts = gateway->links.hosts;
-    links_open_one(gateway, &hosts[0], PROC_RAFT);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        links_open_one(gateway, &hosts[1 + i], (enum proc)(PROC_FIRST_WORKER + i));
+    struct request_shared *shared = links->shared;
+    const struct read_wire wire = {.ask = links_send_question,
+                                   .await = links_send_await,
+                                   .report_damage = links_send_damage,
+                                   .arg = &links->workers[PROC_WORKER_SLOT(worker)],
+                                   .timers = shared->timers};
+    shared->reads[PROC_WORKER_SLOT(worker)] = reads_new(shared->board, folder, kind, worker, &wire);
 }
 
-void links_flush(struct gateway *gateway)
+static void links_open_writes(struct links *links)
 {
-    for (unsigned i = 0; i < LINKS_COUNT; i++)
-        link_flush(gateway->links.hosts[i].link);
+    struct request_shared *shared = links->shared;
+    const struct inflight_wire wire = {.propose = links_send_proposal,
+                                       .recall = links_send_recall,
+                                       .level = links_level,
+                                       .session_begun = links_on_session_begun,
+                                       .unclaimed = links_on_unclaimed,
+                                       .arg = links,
+                                       .timers = shared->timers};
+    shared->inflight = inflight_new(shared->process->start_id, &wire);
+    for (unsigned i = 0; i < BLOCKING_WORKERS; i++)
+        shared->blocking[i] = blocking_new((enum proc)(PROC_FIRST_WORKER + i), &wire);
+    piece_sender_init(&shared->pieces, shared->inflight, shared->timers, links_count_bulk, shared);
 }
 
-struct link *links_find(struct gateway *gateway, enum proc peer)
+void links_open(struct links *links, struct request_shared *shared, struct process *process,
+                h2o_loop_t *loop)
 {
-    for (unsigned i = 0; i < LINKS_COUNT; i++) {
-        if (gateway->links.hosts[i].peer == peer)
-            return gateway->links.hosts[i].link;
+    const struct admin_rpc_wire calls = {links_send_call, links, shared->timers};
+    links->shared = shared;
+    links->raft = (struct link_host){.links = links, .peer = PROC_RAFT};
+    links_open_one(&links->raft, process, loop);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        struct link_host *host = &links->workers[PROC_WORKER_SLOT(worker)];
+        *host = (struct link_host){.links = links, .peer = worker};
+        links_open_one(host, process, loop);
     }
-    CHECK(!"a process that the gateway has no link to");
-    return NULL;
-}
-
-void links_tell_sessions(struct gateway *gateway)
-{
-    for (unsigned i = 0; i < LINKS_COUNT; i++) {
-        if (gateway->links.hosts[i].peer != PROC_RAFT)
-            links_tell_sessions_to(&gateway->links.hosts[i]);
-    }
+    map_crashes_watch_reads();
+    links_open_reads(links, PROC_STORAGE, MAP_VALUES, process->paths.values);
+    links_open_reads(links, PROC_CACHEQ, MAP_VOLATILE, process->paths.volatile_map);
+    links_open_reads(links, PROC_EVENTS, MAP_EVENTS, process->paths.events_map);
+    links_open_writes(links);
+    admin_rpc_init(&shared->raft_rpc, &calls);
+    admin_rpc_init(&shared->events_rpc, &calls);
 }

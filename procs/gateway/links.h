@@ -1,41 +1,43 @@
-/* links.h - the gateway's links to raft and to the state workers, watched by h2o's loop, and the
- * messages that they bring. The loop also watches the supervisor's channel and signals.
+/* links.h - the gateway's links to raft and to the state workers.
+ *
+ * The modules of cluster/ and streams/ know no links. This one connects them: it gives each a wire
+ * that sends its messages, and passes on the messages that arrive.
  */
 #ifndef INSI_GATEWAY_LINKS_H
 #define INSI_GATEWAY_LINKS_H
 
-#include "ipc/link.h"
+#include <h2o.h>
 
-struct gateway;
+#include "ipc/link.h"
+#include "procs/gateway/request/shared.h"
 
 struct link_host { /* one link, and the h2o socket that watches its descriptor */
-    struct gateway *gateway;
+    struct links *links;
     struct link *link;
-    struct st_h2o_socket_t *watch;
+    h2o_socket_t *watch;
     enum proc peer;
-    bool is_resting; /* the gateway reads nothing from it now */
+    bool is_paused; /* the gateway reads nothing from it now */
 };
-
-#define LINKS_COUNT (1 + PROC_WORKER_COUNT)
 
 struct links {
-    struct link_host hosts[LINKS_COUNT]; /* raft first, then the workers */
+    struct request_shared *shared;
+    struct link_host raft, workers[PROC_WORKER_COUNT]; /* by PROC_WORKER_SLOT */
 };
 
-/* Begins to connect all links. Ends the process if a link cannot be created. */
-void links_open(struct gateway *gateway);
-void links_flush(struct gateway *gateway);
-struct link *links_find(struct gateway *gateway, enum proc peer);
+/* Begins to connect all links, and makes the members of shared that come from cluster/. Subscribers
+ * and feeds must exist before the loop runs. Ends the process if a link cannot be created. */
+void links_open(struct links *links, struct request_shared *shared, struct process *process,
+                h2o_loop_t *loop);
+
+/* At the end of a turn: sends the questions of all reads, and the batch of every link. */
+void links_flush(struct links *links);
+
+struct link *links_find(const struct links *links, enum proc peer);
 
 /* Reads from the events worker again, when subscribers are no longer behind. */
-void links_resume_events(struct gateway *gateway);
+void links_resume_events(struct links *links);
 
-/* To be called for each new session: reports all sessions of this gateway to the connected workers,
- * because a worker remembers only those that were reported last. Other workers get them when they
- * connect. */
-void links_tell_sessions(struct gateway *gateway);
-
-/* Watches the supervisor's channel and the signals of process.h. */
-void links_watch_supervisor(struct gateway *gateway);
+/* Calls ready whenever the descriptor is readable. The caller still owns the descriptor. */
+h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data);
 
 #endif

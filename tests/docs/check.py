@@ -55,7 +55,7 @@ def broken_links(path):
 
 
 def missing_files(path):
-    """Paths of sources, written as `procs/gateway/request/read.h`."""
+    """Paths of sources, written as `procs/gateway/cluster/reads.h`."""
     for name in re.findall(r"`((?:%s)/[\w./-]+\.\w+)`" % "|".join(SOURCES), read(path)):
         if not os.path.exists(os.path.join(ROOT, name)):
             yield f"{path}: there is no {name}"

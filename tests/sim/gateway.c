@@ -5,7 +5,7 @@
  *   with the term that it knows (M6).
  *   A read looks at the board; with a lease, and a map that shows all that was announced and all
  *   that its worker ever showed, it reads the map and looks again (I6): the rule of the product's
- *   procs/gateway/request/read.h. Else it asks for a read index and waits for it to be applied.
+ *   procs/gateway/cluster/reads.h. Else it asks for a read index and waits for it to be applied.
  *   Between any two steps the gateway may be stopped for longer than a lease.
  */
 #include "base/check.h"

@@ -13,6 +13,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/response_stream.h"
+#include "procs/gateway/request/hold.h"
 
 #define BACKUP_WAIT_NS (30ull * 60 * NS_PER_S) /* for a snapshot of much data on a busy disk */
 #define BACKUP_PIECE_BYTES (256u << 10)

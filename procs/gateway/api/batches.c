@@ -7,7 +7,6 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/routes.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/encoding.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 
@@ -30,10 +29,10 @@ static bool batch_decode_values(struct request *request, const struct body_value
 {
     const struct body_value *end = body_next(array);
     for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
-        if (!encoding_decode_member(request, item, "value"))
+        if (!params_decode_member(request, item, "value"))
             return false;
     }
-    return encoding_check_absent(request, params_object(request), "items");
+    return params_check_no_encoding(request, params_object(request), "items");
 }
 
 static bool batch_encode(struct request *request, const struct body_value *array,
@@ -41,7 +40,7 @@ static bool batch_encode(struct request *request, const struct body_value *array
 {
     if (operation == COMMAND_VALUE_BATCH_SET && !batch_decode_values(request, array))
         return false;
-    struct pack *pack = request_command(request);
+    struct pack *pack = write_pack(request);
     request->write.items = body_count(array);
     command_batch_begin(pack, operation, &request->who.scope, request->write.items);
     const struct body_value *end = body_next(array);
@@ -64,7 +63,7 @@ static void batch_propose(struct request *request, const char *name)
         return;
     const struct body_value *array = params_array(request, body, name);
     if (array != NULL && batch_encode(request, array, request->route->command))
-        request_propose(request, PROC_STORAGE);
+        write_submit(request, PROC_STORAGE);
 }
 
 void call_values_batchset(struct request *request)
@@ -118,8 +117,8 @@ void call_delete_prefix(struct request *request)
         request->route = row;
     command.operation = row->command;
     request_need_level(request, command_level((int)command.operation));
-    CHECK(command_pack(request_command(request), &command) == 0);
-    request_propose(request, row->worker);
+    CHECK(command_pack(write_pack(request), &command) == 0);
+    write_submit(request, row->worker);
 }
 
 void call_deleted_prefix(struct request *request, const struct inflight_outcome *outcome)

@@ -17,6 +17,8 @@
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/blobs.h"
@@ -78,12 +80,11 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
     struct blob_put *put = request->own;
     const struct blob_upload_params params = {
         .blob = *blob,
-        .owner = {request->shared->process->config.limits.request_timeout_ms, request_on_outcome,
-                  request},
+        .owner = {request_timeout_ms(request), write_on_outcome, request},
         .ready = ready};
-    if (!request_may_propose(request, PROC_STORAGE))
+    if (!write_is_possible(request, PROC_STORAGE))
         return false;
-    request->may_wait = true; /* for its client, so its time says nothing about the node */
+    request->may_wait = true;
     int error = blob_upload_begin(&request->shared->pieces, &params, &put->upload);
     if (error != 0)
         request_refuse_outcome(request, error);
@@ -118,7 +119,7 @@ static void blob_put_start(struct request *request, void (*ready)(void *arg))
 static bool blob_put_push(struct request *request, struct slice bytes, size_t *taken)
 {
     struct blob_put *put = request->own;
-    if (request_token_has_ended(request)) {
+    if (apikeys_has_ended(request)) {
         request_refuse_outcome(request, E_SCOPE_GONE);
         return false;
     }
@@ -350,6 +351,7 @@ struct download { /* in the request's memory, and freed with it */
     struct request *request;
     struct wait pause; /* for limits.bulkRate */
     struct step step;
+    struct read_wait read; /* for a map that is being rebuilt */
     struct blob_content content;
     uint64_t offset, end; /* of the bytes that are not sent yet */
     uint64_t ahead;       /* the disk was asked for everything before this offset */
@@ -417,12 +419,11 @@ static void download_on_step(void *arg)
     struct reads *reads = request_reads(request->shared, PROC_STORAGE);
     const uint64_t index = request->reply.etag;
     int error = read_now(reads, READ_STALE, index, download_look, download);
-    if (error == E_BUSY) {
-        request->waits_at = reads;
-        if (read_wait_begin(reads, &request->wait, READ_STALE, index) == 0)
-            return;
+    if (error == E_BUSY && read_wait_begin(reads, &download->read, READ_STALE, index) == 0) {
+        request_await(request, &download->read.wait);
+        return;
     }
-    if (error != 0 || download->len == 0 || request_token_has_ended(request))
+    if (error != 0 || download->len == 0 || apikeys_has_ended(request))
         response_stream_fail(&download->stream);
     else
         download_send(download);
@@ -444,11 +445,11 @@ static void download_join_line(void *arg)
 {
     struct download *download = arg;
     struct request *request = download->request;
-    uint64_t timeout_ms = request->shared->process->config.limits.request_timeout_ms;
     wait_end(&download->pause);
-    request->wait = (struct read_wait){.wake = download_on_wake,
-                                       .arg = download,
-                                       .deadline_ns = clock_boot_ns() + timeout_ms * NS_PER_MS};
+    download->read = (struct read_wait){.wake = download_on_wake,
+                                        .arg = download,
+                                        .deadline_ns = clock_boot_ns() +
+                                                       request_timeout_ms(request) * NS_PER_MS};
     if (step_begin(&request->shared->steps, &download->step) == 0)
         request_await(request, &download->step.wait);
     else

@@ -9,6 +9,7 @@
 #include "base/utf8.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
 #include "shm/standing.h"
 

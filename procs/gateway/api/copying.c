@@ -1,6 +1,7 @@
 /* copying.c - see copying.h. */
 #include "procs/gateway/api/copying.h"
 
+#include "procs/gateway/request/answer.h"
 #include "shm/volatile.h"
 
 #define COPYING_FROM_BYTES (64u << 10)

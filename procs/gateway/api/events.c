@@ -7,7 +7,6 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/subscribing.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/encoding.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/websocket.h"
 
@@ -58,7 +57,7 @@ static bool events_take_data(struct request *request, const struct body_value *v
                        "'data' is missing; it can be any JSON value, even null");
         return false;
     }
-    if (!encoding_decode(request, encoding, value, "data"))
+    if (!params_decode(request, encoding, value, "data"))
         return false;
     *data = value->text;
     return params_check_value(request, "data", *data) &&
@@ -72,8 +71,8 @@ static bool events_take(struct request *request, struct slice *topic, struct sli
         return false;
     if (body_text(body_find(body, "topic"), topic))
         return events_check_topic(request, *topic) &&
-               events_take_data(request, body_find(body, "data"), body_find(body, ENCODING_FIELD),
-                                data);
+               events_take_data(request, body_find(body, "data"),
+                                body_find(body, WRITE_ENCODING_FIELD), data);
     request_refuse(request, REPLY_BAD_REQUEST, "'topic' must be a string");
     return false;
 }

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/answer.h"
 
 /* The Go INSI always has a limit, and its clients would crash on null. */
 #define GO_LIMITS_NONE INT64_MAX

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
 #include "shm/metrics.h"
 

@@ -3,7 +3,8 @@
 #define INSI_GATEWAY_HANDLERS_H
 
 #include "ipc/popped.h"
-#include "procs/gateway/request/request.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/write.h"
 #include "shm/apikeys.h"
 
 /* values.c */

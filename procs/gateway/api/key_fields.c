@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 

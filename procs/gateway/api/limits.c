@@ -137,7 +137,7 @@ static void limits_on_outcome(struct request *request, const struct inflight_out
     if (cause->error == E_SCOPE_GONE)
         request_refuse_outcome(request, E_NOT_FOUND);
     else
-        request_show_outcome(request, cause);
+        write_show_outcome(request, cause);
 }
 
 /* Each worker needs the limits in its own map. In a transaction, all get them or none. */
@@ -152,12 +152,12 @@ void limits_propose(struct request *request, const struct scope *scope,
         {PROC_STORAGE, packed}, {PROC_CACHEQ, packed}, {PROC_EVENTS, packed}};
     struct pack pack;
 
-    CHECK(command_pack(request_command(request), &command) == 0);
+    CHECK(command_pack(write_pack(request), &command) == 0);
     gather_buf_init(&list, LIMIT_COMMAND_BYTES);
     pack_init_gather(&pack, &list);
     pack_gather(&pack, packed);
-    transaction_pack(request_command(request), scope, 0, &list);
-    request_propose_all(request, parts, PROC_WORKER_COUNT, limits_on_outcome);
+    transaction_pack(write_pack(request), scope, 0, &list);
+    write_submit_all(request, parts, PROC_WORKER_COUNT, limits_on_outcome);
     gather_buf_fini(&list);
 }
 

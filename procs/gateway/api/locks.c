@@ -5,6 +5,7 @@
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/params.h"
 
 int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
@@ -51,8 +52,8 @@ void call_locks_acquire(struct request *request)
     bool may_wait = command.wait_ms > 0;
     if (request->shared->process->stopping)
         command.wait_ms = 0;
-    if (request->idempotency_key.len == 0 || may_wait) {
-        request_pop(request, &command);
+    if (request->idempotency_key == NULL || may_wait) {
+        delivery_take(request, &command);
         return;
     }
     /* The client can ask again, so the lock stays its own if it leaves. */
@@ -80,7 +81,7 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
     uint64_t ttl_ms;
     if (!locks_take_ttl(request, outcome, &ttl_ms))
         return;
-    if (!request_hand_over_lock(request, outcome->index)) {
+    if (request->write.gives_back && !delivery_hand_over(request, outcome)) {
         request_refuse(request, REPLY_CONFLICT_HELD, "the client has left");
         return;
     }

@@ -2,7 +2,7 @@
 #ifndef INSI_GATEWAY_METRICS_PRINT_H
 #define INSI_GATEWAY_METRICS_PRINT_H
 
-#include "procs/gateway/request/request_shared.h"
+#include "procs/gateway/request/shared.h"
 #include "shm/metrics.h"
 
 /* metrics_requests.c */

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
 
 #define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */

@@ -1,15 +1,15 @@
-/* polls.c - see polls.h. */
+/* polls.c - a poll is in one of two lines: it waits for a change, or for its turn to read again. */
 #include "procs/gateway/api/polls.h"
-
-#include <stdlib.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/error.h"
-#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/phases.h"
 
-struct poll { /* in the request's memory, and freed with it */
+struct poll {         /* in the request's memory, and freed with it */
+    struct wait wait; /* open while it is in a line */
     struct polls *polls;
     struct request *request;
     struct feed *feed;
@@ -19,56 +19,37 @@ struct poll { /* in the request's memory, and freed with it */
     bool is_over;        /* the client gets what there is */
     const char *cut_off; /* why it is refused; NULL: it is not */
     struct poll_line *line;
-    TAILQ_ENTRY(poll) next;
+    TAILQ_ENTRY(poll) in_line;
 };
-
-TAILQ_HEAD(poll_line, poll);
 
 struct polls {
-    uint64_t (*now_ns)(void);
-    struct poll_line waiting; /* in order of their ends */
-    struct poll_line woken;
+    TAILQ_HEAD(poll_line, poll) waiting, woken;
     unsigned count;
-    bool is_stopping;
+    struct timer turn_timer; /* serves the woken ones */
 };
 
-/* ---- lines ----------------------------------------------------------------------------------- */
+/* ---- waiting --------------------------------------------------------------------------------- */
 
-static void poll_leave_line(struct poll *poll)
+static void poll_leave(void *arg)
 {
-    if (poll->line == NULL)
-        return;
-    TAILQ_REMOVE(poll->line, poll, next);
-    poll->line = NULL;
+    struct poll *poll = arg;
+    wait_end(&poll->wait);
+    feed_poll_end(poll->feed, &poll->change);
+    TAILQ_REMOVE(poll->line, poll, in_line);
     poll->polls->count--;
-}
-
-/* Most polls wait for the same time, so their place is at the end. */
-static void poll_join_waiting(struct poll *poll)
-{
-    struct polls *polls = poll->polls;
-    struct poll *before = TAILQ_LAST(&polls->waiting, poll_line);
-    while (before != NULL && before->end_ns > poll->end_ns)
-        before = TAILQ_PREV(before, poll_line, next);
-    if (before != NULL)
-        TAILQ_INSERT_AFTER(&polls->waiting, before, poll, next);
-    else
-        TAILQ_INSERT_HEAD(&polls->waiting, poll, next);
-    poll->line = &polls->waiting;
-    polls->count++;
 }
 
 static void poll_wake(struct poll *poll)
 {
     struct polls *polls = poll->polls;
+    if (poll->line == &polls->woken)
+        return;
     feed_poll_end(poll->feed, &poll->change);
-    poll_leave_line(poll);
-    TAILQ_INSERT_TAIL(&polls->woken, poll, next);
+    TAILQ_REMOVE(&polls->waiting, poll, in_line);
     poll->line = &polls->woken;
-    polls->count++;
+    TAILQ_INSERT_TAIL(poll->line, poll, in_line);
+    timer_set_by(&polls->turn_timer, 0);
 }
-
-/* ---- one poll -------------------------------------------------------------------------------- */
 
 static void poll_on_changed(void *arg)
 {
@@ -77,27 +58,33 @@ static void poll_on_changed(void *arg)
     poll_wake(poll);
 }
 
-static void poll_on_left(void *arg)
+static void poll_on_over(void *arg)
 {
     struct poll *poll = arg;
     poll->is_over = true;
-    if (poll->line == &poll->polls->waiting)
-        poll_wake(poll);
-}
-
-static void poll_on_gone(void *memory)
-{
-    struct poll *poll = memory;
-    feed_poll_end(poll->feed, &poll->change);
-    poll_leave_line(poll);
+    poll_wake(poll);
 }
 
 static void poll_begin(struct request *request)
 {
-    struct poll *poll = request->poll;
-    poll_join_waiting(poll);
-    http_tell_left(request->http, poll_on_left, poll);
+    static const struct wait_kind kind = {poll_leave, poll_on_over, poll_on_over};
+    struct poll *poll = request->own;
+    poll->line = &poll->polls->waiting;
+    TAILQ_INSERT_TAIL(poll->line, poll, in_line);
+    poll->polls->count++;
     feed_poll_begin(poll->feed, &poll->change);
+    wait_begin(&poll->wait, &kind, poll, request->shared->timers, poll->end_ns);
+    request_await(request, &poll->wait);
+    request_start_probes(request->shared, request->route->worker);
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+bool poll_is_wanted(const struct request *request)
+{
+    struct slice text;
+    return query_find(&request->query, "wait", &text) ||
+           query_find(&request->query, "after", &text);
 }
 
 /* Takes `after` and `wait` when the request reads for the first time. NULL after a refusal, and for
@@ -109,13 +96,13 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
     struct request_shared *shared = request->shared;
     uint64_t after, wait_ms;
     struct slice text;
-    if (request->poll != NULL)
-        return request->poll;
+    if (request->own != NULL)
+        return request->own;
     if (!params_number(request, "after", 0, 0, INT64_MAX, &after) ||
         !params_query_seconds(request, &wanted, &wait_ms) || wait_ms == 0 ||
         !query_find(&request->query, "after", &text))
         return NULL;
-    struct poll *poll = h2o_mem_alloc_shared(&request->http->pool, sizeof(*poll), poll_on_gone);
+    struct poll *poll = h2o_mem_alloc_pool(&request->http->pool, sizeof(*poll));
     *poll = (struct poll){.polls = shared->polls,
                           .request = request,
                           .feed = shared->feeds[PROC_WORKER_SLOT(request->route->worker)],
@@ -126,7 +113,7 @@ static struct poll *poll_take(struct request *request, const struct poll_finding
                                       .of = found->of,
                                       .scope = request->who.scope,
                                       .key = found->key};
-    request->poll = poll;
+    request->own = poll;
     request->may_wait = true;
     return poll;
 }
@@ -143,7 +130,7 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
     struct poll *poll = poll_take(request, found);
     if (poll == NULL)
         return request->verdict == REQUEST_ANSWERED;
-    if (poll->is_over || poll->polls->is_stopping || poll->polls->now_ns() >= poll->end_ns ||
+    if (poll->is_over || request->shared->process->stopping || clock_boot_ns() >= poll->end_ns ||
         !poll_found_nothing_new(poll, found))
         return false;
     if (request_is_of_outcast(request))
@@ -161,33 +148,10 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
 
 /* ---- all of them ----------------------------------------------------------------------------- */
 
-void polls_end(struct polls *polls, bool (*ends)(void *request))
-{
-    for (struct poll *poll = TAILQ_FIRST(&polls->waiting), *next; poll != NULL; poll = next) {
-        next = TAILQ_NEXT(poll, next);
-        if (!ends(poll->request))
-            continue;
-        poll->is_over = true;
-        poll_wake(poll);
-    }
-}
-
-static bool poll_always_ends(void *request)
-{
-    (void)request;
-    return true;
-}
-
-void polls_stop(struct polls *polls)
-{
-    polls->is_stopping = true;
-    polls_end(polls, poll_always_ends);
-}
-
 void polls_cut_off(struct polls *polls, bool with_stale, const char *why)
 {
     for (struct poll *poll = TAILQ_FIRST(&polls->waiting), *next; poll != NULL; poll = next) {
-        next = TAILQ_NEXT(poll, next);
+        next = TAILQ_NEXT(poll, in_line);
         if (poll->request->is_stale && !with_stale)
             continue;
         poll->cut_off = why;
@@ -200,37 +164,36 @@ unsigned polls_count(const struct polls *polls)
     return polls->count;
 }
 
-void polls_tick(struct polls *polls)
+static void poll_refuse_cut_off(struct request *request, const char *why)
 {
-    uint64_t now_ns = polls->now_ns(), until_ns = now_ns + POLLS_TURN_NS;
+    if (!request_is_of_outcast(request))
+        request_refuse_about(request, REPLY_NO_LEADER,
+                             "this node receives no changes: ", slice_text(why),
+                             "; try another node");
+    request_send(request);
+}
+
+static void polls_serve_woken(void *arg)
+{
+    struct polls *polls = arg;
+    const uint64_t until_ns = clock_boot_ns() + POLLS_TURN_NS;
     struct poll *poll;
-    while ((poll = TAILQ_FIRST(&polls->waiting)) != NULL && poll->end_ns <= now_ns) {
-        poll->is_over = true;
-        poll_wake(poll);
-    }
-    while ((poll = TAILQ_FIRST(&polls->woken)) != NULL && now_ns < until_ns) {
-        poll_leave_line(poll);
+    while ((poll = TAILQ_FIRST(&polls->woken)) != NULL && clock_boot_ns() < until_ns) {
+        poll_leave(poll);
         if (poll->cut_off != NULL)
-            request_cut_off(poll->request, poll->cut_off);
+            poll_refuse_cut_off(poll->request, poll->cut_off);
         else
             request_resume(poll->request);
-        now_ns = polls->now_ns();
     }
-}
-
-uint64_t polls_due_ns(const struct polls *polls)
-{
-    const struct poll *first = TAILQ_FIRST(&polls->waiting);
     if (!TAILQ_EMPTY(&polls->woken))
-        return 0;
-    return first != NULL ? first->end_ns : UINT64_MAX;
+        timer_set(&polls->turn_timer, 0);
 }
 
-struct polls *polls_new(uint64_t (*now_ns)(void))
+struct polls *polls_new(struct timers *timers)
 {
     struct polls *polls = mem_alloc(sizeof(*polls));
-    polls->now_ns = now_ns;
     TAILQ_INIT(&polls->waiting);
     TAILQ_INIT(&polls->woken);
+    timer_init(&polls->turn_timer, timers, polls_serve_woken, polls);
     return polls;
 }

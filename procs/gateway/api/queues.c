@@ -7,6 +7,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "shm/volatile.h"
@@ -204,7 +205,7 @@ void call_queues_pop(struct request *request)
     if (request->shared->process->stopping)
         command.wait_ms = 0;
     request->write.items = (unsigned)command.count;
-    request_pop(request, &command);
+    delivery_take(request, &command);
 }
 
 static void queues_say_item(const struct request *request, struct buf *out,
@@ -237,11 +238,11 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
 {
     struct slice rest = outcome->detail;
     struct popped item;
-    if (!request->write.takes && request->call == NULL) {
+    if (!request->write.gives_back && request->call == NULL) {
         write_answer(request, outcome);
         return;
     }
-    if (request->write.takes && !request_hand_over(request, rest)) {
+    if (request->write.gives_back && !delivery_hand_over(request, outcome)) {
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }

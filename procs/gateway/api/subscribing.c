@@ -7,6 +7,8 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/sse.h"
 #include "procs/gateway/streams/websocket.h"
@@ -191,4 +193,5 @@ void subscribing_enter(struct request *request, enum proc worker, struct subscri
     }
     wait_begin(&subscribing->wait, &kind, subscribing, shared->timers, TIMER_NEVER);
     request_await(request, &subscribing->wait);
+    request_start_probes(shared, worker);
 }

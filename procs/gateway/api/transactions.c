@@ -7,8 +7,10 @@
 #include "procs/gateway/api/checks.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/routes.h"
-#include "procs/gateway/request/encoding.h"
+#include "procs/gateway/request/admission.h"
+#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/phases.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/metrics.h"
 
@@ -62,7 +64,7 @@ static struct transaction *transactions_parse(struct request *request)
             request_refuse_for_call(request, request, place);
         return NULL;
     }
-    if (!encoding_check_absent(request, body_root(body), "do") ||
+    if (!params_check_no_encoding(request, body_root(body), "do") ||
         !unknown_fields_check_body(request, body_root(body)))
         return NULL;
     const struct body_value *calls = params_array(request, body_root(body), "do");
@@ -201,11 +203,11 @@ static bool transactions_take_calls(struct request *request, struct transaction 
 static bool transactions_pass_limiters(struct request *request,
                                        const struct transaction *transaction)
 {
-    if (!request_pass_scope_limiter(request, transaction->calls, 1))
+    if (!admission_pass_scope_limiter(request, transaction->calls, 1))
         return false;
     for (unsigned i = 0; i < RATE_CLASS_COUNT; i++) {
         if (transaction->rated[i] > 0 &&
-            !request_pass_limiter(request, (enum rate_class)i, transaction->rated[i]))
+            !admission_pass_limiter(request, (enum rate_class)i, transaction->rated[i]))
             return false;
     }
     return true;
@@ -245,7 +247,7 @@ static void transactions_make_part(const struct request *request, enum proc work
     struct pack pack;
     gather_buf_init(&part, LIMIT_COMMAND_BYTES);
     pack_init_gather(&pack, &part);
-    request_pack_key(request, &pack);
+    idempotency_key_pack(request, &pack);
     transaction_pack(&pack, &request->who.scope, transactions_limit(request, worker), list);
     CHECK(pack_result(&pack) == 0);
     gather_buf_fini(list);
@@ -258,9 +260,9 @@ static void transactions_propose(struct request *request, struct transaction *tr
     unsigned count = 0;
     request_need_level(request, command_level(COMMAND_TRANSACTION));
     if (!transaction->writes)
-        request->idempotency_key = slice_of(NULL, 0);
+        request->idempotency_key = NULL;
     /* Another body may concern other workers. One worker must see both to find the key reused. */
-    if (request->idempotency_key.len > 0)
+    if (request->idempotency_key != NULL)
         transaction->workers |= PROC_WORKER_BIT(request->route->worker);
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         struct gather_buf *list = &transaction->lists[PROC_WORKER_SLOT(worker)];
@@ -271,7 +273,7 @@ static void transactions_propose(struct request *request, struct transaction *tr
         transactions_make_part(request, worker, list);
         parts[count++] = (struct upload_command){worker, list};
     }
-    request_propose_all(request, parts, count, transactions_answer);
+    write_submit_all(request, parts, count, transactions_answer);
     if (request->verdict == REQUEST_ANSWERED || transaction->is_one_write)
         return;
     metric_size(&metrics->transaction_calls, transaction->calls);
@@ -288,7 +290,8 @@ void call_transaction(struct request *request)
             transactions_may_copy(request, transaction))
             transactions_propose(request, transaction);
     } else if (request->verdict == REQUEST_ANSWERED) {
-        request_pass_limiter(request, RATE_VALUES, 1); /* bad requests count, as for other calls */
+        admission_pass_limiter(request, RATE_VALUES,
+                               1); /* bad requests count, as for other calls */
     }
 }
 

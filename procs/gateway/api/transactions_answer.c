@@ -6,7 +6,9 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/transactions.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
+#include "procs/gateway/request/phases.h"
 #include "shm/metrics.h"
 
 #define TRANSACTIONS_NO_CALL UINT_MAX
@@ -68,7 +70,7 @@ static struct part_result transactions_read_result(const struct request *request
         return result;
     if (outcome->parts != NULL)
         outcome = &outcome->parts[PROC_WORKER_SLOT(worker)];
-    request_take_replay(outcome, &result.outcome, &result.age_ms);
+    idempotency_key_take_replay(outcome, &result.outcome, &result.age_ms);
     if (result.outcome.error != 0 && result.outcome.detail.len > 0 &&
         transaction_refusal_decode(&refusal, result.outcome.detail) == 0) {
         result.call = transactions_place(transaction, worker, refusal.call);
@@ -113,7 +115,7 @@ static void transactions_answer_call(struct request *call, const struct request 
     call->write.key = taken->key;
     call->write.items = taken->items;
     call->write.is_list = taken->is_list;
-    request_show_outcome(call, outcome);
+    write_show_outcome(call, outcome);
 }
 
 /* Takes the next detail off the list of the command's worker. */
@@ -177,7 +179,7 @@ static void transactions_say_write(struct request *request, struct part_result *
         error = transactions_next_outcome(&transaction->commands[i], results, &outcome);
     request->write.key = transaction->commands[transaction->count - 1].key;
     if (error == 0)
-        request_show_outcome(request, &outcome);
+        write_show_outcome(request, &outcome);
     else
         request_refuse_outcome(request, E_OUTCOME_UNKNOWN);
 }
@@ -217,7 +219,7 @@ void transactions_answer(struct request *request, const struct inflight_outcome 
         transactions_answer_call(&call, request, first->call, &first->outcome);
         transactions_refuse(request, &call, transaction->commands[first->call].place);
     } else {
-        request_show_outcome(request, &first->outcome);
+        write_show_outcome(request, &first->outcome);
     }
     request->reply.is_replay = first->rank == PART_REPLAYED;
     if (transaction->is_one_write)

@@ -38,17 +38,18 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct value_view value = {0};
-    uint64_t state_index;
+    uint64_t state_index = 0;
     if (!params_query_key(request, "key", &key))
         return 0;
     int error = value_get(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, key, &value);
     bool exists = error == 0;
-    if (exists || error == E_NOT_FOUND)
+    bool is_poll = poll_is_wanted(request);
+    if ((exists && is_poll) || error == E_NOT_FOUND)
         error = map_read_applied(map, txn, &state_index);
     if (error != 0)
         return error;
     const struct poll_finding found = {CHANGE_OF_VALUES, key, exists, value.index, state_index};
-    if (poll_waits(request, &found))
+    if (is_poll && poll_waits(request, &found))
         return 0;
     if (!exists) {
         char fields[VALUES_INDEX_BYTES];

@@ -1,180 +1,122 @@
-/* admin_rpc.c - see admin_rpc.h. No id is used twice, so an answer to a question of an earlier
- * connection matches no open question. */
+/* admin_rpc.c - a list of open calls. No id is used twice, so an answer to a call of an earlier
+ * connection matches no open call. */
 #include "procs/gateway/cluster/admin_rpc.h"
 
+#include <stdlib.h>
+
 #include "base/check.h"
-#include "base/clock.h"
 #include "base/error.h"
 
-static uint64_t admin_rpc_now(const struct admin_rpc *asks)
-{
-    return asks->wire.now_ns(asks->wire.arg);
-}
+struct admin_open_call {
+    struct wait wait;
+    struct admin_rpc *rpc;
+    TAILQ_ENTRY(admin_open_call) line;
+    struct admin_call call;
+    uint64_t id; /* 0: it was not sent over this connection */
+    admin_done_fn *done;
+    void *arg;
+};
 
-void admin_rpc_init(struct admin_rpc *asks, const struct admin_rpc_wire *wire)
+/* If the link does not accept the call now, it is sent when the link is up, or after a moment. */
+static int admin_rpc_send(struct admin_rpc *rpc, struct admin_open_call *open)
 {
-    *asks = (struct admin_rpc){.wire = *wire};
-}
-
-/* Uses a new id each time. If the link does not accept the question now, it is sent when the link
- * is up, or after a moment. */
-static void ask_send(struct admin_rpc *asks, struct admin_call *ask)
-{
-    int error;
-    ask->id = ++asks->ids;
-    if (ask->kind == ADMIN_CALL_CHANGE) {
-        ask->change.id = ask->id;
-        error = asks->wire.change(asks->wire.arg, &ask->change);
-    } else if (ask->kind == ADMIN_CALL_BACKUP) {
-        error =
-            asks->wire.ask_backup(asks->wire.arg, &(struct msg_backup_ask){ask->id, ask->index});
-    } else if (ask->kind == ADMIN_CALL_DISMISS) {
-        error = asks->wire.dismiss(asks->wire.arg, &(struct msg_dismiss){ask->id, ask->owner});
-    } else {
-        error = asks->wire.ask_cluster(asks->wire.arg, &(struct msg_cluster_ask){ask->id});
-    }
+    int error = rpc->wire.send(rpc->wire.arg, &open->call, ++rpc->last_id);
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
-    ask->is_sent = error == 0;
-    if (error == E_BUSY)
-        asks->retry_ns = admin_rpc_now(asks) + ADMIN_RPC_RETRY_MS * NS_PER_MS;
+    if (error == 0)
+        open->id = rpc->last_id;
+    else if (error == E_BUSY)
+        timer_set_in(&rpc->retry_timer, ADMIN_RPC_RETRY_MS);
+    return error;
 }
 
-int ask_begin(struct admin_rpc *asks, struct admin_call *ask)
+static void admin_rpc_send_all(void *arg)
 {
-    struct admin_call **at = &asks->first;
-    CHECK(!ask->is_open);
-    if (asks->count == ADMIN_RPC_MAX)
+    struct admin_rpc *rpc = arg;
+    struct admin_open_call *open;
+    TAILQ_FOREACH (open, &rpc->calls, line) {
+        if (open->id == 0 && admin_rpc_send(rpc, open) != 0)
+            return;
+    }
+}
+
+static void admin_rpc_remove(void *arg)
+{
+    struct admin_open_call *open = arg;
+    wait_end(&open->wait);
+    TAILQ_REMOVE(&open->rpc->calls, open, line);
+    open->rpc->count--;
+    free(open);
+}
+
+static void admin_rpc_finish(struct admin_open_call *open, const struct admin_result *result)
+{
+    admin_done_fn *done = open->done;
+    void *arg = open->arg;
+    admin_rpc_remove(open);
+    done(arg, result);
+}
+
+static bool admin_rpc_may_have_changed(const struct admin_open_call *open)
+{
+    return open->call.kind == ADMIN_CALL_CHANGE && open->id != 0;
+}
+
+static void admin_rpc_give_up(void *arg)
+{
+    const int error = admin_rpc_may_have_changed(arg) ? E_OUTCOME_UNKNOWN : E_NO_LEADER;
+    admin_rpc_finish(arg, &(struct admin_result){.error = error});
+}
+
+void admin_rpc_init(struct admin_rpc *rpc, const struct admin_rpc_wire *wire)
+{
+    *rpc = (struct admin_rpc){.wire = *wire};
+    TAILQ_INIT(&rpc->calls);
+    timer_init(&rpc->retry_timer, wire->timers, admin_rpc_send_all, rpc);
+}
+
+int admin_rpc_begin(struct admin_rpc *rpc, const struct admin_call *call, uint64_t deadline_ns,
+                    admin_done_fn *done, void *arg, struct wait **out)
+{
+    static const struct wait_kind kind = {.cancel = admin_rpc_remove, .expire = admin_rpc_give_up};
+    if (rpc->count == ADMIN_RPC_MAX)
         return E_BUSY;
-    while (*at != NULL)
-        at = &(*at)->next;
-    *at = ask;
-    ask->next = NULL;
-    ask->is_open = true;
-    asks->count++;
-    ask_send(asks, ask);
+    struct admin_open_call *open = mem_alloc(sizeof(*open));
+    *open = (struct admin_open_call){.rpc = rpc, .call = *call, .done = done, .arg = arg};
+    wait_begin(&open->wait, &kind, open, rpc->wire.timers, deadline_ns);
+    TAILQ_INSERT_TAIL(&rpc->calls, open, line);
+    rpc->count++;
+    admin_rpc_send(rpc, open);
+    *out = &open->wait;
     return 0;
 }
 
-void ask_end(struct admin_rpc *asks, struct admin_call *ask)
+void admin_rpc_on_up(struct admin_rpc *rpc)
 {
-    struct admin_call **at = &asks->first;
-    if (!ask->is_open)
-        return;
-    while (*at != ask)
-        at = &(*at)->next;
-    *at = ask->next;
-    ask->is_open = false;
-    asks->count--;
+    admin_rpc_send_all(rpc);
 }
 
-static void ask_finish(struct admin_rpc *asks, struct admin_call *ask,
-                       const struct admin_result *answer)
+/* The search starts from the beginning each time, because done may begin and cancel other calls. */
+void admin_rpc_on_down(struct admin_rpc *rpc)
 {
-    ask_end(asks, ask);
-    ask->done(ask->arg, answer);
-}
-
-static struct admin_call *admin_rpc_find(const struct admin_rpc *asks, uint64_t id,
-                                         enum admin_call_kind kind)
-{
-    struct admin_call *ask = asks->first;
-    while (ask != NULL && (!ask->is_sent || ask->id != id || ask->kind != kind))
-        ask = ask->next;
-    return ask;
-}
-
-/* ---- what happens ---------------------------------------------------------------------------- */
-
-static void admin_rpc_send_all(struct admin_rpc *asks)
-{
-    asks->retry_ns = 0;
-    for (struct admin_call *ask = asks->first; ask != NULL && asks->retry_ns == 0;
-         ask = ask->next) {
-        if (!ask->is_sent)
-            ask_send(asks, ask);
+    struct admin_open_call *open = TAILQ_FIRST(&rpc->calls);
+    while (open != NULL) {
+        if (admin_rpc_may_have_changed(open)) {
+            admin_rpc_give_up(open);
+            open = TAILQ_FIRST(&rpc->calls);
+        } else {
+            open->id = 0;
+            open = TAILQ_NEXT(open, line);
+        }
     }
+    timer_clear(&rpc->retry_timer);
 }
 
-void admin_rpc_on_up(struct admin_rpc *asks)
+void admin_rpc_on_result(struct admin_rpc *rpc, enum admin_call_kind kind, uint64_t id,
+                         const struct admin_result *result)
 {
-    admin_rpc_send_all(asks);
-}
-
-/* Returns a question that has to end now: its time is over, or it is a change that was lost with
- * the connection. The search starts from the beginning each time, because done may begin and end
- * other questions. */
-static struct admin_call *admin_rpc_find_over(const struct admin_rpc *asks, bool is_lost,
-                                              uint64_t now_ns)
-{
-    struct admin_call *ask = asks->first;
-    while (ask != NULL &&
-           !(is_lost ? ask->is_sent && ask->kind == ADMIN_CALL_CHANGE : ask->deadline_ns <= now_ns))
-        ask = ask->next;
-    return ask;
-}
-
-static void admin_rpc_end_over(struct admin_rpc *asks, bool is_lost)
-{
-    uint64_t now_ns = admin_rpc_now(asks);
-    struct admin_call *ask;
-    while ((ask = admin_rpc_find_over(asks, is_lost, now_ns)) != NULL) {
-        bool is_unknown = ask->kind == ADMIN_CALL_CHANGE && ask->is_sent;
-        const struct admin_result answer = {.error = is_unknown ? E_OUTCOME_UNKNOWN : E_NO_LEADER};
-        ask_finish(asks, ask, &answer);
-    }
-}
-
-void admin_rpc_on_down(struct admin_rpc *asks)
-{
-    admin_rpc_end_over(asks, true);
-    for (struct admin_call *ask = asks->first; ask != NULL; ask = ask->next)
-        ask->is_sent = false;
-    asks->retry_ns = 0;
-}
-
-void admin_rpc_on_cluster(struct admin_rpc *asks, const struct msg_cluster_answer *msg)
-{
-    struct admin_call *ask = admin_rpc_find(asks, msg->id, ADMIN_CALL_CLUSTER);
-    if (ask != NULL)
-        ask_finish(asks, ask, &(struct admin_result){.cluster = msg});
-}
-
-void admin_rpc_on_change(struct admin_rpc *asks, const struct msg_change_answer *msg)
-{
-    struct admin_call *ask = admin_rpc_find(asks, msg->id, ADMIN_CALL_CHANGE);
-    const struct admin_result answer = {.error = (int)msg->error, .detail = msg->detail};
-    if (ask != NULL)
-        ask_finish(asks, ask, &answer);
-}
-
-void admin_rpc_on_backup(struct admin_rpc *asks, const struct msg_backup_answer *msg)
-{
-    struct admin_call *ask = admin_rpc_find(asks, msg->id, ADMIN_CALL_BACKUP);
-    const struct admin_result answer = {.error = (int)msg->error, .index = msg->index};
-    if (ask != NULL)
-        ask_finish(asks, ask, &answer);
-}
-
-void admin_rpc_on_dismissed(struct admin_rpc *asks, const struct msg_dismiss_answer *msg)
-{
-    struct admin_call *ask = admin_rpc_find(asks, msg->id, ADMIN_CALL_DISMISS);
-    if (ask != NULL)
-        ask_finish(asks, ask, &(struct admin_result){.count = msg->count});
-}
-
-void admin_rpc_tick(struct admin_rpc *asks)
-{
-    admin_rpc_end_over(asks, false);
-    if (asks->retry_ns != 0 && asks->retry_ns <= admin_rpc_now(asks))
-        admin_rpc_send_all(asks);
-}
-
-uint64_t admin_rpc_due_ns(const struct admin_rpc *asks)
-{
-    uint64_t due_ns = asks->retry_ns != 0 && asks->count > 0 ? asks->retry_ns : UINT64_MAX;
-    for (const struct admin_call *ask = asks->first; ask != NULL; ask = ask->next) {
-        if (ask->deadline_ns < due_ns)
-            due_ns = ask->deadline_ns;
-    }
-    return due_ns;
+    struct admin_open_call *open = TAILQ_FIRST(&rpc->calls);
+    while (open != NULL && (open->id == 0 || open->id != id || open->call.kind != kind))
+        open = TAILQ_NEXT(open, line);
+    if (open != NULL)
+        admin_rpc_finish(open, result);
 }

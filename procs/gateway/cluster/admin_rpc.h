@@ -1,23 +1,21 @@
-/* admin_rpc.h - open questions to raft about the cluster itself: who its members are (CLUSTER_ASK),
+/* admin_rpc.h - open calls to raft about the cluster itself: who its members are (CLUSTER_ASK),
  * changes of the members (CHANGE), and snapshots for backups (BACKUP_ASK).
  *
- * Raft answers each question once, unless the connection to it is lost. When raft is back, the
- * gateway repeats each CLUSTER_ASK and BACKUP_ASK. It does not repeat a CHANGE, whose outcome is
- * then unknown (E_OUTCOME_UNKNOWN). A question that could not be sent yet waits for raft. At its
- * deadline, a question ends with E_NO_LEADER, or with E_OUTCOME_UNKNOWN if it is a change that was
- * sent. Only the loop's thread uses this module. It knows neither HTTP nor links.
+ * Raft answers each call once, unless the connection to it is lost. When raft is back, the gateway
+ * repeats each CLUSTER_ASK and BACKUP_ASK. It does not repeat a CHANGE, whose outcome is then
+ * unknown (E_OUTCOME_UNKNOWN). A call that could not be sent yet waits for raft. At its deadline, a
+ * call ends with E_NO_LEADER, or with E_OUTCOME_UNKNOWN if it is a change that was sent. Only the
+ * loop's thread uses this module. It knows neither HTTP nor links.
  *
- * A second table has the questions to the events worker (DISMISS), which the gateway repeats, too.
- * Any client may ask those, so they must not take the places of an operator's questions.
+ * A second table has the calls to the events worker (DISMISS), which the gateway repeats, too. Any
+ * client may make those, so they must not take the places of an operator's calls.
  */
 #ifndef INSI_GATEWAY_ADMIN_RPC_H
 #define INSI_GATEWAY_ADMIN_RPC_H
 
-#include <stdbool.h>
-#include <stdint.h>
-
 #include "ipc/events_gateway.h"
 #include "ipc/gateway_raft.h"
+#include "procs/gateway/loop/wait.h"
 
 #define ADMIN_RPC_MAX 64       /* open at a time; above that: E_BUSY */
 #define ADMIN_RPC_RETRY_MS 100 /* after the link accepted no more */
@@ -29,7 +27,14 @@ enum admin_call_kind {
     ADMIN_CALL_DISMISS
 };
 
-struct admin_result { /* borrowed during the call */
+struct admin_call {
+    enum admin_call_kind kind;
+    struct msg_change change; /* without an id; its strings are borrowed until the call has ended */
+    uint64_t index;           /* the snapshot for a backup has to contain this entry */
+    uint64_t owner;           /* whose subscribers to dismiss */
+};
+
+struct admin_result { /* borrowed during the callback */
     /* 0, an error of msg_change_answer or msg_backup_answer, E_NO_LEADER or E_OUTCOME_UNKNOWN */
     int error;
     const struct msg_cluster_answer *cluster; /* the answer to a CLUSTER_ASK, or NULL */
@@ -38,54 +43,33 @@ struct admin_result { /* borrowed during the call */
     uint64_t count;                           /* subscribers that were dismissed */
 };
 
-/* Called once, unless ask_end comes first, but never from within ask_begin. */
-typedef void ask_done_fn(void *arg, const struct admin_result *answer);
+/* Called once, unless the wait is cancelled first, but never from within admin_rpc_begin. */
+typedef void admin_done_fn(void *arg, const struct admin_result *result);
 
-struct admin_call { /* embedded by its owner, zeroed before first use */
-    /* set by the owner; the strings of the change must stay until the question has ended */
-    enum admin_call_kind kind;
-    struct msg_change change; /* ask_begin sets its id */
-    uint64_t index;           /* the snapshot for a backup has to contain this entry */
-    uint64_t owner;           /* whose subscribers to dismiss */
-    uint64_t deadline_ns;
-    ask_done_fn *done;
+struct admin_rpc_wire {
+    /* Sends the call with this id: 0, E_PEER_DOWN, E_BUSY. */
+    int (*send)(void *arg, const struct admin_call *call, uint64_t id);
     void *arg;
-    /* of admin_rpc.c */
-    struct admin_call *next;
-    uint64_t id;
-    bool is_open, is_sent;
-};
-
-struct admin_rpc_wire { /* each returns 0, E_PEER_DOWN, E_BUSY */
-    int (*ask_cluster)(void *arg, const struct msg_cluster_ask *msg);
-    int (*change)(void *arg, const struct msg_change *msg);
-    int (*ask_backup)(void *arg, const struct msg_backup_ask *msg);
-    int (*dismiss)(void *arg, const struct msg_dismiss *msg);
-    uint64_t (*now_ns)(void *arg);
-    void *arg;
+    struct timers *timers;
 };
 
 struct admin_rpc {
     struct admin_rpc_wire wire;
-    struct admin_call *first; /* in order of arrival */
+    TAILQ_HEAD(, admin_open_call) calls; /* in order of arrival */
     unsigned count;
-    uint64_t ids;
-    uint64_t retry_ns; /* 0: nothing to repeat */
+    uint64_t last_id;
+    struct timer retry_timer;
 };
 
-void admin_rpc_init(struct admin_rpc *asks, const struct admin_rpc_wire *wire);
+void admin_rpc_init(struct admin_rpc *rpc, const struct admin_rpc_wire *wire);
 
-int ask_begin(struct admin_rpc *asks, struct admin_call *ask);
-void ask_end(struct admin_rpc *asks, struct admin_call *ask); /* may be called if it is not open */
+/* Copies the call, and sets *out to its wait. E_BUSY. */
+int admin_rpc_begin(struct admin_rpc *rpc, const struct admin_call *call, uint64_t deadline_ns,
+                    admin_done_fn *done, void *arg, struct wait **out);
 
-void admin_rpc_on_up(struct admin_rpc *asks);
-void admin_rpc_on_down(struct admin_rpc *asks);
-void admin_rpc_on_cluster(struct admin_rpc *asks, const struct msg_cluster_answer *msg);
-void admin_rpc_on_change(struct admin_rpc *asks, const struct msg_change_answer *msg);
-void admin_rpc_on_backup(struct admin_rpc *asks, const struct msg_backup_answer *msg);
-void admin_rpc_on_dismissed(struct admin_rpc *asks, const struct msg_dismiss_answer *msg);
-
-void admin_rpc_tick(struct admin_rpc *asks);
-uint64_t admin_rpc_due_ns(const struct admin_rpc *asks); /* when to tick next; UINT64_MAX: never */
+void admin_rpc_on_up(struct admin_rpc *rpc);
+void admin_rpc_on_down(struct admin_rpc *rpc);
+void admin_rpc_on_result(struct admin_rpc *rpc, enum admin_call_kind kind, uint64_t id,
+                         const struct admin_result *result);
 
 #endif

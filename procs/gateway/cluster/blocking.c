@@ -1,4 +1,11 @@
-/* blocking.c - see blocking.h: each pop, from its proposal to its last answer. */
+/* blocking.c - waiters, from their proposal to their last answer, and the sessions that they use.
+ *
+ * A session serves one waiter after another. It is used up when its oldest waiter still waits and
+ * it has BLOCKING_SPAN sequences or BLOCKING_HEAVY_BYTES. Before the last place is used up, one
+ * session is emptied: its waiters move to another one. A session is removed when nothing of it is
+ * open any more and it is emptied, broken, or not the current one. */
+#include "procs/gateway/cluster/blocking.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -6,358 +13,602 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
-#include "procs/gateway/cluster/blocking_private.h"
 
-enum pop_state {
-    POP_PLACING,    /* proposed */
-    POP_WAITING,    /* applied; it waits for an item */
-    POP_CANCELLING, /* its cancel is proposed; the pop may or may not be in the log */
-    POP_FEEDING,    /* it could not be cancelled, because it has its final result */
+#define BLOCKING_COMMAND_BYTES 1024
+#define BLOCKING_SPARE_PLACES 1 /* if no more are left, a session is emptied */
+
+enum waiter_state {
+    WAITER_PROPOSED,
+    WAITER_WAITING,    /* applied; it waits for an item */
+    WAITER_CANCELLING, /* its cancel is proposed; the waiter may or may not be in the log */
+    WAITER_SERVED,     /* it could not be cancelled, because it has its final result */
 };
 
-struct pop {
-    TAILQ_ENTRY(pop) line;
-    struct blocking *pops;
-    struct pop_session *session;
-    enum pop_state state;
+struct waiter {
+    struct wait wait;
+    struct blocking *blocking;
+    struct session *session;
+    TAILQ_ENTRY(waiter) in_session;
+    enum waiter_state state;
     uint64_t ticket, cancel_ticket; /* 0: none */
     bool is_over;                   /* its wait has ended or has to end */
     bool is_moving;                 /* it is cancelled to continue in another session */
-    struct command command;         /* its key is the one below */
+    bool owes_cancel;               /* its cancel was refused, and has to be repeated */
+    bool gives_back;
+    struct command command; /* its key is the one below */
     uint8_t key[LIMIT_KEY_BYTES];
-    uint8_t once[IDEMPOTENCY_HASH_BYTES];
-    uint64_t wait_end_ns;
-    uint64_t placed_ns; /* when it was proposed */
-    uint64_t again_ns;  /* when to repeat the cancel; 0: never */
+    uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES];
+    uint64_t end_ns, proposed_ns;
     uint64_t origin;
     inflight_done_fn *done; /* NULL: the client has left */
     void *arg;
 };
 
-/* ---- a pop ----------------------------------------------------------------------------------- */
+struct session {
+    struct blocking *blocking;
+    struct inflight *inflight; /* NULL: the place is free */
+    TAILQ_HEAD(, waiter) waiters;
+    unsigned count, waiting_count; /* of all its waiters, and of those in WAITER_WAITING */
+    uint64_t newest;               /* the sequence of the newest waiter */
+    uint64_t kept_since; /* the newest waiter when counting began; until the floor passes it, ... */
+    uint64_t kept_bytes; /* ... the worker keeps these bytes of items */
+    struct timer renewal_timer;
+    struct timer review_timer; /* cancels, moves and ends what cannot be done on the spot */
+    bool is_renewing;
+    bool is_broken;   /* the outcome of its waiters is unknown */
+    bool is_emptying; /* its waiters move to another session */
+    bool is_ending;   /* its last renewal is under way */
+};
 
-static void pop_set_state(struct pop *pop, enum pop_state state)
+struct blocking {
+    struct inflight_wire wire;
+    enum proc worker;
+    struct session sessions[BLOCKING_SESSIONS];
+    unsigned current; /* the session for the next waiter */
+    unsigned count;
+    uint64_t timeout_ms; /* of the newest waiter */
+    bool leader_is_known;
+};
+
+static uint64_t blocking_now(const struct blocking *blocking)
 {
-    pop->session->waiting_count -= pop->state == POP_WAITING;
-    pop->session->waiting_count += state == POP_WAITING;
-    pop->state = state;
+    return timers_now(blocking->wire.timers);
 }
 
-static void pop_unlink(struct pop *pop)
+/* Whether a renewal or a cancel with this error was applied, so that its session is intact. */
+static bool blocking_was_applied(int error)
 {
-    TAILQ_REMOVE(&pop->pops->line, pop, line);
-    pop->pops->count--;
+    return error == 0 || error == E_NOT_FOUND;
 }
 
-/* Its proposals have ended, or their outcome no longer matters. */
-static void pop_leave_session(struct pop *pop)
+/* ---- a session ------------------------------------------------------------------------------- */
+
+/* As inflight_add, for one command. */
+static int session_propose(struct session *session, const struct command *command,
+                           struct inflight_write write, uint64_t *ticket)
 {
-    if (pop->ticket != 0)
-        inflight_drop(pop->session->inflight, pop->ticket);
-    if (pop->cancel_ticket != 0)
-        inflight_detach(pop->session->inflight, pop->cancel_ticket);
-    pop->ticket = pop->cancel_ticket = 0;
-    pop_set_state(pop, POP_PLACING);
-    pop->session->pop_count--;
-    pop->session = NULL;
-}
-
-static void pop_finish(struct pop *pop, const struct inflight_outcome *outcome)
-{
-    inflight_done_fn *done = pop->done;
-    void *arg = pop->arg;
-    const struct blocking_wire *wire = &pop->pops->wire;
-    if (pop->session != NULL)
-        pop_leave_session(pop);
-    pop_unlink(pop);
-    if (done == NULL && outcome->error == 0 && pop->command.operation != COMMAND_QUEUE_POP &&
-        pop->command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT)
-        wire->unclaimed(wire->arg, &pop->command, outcome);
-    free(pop);
-    if (done != NULL)
-        done(arg, outcome);
-}
-
-static void pop_finish_with(struct pop *pop, int error, uint64_t index)
-{
-    pop_finish(pop, &(struct inflight_outcome){.error = error, .index = index});
-}
-
-static void pop_on_outcome(void *arg, const struct inflight_outcome *outcome);
-
-static int pop_propose(struct pop *pop, uint64_t wait_ms)
-{
-    pop->command.wait_ms = wait_ms;
-    const struct inflight_write write = {
-        .origin = pop->origin, .may_wait = true, .done = pop_on_outcome, .arg = pop};
-    struct pop_session *session = blocking_find_room(pop->pops);
-    if (session == NULL)
-        return E_BUSY;
-    int error = pop_session_propose(session, &pop->command, &write, &pop->ticket);
-    if (error != 0) {
-        pop->ticket = 0;
-        return error;
-    }
-    pop->session = session;
-    pop->state = POP_PLACING;
-    pop->is_moving = false;
-    pop->placed_ns = blocking_now(pop->pops);
-    session->newest = pop->ticket;
-    session->pop_count++;
-    return 0;
-}
-
-/* ---- its end --------------------------------------------------------------------------------- */
-
-/* Whether a pop without an item should be repeated, because the worker dropped it or it was
- * cancelled to be moved. If the queue has too many waiters, the worker never let the pop wait, and
- * repeating it again and again would be useless. A pop whose first result was lost has waited for a
- * lease at least. */
-static bool pop_has_wait_left(const struct pop *pop, uint64_t now_ns)
-{
-    bool has_waited = pop->is_moving || pop->state == POP_WAITING ||
-                      now_ns - pop->placed_ns >= QUEUE_WAIT_LEASE_MS * NS_PER_MS;
-    return has_waited && pop->done != NULL && !pop->is_over &&
-           now_ns + BLOCKING_MIN_WAIT_MS * NS_PER_MS < pop->wait_end_ns;
-}
-
-/* Ends the pop, or repeats it if it has no item and its wait is not over. */
-static void pop_settle(struct pop *pop, const struct inflight_outcome *outcome)
-{
-    uint64_t now_ns = blocking_now(pop->pops);
-    if (outcome->error == E_QUEUE_EMPTY && pop_has_wait_left(pop, now_ns)) {
-        pop_leave_session(pop);
-        if (pop_propose(pop, (pop->wait_end_ns - now_ns) / NS_PER_MS) == 0)
-            return;
-    }
-    pop_finish(pop, outcome);
-}
-
-static void pop_on_cancelled(void *arg, const struct inflight_outcome *outcome)
-{
-    struct pop *pop = arg;
-    struct blocking *pops = pop->pops;
-    pop->cancel_ticket = 0;
-    if (outcome->error == 0) {
-        pop_settle(
-            pop, &(struct inflight_outcome){E_QUEUE_EMPTY, outcome->index, outcome->detail, NULL});
-    } else if (blocking_was_applied(outcome->error)) {
-        pop_set_state(pop, POP_FEEDING);
-        inflight_await_final(pop->session->inflight, pop->ticket,
-                             blocking_now(pops) + pops->patience_ms * NS_PER_MS);
-    } else {
-        pop_session_break(pop->session);
-    }
-}
-
-/* The pop may not have been applied yet. A cancel that comes before it in the log is valid too. */
-static int pop_propose_cancel(struct pop *pop)
-{
-    const struct command command = {.operation = pop->pops->wire.kind == BLOCKING_OF_LOCKS
-                                                     ? COMMAND_LOCK_CANCEL
-                                                     : COMMAND_QUEUE_POP_CANCEL,
-                                    .sequence = pop->ticket};
-    const struct inflight_write write = {
-        .origin = INFLIGHT_NO_ORIGIN, .done = pop_on_cancelled, .arg = pop};
-    int error = pop_session_propose(pop->session, &command, &write, &pop->cancel_ticket);
-    if (error == 0)
-        pop_set_state(pop, POP_CANCELLING);
-    else
-        pop->cancel_ticket = 0;
+    const struct blocking *blocking = session->blocking;
+    struct buf bytes;
+    buf_init(&bytes, BLOCKING_COMMAND_BYTES);
+    CHECK(command_encode(&bytes, command) == 0);
+    const struct entry_part part = {blocking->worker, buf_slice(&bytes)};
+    write.parts = &part;
+    write.part_count = 1;
+    write.deadline_ns = blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS;
+    int error = inflight_add(session->inflight, &write, ticket);
+    buf_fini(&bytes);
     return error;
 }
 
-static void pop_cancel(struct pop *pop)
+static void session_review_in(struct session *session, uint64_t ms)
 {
-    pop->is_over = true;
-    pop->again_ns = 0;
-    if (pop->state == POP_CANCELLING || pop->state == POP_FEEDING || pop->session->is_broken ||
-        pop_propose_cancel(pop) == 0)
-        return;
-    pop->again_ns = blocking_now(pop->pops) + BLOCKING_AGAIN_MS * NS_PER_MS;
-    blocking_look_again_by(pop->pops, pop->again_ns);
+    timer_set_by(&session->review_timer,
+                 ms > 0 ? blocking_now(session->blocking) + ms * NS_PER_MS : 0);
 }
 
-/* If the cancel is refused now, blocking_look_at_all repeats it. */
-static void pop_move(struct pop *pop)
+static void session_break(struct session *session)
 {
-    pop->is_moving = pop_propose_cancel(pop) == 0;
-    if (!pop->is_moving)
-        blocking_look_again_by(pop->pops, blocking_now(pop->pops) + BLOCKING_AGAIN_MS * NS_PER_MS);
+    session->is_broken = true;
+    session_review_in(session, 0);
 }
 
-static void pop_on_waiting(struct pop *pop)
+/* Counts an item that the worker keeps until the floor has passed it. The count starts again from
+ * 0 when the floor has passed the waiter that was the newest when the count began. */
+static void session_keep(struct session *session, size_t bytes)
 {
-    if (pop->state != POP_PLACING)
-        return;
-    pop_set_state(pop, POP_WAITING);
-    if (pop->session->waiting_count == 1)
-        pop->session->renew_ns = blocking_now(pop->pops) + BLOCKING_RENEW_MS * NS_PER_MS;
-    if (pop->session->is_broken)
-        blocking_look_again_by(pop->pops, 0);
-    else if (pop->is_over || pop->pops->is_stopping)
-        pop_cancel(pop);
-    else if (pop->session->is_emptying)
-        pop_move(pop);
-}
-
-static void pop_on_outcome(void *arg, const struct inflight_outcome *outcome)
-{
-    struct pop *pop = arg;
-    if (outcome->error == E_QUEUE_WAITING) {
-        pop_on_waiting(pop);
-        return;
+    if (inflight_floor(session->inflight) > session->kept_since) {
+        session->kept_since = session->newest;
+        session->kept_bytes = 0;
     }
-    pop->ticket = 0;
-    pop_session_keep(pop->session, outcome->detail.len);
-    if (outcome->error == E_OUTCOME_UNKNOWN)
-        pop_session_break(pop->session); /* the pop may still wait there */
-    pop_settle(pop, outcome);
+    session->kept_bytes += bytes;
 }
 
-/* ---- what the gateway calls ------------------------------------------------------------------ */
-
-struct blocking *blocking_new(const struct blocking_wire *wire)
+static bool session_is_light(const struct session *session)
 {
-    struct blocking *pops = mem_alloc(sizeof(*pops));
-    pops->wire = *wire;
-    pops->late_ns = BLOCKING_NEVER;
-    TAILQ_INIT(&pops->line);
-    return pops;
+    return session->kept_bytes < BLOCKING_HEAVY_BYTES ||
+           inflight_floor(session->inflight) > session->kept_since;
 }
 
-void blocking_free(struct blocking **blocking_pointer)
+static bool session_is_on_its_way_out(const struct session *session)
 {
-    struct blocking *pops = *blocking_pointer;
-    if (pops == NULL)
+    return session->is_broken || session->is_emptying || session->is_ending;
+}
+
+static bool session_takes_more(const struct session *session)
+{
+    return session->inflight != NULL && !session_is_on_its_way_out(session) &&
+           inflight_span(session->inflight) < BLOCKING_SPAN && session_is_light(session);
+}
+
+static bool session_may_go(const struct session *session)
+{
+    const struct blocking *blocking = session->blocking;
+    return session->inflight != NULL && session->count == 0 &&
+           (session_is_on_its_way_out(session) ||
+            session != &blocking->sessions[blocking->current]) &&
+           inflight_open_count(session->inflight) == 0;
+}
+
+/* A timer removes it, because the caller may be inside a callback of its proposals. */
+static void session_go_if_unused(struct session *session)
+{
+    if (session_may_go(session))
+        session_review_in(session, 0);
+}
+
+static void session_on_renewed(void *arg, const struct inflight_outcome *outcome)
+{
+    struct session *session = arg;
+    session->is_renewing = false;
+    if (!blocking_was_applied(outcome->error))
+        session_break(session);
+    else if (session->waiting_count > 0 && !timer_is_set(&session->renewal_timer))
+        timer_set(&session->renewal_timer, 0); /* the next one is overdue */
+    session_go_if_unused(session);
+}
+
+static bool session_renew(struct session *session)
+{
+    const struct command command = {.operation = session->blocking->worker == PROC_STORAGE
+                                                     ? COMMAND_LOCK_WAIT_RENEW
+                                                     : COMMAND_QUEUE_WAIT_RENEW};
+    const struct inflight_write write = {
+        .origin = INFLIGHT_NO_ORIGIN, .done = session_on_renewed, .arg = session};
+    uint64_t ticket;
+    session->is_renewing = session_propose(session, &command, write, &ticket) == 0;
+    return session->is_renewing;
+}
+
+static void session_on_renewal_timer(void *arg)
+{
+    struct session *session = arg;
+    if (session->is_broken || session->is_renewing || session->waiting_count == 0)
         return;
-    *blocking_pointer = NULL;
-    for (struct pop *pop = TAILQ_FIRST(&pops->line), *next; pop != NULL; pop = next) {
-        next = TAILQ_NEXT(pop, line);
-        free(pop);
-    }
-    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
-        inflight_free(&pops->sessions[i].inflight);
-    free(pops);
+    timer_set_in(&session->renewal_timer, BLOCKING_RENEW_MS);
+    session_renew(session);
 }
 
-int pop_begin(struct blocking *pops, const struct pop_params *params, struct pop **out)
+static void session_close(struct session *session)
 {
-    if (pops->count >= BLOCKING_MAX)
+    timer_clear(&session->renewal_timer);
+    timer_clear(&session->review_timer);
+    inflight_free(&session->inflight);
+}
+
+/* First sends one more renewal, whose floor is above all waiters of the session. The worker then
+ * forgets their items. Otherwise it would keep them as long as it remembers the session. */
+static void session_go(struct session *session)
+{
+    if (!session->is_ending && !session->is_broken && session->kept_bytes > 0 &&
+        session_renew(session))
+        session->is_ending = true;
+    else
+        session_close(session);
+}
+
+/* ---- the session for the next waiter --------------------------------------------------------- */
+
+static void session_on_review_timer(void *arg);
+
+static void session_open(struct blocking *blocking, struct session *session)
+{
+    const struct inflight_wire *wire = &blocking->wire;
+    *session = (struct session){.blocking = blocking,
+                                .inflight = inflight_new(inflight_random_session(), wire)};
+    TAILQ_INIT(&session->waiters);
+    timer_init(&session->renewal_timer, wire->timers, session_on_renewal_timer, session);
+    timer_init(&session->review_timer, wire->timers, session_on_review_timer, session);
+    wire->session_begun(wire->arg);
+    if (blocking->leader_is_known)
+        inflight_on_leader(session->inflight, true);
+}
+
+/* Returns a place with a session that takes more, or else a free place, or else
+ * BLOCKING_SESSIONS. */
+static unsigned blocking_find_place(const struct blocking *blocking, unsigned *usable)
+{
+    unsigned free_place = BLOCKING_SESSIONS, used_place = BLOCKING_SESSIONS;
+    *usable = 0;
+    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++) {
+        unsigned place = (blocking->current + i) % BLOCKING_SESSIONS;
+        const struct session *session = &blocking->sessions[place];
+        bool takes_more = session_takes_more(session);
+        if (takes_more && used_place == BLOCKING_SESSIONS)
+            used_place = place;
+        if (session->inflight == NULL && free_place == BLOCKING_SESSIONS)
+            free_place = place;
+        *usable += takes_more || session->inflight == NULL;
+    }
+    return used_place < BLOCKING_SESSIONS ? used_place : free_place;
+}
+
+/* Begins to empty the used-up session with the fewest waiters, unless another one is about to
+ * end. */
+static void blocking_empty_one(struct blocking *blocking)
+{
+    struct session *fewest = NULL;
+    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++) {
+        struct session *session = &blocking->sessions[i];
+        if (session->inflight == NULL || session_takes_more(session))
+            continue;
+        if (session_is_on_its_way_out(session))
+            return;
+        if (fewest == NULL || session->count < fewest->count)
+            fewest = session;
+    }
+    if (fewest == NULL)
+        return;
+    fewest->is_emptying = true;
+    session_review_in(fewest, 0);
+}
+
+/* NULL: all are used up. May decide to empty one. */
+static struct session *blocking_choose_session(struct blocking *blocking)
+{
+    unsigned usable, place = blocking_find_place(blocking, &usable);
+    struct session *before = &blocking->sessions[blocking->current];
+    if (usable <= BLOCKING_SPARE_PLACES)
+        blocking_empty_one(blocking);
+    if (place == BLOCKING_SESSIONS)
+        return NULL;
+    if (blocking->sessions[place].inflight == NULL)
+        session_open(blocking, &blocking->sessions[place]);
+    blocking->current = place;
+    session_go_if_unused(before);
+    return &blocking->sessions[place];
+}
+
+/* ---- a waiter -------------------------------------------------------------------------------- */
+
+static void waiter_set_state(struct waiter *waiter, enum waiter_state state)
+{
+    waiter->session->waiting_count -= waiter->state == WAITER_WAITING;
+    waiter->session->waiting_count += state == WAITER_WAITING;
+    waiter->state = state;
+}
+
+static void session_on_stale_cancel(void *arg, const struct inflight_outcome *outcome)
+{
+    (void)outcome;
+    session_go_if_unused(arg);
+}
+
+/* Its proposals have ended, or their outcome no longer matters. */
+static void waiter_leave_session(struct waiter *waiter)
+{
+    struct session *session = waiter->session;
+    if (waiter->ticket != 0)
+        inflight_drop(session->inflight, waiter->ticket);
+    if (waiter->cancel_ticket != 0)
+        inflight_follow(session->inflight, waiter->cancel_ticket, session_on_stale_cancel, session);
+    waiter->ticket = waiter->cancel_ticket = 0;
+    waiter_set_state(waiter, WAITER_PROPOSED);
+    TAILQ_REMOVE(&session->waiters, waiter, in_session);
+    session->count--;
+    waiter->session = NULL;
+    session_go_if_unused(session);
+}
+
+static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *outcome)
+{
+    const struct inflight_wire *wire = &waiter->blocking->wire;
+    if (waiter->session != NULL)
+        waiter_leave_session(waiter);
+    wait_end(&waiter->wait);
+    waiter->blocking->count--;
+    if (waiter->done != NULL)
+        waiter->done(waiter->arg, outcome);
+    else if (waiter->gives_back && outcome->error == 0)
+        wire->unclaimed(wire->arg, &waiter->command, outcome);
+    free(waiter);
+}
+
+static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome);
+
+static int waiter_propose(struct waiter *waiter, uint64_t wait_ms)
+{
+    const struct inflight_write write = {
+        .origin = waiter->origin, .may_wait = true, .done = waiter_on_outcome, .arg = waiter};
+    struct session *session = blocking_choose_session(waiter->blocking);
+    if (session == NULL)
         return E_BUSY;
-    const struct slice key = params->command->key;
-    CHECK(key.len > 0 && key.len <= LIMIT_KEY_BYTES && params->command->wait_ms > 0);
-    struct pop *pop = mem_alloc(sizeof(*pop));
-    pop->pops = pops;
-    pop->command = *params->command;
-    memcpy(pop->key, key.data, key.len);
-    pop->command.key = slice_of(pop->key, key.len);
-    if (pop->command.idempotency_hash.len > 0)
-        pop->command.idempotency_hash.data =
-            memcpy(pop->once, pop->command.idempotency_hash.data, sizeof(pop->once));
-    pop->wait_end_ns = blocking_now(pops) + params->command->wait_ms * NS_PER_MS;
-    pop->origin = params->origin;
-    pop->done = params->done;
-    pop->arg = params->arg;
-    pops->patience_ms = params->patience_ms;
-    int error = pop_propose(pop, params->command->wait_ms);
-    if (error != 0) {
-        free(pop);
+    waiter->command.wait_ms = wait_ms;
+    int error = session_propose(session, &waiter->command, write, &waiter->ticket);
+    if (error != 0)
         return error;
-    }
-    TAILQ_INSERT_TAIL(&pops->line, pop, line);
-    pops->count++;
-    blocking_look_again_by(pops, pop->wait_end_ns);
-    *out = pop;
+    waiter->session = session;
+    waiter->is_moving = false;
+    waiter->proposed_ns = blocking_now(waiter->blocking);
+    TAILQ_INSERT_TAIL(&session->waiters, waiter, in_session);
+    session->count++;
+    session->newest = waiter->ticket;
     return 0;
 }
 
-void pop_leave(struct pop *pop)
+/* Whether a waiter without an item should be repeated, because the worker dropped it or it was
+ * cancelled to be moved. If the queue has too many waiters, the worker never let it wait, and
+ * repeating it again and again would be useless. A waiter whose first result was lost has waited
+ * for a lease at least. */
+static bool waiter_has_wait_left(const struct waiter *waiter, uint64_t now_ns)
 {
-    pop->done = NULL;
-    pop_cancel(pop);
+    bool has_waited = waiter->is_moving || waiter->state == WAITER_WAITING ||
+                      now_ns - waiter->proposed_ns >= QUEUE_WAIT_LEASE_MS * NS_PER_MS;
+    return has_waited && waiter->done != NULL && !waiter->is_over &&
+           now_ns + BLOCKING_MIN_WAIT_MS * NS_PER_MS < waiter->end_ns;
 }
 
-void pop_end(struct pop *pop)
+/* Ends the waiter, or repeats it if it has no item and its wait is not over. */
+static void waiter_settle(struct waiter *waiter, const struct inflight_outcome *outcome)
 {
-    if (!pop->is_over)
-        pop_cancel(pop);
+    uint64_t now_ns = blocking_now(waiter->blocking);
+    if (outcome->error == E_QUEUE_EMPTY && waiter_has_wait_left(waiter, now_ns)) {
+        waiter_leave_session(waiter);
+        if (waiter_propose(waiter, (waiter->end_ns - now_ns) / NS_PER_MS) == 0)
+            return;
+    }
+    waiter_finish(waiter, outcome);
 }
 
-void blocking_end_left(struct blocking *pops, bool (*has_left)(void *arg))
+static void waiter_on_cancelled(void *arg, const struct inflight_outcome *outcome)
 {
-    struct pop *pop;
-    TAILQ_FOREACH (pop, &pops->line, line) {
-        if (pop->done != NULL && !pop->is_over && has_left(pop->arg))
-            pop_cancel(pop);
+    struct waiter *waiter = arg;
+    struct blocking *blocking = waiter->blocking;
+    waiter->cancel_ticket = 0;
+    if (outcome->error == 0) {
+        waiter_settle(waiter, &(struct inflight_outcome){E_QUEUE_EMPTY, outcome->index,
+                                                         outcome->detail, NULL});
+    } else if (blocking_was_applied(outcome->error)) {
+        waiter_set_state(waiter, WAITER_SERVED);
+        inflight_await_final(waiter->session->inflight, waiter->ticket,
+                             blocking_now(blocking) + blocking->timeout_ms * NS_PER_MS);
+    } else {
+        session_break(waiter->session);
     }
 }
 
-void blocking_stop(struct blocking *pops)
+/* The waiter may not have been applied yet. A cancel that comes before it in the log is valid too.
+ * False: it was refused, and the session's review will try again. */
+static bool waiter_propose_cancel(struct waiter *waiter)
 {
-    pops->is_stopping = true;
-    struct pop *pop;
-    TAILQ_FOREACH (pop, &pops->line, line) {
-        if (pop->state == POP_WAITING)
-            pop_end(pop);
+    const struct command command = {.operation = waiter->blocking->worker == PROC_STORAGE
+                                                     ? COMMAND_LOCK_CANCEL
+                                                     : COMMAND_QUEUE_POP_CANCEL,
+                                    .sequence = waiter->ticket};
+    const struct inflight_write write = {
+        .origin = INFLIGHT_NO_ORIGIN, .done = waiter_on_cancelled, .arg = waiter};
+    if (session_propose(waiter->session, &command, write, &waiter->cancel_ticket) != 0) {
+        session_review_in(waiter->session, BLOCKING_AGAIN_MS);
+        return false;
     }
+    waiter_set_state(waiter, WAITER_CANCELLING);
+    return true;
 }
 
-unsigned blocking_count(const struct blocking *pops)
+static void waiter_end(struct waiter *waiter)
 {
-    return pops->count;
+    bool needs_cancel = (waiter->state == WAITER_PROPOSED || waiter->state == WAITER_WAITING) &&
+                        !waiter->session->is_broken;
+    waiter->is_over = true;
+    waiter->owes_cancel = needs_cancel && !waiter_propose_cancel(waiter);
 }
 
-/* ---- time ------------------------------------------------------------------------------------ */
-
-static bool pop_must_end(const struct pop *pop, uint64_t now_ns)
+static void waiter_on_waiting(struct waiter *waiter)
 {
-    return (!pop->is_over && pop->state != POP_PLACING && pop->wait_end_ns <= now_ns) ||
-           (pop->again_ns != 0 && pop->again_ns <= now_ns);
+    struct session *session = waiter->session;
+    if (waiter->state != WAITER_PROPOSED)
+        return;
+    waiter_set_state(waiter, WAITER_WAITING);
+    if (session->waiting_count == 1)
+        timer_set_in(&session->renewal_timer, BLOCKING_RENEW_MS);
+    if (session->is_broken)
+        session_review_in(session, 0);
+    else if (waiter->is_over)
+        waiter_end(waiter);
+    else if (session->is_emptying)
+        waiter->is_moving = waiter_propose_cancel(waiter);
 }
 
-/* If the pop has no result yet when its time is up, it ends as soon as it would begin to wait. */
-static void pop_look(struct pop *pop, uint64_t now_ns)
+static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
-    struct blocking *pops = pop->pops;
-    if (pop->wait_end_ns <= now_ns && pop->state == POP_PLACING)
-        pop->is_over = true;
-    if (pop_must_end(pop, now_ns))
-        pop_cancel(pop);
-    else if (pop->state == POP_WAITING && pop->session->is_emptying)
-        pop_move(pop);
-    if (!pop->is_over)
-        blocking_look_again_by(pops, pop->wait_end_ns);
-    else if (pop->again_ns != 0)
-        blocking_look_again_by(pops, pop->again_ns);
-}
-
-/* done may begin other pops, which go to the end of the list. It may also leave others, which does
- * not remove them from the list. */
-static void blocking_look_at_all(struct blocking *pops, uint64_t now_ns)
-{
-    pops->late_ns = BLOCKING_NEVER;
-    for (struct pop *pop = TAILQ_FIRST(&pops->line), *next; pop != NULL; pop = next) {
-        next = TAILQ_NEXT(pop, line);
-        if (pop->session->is_broken && pop->state != POP_PLACING)
-            pop_finish_with(pop, E_OUTCOME_UNKNOWN, 0);
-        else
-            pop_look(pop, now_ns);
+    struct waiter *waiter = arg;
+    if (outcome->error == E_QUEUE_WAITING) {
+        waiter_on_waiting(waiter);
+        return;
     }
+    waiter->ticket = 0;
+    session_keep(waiter->session, outcome->detail.len);
+    if (outcome->error == E_OUTCOME_UNKNOWN)
+        session_break(waiter->session); /* it may still wait there */
+    waiter_settle(waiter, outcome);
 }
 
-void blocking_tick(struct blocking *pops)
+/* done may begin other waiters, which go to other sessions, because this one is broken. It may also
+ * cancel others, which does not remove them from the list. */
+static void session_on_review_timer(void *arg)
 {
-    uint64_t now_ns = blocking_now(pops);
-    blocking_tick_sessions(pops);
-    if (pops->late_ns <= now_ns)
-        blocking_look_at_all(pops, now_ns);
-    blocking_renew_sessions(pops, now_ns);
-    blocking_tidy(pops);
+    struct session *session = arg;
+    for (struct waiter *waiter = TAILQ_FIRST(&session->waiters), *next; waiter != NULL;
+         waiter = next) {
+        next = TAILQ_NEXT(waiter, in_session);
+        if (session->is_broken && waiter->state != WAITER_PROPOSED)
+            waiter_finish(waiter, &(struct inflight_outcome){.error = E_OUTCOME_UNKNOWN});
+        else if (waiter->owes_cancel)
+            waiter_end(waiter);
+        else if (session->is_emptying && waiter->state == WAITER_WAITING)
+            waiter->is_moving = waiter_propose_cancel(waiter);
+    }
+    if (session_may_go(session))
+        session_go(session);
 }
 
-uint64_t blocking_due_ns(const struct blocking *pops)
+/* ---- its wait -------------------------------------------------------------------------------- */
+
+static void waiter_cancel(void *arg)
 {
-    uint64_t due_ns = blocking_sessions_due_ns(pops);
-    return pops->late_ns < due_ns ? pops->late_ns : due_ns;
+    struct waiter *waiter = arg;
+    waiter->done = NULL;
+    waiter_end(waiter);
+}
+
+static void waiter_interrupt(void *arg)
+{
+    struct waiter *waiter = arg;
+    if (!waiter->is_over)
+        waiter_end(waiter);
+}
+
+/* A waiter without a first result may still find an item. It ends when it would begin to wait. */
+static void waiter_expire(void *arg)
+{
+    struct waiter *waiter = arg;
+    if (waiter->state == WAITER_PROPOSED)
+        waiter->is_over = true;
+    waiter_interrupt(waiter);
+}
+
+int blocking_begin(struct blocking *blocking, const struct blocking_params *params,
+                   struct wait **out)
+{
+    static const struct wait_kind kind = {waiter_cancel, waiter_expire, waiter_interrupt};
+    const struct command *command = params->command;
+    if (blocking->count >= BLOCKING_MAX)
+        return E_BUSY;
+    CHECK(command->key.len > 0 && command->key.len <= LIMIT_KEY_BYTES && command->wait_ms > 0);
+    struct waiter *waiter = mem_alloc(sizeof(*waiter));
+    waiter->blocking = blocking;
+    waiter->command = *command;
+    waiter->command.key.data = memcpy(waiter->key, command->key.data, command->key.len);
+    if (command->idempotency_hash.len > 0)
+        waiter->command.idempotency_hash.data =
+            memcpy(waiter->idempotency_hash, command->idempotency_hash.data,
+                   sizeof(waiter->idempotency_hash));
+    waiter->end_ns = blocking_now(blocking) + command->wait_ms * NS_PER_MS;
+    waiter->origin = params->origin;
+    waiter->gives_back = params->gives_back;
+    waiter->done = params->done;
+    waiter->arg = params->arg;
+    blocking->timeout_ms = params->timeout_ms;
+    int error = waiter_propose(waiter, command->wait_ms);
+    if (error != 0) {
+        free(waiter);
+        return error;
+    }
+    blocking->count++;
+    wait_begin(&waiter->wait, &kind, waiter, blocking->wire.timers, waiter->end_ns);
+    *out = &waiter->wait;
+    return 0;
+}
+
+/* ---- what raft and the workers report -------------------------------------------------------- */
+
+/* Returns the next session from *at on; NULL: there are no more. */
+static struct session *blocking_next(struct blocking *blocking, unsigned *at)
+{
+    while (*at < BLOCKING_SESSIONS && blocking->sessions[*at].inflight == NULL)
+        ++*at;
+    return *at < BLOCKING_SESSIONS ? &blocking->sessions[(*at)++] : NULL;
+}
+
+void blocking_on_leader(struct blocking *blocking, bool is_known)
+{
+    blocking->leader_is_known = is_known;
+    struct session *session;
+    for (unsigned at = 0; (session = blocking_next(blocking, &at)) != NULL;)
+        inflight_on_leader(session->inflight, is_known);
+}
+
+void blocking_on_raft_down(struct blocking *blocking)
+{
+    blocking->leader_is_known = false;
+    struct session *session;
+    for (unsigned at = 0; (session = blocking_next(blocking, &at)) != NULL;)
+        inflight_on_raft_down(session->inflight);
+}
+
+void blocking_on_refuse(struct blocking *blocking, uint64_t session_id, uint64_t sequence,
+                        int error)
+{
+    struct session *session;
+    for (unsigned at = 0; (session = blocking_next(blocking, &at)) != NULL;)
+        inflight_on_refuse(session->inflight, session_id, sequence, error);
+}
+
+void blocking_on_worker_up(struct blocking *blocking, enum proc worker)
+{
+    struct session *session;
+    for (unsigned at = 0; (session = blocking_next(blocking, &at)) != NULL;)
+        inflight_on_worker_up(session->inflight, worker);
+}
+
+void blocking_on_result(struct blocking *blocking, enum proc worker, uint64_t session_id,
+                        uint64_t sequence, const struct inflight_outcome *outcome)
+{
+    struct session *session;
+    for (unsigned at = 0; (session = blocking_next(blocking, &at)) != NULL;)
+        inflight_on_result(session->inflight, worker, session_id, sequence, outcome);
+}
+
+unsigned blocking_sessions(const struct blocking *blocking, uint64_t out[BLOCKING_SESSIONS])
+{
+    unsigned count = 0;
+    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++) {
+        if (blocking->sessions[i].inflight != NULL)
+            out[count++] = inflight_session(blocking->sessions[i].inflight);
+    }
+    return count;
+}
+
+unsigned blocking_count(const struct blocking *blocking)
+{
+    return blocking->count;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct blocking *blocking_new(enum proc worker, const struct inflight_wire *wire)
+{
+    struct blocking *blocking = mem_alloc(sizeof(*blocking));
+    blocking->wire = *wire;
+    blocking->worker = worker;
+    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
+        blocking->sessions[i].blocking = blocking;
+    return blocking;
+}
+
+void blocking_free(struct blocking **blocking)
+{
+    struct session *session;
+    if (*blocking == NULL)
+        return;
+    for (unsigned at = 0; (session = blocking_next(*blocking, &at)) != NULL;) {
+        for (struct waiter *waiter = TAILQ_FIRST(&session->waiters), *next; waiter != NULL;
+             waiter = next) {
+            next = TAILQ_NEXT(waiter, in_session);
+            wait_end(&waiter->wait);
+            free(waiter);
+        }
+        session_close(session);
+    }
+    free(*blocking);
+    *blocking = NULL;
 }

@@ -1,25 +1,134 @@
-/* inflight.c - see inflight.h.
+/* inflight.c - the open proposals of one session, in a ring of slots by sequence: [floor, next).
  *
- * The slots form a ring by sequence: [floor, next). A slot counts the copies of its entry that may
- * still be applied. `alive` copies were sent over the current connection to raft and not refused.
- * `is_lost` means that an earlier connection was lost with copies under way, so nobody will report
- * their outcome. If there are neither, the entry can never be applied, and the client may be told
- * so. */
+ * A slot counts the copies of its entry that may still be applied. `alive` copies were sent over
+ * the current connection to raft and not refused. `is_lost` means that an earlier connection was
+ * lost with copies under way, so nobody will report their outcome. If there are neither, the entry
+ * can never be applied, and the client may be told so. */
 #include "procs/gateway/cluster/inflight.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
+#include "base/buf.h"
+#include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "ipc/command.h"
-#include "procs/gateway/cluster/inflight_private.h"
+#include "base/limits.h"
+#include "base/log.h"
 
+#define INFLIGHT_ORIGINS 4096
+#define INFLIGHT_FIRST_SEQUENCE 2 /* 1 opens the session */
+#define INFLIGHT_EVERY_WORKER ((1u << PROC_WORKER_COUNT) - 1)
 #define INFLIGHT_SCRATCH_KEEP (64u << 10)
 #define INFLIGHT_RETRY_BYTES (1u << 20) /* in one retry, because raft has refused more before */
 
-/* ---- the end of a proposal -------------------------------------------------------------------
- */
+struct slot {
+    struct wait wait; /* open as long as the proposal is, even if its client has left */
+    struct inflight *inflight;
+    uint8_t *entry;
+    size_t len;
+    uint64_t sent_ns;       /* when it was last sent; of a waiter: last recalled */
+    inflight_done_fn *done; /* NULL: the client has left */
+    void *arg;
+    uint64_t index;
+    struct inflight_outcome *parts; /* copies of the results of several workers; NULL: none */
+    uint32_t alive;
+    uint32_t level; /* the lowest level that has its commands */
+    uint16_t origin;
+    uint8_t waiting; /* workers whose result is missing */
+    uint8_t workers; /* all workers that it concerns */
+    bool is_parked, is_lost, is_recalled;
+    bool gives_back, may_wait;
+    bool is_waiter; /* it was applied, and waits for its final result */
+    int error;      /* of the first worker that reported one */
+    int refusal;    /* of the last REFUSE */
+};
+
+struct inflight {
+    struct inflight_wire wire;
+    uint64_t next, floor; /* sequences; equal: nothing open */
+    struct slot *slots;
+    uint16_t origins[INFLIGHT_ORIGINS + 1]; /* the last one is for INFLIGHT_NO_ORIGIN */
+    struct buf scratch;
+    size_t bytes;
+    unsigned open_count, parked_count, alive_count;
+    bool leader_is_known;
+    struct timer retry_timer;  /* sends parked proposals */
+    struct timer recall_timer; /* asks for results that are overdue */
+    uint64_t recall_interval_ms;
+
+    uint64_t session;
+    unsigned confirmed;        /* workers that know the session */
+    uint64_t opening_sequence; /* always below the floor */
+    struct timer opening_timer;
+    uint64_t opening_interval_ms;
+    bool is_expired;            /* a worker has forgotten the session */
+    struct timer renewal_timer; /* replaces it, when nothing of it is under way any more */
+};
+
+/* ---- slots ----------------------------------------------------------------------------------- */
+
+static unsigned inflight_worker_bit(enum proc worker)
+{
+    CHECK(worker >= PROC_FIRST_WORKER && worker <= PROC_LAST_WORKER);
+    return 1u << PROC_WORKER_SLOT(worker);
+}
+
+static struct slot *inflight_slot(const struct inflight *inflight, uint64_t sequence)
+{
+    return &inflight->slots[sequence % LIMIT_SESSION_WINDOW];
+}
+
+/* Returns NULL if it is not open. */
+static struct slot *inflight_find(const struct inflight *inflight, uint64_t sequence)
+{
+    if (sequence < inflight->floor || sequence >= inflight->next)
+        return NULL;
+    struct slot *slot = inflight_slot(inflight, sequence);
+    return wait_is_open(&slot->wait) ? slot : NULL;
+}
+
+static uint64_t inflight_now(const struct inflight *inflight)
+{
+    return timers_now(inflight->wire.timers);
+}
+
+/* No copy can ever be applied. */
+static bool slot_is_clean(const struct slot *slot)
+{
+    return slot->alive == 0 && !slot->is_lost;
+}
+
+static void slot_park(struct inflight *inflight, struct slot *slot, bool is_parked)
+{
+    inflight->parked_count += (unsigned)is_parked - (unsigned)slot->is_parked;
+    slot->is_parked = is_parked;
+}
+
+static void slot_set_alive(struct inflight *inflight, struct slot *slot, uint32_t alive)
+{
+    inflight->alive_count += alive - slot->alive;
+    slot->alive = alive;
+    if (inflight->is_expired && inflight->alive_count == 0)
+        timer_set_by(&inflight->renewal_timer, 0);
+}
+
+static int inflight_encode(struct inflight *inflight, const struct entry *entry, struct slot *slot)
+{
+    struct buf *scratch = &inflight->scratch;
+    buf_clear(scratch);
+    int error = entry_encode(scratch, entry);
+    if (error == 0) {
+        slot->entry = mem_copy(scratch->data, scratch->len);
+        slot->len = scratch->len;
+    }
+    buf_clear(scratch);
+    buf_shrink(scratch, INFLIGHT_SCRATCH_KEEP);
+    return error;
+}
+
+/* ---- the end of a proposal ------------------------------------------------------------------- */
 
 static void inflight_free_parts(struct inflight_outcome *parts)
 {
@@ -39,7 +148,8 @@ static void slot_keep_result(struct slot *slot, enum proc worker,
     part->detail.data = detail.len > 0 ? mem_copy(detail.data, detail.len) : NULL;
 }
 
-void slot_forget_results(struct slot *slot)
+/* Forgets the results that some workers have sent, and waits for all of them again. */
+static void slot_forget_results(struct slot *slot)
 {
     inflight_free_parts(slot->parts);
     slot->parts = NULL;
@@ -48,27 +158,41 @@ void slot_forget_results(struct slot *slot)
     slot->error = 0;
 }
 
-void slot_finish(struct inflight *inflight, struct slot *slot, int error, struct slice detail)
+static void inflight_report_unclaimed(const struct inflight *inflight, struct slice encoded,
+                                      const struct inflight_outcome *outcome)
 {
-    inflight_done_fn *done = slot->done;
-    void *arg = slot->arg;
-    struct inflight_outcome *parts = slot->parts;
-    const struct inflight_outcome outcome = {error, slot->index, detail,
-                                             slot->waiting == 0 ? parts : NULL};
+    struct entry entry;
+    struct command command;
+    CHECK(entry_decode(&entry, encoded) == 0 &&
+          command_decode(&command, entry.parts[0].command) == 0);
+    inflight->wire.unclaimed(inflight->wire.arg, &command, outcome);
+}
 
-    CHECK(slot->is_open);
+/* The slot is free before anybody is called, because callbacks may propose. */
+static void slot_finish(struct inflight *inflight, struct slot *slot, int error,
+                        struct slice detail)
+{
+    CHECK(wait_is_open(&slot->wait));
+    wait_end(&slot->wait);
     slot_park(inflight, slot, false);
     slot_set_alive(inflight, slot, 0);
+    const struct slot ended = *slot;
+    const struct inflight_outcome outcome = {error, ended.index, detail,
+                                             ended.waiting == 0 ? ended.parts : NULL};
     inflight->open_count--;
-    inflight->bytes -= slot->len;
-    inflight->origins[slot->origin]--;
-    free(slot->entry);
-    memset(slot, 0, sizeof(*slot));
-    while (inflight->floor < inflight->next && !inflight_slot(inflight, inflight->floor)->is_open)
+    inflight->bytes -= ended.len;
+    inflight->origins[ended.origin]--;
+    while (inflight->floor < inflight->next && inflight_find(inflight, inflight->floor) == NULL)
         inflight->floor++;
-    if (done != NULL)
-        done(arg, &outcome);
-    inflight_free_parts(parts);
+    if (inflight->open_count == 0)
+        timer_clear(&inflight->recall_timer);
+
+    if (ended.done != NULL)
+        ended.done(ended.arg, &outcome);
+    else if (ended.gives_back && ended.waiting == 0 && error == 0)
+        inflight_report_unclaimed(inflight, slice_of(ended.entry, ended.len), &outcome);
+    free(ended.entry);
+    inflight_free_parts(ended.parts);
 }
 
 static int slot_deadline_error(const struct slot *slot)
@@ -78,32 +202,36 @@ static int slot_deadline_error(const struct slot *slot)
     return slot->refusal == E_BUSY || slot->refusal == E_STORAGE_FULL ? slot->refusal : E_NO_LEADER;
 }
 
-static void inflight_expire_deadlines(struct inflight *inflight, uint64_t now_ns)
+static void slot_expire(void *arg)
 {
-    for (uint64_t at = inflight->floor, end = inflight->next; at < end; at++) {
-        struct slot *slot = inflight_find(inflight, at);
-        if (slot != NULL && slot->deadline_ns <= now_ns)
-            slot_finish(inflight, slot, slot_deadline_error(slot), slice_of(NULL, 0));
-    }
+    struct slot *slot = arg;
+    slot_finish(slot->inflight, slot, slot_deadline_error(slot), slice_of(NULL, 0));
 }
 
-/* ---- sending ---------------------------------------------------------------------------------
- */
+static void slot_cancel(void *arg)
+{
+    struct slot *slot = arg;
+    slot->done = NULL;
+}
+
+static const struct wait_kind slot_wait_kind = {.cancel = slot_cancel, .expire = slot_expire};
+
+/* ---- sending --------------------------------------------------------------------------------- */
 
 static bool inflight_may_send(const struct inflight *inflight, const struct slot *slot)
 {
     if (!inflight->leader_is_known || inflight->is_expired)
         return false;
     if (slot->refusal != 0 && slot_is_clean(slot) &&
-        slot->deadline_ns < inflight_now(inflight) + INFLIGHT_LAST_MS * NS_PER_MS)
+        slot->wait.deadline.due_ns < inflight_now(inflight) + INFLIGHT_LAST_MS * NS_PER_MS)
         return false;
     return (slot->workers & ~inflight->confirmed) == 0;
 }
 
 static void inflight_retry_later(struct inflight *inflight)
 {
-    if (inflight->retry_ns == 0)
-        inflight->retry_ns = inflight_now(inflight) + INFLIGHT_RETRY_MS * NS_PER_MS;
+    if (!timer_is_set(&inflight->retry_timer))
+        timer_set_in(&inflight->retry_timer, INFLIGHT_RETRY_MS);
 }
 
 /* E_UPGRADE_PENDING: the command is too new. E_BUSY: the level is not known yet; the timer will try
@@ -124,8 +252,9 @@ static int slot_send(struct inflight *inflight, struct slot *slot)
     int error = inflight->wire.propose(inflight->wire.arg, slice_of(slot->entry, slot->len));
     if (error == 0) {
         slot->sent_ns = inflight_now(inflight);
-        if (inflight->recall_ns == 0)
-            inflight->recall_ns = slot->sent_ns + inflight->recall_interval_ms * NS_PER_MS;
+        if (!timer_is_set(&inflight->recall_timer))
+            timer_set(&inflight->recall_timer,
+                      slot->sent_ns + inflight->recall_interval_ms * NS_PER_MS);
         slot_set_alive(inflight, slot, slot->alive + 1);
         slot_park(inflight, slot, false);
     } else {
@@ -140,10 +269,10 @@ static int slot_send(struct inflight *inflight, struct slot *slot)
 
 /* Sends parked proposals that may be sent, the oldest first, until the link accepts no more or
  * budget bytes are sent. */
-void inflight_send_parked(struct inflight *inflight, size_t budget)
+static void inflight_send_parked(struct inflight *inflight, size_t budget)
 {
     size_t sent = 0;
-    inflight->retry_ns = 0;
+    timer_clear(&inflight->retry_timer);
     for (uint64_t at = inflight->floor; at < inflight->next && inflight->parked_count > 0; at++) {
         struct slot *slot = inflight_find(inflight, at);
         if (slot == NULL || !slot->is_parked || !inflight_may_send(inflight, slot))
@@ -163,22 +292,188 @@ void inflight_send_parked(struct inflight *inflight, size_t budget)
     }
 }
 
-/* ---- taking a proposal -----------------------------------------------------------------------
- */
-
-int inflight_encode(struct inflight *inflight, const struct entry *entry, struct slot *slot)
+static void inflight_on_retry_timer(void *arg)
 {
-    struct buf *scratch = &inflight->scratch;
-    buf_clear(scratch);
-    int error = entry_encode(scratch, entry);
-    if (error == 0) {
-        slot->entry = mem_copy(scratch->data, scratch->len);
-        slot->len = scratch->len;
-    }
-    buf_clear(scratch);
-    buf_shrink(scratch, INFLIGHT_SCRATCH_KEEP);
-    return error;
+    inflight_send_parked(arg, INFLIGHT_RETRY_BYTES);
 }
+
+/* ---- results that are overdue ---------------------------------------------------------------- */
+
+static void slot_recall(struct inflight *inflight, const struct slot *slot, uint64_t sequence)
+{
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        if ((slot->waiting & inflight_worker_bit(worker)) != 0)
+            inflight->wire.recall(inflight->wire.arg, worker, inflight->session, sequence);
+    }
+}
+
+/* Asks the workers for the results of proposals that may have been applied a while ago, and less
+ * and less often while none arrives. */
+static void inflight_on_recall_timer(void *arg)
+{
+    struct inflight *inflight = arg;
+    const uint64_t before_ns = inflight_now(inflight) - INFLIGHT_RECALL_MS * NS_PER_MS;
+    bool has_recalled = false;
+    for (uint64_t at = inflight->floor; at < inflight->next; at++) {
+        struct slot *slot = inflight_find(inflight, at);
+        if (slot == NULL || slot_is_clean(slot) || slot->sent_ns > before_ns)
+            continue;
+        if (slot->is_waiter)
+            slot->sent_ns = before_ns + INFLIGHT_RECALL_WAITING_MS * NS_PER_MS;
+        slot->is_recalled = has_recalled = true;
+        slot_recall(inflight, slot, at);
+    }
+    if (has_recalled && inflight->recall_interval_ms < INFLIGHT_RECALL_MAX_MS)
+        inflight->recall_interval_ms *= 2;
+    timer_set_in(&inflight->recall_timer, inflight->recall_interval_ms);
+}
+
+/* ---- the session ----------------------------------------------------------------------------- */
+
+/* The workers that have not confirmed the session, as bits. */
+static unsigned inflight_unconfirmed(const struct inflight *inflight)
+{
+    return INFLIGHT_EVERY_WORKER & ~inflight->confirmed;
+}
+
+/* A worker that does not know the session yet sets its floor to the sequence of the opening, and
+ * applies nothing below. So an opening uses the sequence before all open ones. The worker may know
+ * the session already, and the sequence may have been used before: any result except
+ * E_SESSION_EXPIRED shows that the worker knows the session. */
+static void inflight_send_opening(struct inflight *inflight, unsigned workers)
+{
+    struct command command = {.operation = COMMAND_SESSION_OPEN};
+    struct entry entry = {.session = inflight->session,
+                          .sequence = inflight->opening_sequence,
+                          .floor = inflight->opening_sequence};
+    struct buf bytes, encoded;
+    buf_init(&bytes, LIMIT_KEY_BYTES);
+    buf_init(&encoded, LIMIT_KEY_BYTES);
+    CHECK(command_encode(&bytes, &command) == 0);
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        if ((workers & 1u << i) != 0)
+            entry.parts[entry.part_count++] =
+                (struct entry_part){(enum proc)(PROC_FIRST_WORKER + i), buf_slice(&bytes)};
+    }
+    CHECK(entry_encode(&encoded, &entry) == 0);
+    (void)inflight->wire.propose(inflight->wire.arg,
+                                 buf_slice(&encoded)); /* the timer repeats it */
+    buf_fini(&encoded);
+    buf_fini(&bytes);
+}
+
+static void inflight_on_opening_timer(void *arg)
+{
+    struct inflight *inflight = arg;
+    if (inflight_unconfirmed(inflight) == 0 || !inflight->leader_is_known || inflight->is_expired)
+        return;
+    inflight->opening_sequence = inflight->floor - 1;
+    inflight_send_opening(inflight, inflight_unconfirmed(inflight));
+    timer_set_in(&inflight->opening_timer, inflight->opening_interval_ms);
+    inflight->opening_interval_ms = MIN(2 * inflight->opening_interval_ms, INFLIGHT_OPEN_MAX_MS);
+}
+
+/* Asks the workers that have not confirmed the session to open it, now and until they have. */
+static void inflight_open_session(struct inflight *inflight)
+{
+    inflight->opening_interval_ms = INFLIGHT_OPEN_MIN_MS;
+    inflight_on_opening_timer(inflight);
+}
+
+/* The opening was refused for good. So the proposals that wait for it are refused too, and were
+ * certainly not applied. */
+static void inflight_fail_waiting(struct inflight *inflight, int error)
+{
+    for (uint64_t at = inflight->floor, end = inflight->next; at < end; at++) {
+        struct slot *slot = inflight_find(inflight, at);
+        if (slot != NULL && (slot->workers & inflight_unconfirmed(inflight)) != 0 &&
+            slot_is_clean(slot))
+            slot_finish(inflight, slot, error, slice_of(NULL, 0));
+    }
+}
+
+static void inflight_on_known(struct inflight *inflight, unsigned bit)
+{
+    if ((inflight->confirmed & bit) != 0 || inflight->is_expired)
+        return;
+    inflight->confirmed |= bit;
+    if (inflight_unconfirmed(inflight) == 0)
+        timer_clear(&inflight->opening_timer);
+    inflight_send_parked(inflight, SIZE_MAX);
+}
+
+/* A worker has forgotten our session. */
+static void inflight_on_forgotten(struct inflight *inflight, struct slot *slot, unsigned bit)
+{
+    if (!inflight->is_expired)
+        LOG_WARN("session_forgotten", LOG_U64("session", inflight->session));
+    inflight->is_expired = true;
+    inflight->confirmed &= ~bit;
+    for (uint64_t at = inflight->floor, end = inflight->next; at < end; at++) {
+        struct slot *other = inflight_find(inflight, at);
+        if (other != NULL && other->is_waiter && (other->workers & bit) != 0)
+            slot_finish(inflight, other, E_OUTCOME_UNKNOWN, slice_of(NULL, 0));
+    }
+    if (!wait_is_open(&slot->wait))
+        return;
+    bool was_only_copy = slot->alive <= 1 && !slot->is_lost && !slot->is_recalled;
+    bool is_unapplied = slot->waiting == slot->workers || slot->error == E_ABORTED;
+    if (was_only_copy && is_unapplied) {
+        slot_set_alive(inflight, slot, 0);
+        slot_park(inflight, slot, true);
+    } else {
+        slot_finish(inflight, slot, E_OUTCOME_UNKNOWN, slice_of(NULL, 0));
+    }
+}
+
+uint64_t inflight_random_session(void)
+{
+    uint64_t session;
+    do {
+        token_random(&session, sizeof(session));
+    } while (session == 0);
+    return session;
+}
+
+/* The proposals keep their sequences. Those that can safely be repeated are encoded again with the
+ * new session. */
+static void inflight_on_renewal_timer(void *arg)
+{
+    struct inflight *inflight = arg;
+    const uint64_t session = inflight_random_session();
+    CHECK(inflight->alive_count == 0);
+    inflight->session = session;
+    inflight->is_expired = false;
+    inflight->confirmed = 0;
+    for (uint64_t at = inflight->floor, end = inflight->next; at < end; at++) {
+        struct slot *slot = inflight_find(inflight, at);
+        if (slot == NULL)
+            continue;
+        if (!slot_is_clean(slot)) {
+            slot_finish(inflight, slot, E_OUTCOME_UNKNOWN, slice_of(NULL, 0));
+            continue;
+        }
+        struct entry entry;
+        uint8_t *old = slot->entry;
+        size_t old_len = slot->len;
+        CHECK(entry_decode(&entry, slice_of(old, old_len)) == 0);
+        entry.session = session;
+        slot_forget_results(slot); /* the other workers have aborted their parts */
+        CHECK(inflight_encode(inflight, &entry, slot) == 0);
+        inflight->bytes += slot->len - old_len;
+        slot_park(inflight, slot, true);
+        free(old);
+    }
+    inflight->wire.session_begun(inflight->wire.arg);
+    inflight_open_session(inflight);
+}
+
+uint64_t inflight_session(const struct inflight *inflight)
+{
+    return inflight->session;
+}
+
+/* ---- proposals ------------------------------------------------------------------------------- */
 
 static uint16_t inflight_origin(uint64_t origin)
 {
@@ -192,13 +487,13 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
                           .sequence = inflight->next,
                           .floor = inflight->floor,
                           .part_count = write->part_count};
-    struct slot fresh = {.deadline_ns = write->deadline_ns,
+    struct slot fresh = {.inflight = inflight,
                          .done = write->done,
                          .arg = write->arg,
                          .origin = inflight_origin(write->origin),
                          .level = write->level,
                          .may_wait = write->may_wait,
-                         .is_open = true};
+                         .gives_back = write->gives_back};
 
     CHECK(write->part_count > 0 && write->part_count <= LIMIT_ENTRY_PARTS);
     if (inflight->next - inflight->floor >= LIMIT_SESSION_WINDOW)
@@ -219,41 +514,11 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
     }
     *out = inflight_slot(inflight, inflight->next++);
     **out = fresh;
+    wait_begin(&(*out)->wait, &slot_wait_kind, *out, inflight->wire.timers, write->deadline_ns);
     inflight->bytes += fresh.len;
     inflight->origins[fresh.origin]++;
     inflight->open_count++;
     return 0;
-}
-
-/* ---- what the gateway calls ------------------------------------------------------------------
- */
-
-struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire)
-{
-    struct inflight *inflight = mem_alloc(sizeof(*inflight));
-    inflight->wire = *wire;
-    inflight->session = session;
-    inflight->next = inflight->floor = INFLIGHT_FIRST_SEQUENCE;
-    inflight->recall_interval_ms = INFLIGHT_RECALL_MS;
-    inflight_ask_at_once(inflight);
-    inflight->slots = mem_alloc(LIMIT_SESSION_WINDOW * sizeof(struct slot));
-    buf_init(&inflight->scratch, LIMIT_ENTRY_BYTES);
-    return inflight;
-}
-
-void inflight_free(struct inflight **inflight_pointer)
-{
-    struct inflight *inflight = *inflight_pointer;
-    if (inflight == NULL)
-        return;
-    *inflight_pointer = NULL;
-    for (uint64_t at = inflight->floor; at < inflight->next; at++) {
-        free(inflight_slot(inflight, at)->entry);
-        inflight_free_parts(inflight_slot(inflight, at)->parts);
-    }
-    free(inflight->slots);
-    buf_fini(&inflight->scratch);
-    free(inflight);
 }
 
 int inflight_add(struct inflight *inflight, const struct inflight_write *write, uint64_t *ticket)
@@ -279,11 +544,10 @@ int inflight_add(struct inflight *inflight, const struct inflight_write *write, 
     return 0;
 }
 
-void inflight_detach(struct inflight *inflight, uint64_t ticket)
+struct wait *inflight_wait(struct inflight *inflight, uint64_t ticket)
 {
     struct slot *slot = inflight_find(inflight, ticket);
-    if (slot != NULL)
-        slot->done = NULL;
+    return slot != NULL ? &slot->wait : NULL;
 }
 
 void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_fn *done, void *arg)
@@ -308,14 +572,8 @@ void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t d
     struct slot *slot = inflight_find(inflight, ticket);
     if (slot == NULL)
         return;
-    slot->deadline_ns = deadline_ns;
-    if (ticket < inflight->timed)
-        inflight->timed = ticket;
-    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
-        if ((slot->waiting & 1u << i) != 0)
-            inflight->wire.recall(inflight->wire.arg, (enum proc)(PROC_FIRST_WORKER + i),
-                                  inflight->session, ticket);
-    }
+    timer_set(&slot->wait.deadline, deadline_ns);
+    slot_recall(inflight, slot, ticket);
 }
 
 uint64_t inflight_span(const struct inflight *inflight)
@@ -328,8 +586,12 @@ uint64_t inflight_floor(const struct inflight *inflight)
     return inflight->floor;
 }
 
-/* ---- what happens ----------------------------------------------------------------------------
- */
+unsigned inflight_open_count(const struct inflight *inflight)
+{
+    return inflight->open_count;
+}
+
+/* ---- what raft and the workers report -------------------------------------------------------- */
 
 void inflight_on_leader(struct inflight *inflight, bool is_known)
 {
@@ -339,10 +601,9 @@ void inflight_on_leader(struct inflight *inflight, bool is_known)
     /* Copies that the old leader had, or that were on their way to this one, may be lost. */
     for (uint64_t at = inflight->floor; at < inflight->next; at++) {
         struct slot *slot = inflight_find(inflight, at);
-        if (slot != NULL && !slot->is_waiting)
+        if (slot != NULL && !slot->is_waiter)
             slot_park(inflight, slot, true);
     }
-    inflight_ask_at_once(inflight);
     inflight_open_session(inflight);
     inflight_send_parked(inflight, SIZE_MAX);
 }
@@ -350,10 +611,10 @@ void inflight_on_leader(struct inflight *inflight, bool is_known)
 void inflight_on_raft_down(struct inflight *inflight)
 {
     inflight->leader_is_known = false;
-    inflight->retry_ns = 0;
+    timer_clear(&inflight->retry_timer);
     for (uint64_t at = inflight->floor; at < inflight->next; at++) {
         struct slot *slot = inflight_find(inflight, at);
-        if (slot == NULL || slot->is_waiting)
+        if (slot == NULL || slot->is_waiter)
             continue;
         slot->is_lost = slot->is_lost || slot->alive > 0;
         slot_set_alive(inflight, slot, 0);
@@ -369,7 +630,7 @@ static bool inflight_is_for_now(int error)
 void inflight_on_refuse(struct inflight *inflight, uint64_t session, uint64_t sequence, int error)
 {
     struct slot *slot = session == inflight->session ? inflight_find(inflight, sequence) : NULL;
-    if (session == inflight->session && sequence == inflight->ask_sequence) {
+    if (session == inflight->session && sequence == inflight->opening_sequence) {
         if (!inflight_is_for_now(error))
             inflight_fail_waiting(inflight, error);
         return;
@@ -386,36 +647,24 @@ void inflight_on_refuse(struct inflight *inflight, uint64_t session, uint64_t se
     }
 }
 
-/* Asks the workers for the results of proposals that were sent up to sent_ns and may have been
- * applied. */
-static bool inflight_recall(struct inflight *inflight, uint64_t sent_ns)
+void inflight_on_worker_up(struct inflight *inflight, enum proc worker)
 {
-    bool has_recalled = false;
-    for (uint64_t at = inflight->floor; at < inflight->next; at++) {
-        struct slot *slot = inflight_find(inflight, at);
-        if (slot == NULL || slot_is_clean(slot) || slot->sent_ns > sent_ns)
-            continue;
-        if (slot->is_waiting)
-            slot->sent_ns = sent_ns + INFLIGHT_RECALL_WAITING_MS * NS_PER_MS;
-        for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
-            if ((slot->waiting & 1u << i) == 0)
-                continue;
-            slot->is_recalled = has_recalled = true;
-            inflight->wire.recall(inflight->wire.arg, (enum proc)(PROC_FIRST_WORKER + i),
-                                  inflight->session, at);
-        }
-    }
-    return has_recalled;
+    unsigned bit = inflight_worker_bit(worker);
+    if ((inflight->confirmed & bit) != 0)
+        return;
+    /* It may have opened our session while no gateway was connected, and have forgotten it
+     * since. */
+    inflight_open_session(inflight);
 }
 
-/* The pop was applied. It can no longer be lost, and only its final result ends it. */
+/* The command was applied. It can no longer be lost, and only its final result ends it. */
 static void slot_begin_to_wait(struct inflight *inflight, struct slot *slot,
                                const struct inflight_outcome *outcome)
 {
-    if (!slot->is_waiting) {
-        slot->is_waiting = true;
+    if (!slot->is_waiter) {
+        slot->is_waiter = true;
         slot->is_lost = true; /* so slot_is_clean stays false */
-        slot->deadline_ns = INFLIGHT_NEVER;
+        timer_clear(&slot->wait.deadline);
         slot->sent_ns = inflight_now(inflight) + INFLIGHT_RECALL_WAITING_MS * NS_PER_MS;
         slot_set_alive(inflight, slot, 0);
         slot_park(inflight, slot, false);
@@ -457,60 +706,43 @@ void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t se
         slot_finish(inflight, slot, slot->error, outcome->detail);
 }
 
-/* Asks workers for results that are overdue, and less and less often while none arrives. */
-static void inflight_recall_late(struct inflight *inflight, uint64_t now_ns)
+/* ---- life ------------------------------------------------------------------------------------ */
+
+struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire)
 {
-    uint64_t before_ns = now_ns - INFLIGHT_RECALL_MS * NS_PER_MS;
-    if (inflight_recall(inflight, before_ns) &&
-        inflight->recall_interval_ms < INFLIGHT_RECALL_MAX_MS)
-        inflight->recall_interval_ms *= 2;
-    inflight->recall_ns =
-        inflight->floor < inflight->next ? now_ns + inflight->recall_interval_ms * NS_PER_MS : 0;
+    struct inflight *inflight = mem_alloc(sizeof(*inflight));
+    inflight->wire = *wire;
+    inflight->session = session;
+    inflight->next = inflight->floor = INFLIGHT_FIRST_SEQUENCE;
+    inflight->recall_interval_ms = INFLIGHT_RECALL_MS;
+    timer_init(&inflight->retry_timer, wire->timers, inflight_on_retry_timer, inflight);
+    timer_init(&inflight->recall_timer, wire->timers, inflight_on_recall_timer, inflight);
+    timer_init(&inflight->opening_timer, wire->timers, inflight_on_opening_timer, inflight);
+    timer_init(&inflight->renewal_timer, wire->timers, inflight_on_renewal_timer, inflight);
+    inflight->slots = mem_alloc(LIMIT_SESSION_WINDOW * sizeof(struct slot));
+    buf_init(&inflight->scratch, LIMIT_ENTRY_BYTES);
+    return inflight;
 }
 
-void inflight_tick(struct inflight *inflight)
+void inflight_free(struct inflight **inflight_pointer)
 {
-    uint64_t now_ns = inflight_now(inflight);
-    inflight_expire_deadlines(inflight, now_ns);
-    inflight_open_session(inflight);
-    if (inflight->retry_ns != 0 && inflight->retry_ns <= now_ns)
-        inflight_send_parked(inflight, INFLIGHT_RETRY_BYTES);
-    if (inflight->recall_ns != 0 && inflight->recall_ns <= now_ns)
-        inflight_recall_late(inflight, now_ns);
-}
-
-/* Waiting pops have no deadline, and may stay at the floor for a long time. */
-static void inflight_pass_untimed(struct inflight *inflight)
-{
-    if (inflight->timed < inflight->floor)
-        inflight->timed = inflight->floor;
-    while (inflight->timed < inflight->next) {
-        const struct slot *slot = inflight_slot(inflight, inflight->timed);
-        if (slot->is_open && slot->deadline_ns != INFLIGHT_NEVER)
-            return;
-        inflight->timed++;
+    struct inflight *inflight = *inflight_pointer;
+    if (inflight == NULL)
+        return;
+    *inflight_pointer = NULL;
+    for (uint64_t at = inflight->floor; at < inflight->next; at++) {
+        struct slot *slot = inflight_find(inflight, at);
+        if (slot == NULL)
+            continue;
+        wait_end(&slot->wait);
+        free(slot->entry);
+        inflight_free_parts(slot->parts);
     }
-}
-
-uint64_t inflight_due_ns(struct inflight *inflight)
-{
-    uint64_t due_ns = UINT64_MAX;
-    inflight_pass_untimed(inflight);
-    if (inflight->timed < inflight->next)
-        due_ns = inflight_slot(inflight, inflight->timed)->deadline_ns;
-    if (inflight->floor < inflight->next && inflight->recall_ns != 0 &&
-        inflight->recall_ns < due_ns)
-        due_ns = inflight->recall_ns;
-    if (inflight->leader_is_known && !inflight->is_expired) {
-        if (inflight_strangers(inflight) != 0 && inflight->ask_again_ns < due_ns)
-            due_ns = inflight->ask_again_ns;
-        if (inflight->retry_ns != 0 && inflight->retry_ns < due_ns)
-            due_ns = inflight->retry_ns;
-    }
-    return due_ns;
-}
-
-unsigned inflight_open_count(const struct inflight *inflight)
-{
-    return inflight->open_count;
+    timer_clear(&inflight->retry_timer);
+    timer_clear(&inflight->recall_timer);
+    timer_clear(&inflight->opening_timer);
+    timer_clear(&inflight->renewal_timer);
+    free(inflight->slots);
+    buf_fini(&inflight->scratch);
+    free(inflight);
 }

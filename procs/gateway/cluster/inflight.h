@@ -30,8 +30,8 @@
  * proposes nothing else to a worker that has not confirmed the session. Otherwise raft could refuse
  * the opening and accept the command after it, which would then find the session unknown.
  * E_SESSION_EXPIRED would have two meanings. This way it has one: the worker has forgotten the
- * session. The gateway then sends nothing more, and waits for what is still under way. Then the
- * owner begins a new session (inflight_renew). A command that got E_SESSION_EXPIRED is proposed
+ * session. The gateway then sends nothing more, and waits for what is still under way. Then it
+ * begins a new session. A command that got E_SESSION_EXPIRED is proposed
  * again there if it cannot have been applied before: its only copy reached the worker after the
  * worker had forgotten the session, and no result can have been lost.
  *
@@ -43,9 +43,9 @@
  * sequence, and a worker applies nothing below the floor. So a copy that is still under way has no
  * effect after the next write of this session.
  *
- * Waiting pops. E_QUEUE_WAITING is a first result of a QUEUE_POP. The pop was applied, and gets its
- * final result when there is an item for it, or when it is cancelled (blocking.h). Until then it
- * holds its sequence, and with it the floor. So it does not belong in the session of other writes.
+ * Waiters. E_QUEUE_WAITING is a first result of a pop or an acquisition. It was applied, and gets
+ * its final result when it is served or cancelled (blocking.h). Until then it holds its sequence,
+ * and with it the floor. So it does not belong in the session of other writes.
  *
  * Limits: LIMIT_SESSION_WINDOW sequences, INFLIGHT_BYTES of entries, and INFLIGHT_PER_ORIGIN
  * proposals of one connection, because clients that reset their requests leave proposals here. The
@@ -59,7 +59,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "ipc/command.h"
 #include "ipc/entry.h"
+#include "procs/gateway/loop/wait.h"
 
 #define INFLIGHT_BYTES (64u << 20)
 #define INFLIGHT_PER_ORIGIN 256
@@ -69,7 +71,7 @@
 #define INFLIGHT_LAST_MS 100
 #define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
 #define INFLIGHT_RECALL_MAX_MS 1600     /* ... after twice the time, up to this */
-#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiting pop, in case its final result was lost */
+#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiter, in case its final result was lost */
 #define INFLIGHT_OPEN_MIN_MS 250        /* until it tries again to open the session, doubling ... */
 #define INFLIGHT_OPEN_MAX_MS 5000       /* ... up to this */
 
@@ -92,9 +94,14 @@ struct inflight_wire {
     int (*propose)(void *arg, struct slice entry); /* to raft; 0, E_PEER_DOWN, E_BUSY */
     /* to a worker; the same errors */
     int (*recall)(void *arg, enum proc worker, uint64_t session, uint64_t sequence);
-    uint64_t (*now_ns)(void *arg);
     uint32_t (*level)(void *arg); /* of the cluster, or INFLIGHT_LEVEL_UNKNOWN */
+    /* A session was replaced or added. The owner reports its sessions to the workers (SESSION). */
+    void (*session_begun)(void *arg);
+    /* A command that gives back has succeeded after its client has left. */
+    void (*unclaimed)(void *arg, const struct command *command,
+                      const struct inflight_outcome *outcome);
     void *arg;
+    struct timers *timers;
 };
 
 struct inflight_write {
@@ -103,12 +110,15 @@ struct inflight_write {
     uint32_t level;  /* that it needs, if that is more than its commands show; otherwise 0 */
     uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
     uint64_t deadline_ns;
-    bool may_wait; /* a QUEUE_POP: E_QUEUE_WAITING is not final, and removes the deadline */
+    bool may_wait;   /* E_QUEUE_WAITING is not final, and removes the deadline */
+    bool gives_back; /* its one command takes an item or a lock, which must not stay unclaimed */
     inflight_done_fn *done;
     void *arg;
 };
 
 struct inflight;
+
+uint64_t inflight_random_session(void);
 
 struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire);
 void inflight_free(struct inflight **inflight); /* does not call done */
@@ -117,23 +127,27 @@ void inflight_free(struct inflight **inflight); /* does not call done */
  * exceed LIMIT_ENTRY_BYTES. Also E_UPGRADE_PENDING. After an error nothing was accepted. */
 int inflight_add(struct inflight *inflight, const struct inflight_write *write, uint64_t *ticket);
 
-/* The client has left: done will not be called. The write may still be applied. */
-void inflight_detach(struct inflight *inflight, uint64_t ticket);
+/* Returns the wait of an open proposal, or NULL. If it is cancelled, done will not be called, but
+ * the write may still be applied. */
+struct wait *inflight_wait(struct inflight *inflight, uint64_t ticket);
 
-/* The client has left, and somebody else takes the outcome. */
+/* Somebody else takes the outcome. */
 void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_fn *done, void *arg);
 
 /* Ends a proposal without calling done, because its owner knows the outcome. */
 void inflight_drop(struct inflight *inflight, uint64_t ticket);
 
-/* For a waiting pop whose final result exists by now: asks the worker for it, and gives the
+/* For a waiter whose final result exists by now: asks the worker for it, and gives the
  * proposal a deadline again. */
 void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t deadline_ns);
 
 /* How much of LIMIT_SESSION_WINDOW is in use: the sequences from the oldest open proposal on. */
 uint64_t inflight_span(const struct inflight *inflight);
-uint64_t
-inflight_floor(const struct inflight *inflight); /* the oldest open sequence, or the next new one */
+/* The oldest open sequence, or the next new one. */
+uint64_t inflight_floor(const struct inflight *inflight);
+/* Does not count the opening of the session. */
+unsigned inflight_open_count(const struct inflight *inflight);
+uint64_t inflight_session(const struct inflight *inflight);
 
 /* ---- events ---- */
 
@@ -143,19 +157,5 @@ void inflight_on_refuse(struct inflight *inflight, uint64_t session, uint64_t se
 void inflight_on_worker_up(struct inflight *inflight, enum proc worker);
 void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t session,
                         uint64_t sequence, const struct inflight_outcome *outcome);
-
-/* Deadlines and retries. inflight_due_ns returns when to call inflight_tick next; UINT64_MAX:
- * never. Any call of another function may make this earlier. */
-void inflight_tick(struct inflight *inflight);
-uint64_t inflight_due_ns(struct inflight *inflight);
-
-/* True when a worker has forgotten the session and nothing is under way any more. The owner then
- * reports the id of a new session to all workers, and calls inflight_renew. */
-bool inflight_wants_renewal(const struct inflight *inflight);
-void inflight_renew(struct inflight *inflight, uint64_t session);
-uint64_t inflight_session(const struct inflight *inflight);
-
-unsigned
-inflight_open_count(const struct inflight *inflight); /* without the opening of the session */
 
 #endif

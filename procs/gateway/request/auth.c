@@ -1,4 +1,4 @@
-/* auth.c - see auth.h. */
+/* auth.c - hashes tokens, and finds their identity: root's, or that of an API key in the map. */
 #include "procs/gateway/request/auth.h"
 
 #include <string.h>

@@ -8,7 +8,7 @@
 #define INSI_GATEWAY_REQUEST_LONG_ANSWER_H
 
 #include "procs/gateway/http/reply.h"
-#include "procs/gateway/request/steps.h"
+#include "procs/gateway/loop/steps.h"
 
 struct long_answer; /* in the request's memory, and ends with it */
 struct request;

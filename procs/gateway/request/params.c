@@ -1,19 +1,28 @@
-/* params.c - see params.h. */
+/* params.c - the body, keys and their reach, numbers and durations, values, and tags. */
 #include "procs/gateway/request/params.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/error.h"
 #include "base/limits.h"
+#include "base/utf8.h"
 #include "procs/gateway/http/conditions.h"
-#include "procs/gateway/request/encoding.h"
+#include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/unknown_fields.h"
+#include "shm/volatile.h"
 
 #define PARAMS_PIECE_BYTES (64u << 10) /* of a body, between two looks at the clock */
 #define PARAMS_MS_PER_S 1000.0
 #define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
 #define PARAMS_MS_ROUNDED 1e-6 /* what 0.3 * 1000 may be beside 300 */
+#define PARAMS_DECODE_STEP_BYTES (4 * BODY_DECODE_BYTES) /* take about STEP_NS */
+/* Gateways of lower levels would put bytes that are not UTF-8 into their JSON as they are. */
+#define PARAMS_BYTES_LEVEL 2
+#define PARAMS_CHAIN_QUEUES 256 /* that a request looks at; enough for any ring of 128 */
+
+/* ---- the body -------------------------------------------------------------------------------- */
 
 /* Parses as much as a step may take. */
 bool params_parse(struct request *request, enum reply_error too_many)
@@ -99,6 +108,8 @@ bool params_of(struct request *request, struct slice text, enum change_of *out)
     return false;
 }
 
+/* ---- data keys, and the prefix of the API key ------------------------------------------------ */
+
 bool params_check_form(struct request *request, const char *name, struct slice key)
 {
     if (key.len == 0)
@@ -161,6 +172,67 @@ bool params_query_key(struct request *request, const char *name, struct slice *o
                          "' is missing");
     return false;
 }
+
+bool params_checks_dead(const struct request *request)
+{
+    const struct route *route = request->route;
+    return request->who.prefix_len > 0 &&
+           (route->right == ROUTE_BY_CALL ||
+            (route->rate_class == RATE_QUEUES && route->kind == ROUTE_WRITE));
+}
+
+struct params_chain { /* of queues, each of which is the `dead` of the one before */
+    const struct identity *who;
+    struct slice first;
+    const char *fault; /* follows the name of the first one in a refusal; NULL: none */
+};
+
+/* A chain may end in a ring. Brent's method finds that: it compares each queue with one that it has
+ * marked, and moves the mark after 1, 2, 4, ... queues. */
+static int params_look_at_chain(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct params_chain *chain = arg;
+    const MDB_dbi queues = map_database(map, MAP_QUEUES);
+    struct slice name = chain->first;
+    struct queue_view queue, before;
+    uint64_t marked_id = 0;
+    chain->fault = NULL;
+    for (unsigned length = 1; length <= PARAMS_CHAIN_QUEUES; length++) {
+        int error = queue_get(txn, queues, &chain->who->scope, name, &queue);
+        if (error != 0 || queue.dead_len == 0 || queue.id == marked_id)
+            return error == E_QUEUE_NOT_FOUND ? 0 : error;
+        if ((length & (length - 1)) == 0)
+            marked_id = queue.id;
+        before = queue;
+        name = slice_of(before.dead, before.dead_len);
+        if (!slice_begins_with(name, auth_prefix(chain->who))) {
+            chain->fault = "' lead outside the prefix of this API key";
+            return 0;
+        }
+    }
+    chain->fault = "' form a chain that is too long for an API key with a prefix";
+    return 0;
+}
+
+/* The phase READ has just made sure that the map is up to date. */
+bool params_check_dead(struct request *request, struct slice key)
+{
+    if (key.len == 0 || !params_checks_dead(request))
+        return true;
+    struct params_chain chain = {.who = &request->who, .first = key};
+    int error = read_now(request_reads(request->shared, PROC_CACHEQ), READ_STALE, 0,
+                         params_look_at_chain, &chain);
+    if (error != 0)
+        request_refuse(request, REPLY_NO_LEADER,
+                       "this node cannot read its queues now; nothing was written");
+    else if (chain.fault != NULL)
+        request_refuse_about(request, REPLY_FORBIDDEN, "the 'dead' queues of '", key, chain.fault);
+    else
+        return true;
+    return false;
+}
+
+/* ---- durations and booleans ------------------------------------------------------------------ */
 
 bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
                           const char *type)
@@ -254,11 +326,83 @@ bool params_bool(struct request *request, const struct body_value *object, const
     return false;
 }
 
+/* ---- values ---------------------------------------------------------------------------------- */
+
+static bool params_has_encoding(const struct body_value *encoding)
+{
+    return encoding != NULL && encoding->kind != BODY_NULL;
+}
+
+static bool params_check_encoding(struct request *request, const struct body_value *encoding)
+{
+    struct slice name;
+    if (body_text(encoding, &name) && slice_equal(name, slice_text("base64")))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'encoding' must be 'base64'; leave it out for text");
+    return false;
+}
+
+static bool params_decode_piece(struct request *request, const struct body_value *value,
+                                const char *name)
+{
+    if (request->write.decoded_bytes >= PARAMS_DECODE_STEP_BYTES) {
+        request->write.decoded_bytes = 0;
+        request_again(request);
+        return false;
+    }
+    if (!body_is(value, BODY_STRING) || !body_decode(value)) {
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                             "' must be a string of base64: the standard alphabet, padded with "
+                             "'=', without line breaks");
+        return false;
+    }
+    request->write.decoded_bytes +=
+        value->text.len < BODY_DECODE_BYTES ? value->text.len : BODY_DECODE_BYTES;
+    return true;
+}
+
+bool params_decode(struct request *request, const struct body_value *encoding,
+                   const struct body_value *value, const char *name)
+{
+    if (!params_has_encoding(encoding) || body_is(value, BODY_BYTES))
+        return true;
+    if (!params_check_encoding(request, encoding))
+        return false;
+    body_unquote(value);
+    while (!body_is(value, BODY_BYTES)) {
+        if (!params_decode_piece(request, value, name))
+            return false;
+    }
+    if (board_level(request->shared->board) < PARAMS_BYTES_LEVEL && !utf8_is_valid(value->text)) {
+        request->write.has_bytes = true;
+        request_need_level(request, PARAMS_BYTES_LEVEL);
+    }
+    return true;
+}
+
+bool params_decode_member(struct request *request, const struct body_value *object,
+                          const char *name)
+{
+    const struct body_value *encoding = body_find(object, WRITE_ENCODING_FIELD);
+    return encoding == NULL || params_decode(request, encoding, body_find(object, name), name);
+}
+
+bool params_check_no_encoding(struct request *request, const struct body_value *body,
+                              const char *list)
+{
+    if (!params_has_encoding(body_find(body, WRITE_ENCODING_FIELD)))
+        return true;
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'encoding' belongs in each item of '",
+                         slice_text(list), "', beside its value");
+    return false;
+}
+
 bool params_value(struct request *request, const struct body_value *object, const char *name,
                   struct slice *out)
 {
     const struct body_value *value = body_find(object, name);
-    if (!encoding_decode_member(request, object, name))
+    if (!params_decode_member(request, object, name))
         return false;
     if (!body_is(value, BODY_BYTES))
         return params_string(request, object, name, out);
@@ -282,6 +426,8 @@ bool params_check_value(struct request *request, const char *name, struct slice 
     request_refuse_about(request, REPLY_VALUE_TOO_LARGE, "'", slice_text(name), limit);
     return false;
 }
+
+/* ---- the query and the headers --------------------------------------------------------------- */
 
 bool params_parse_number(struct slice text, uint64_t *out)
 {

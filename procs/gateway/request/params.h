@@ -46,15 +46,36 @@ bool params_key(struct request *request, const struct body_value *object, const 
 
 bool params_query_key(struct request *request, const char *name, struct slice *out);
 
+/* A write to a queue can move items to its `dead` queue, and from there to the next one. So the
+ * token's prefix must cover them all, whoever has set them. Other calls and an empty key always
+ * pass. */
+bool params_check_dead(struct request *request, struct slice key);
+/* Whether that check will read the map of cacheq, which then has to be up to date. */
+bool params_checks_dead(const struct request *request);
+
 /* Any string of at most limits.maxValue bytes. */
 bool params_string(struct request *request, const struct body_value *object, const char *name,
                    struct slice *out);
 
-/* A value: such a string, or as many bytes in base64 (encoding.h). They may take several steps, as
+/* A value: such a string, or as many bytes in base64. They may take several steps, as
  * in params_body. */
 bool params_value(struct request *request, const struct body_value *object, const char *name,
                   struct slice *out);
 bool params_check_value(struct request *request, const char *name, struct slice value);
+
+/* Makes the value BODY_BYTES, unless encoding is NULL or null. name is the value's, for messages.
+ * False: it has built a refusal, or the handler is called again and has to repeat this call. */
+bool params_decode(struct request *request, const struct body_value *encoding,
+                   const struct body_value *value, const char *name);
+
+/* The same for a member of an object. */
+bool params_decode_member(struct request *request, const struct body_value *object,
+                          const char *name);
+
+/* For a body whose values are in the items of a list: refuses an encoding beside that list, which
+ * would have no effect. */
+bool params_check_no_encoding(struct request *request, const struct body_value *body,
+                              const char *list);
 
 /* Refuses a string where `type`, such as "a number", is wanted. False: it is not a string. */
 bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,

@@ -5,14 +5,15 @@
 #include <stdbool.h>
 
 #include "ipc/command.h"
-#include "procs/gateway/cluster/admin_rpc.h"
 #include "procs/gateway/cluster/inflight.h"
 #include "procs/gateway/http/reply.h"
-#include "procs/gateway/request/read.h"
-#include "procs/gateway/request/write.h"
+#include "shm/map/map.h"
 #include "shm/rate.h"
 
 struct request;
+
+/* Builds the answer to what the log has decided. */
+typedef void route_outcome_fn(struct request *request, const struct inflight_outcome *outcome);
 
 enum route_kind {
     ROUTE_LOCAL,    /* handle(); the map is read only for the token */
@@ -57,6 +58,43 @@ enum route_flag {
     ROUTE_CHANGES_CLUSTER = 1 << 13 /* a write that calls raft, and proposes no command */
 };
 
+/* What the JSON field holds, and the type of its place in struct command. */
+enum write_kind {
+    WRITE_KEY,     /* a string of 1 to LIMIT_KEY_BYTES bytes without NUL: a slice */
+    WRITE_STRING,  /* any string of at most limits.maxValue bytes: a slice */
+    WRITE_VALUE,   /* the same, or any bytes with "encoding": a slice */
+    WRITE_INTEGER, /* a JSON integer of 64 bits, or a string of its digits: int64_t */
+    WRITE_FLAG,    /* true or false: bool */
+    WRITE_SECONDS, /* a number from `least` to `most` ms, fractions allowed: uint64_t, in ms */
+    WRITE_COUNT,   /* a JSON integer from `least` to `most`: uint64_t */
+    WRITE_TTL,     /* above 0, at most cache.maxTTL, else cache.defaultTTL: uint64_t, in ms */
+};
+
+struct write_field {
+    const char *name; /* NULL: there are no more */
+    enum write_kind kind;
+    size_t place;     /* in struct command */
+    bool is_optional; /* may be missing: `otherwise`, or an empty slice */
+    int64_t otherwise;
+    uint64_t most, least;
+    bool is_added; /* after the call was released, so near misses stay ignored (unknown_fields.h) */
+};
+
+enum write_result {
+    WRITE_SAYS_INDEX,  /* of the log */
+    WRITE_SAYS_KEY,    /* of the command */
+    WRITE_SAYS_NUMBER, /* the detail of the result, which is a number in decimal */
+    WRITE_SAYS_TEXT    /* the detail as a value (json_put_value) */
+};
+
+struct write_answer_field {
+    const char *name; /* NULL: there are no more */
+    enum write_result says;
+};
+
+#define WRITE_ENCODING_FIELD "encoding" /* "base64", beside a WRITE_VALUE */
+#define WRITE_FIELDS_MAX 8              /* with the NULL at the end */
+
 #define ROUTE_NAMES_MAX 6 /* with the NULL at the end */
 #define ROUTE_UNLIMITED (-1)
 
@@ -94,9 +132,9 @@ struct route {
     const struct route_conditions *conditions; /* NULL: it takes none */
     struct write_answer_field says[WRITE_FIELDS_MAX];
     /* Builds the answer to a write that was applied. NULL: write_answer. */
-    void (*applied)(struct request *request, const struct inflight_outcome *outcome);
+    route_outcome_fn *applied;
     /* Builds the answer to E_CONFLICT, E_KEY_MISSING and E_QUEUE_EMPTY. NULL: the general one. */
-    void (*refused)(struct request *request, const struct inflight_outcome *outcome);
+    route_outcome_fn *refused;
     struct {
         enum reply_error reason;
         const char *message; /* NULL: the general one */

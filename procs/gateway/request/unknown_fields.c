@@ -1,4 +1,5 @@
-/* unknown_fields.c - see unknown_fields.h. */
+/* unknown_fields.c - compares the names in a request with those of its row, and finds near
+ * misses. */
 #include "procs/gateway/request/unknown_fields.h"
 
 #include <ctype.h>
@@ -9,7 +10,7 @@
 #include "base/check.h"
 #include "base/utf8.h"
 #include "ipc/transaction.h"
-#include "procs/gateway/request/encoding.h"
+#include "procs/gateway/request/answer.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
 #define UNKNOWN_FIELDS_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
@@ -105,7 +106,7 @@ static void unknown_fields_list_fields(const struct request *request,
     if (unknown_fields_takes_value(route) ||
         (route_conditions(route)->key_check != NULL &&
          unknown_fields_takes_value(route_conditions(route)->key_check)))
-        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(ENCODING_FIELD));
+        unknown_fields_add(taken, UNKNOWN_FIELDS_LIST(WRITE_ENCODING_FIELD));
     unknown_fields_list_conditions(route, taken);
 }
 
@@ -177,9 +178,9 @@ static bool unknown_fields_check_mistake(struct request *request, struct slice n
              (is_ttl && unknown_fields_is_ttl(slice_text(field->name)))))
             return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, field->name);
     }
-    if (unknown_fields_is_near(name, ENCODING_FIELD) &&
-        !slice_equal(name, slice_text(ENCODING_FIELD)) && unknown_fields_takes_value(route))
-        return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, ENCODING_FIELD);
+    if (unknown_fields_is_near(name, WRITE_ENCODING_FIELD) &&
+        !slice_equal(name, slice_text(WRITE_ENCODING_FIELD)) && unknown_fields_takes_value(route))
+        return unknown_fields_refuse(request, UNKNOWN_FIELDS_FIELD, name, WRITE_ENCODING_FIELD);
     if (!is_ttl || !route_has(route, ROUTE_KEEPS_FOR_EVER))
         return true;
     request_refuse_about(request, REPLY_BAD_REQUEST, "'", name,
@@ -205,7 +206,7 @@ static bool unknown_fields_check_item_field(struct request *request, struct slic
             name, UNKNOWN_FIELDS_LIST("exists", "old_value", "index", "lock", "fence")))
         return unknown_fields_check_mistake(request, name) &&
                unknown_fields_check_name(request, UNKNOWN_FIELDS_FIELD, name,
-                                         UNKNOWN_FIELDS_LIST("key", "value", ENCODING_FIELD));
+                                         UNKNOWN_FIELDS_LIST("key", "value", WRITE_ENCODING_FIELD));
     request_refuse_about(request, REPLY_BAD_REQUEST,
                          "an item of a batch cannot have the condition '", name,
                          "': make it a /set in a /transaction");

@@ -1,15 +1,20 @@
-/* write.c - see write.h. */
+/* write.c - fills a command from the fields of a row, proposes it, and answers its outcome. */
 #include "procs/gateway/request/write.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "ipc/command.h"
+#include "base/error.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/hold.h"
+#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
+#include "shm/metrics.h"
 
-/* ---- what a request says --------------------------------------------------------------------- */
+/* ---- from JSON to a command ------------------------------------------------------------------ */
 
 static bool write_take_integer(struct request *request, const char *name,
                                const struct body_value *value, int64_t *out)
@@ -141,7 +146,7 @@ bool write_take(struct request *request, struct command *command)
     const struct body_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
         !write_take_fields(request, request->route, command) ||
-        !request_check_dead(request, command->key) || !request_check_dead(request, command->dead))
+        !params_check_dead(request, command->key) || !params_check_dead(request, command->dead))
         return false;
     if (request->call == NULL || command->wait_ms == 0)
         return true;
@@ -149,14 +154,105 @@ bool write_take(struct request *request, struct command *command)
     return false;
 }
 
-/* ---- to the log and back --------------------------------------------------------------------- */
+/* ---- to the log ------------------------------------------------------------------------------ */
+
+struct pack *write_pack(struct request *request)
+{
+    struct request_shared *shared = request->shared;
+    gather_buf_clear(&shared->command, SIZE_MAX);
+    pack_init_gather(&shared->command_pack, &shared->command);
+    idempotency_key_pack(request, &shared->command_pack);
+    return &shared->command_pack;
+}
+
+/* If this node's worker is out of space, only the other nodes would apply the write, and this
+ * client would get no answer in time. */
+bool write_is_possible(struct request *request, enum proc worker)
+{
+    const struct board *board = request->shared->board;
+    const char *broken = read_broken(board, worker);
+    if (request_is_of_outcast(request))
+        return false;
+    if (broken != NULL)
+        request_refuse_about(request, REPLY_NO_LEADER, "", slice_text(broken),
+                             "; nothing was written");
+    else if (board_read_lack(board, worker) == BOARD_LACKS_ALL)
+        request_refuse(request, REPLY_STORAGE_FULL,
+                       worker == PROC_STORAGE
+                           ? "this node's disk is full; nothing was written; see its log"
+                           : "this node's tmpfs is full; nothing was written; see its log");
+    else
+        return true;
+    return false;
+}
+
+static int write_submit_pieces(struct request *request, const struct upload_command *commands,
+                               unsigned count)
+{
+    const struct command_upload_params params = {
+        commands,
+        count,
+        request->write.level,
+        {request_timeout_ms(request), write_on_outcome, request}};
+    struct upload *upload;
+    int error = command_upload_begin(&request->shared->pieces, &params, &upload);
+    if (error == 0)
+        request_await(request, &upload->wait);
+    return error;
+}
+
+static int write_submit_entry(struct request *request, const struct upload_command *commands,
+                              unsigned count)
+{
+    struct entry_part parts[PROC_WORKER_COUNT];
+    for (unsigned i = 0; i < count; i++) {
+        CHECK(gather_buf_settle(commands[i].bytes) == 0);
+        parts[i] = (struct entry_part){commands[i].worker, buf_slice(&commands[i].bytes->own)};
+    }
+    const struct inflight_write write = {.parts = parts,
+                                         .part_count = count,
+                                         .level = request->write.level,
+                                         .origin = request->http->conn->id,
+                                         .deadline_ns = request->deadline_ns,
+                                         .gives_back = request->write.gives_back,
+                                         .done = write_on_outcome,
+                                         .arg = request};
+    uint64_t ticket;
+    int error = inflight_add(request->shared->inflight, &write, &ticket);
+    if (error == 0)
+        request_await(request, inflight_wait(request->shared->inflight, ticket));
+    return error;
+}
+
+void write_submit_all(struct request *request, const struct upload_command *commands,
+                      unsigned count, route_outcome_fn *ended)
+{
+    size_t len = 0;
+    request->write.ended = ended;
+    for (unsigned i = 0; i < count; i++) {
+        if (!write_is_possible(request, commands[i].worker))
+            return;
+        len += gather_buf_len(commands[i].bytes);
+    }
+    int error = len > COMMAND_UPLOAD_FROM_BYTES ? write_submit_pieces(request, commands, count)
+                                                : write_submit_entry(request, commands, count);
+    if (error != 0)
+        request_refuse_outcome(request, error);
+}
+
+void write_submit(struct request *request, enum proc worker)
+{
+    const struct upload_command command = {worker, &request->shared->command};
+    if (request->call == NULL)
+        write_submit_all(request, &command, 1, NULL);
+}
 
 void write_propose(struct request *request, const struct command *command)
 {
     request->write.key = command->key;
     request_need_level(request, command_level((int)command->operation));
-    if (command_pack(request_command(request), command) == 0)
-        request_propose(request, request->route->worker);
+    if (command_pack(write_pack(request), command) == 0)
+        write_submit(request, request->route->worker);
     else
         request_refuse(request, REPLY_PAYLOAD_TOO_LARGE, "the request is too large");
 }
@@ -167,6 +263,8 @@ void write_call(struct request *request)
     if (write_take(request, &command))
         write_propose(request, &command);
 }
+
+/* ---- from the outcome to the answer ---------------------------------------------------------- */
 
 void write_say_index(const struct request *request, struct buf *out, uint64_t index)
 {
@@ -194,4 +292,50 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
     }
     CHECK(json_end(out) == 0);
     request_reply(request);
+}
+
+static void write_refuse_quota(struct request *request, struct slice limit)
+{
+    metric_add(&metrics->quota_refused_writes_total, 1);
+    request_refuse_about(request, REPLY_QUOTA_EXCEEDED, "the write would exceed the scope's ",
+                         limit, "; nothing was written; see GET /limits");
+}
+
+void write_show_outcome(struct request *request, const struct inflight_outcome *outcome)
+{
+    if (outcome->error == 0)
+        (request->route->applied != NULL ? request->route->applied : write_answer)(request,
+                                                                                   outcome);
+    else if (outcome->error == E_STORAGE_FULL && outcome->index == 0) /* the leader refused it */
+        request_refuse(request, REPLY_STORAGE_FULL,
+                       "the disk or tmpfs of a node is nearly full; nothing was written; "
+                       "the leader's log names it (member_lacks_room, writes_refused)");
+    else if (outcome->error == E_QUOTA_EXCEEDED)
+        write_refuse_quota(request, outcome->detail);
+    else if (request->route->refused != NULL &&
+             (outcome->error == E_CONFLICT || outcome->error == E_KEY_MISSING ||
+              outcome->error == E_QUEUE_EMPTY))
+        request->route->refused(request, outcome);
+    else
+        request_refuse_outcome(request, outcome->error);
+}
+
+void write_on_outcome(void *arg, const struct inflight_outcome *outcome)
+{
+    struct request *request = arg;
+    struct inflight_outcome first;
+    if (outcome->error == E_QUEUE_EMPTY && request_has_lost_apikey(request)) {
+        request_refuse_token(request);
+    } else if (request->write.ended != NULL) {
+        request->write.ended(request, outcome);
+    } else {
+        bool is_replay = idempotency_key_take_replay(outcome, &first, &request->write.age_ms);
+        write_show_outcome(request, &first);
+        request->reply.is_replay = is_replay;
+    }
+    /* Also after a 404: another request may just have revoked the API key. */
+    if (route_has(request->route, ROUTE_REVOKES))
+        request_send_at(request, clock_boot_ns() + APIKEYS_REVOCATION_NS);
+    else
+        request_send(request);
 }

@@ -1,56 +1,17 @@
-/* write.h - a write call as its row in api/routes.c describes it: the command, the JSON fields
- * that fill it, and those of the answer. A call that needs more has a handler, which may use the
- * parts.
+/* write.h - a write, from its JSON to the log and back.
+ *
+ * For most writes, the row in api/routes.c says everything: the command, the JSON fields that fill
+ * it, and those of the answer. A call that needs more has a handler, which uses the parts.
  */
 #ifndef INSI_GATEWAY_WRITE_H
 #define INSI_GATEWAY_WRITE_H
 
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
+#include "procs/gateway/cluster/pieces_command.h"
+#include "procs/gateway/request/request.h"
 
-struct buf;
-struct command;
-struct inflight_outcome;
-struct request;
-struct request_shared;
-struct route;
+void write_call(struct request *request); /* write_take, and then write_propose */
 
-/* What the JSON field holds, and the type of its place in struct command. */
-enum write_kind {
-    WRITE_KEY,     /* a string of 1 to LIMIT_KEY_BYTES bytes without NUL: a slice */
-    WRITE_STRING,  /* any string of at most limits.maxValue bytes: a slice */
-    WRITE_VALUE,   /* the same, or any bytes with "encoding": a slice */
-    WRITE_INTEGER, /* a JSON integer of 64 bits, or a string of its digits: int64_t */
-    WRITE_FLAG,    /* true or false: bool */
-    WRITE_SECONDS, /* a number from `least` to `most` ms, fractions allowed: uint64_t, in ms */
-    WRITE_COUNT,   /* a JSON integer from `least` to `most`: uint64_t */
-    WRITE_TTL,     /* above 0, at most cache.maxTTL, else cache.defaultTTL: uint64_t, in ms */
-};
-
-struct write_field {
-    const char *name; /* NULL: there are no more */
-    enum write_kind kind;
-    size_t place;     /* in struct command */
-    bool is_optional; /* may be missing: `otherwise`, or an empty slice */
-    int64_t otherwise;
-    uint64_t most, least;
-    bool is_added; /* after the call was released, so near misses stay ignored (unknown_fields.h) */
-};
-
-enum write_result {
-    WRITE_SAYS_INDEX,  /* of the log */
-    WRITE_SAYS_KEY,    /* of the command */
-    WRITE_SAYS_NUMBER, /* the detail of the result, which is a number in decimal */
-    WRITE_SAYS_TEXT    /* the detail as a value (json_put_value) */
-};
-
-struct write_answer_field {
-    const char *name; /* NULL: there are no more */
-    enum write_result says;
-};
-
-#define WRITE_FIELDS_MAX 8 /* with the NULL at the end */
+/* ---- from JSON to a command ---- */
 
 /* Takes the command out of the body, with the token's scope. False: an answer was built, or the
  * handler is called again (params_body). */
@@ -59,19 +20,41 @@ bool write_take(struct request *request, struct command *command);
 /* The same for the fields of this row, from a body that was parsed and checked. */
 bool write_take_fields(struct request *request, const struct route *route, struct command *command);
 
-/* Gives it to the log, for the worker of the row; or says that it is too large. */
-void write_propose(struct request *request, const struct command *command);
-
-void write_call(struct request *request); /* both */
-
-/* What cache and queues may take: as much as this node's operator allows, or as there is room for
- * on the member that has least. */
+/* The bytes that cache and queues may take: as many as this node's operator allows, or as fit on
+ * the member with the smallest tmpfs. */
 uint64_t write_cache_limit(const struct request_shared *shared);
 
-/* Adds "index" to an open object, except for a call: its transaction has one index for all. */
-void write_say_index(const struct request *request, struct buf *out, uint64_t index);
+/* ---- to the log: the request then waits for the outcome, or has a refusal ---- */
+
+void write_propose(struct request *request,
+                   const struct command *command); /* to the row's worker */
+
+/* Where to pack a command, after the request's idempotency key if it has one. Then call
+ * write_submit. Long strings are not copied, so they must stay in the request's memory as long as
+ * the request exists. For a call of a transaction, the command only stays in shared->command. */
+struct pack *write_pack(struct request *request);
+void write_submit(struct request *request, enum proc worker);
+
+/* Proposes one entry with a command for each of some workers. ended builds the answer to any
+ * outcome; NULL: write_show_outcome. */
+void write_submit_all(struct request *request, const struct upload_command *commands,
+                      unsigned count, route_outcome_fn *ended);
+
+/* For a handler that proposes in another way. False: this node could not apply a write of this
+ * worker, and a refusal was built. */
+bool write_is_possible(struct request *request, enum proc worker);
+
+/* ---- from the outcome to the answer ---- */
+
+inflight_done_fn write_on_outcome; /* builds and sends the answer; arg: the request */
+
+/* Builds the answer to what the log has decided, as the request's row says. */
+void write_show_outcome(struct request *request, const struct inflight_outcome *outcome);
 
 /* Builds the answer to a write that was applied: {"index":N} if the row names no fields. */
 void write_answer(struct request *request, const struct inflight_outcome *outcome);
+
+/* Adds "index" to an open object, except for a call: its transaction has one index for all. */
+void write_say_index(const struct request *request, struct buf *out, uint64_t index);
 
 #endif

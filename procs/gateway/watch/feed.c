@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "procs/gateway/request/steps.h"
+#include "procs/gateway/loop/steps.h"
 #include "procs/gateway/watch/reader.h"
 #include "procs/gateway/watch/walk.h"
 
@@ -18,7 +18,7 @@
 
 /* ---- where watchers begin -------------------------------------------------------------------- */
 
-/* Like a linearizable read (read.h), a watcher begins with everything that anybody knew of when it
+/* Like a linearizable read (reads.h), a watcher begins with everything that anybody knew of when it
  * asked. All that arrive while one question is under way share the next one. */
 
 static int feed_look_start(const struct feed_state *state, void *arg)
@@ -103,7 +103,7 @@ static int feed_start(struct feed *feed, uint64_t until_ns)
 {
     struct feed_starting starting;
     int error = 0;
-    if (feed->start_wait.is_waiting)
+    if (wait_is_open(&feed->start_wait.wait))
         return 0;
     if (!feed->is_start_known)
         error = feed_ask_for_start(feed);
@@ -147,7 +147,7 @@ static bool feed_has_sweep(const struct feed *feed)
 
 static bool feed_can_start(const struct feed *feed)
 {
-    return feed_has(feed, WATCHER_STARTING) && !feed->start_wait.is_waiting;
+    return feed_has(feed, WATCHER_STARTING) && !wait_is_open(&feed->start_wait.wait);
 }
 
 /* Whether the worker has to be asked to report the next change. If there is one already, the feed
@@ -418,7 +418,7 @@ void feed_free(struct feed **feed)
     *feed = NULL;
     if (old == NULL)
         return;
-    read_wait_end(old->reads, &old->start_wait);
+    wait_cancel(&old->start_wait.wait);
     for (unsigned i = 0; i < WATCHER_STATE_COUNT; i++) {
         while ((watcher = TAILQ_FIRST(&old->queues[i])) != NULL) {
             if (watcher->poll != NULL)

@@ -24,7 +24,7 @@
 #ifndef INSI_GATEWAY_FEED_H
 #define INSI_GATEWAY_FEED_H
 
-#include "procs/gateway/request/read.h"
+#include "procs/gateway/cluster/reads.h"
 #include "procs/gateway/streams/subscribers.h"
 #include "procs/gateway/watch/groups.h"
 

@@ -10,7 +10,7 @@
 #include <sys/queue.h>
 
 #include "base/table.h"
-#include "procs/gateway/request/read.h"
+#include "procs/gateway/cluster/reads.h"
 #include "procs/gateway/streams/subscribers.h"
 #include "procs/gateway/watch/groups.h"
 

@@ -74,7 +74,7 @@ static bool takes(const struct command *command)
            command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT;
 }
 
-/* A KEYED command has no pop in it (request_pop), nor do commands that no client sends. */
+/* A KEYED command has no pop in it (delivery_take), nor do commands that no client sends. */
 static void give_key(struct step *step)
 {
     const enum command_operation operation = step->command.operation;

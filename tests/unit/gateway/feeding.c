@@ -302,7 +302,8 @@ static struct subscriber_count *seats;
 
 void feeding_start(enum map_kind kind)
 {
-    static const struct read_wire read_wire = {.ask = on_ask, .await = on_await, .now_ns = now};
+    static const struct read_wire read_wire = {
+        .ask = on_ask, .await = on_await, .timers = &feeding.timers};
     static const struct feed_wire feed_wire = {.wait_applied = on_wait_applied};
     static const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                                  .unsubscribe = on_unsubscribe,

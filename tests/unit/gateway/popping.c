@@ -38,16 +38,28 @@ static uint32_t on_level(void *arg)
     return INSI_LEVEL;
 }
 
-static uint64_t on_now(void *arg)
+/* Notes the sessions that are new. */
+static void on_session_begun(void *arg)
 {
+    uint64_t ids[BLOCKING_SESSIONS];
     (void)arg;
-    return rig.now_ns;
+    for (unsigned i = blocking_sessions(rig.blocking, ids); i-- > 0;) {
+        unsigned known = 0;
+        while (known < rig.session_count && rig.sessions[known] != ids[i])
+            known++;
+        cr_assert_lt(known, SESSIONS_MAX);
+        if (known == rig.session_count)
+            rig.sessions[rig.session_count++] = ids[i];
+    }
 }
 
-static void on_begin_session(void *arg, uint64_t session)
+static void on_unclaimed(void *arg, const struct command *command,
+                         const struct inflight_outcome *outcome)
 {
     (void)arg;
-    rig.sessions[rig.session_count++ % 64] = session;
+    cr_assert(slice_equal(command->key, slice_text("jobs")));
+    cr_assert_eq(outcome->error, 0);
+    rig.unclaimed++;
 }
 
 static void on_done(void *arg, const struct inflight_outcome *outcome)
@@ -58,28 +70,31 @@ static void on_done(void *arg, const struct inflight_outcome *outcome)
     client->index = outcome->index;
     if (outcome->detail.len > 0 && outcome->detail.len < sizeof(client->item))
         memcpy(client->item, outcome->detail.data, outcome->detail.len);
-    client->pop = NULL;
+    client->wait = NULL;
 }
 
 void popping_start(void)
 {
-    const struct blocking_wire wire = {
-        .writes = {.propose = on_propose, .recall = on_recall, .now_ns = on_now, .level = on_level},
-        .begin_session = on_begin_session};
-    rig.now_ns = 1000 * NS_PER_S;
-    rig.pops = blocking_new(&wire);
-    blocking_on_leader(rig.pops, true);
+    const struct inflight_wire wire = {.propose = on_propose,
+                                       .recall = on_recall,
+                                       .level = on_level,
+                                       .session_begun = on_session_begun,
+                                       .unclaimed = on_unclaimed,
+                                       .timers = &fake_timers};
+    fake_time_start();
+    rig.blocking = blocking_new(PROC_CACHEQ, &wire);
+    blocking_on_leader(rig.blocking, true);
 }
 
 void popping_stop(void)
 {
-    blocking_free(&rig.pops);
+    blocking_free(&rig.blocking);
 }
 
 void result(const struct sent *sent, int error, const char *item)
 {
     const struct inflight_outcome outcome = {error, ++rig.index, slice_text(item), NULL};
-    blocking_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &outcome);
+    blocking_on_result(rig.blocking, PROC_CACHEQ, sent->session, sent->sequence, &outcome);
 }
 
 void serve(void)
@@ -90,7 +105,8 @@ void serve(void)
         if (sent.operation != COMMAND_SESSION_OPEN)
             continue;
         for (int worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
-            blocking_on_result(rig.pops, (enum proc)worker, sent.session, sent.sequence, &opened);
+            blocking_on_result(rig.blocking, (enum proc)worker, sent.session, sent.sequence,
+                               &opened);
     }
 }
 
@@ -115,13 +131,14 @@ int begin_from(struct client *client, uint64_t wait_ms, uint64_t origin)
 {
     const struct command command = {
         .operation = COMMAND_QUEUE_POP, .key = slice_text("jobs"), .wait_ms = wait_ms};
-    const struct pop_params params = {.command = &command,
-                                      .patience_ms = PATIENCE_MS,
-                                      .origin = origin,
-                                      .done = on_done,
-                                      .arg = client};
+    const struct blocking_params params = {.command = &command,
+                                           .timeout_ms = TIMEOUT_MS,
+                                           .origin = origin,
+                                           .gives_back = true,
+                                           .done = on_done,
+                                           .arg = client};
     *client = (struct client){0};
-    int error = pop_begin(rig.pops, &params, &client->pop);
+    int error = blocking_begin(rig.blocking, &params, &client->wait);
     serve();
     return error;
 }
@@ -142,8 +159,7 @@ struct sent begin_waiting(struct client *client, uint64_t wait_ms)
 
 void pass_ms(uint64_t ms)
 {
-    rig.now_ns += ms * NS_PER_MS;
-    blocking_tick(rig.pops);
+    fake_time_pass(ms * NS_PER_MS);
     serve();
 }
 

@@ -11,9 +11,11 @@
 #include "base/limits.h"
 #include "ipc/command.h"
 #include "procs/gateway/cluster/blocking.h"
+#include "tests/unit/gateway/fake_time.h"
 
+#define SESSIONS_MAX 256
 #define SENT_MAX 80000
-#define PATIENCE_MS 5000
+#define TIMEOUT_MS 5000
 
 struct sent {
     uint64_t session, sequence, floor;
@@ -22,12 +24,12 @@ struct sent {
 };
 
 struct popping {
-    struct blocking *pops;
+    struct blocking *blocking;
     struct sent sent[SENT_MAX];
-    unsigned sent_count, recalls;
-    uint64_t sessions[64]; /* that were begun; the last ones */
+    unsigned sent_count, recalls, unclaimed;
+    uint64_t sessions[SESSIONS_MAX]; /* that were begun */
     unsigned session_count;
-    uint64_t now_ns, index;
+    uint64_t index;
     unsigned served; /* of sent: looked at for openings */
 };
 
@@ -38,7 +40,7 @@ struct client {
     int error;
     uint64_t index;
     char item[16];
-    struct pop *pop;
+    struct wait *wait;
 };
 
 void popping_start(void);

@@ -36,12 +36,6 @@ static int wire_report_damage(void *arg, uint64_t generation)
     return 0;
 }
 
-static uint64_t wire_now(void *arg)
-{
-    (void)arg;
-    return reading.now_ns;
-}
-
 struct board_lease reading_lease(uint64_t term, uint64_t end_ns, uint64_t commit)
 {
     return (struct board_lease){
@@ -59,14 +53,14 @@ void reading_start(void)
     const struct read_wire wire = {.ask = wire_ask,
                                    .await = wire_await,
                                    .report_damage = wire_report_damage,
-                                   .now_ns = wire_now};
+                                   .timers = &fake_timers};
     strcpy(reading.dir, "/tmp/insi-read-XXXXXX");
     cr_assert_not_null(mkdtemp(reading.dir));
     snprintf(reading.board_path, sizeof(reading.board_path), "%s/board", reading.dir);
     snprintf(reading.folder, sizeof(reading.folder), "%s/values", reading.dir);
     cr_assert_eq(board_create(reading.board_path), 0);
     cr_assert_eq(board_open(&reading.board, reading.board_path, true), 0);
-    reading.now_ns = 1000 * NS_PER_S;
+    fake_time_start();
     reading.reads = reads_new(reading.board, reading.folder, MAP_VALUES, PROC_STORAGE, &wire);
 }
 
@@ -123,10 +117,10 @@ void reading_on_wake(void *arg, int error, enum read_mode mode, uint64_t index)
 
 void reading_begin(struct waiter *waiter, enum read_mode mode)
 {
-    *waiter = (struct waiter){
-        .wait = {.wake = reading_on_wake, .deadline_ns = reading.now_ns + NS_PER_S}};
-    waiter->wait.arg = waiter;
-    cr_assert_eq(read_wait_begin(reading.reads, &waiter->wait, mode, waiter->index), 0);
+    *waiter =
+        (struct waiter){.read = {.wake = reading_on_wake, .deadline_ns = fake_now_ns + NS_PER_S}};
+    waiter->read.arg = waiter;
+    cr_assert_eq(read_wait_begin(reading.reads, &waiter->read, mode, waiter->index), 0);
 }
 
 void reading_apply_and_tell(uint64_t index)

@@ -3,14 +3,14 @@
 #ifndef INSI_TESTS_UNIT_GATEWAY_READING_H
 #define INSI_TESTS_UNIT_GATEWAY_READING_H
 
-#include "procs/gateway/request/read.h"
+#include "procs/gateway/cluster/reads.h"
+#include "tests/unit/gateway/fake_time.h"
 
 extern struct reading {
     char dir[64], board_path[96], folder[96];
     struct board *board;
     struct map *writer;
     struct reads *reads;
-    uint64_t now_ns;
     uint64_t questions[64];
     unsigned question_count;
     int ask_error;
@@ -41,7 +41,7 @@ struct look {
 int reading_try_read(enum read_mode mode, uint64_t index, struct look *look);
 
 struct waiter {
-    struct read_wait wait;
+    struct read_wait read;
     unsigned woken;
     int error;
     enum read_mode mode;

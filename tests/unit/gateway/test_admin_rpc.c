@@ -4,52 +4,35 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/cluster/admin_rpc.h"
+#include "tests/unit/gateway/fake_time.h"
 
-#define PATIENCE_NS NS_PER_S
+#define TIMEOUT_NS NS_PER_S
 
-static struct admin_rpc asks;
-static uint64_t now_ns;
+static struct admin_rpc rpc;
 static int wire_error;
 static uint64_t sent[256]; /* ids */
-static unsigned sent_count, change_count;
+static unsigned sent_count;
 
-static int wire_ask_cluster(void *arg, const struct msg_cluster_ask *msg)
+static int wire_send(void *arg, const struct admin_call *call, uint64_t id)
 {
     (void)arg;
+    cr_assert(call->kind != ADMIN_CALL_CHANGE ||
+              slice_equal(call->change.name, slice_text("node3")));
     if (wire_error == 0)
-        sent[sent_count++] = msg->id;
+        sent[sent_count++] = id;
     return wire_error;
-}
-
-static int wire_change(void *arg, const struct msg_change *msg)
-{
-    (void)arg;
-    cr_assert(slice_equal(msg->name, slice_text("node3")));
-    if (wire_error != 0)
-        return wire_error;
-    sent[sent_count++] = msg->id;
-    change_count++;
-    return 0;
-}
-
-static uint64_t wire_now(void *arg)
-{
-    (void)arg;
-    return now_ns;
 }
 
 static void start(void)
 {
-    const struct admin_rpc_wire wire = {
-        .ask_cluster = wire_ask_cluster, .change = wire_change, .now_ns = wire_now};
-    now_ns = 1000 * NS_PER_S;
-    admin_rpc_init(&asks, &wire);
+    fake_time_start();
+    admin_rpc_init(&rpc, &(struct admin_rpc_wire){.send = wire_send, .timers = &fake_timers});
 }
 
-TestSuite(asks, .init = start);
+TestSuite(admin_rpc, .init = start);
 
-struct asker {
-    struct admin_call ask;
+struct caller {
+    struct wait *wait;
     unsigned told;
     int error;
     bool has_cluster;
@@ -58,43 +41,44 @@ struct asker {
 
 static void on_done(void *arg, const struct admin_result *answer)
 {
-    struct asker *asker = arg;
-    asker->told++;
-    asker->error = answer->error;
-    asker->has_cluster = answer->cluster != NULL;
-    cr_assert_lt(answer->detail.len, sizeof(asker->detail));
-    memset(asker->detail, 0, sizeof(asker->detail));
+    struct caller *caller = arg;
+    caller->told++;
+    caller->error = answer->error;
+    caller->has_cluster = answer->cluster != NULL;
+    cr_assert_lt(answer->detail.len, sizeof(caller->detail));
+    memset(caller->detail, 0, sizeof(caller->detail));
     if (answer->detail.len > 0)
-        memcpy(asker->detail, answer->detail.data, answer->detail.len);
+        memcpy(caller->detail, answer->detail.data, answer->detail.len);
 }
 
-static int begin(struct asker *asker, bool is_change)
+static int begin(struct caller *caller, bool is_change)
 {
-    *asker =
-        (struct asker){.ask = {.kind = is_change ? ADMIN_CALL_CHANGE : ADMIN_CALL_CLUSTER,
-                               .change = {.kind = MSG_CHANGE_REMOVE, .name = slice_text("node3")},
-                               .deadline_ns = now_ns + PATIENCE_NS,
-                               .done = on_done}};
-    asker->ask.arg = asker;
-    return ask_begin(&asks, &asker->ask);
+    const struct admin_call call = {
+        .kind = is_change ? ADMIN_CALL_CHANGE : ADMIN_CALL_CLUSTER,
+        .change = {.kind = MSG_CHANGE_REMOVE, .name = slice_text("node3")}};
+    struct wait *wait;
+    *caller = (struct caller){0};
+    int error = admin_rpc_begin(&rpc, &call, fake_now_ns + TIMEOUT_NS, on_done, caller, &wait);
+    if (error == 0)
+        wait_hold(wait, &caller->wait);
+    return error;
 }
 
 static void answer_cluster(uint64_t id)
 {
     static struct msg_cluster_answer msg;
-    msg.id = id;
-    admin_rpc_on_cluster(&asks, &msg);
+    admin_rpc_on_result(&rpc, ADMIN_CALL_CLUSTER, id, &(struct admin_result){.cluster = &msg});
 }
 
 static void answer_change(uint64_t id, int error, const char *detail)
 {
-    admin_rpc_on_change(&asks,
-                        &(struct msg_change_answer){id, (uint64_t)error, slice_text(detail)});
+    admin_rpc_on_result(&rpc, ADMIN_CALL_CHANGE, id,
+                        &(struct admin_result){.error = error, .detail = slice_text(detail)});
 }
 
-Test(asks, each_answer_finds_its_question)
+Test(admin_rpc, each_answer_finds_its_question)
 {
-    struct asker cluster, change;
+    struct caller cluster, change;
     cr_assert_eq(begin(&cluster, false), 0);
     cr_assert_eq(begin(&change, true), 0);
     cr_assert_eq(sent_count, 2);
@@ -113,18 +97,18 @@ Test(asks, each_answer_finds_its_question)
     answer_cluster(sent[0]); /* twice */
     answer_change(sent[1], 0, "");
     cr_assert_eq(cluster.told + change.told, 2);
-    cr_assert_eq(admin_rpc_due_ns(&asks), UINT64_MAX);
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
-Test(asks, what_cannot_be_sent_waits_for_raft)
+Test(admin_rpc, what_cannot_be_sent_waits_for_raft)
 {
-    struct asker cluster, change;
+    struct caller cluster, change;
     wire_error = E_PEER_DOWN;
     begin(&cluster, false);
     begin(&change, true);
-    cr_assert_eq(admin_rpc_due_ns(&asks), now_ns + PATIENCE_NS); /* nothing polls */
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + TIMEOUT_NS); /* nothing polls */
     wire_error = 0;
-    admin_rpc_on_up(&asks);
+    admin_rpc_on_up(&rpc);
     cr_assert_eq(sent_count, 2);
     answer_cluster(sent[0]);
     answer_change(sent[1], 0, "");
@@ -132,35 +116,35 @@ Test(asks, what_cannot_be_sent_waits_for_raft)
     cr_assert_eq(change.error, 0);
 }
 
-Test(asks, a_busy_link_is_tried_again_after_a_moment)
+Test(admin_rpc, a_busy_link_is_tried_again_after_a_moment)
 {
-    struct asker cluster;
+    struct caller cluster;
     wire_error = E_BUSY;
     begin(&cluster, false);
-    cr_assert_eq(admin_rpc_due_ns(&asks), now_ns + ADMIN_RPC_RETRY_MS * NS_PER_MS);
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + ADMIN_RPC_RETRY_MS * NS_PER_MS);
     wire_error = 0;
-    now_ns = admin_rpc_due_ns(&asks);
-    admin_rpc_tick(&asks);
+    fake_now_ns = fake_time_next_ns();
+    fake_time_pass(0);
     cr_assert_eq(sent_count, 1);
     answer_cluster(sent[0]);
     cr_assert_eq(cluster.told, 1);
 }
 
-Test(asks, with_the_connection_a_change_is_lost_and_a_question_asked_again)
+Test(admin_rpc, with_the_connection_a_change_is_lost_and_a_question_asked_again)
 {
-    struct asker cluster, change, unsent;
+    struct caller cluster, change, unsent;
     begin(&change, true);
     begin(&cluster, false);
     wire_error = E_PEER_DOWN;
     begin(&unsent, true);
-    admin_rpc_on_down(&asks);
+    admin_rpc_on_down(&rpc);
     cr_assert_eq(change.told, 1);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
     cr_assert_eq(cluster.told + unsent.told, 0);
     answer_cluster(sent[1]); /* of the connection that is over */
     cr_assert_eq(cluster.told, 0);
     wire_error = 0;
-    admin_rpc_on_up(&asks);
+    admin_rpc_on_up(&rpc);
     cr_assert_eq(sent_count, 4);
     answer_cluster(sent[2]);
     answer_change(sent[3], 0, "");
@@ -168,19 +152,19 @@ Test(asks, with_the_connection_a_change_is_lost_and_a_question_asked_again)
     cr_assert_eq(unsent.error, 0);
 }
 
-Test(asks, at_its_deadline_each_is_told_what_can_be_known)
+Test(admin_rpc, at_its_deadline_each_is_told_what_can_be_known)
 {
-    struct asker cluster, change, unsent;
+    struct caller cluster, change, unsent;
     begin(&cluster, false);
     begin(&change, true);
     wire_error = E_PEER_DOWN;
     begin(&unsent, true);
-    now_ns += PATIENCE_NS - 1;
-    admin_rpc_tick(&asks);
+    fake_now_ns += TIMEOUT_NS - 1;
+    fake_time_pass(0);
     cr_assert_eq(cluster.told + change.told + unsent.told, 0);
-    now_ns++;
-    cr_assert_leq(admin_rpc_due_ns(&asks), now_ns);
-    admin_rpc_tick(&asks);
+    fake_now_ns++;
+    cr_assert_leq(fake_time_next_ns(), fake_now_ns);
+    fake_time_pass(0);
     cr_assert_eq(cluster.error, E_NO_LEADER);
     cr_assert_not(cluster.has_cluster);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
@@ -189,27 +173,27 @@ Test(asks, at_its_deadline_each_is_told_what_can_be_known)
     cr_assert_eq(change.told, 1);
 }
 
-Test(asks, one_that_is_ended_is_told_nothing)
+Test(admin_rpc, one_that_is_ended_is_told_nothing)
 {
-    struct asker asker;
-    begin(&asker, false);
-    ask_end(&asks, &asker.ask);
-    ask_end(&asks, &asker.ask);
+    struct caller caller;
+    begin(&caller, false);
+    wait_cancel(caller.wait);
+    wait_cancel(caller.wait);
     answer_cluster(sent[0]);
-    now_ns += PATIENCE_NS;
-    admin_rpc_tick(&asks);
-    cr_assert_eq(asker.told, 0);
-    cr_assert_eq(admin_rpc_due_ns(&asks), UINT64_MAX);
+    fake_now_ns += TIMEOUT_NS;
+    fake_time_pass(0);
+    cr_assert_eq(caller.told, 0);
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
-Test(asks, their_number_is_bounded)
+Test(admin_rpc, their_number_is_bounded)
 {
-    static struct asker askers[ADMIN_RPC_MAX + 1];
+    static struct caller callers[ADMIN_RPC_MAX + 1];
     for (unsigned i = 0; i < ADMIN_RPC_MAX; i++)
-        cr_assert_eq(begin(&askers[i], false), 0);
-    cr_assert_eq(begin(&askers[ADMIN_RPC_MAX], false), E_BUSY);
+        cr_assert_eq(begin(&callers[i], false), 0);
+    cr_assert_eq(begin(&callers[ADMIN_RPC_MAX], false), E_BUSY);
     answer_cluster(sent[ADMIN_RPC_MAX / 2]);
-    cr_assert_eq(begin(&askers[ADMIN_RPC_MAX], false), 0);
+    cr_assert_eq(begin(&callers[ADMIN_RPC_MAX], false), 0);
     answer_cluster(sent[ADMIN_RPC_MAX]);
-    cr_assert_eq(askers[ADMIN_RPC_MAX].told, 1);
+    cr_assert_eq(callers[ADMIN_RPC_MAX].told, 1);
 }

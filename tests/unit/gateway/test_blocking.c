@@ -1,11 +1,11 @@
 /* Pops that wait: proposed in sessions of their own, renewed, cancelled, fed, and told once. */
 #include "tests/unit/gateway/popping.h"
 
-TestSuite(pops, .init = popping_start, .fini = popping_stop);
+TestSuite(blocking, .init = popping_start, .fini = popping_stop);
 
 /* ---- items ---- */
 
-Test(pops, a_pop_that_need_not_wait_is_answered_at_once)
+Test(blocking, a_pop_that_need_not_wait_is_answered_at_once)
 {
     struct client client;
     cr_assert_eq(begin(&client, 1500), 0);
@@ -16,10 +16,10 @@ Test(pops, a_pop_that_need_not_wait_is_answered_at_once)
     expect(&client, 0);
     cr_assert_str_eq(client.item, "item");
     cr_assert_eq(client.index, rig.index);
-    cr_assert_eq(blocking_count(rig.pops), 0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
 }
 
-Test(pops, an_item_that_comes_while_it_waits_is_its_answer)
+Test(blocking, an_item_that_comes_while_it_waits_is_its_answer)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 30000);
@@ -31,7 +31,7 @@ Test(pops, an_item_that_comes_while_it_waits_is_its_answer)
     expect(&client, 0);
 }
 
-Test(pops, a_wait_outlasts_the_request_timeout)
+Test(blocking, a_wait_outlasts_the_request_timeout)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 60000);
@@ -45,7 +45,7 @@ Test(pops, a_wait_outlasts_the_request_timeout)
     expect(&client, 0);
 }
 
-Test(pops, other_errors_are_told_as_they_are)
+Test(blocking, other_errors_are_told_as_they_are)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 30000);
@@ -58,14 +58,14 @@ Test(pops, other_errors_are_told_as_they_are)
 
 /* ---- renewal ---- */
 
-Test(pops, one_renewal_every_half_second_serves_all_that_wait)
+Test(blocking, one_renewal_every_half_second_serves_all_that_wait)
 {
     struct client clients[3];
     for (unsigned i = 0; i < 3; i++)
         begin_waiting(&clients[i], 60000);
     cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), 0);
     for (unsigned i = 1; i <= 4; i++) {
-        cr_assert_leq(blocking_due_ns(rig.pops), rig.now_ns + BLOCKING_RENEW_MS * NS_PER_MS);
+        cr_assert_leq(fake_time_next_ns(), fake_now_ns + BLOCKING_RENEW_MS * NS_PER_MS);
         pass_ms(BLOCKING_RENEW_MS);
         cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), i);
         cr_assert_eq(find_last(COMMAND_QUEUE_WAIT_RENEW)->session, rig.sessions[0]);
@@ -73,7 +73,7 @@ Test(pops, one_renewal_every_half_second_serves_all_that_wait)
     }
 }
 
-Test(pops, nothing_is_renewed_when_nobody_waits)
+Test(blocking, nothing_is_renewed_when_nobody_waits)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 30000);
@@ -81,10 +81,10 @@ Test(pops, nothing_is_renewed_when_nobody_waits)
     pass_ms(5000);
     pass_ms(30000);
     cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), 0);
-    cr_assert_eq(blocking_due_ns(rig.pops), UINT64_MAX);
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
-Test(pops, a_pop_that_the_worker_gave_up_pops_again_with_what_is_left)
+Test(blocking, a_pop_that_the_worker_gave_up_pops_again_with_what_is_left)
 {
     struct client client;
     struct sent first = begin_waiting(&client, 10000);
@@ -98,7 +98,7 @@ Test(pops, a_pop_that_the_worker_gave_up_pops_again_with_what_is_left)
     expect(&client, 0);
 }
 
-Test(pops, a_pop_that_may_not_wait_because_too_many_do_is_told_so_and_does_not_ask_again)
+Test(blocking, a_pop_that_may_not_wait_because_too_many_do_is_told_so_and_does_not_ask_again)
 {
     struct client client;
     cr_assert_eq(begin(&client, 10000), 0);
@@ -108,7 +108,7 @@ Test(pops, a_pop_that_may_not_wait_because_too_many_do_is_told_so_and_does_not_a
     cr_assert_eq(count_of(COMMAND_QUEUE_POP), 1);
 }
 
-Test(pops, a_pop_whose_first_result_got_lost_pops_again_when_it_was_given_up)
+Test(blocking, a_pop_whose_first_result_got_lost_pops_again_when_it_was_given_up)
 {
     struct client client;
     cr_assert_eq(begin(&client, 10000), 0);
@@ -121,11 +121,11 @@ Test(pops, a_pop_whose_first_result_got_lost_pops_again_when_it_was_given_up)
 
 /* ---- the end of a wait ---- */
 
-Test(pops, at_the_end_of_its_wait_it_is_cancelled_and_only_then_empty)
+Test(blocking, at_the_end_of_its_wait_it_is_cancelled_and_only_then_empty)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 400);
-    cr_assert_leq(blocking_due_ns(rig.pops), rig.now_ns + 400 * NS_PER_MS);
+    cr_assert_leq(fake_time_next_ns(), fake_now_ns + 400 * NS_PER_MS);
     pass_ms(399);
     cr_assert_null(find_last(COMMAND_QUEUE_POP_CANCEL));
     pass_ms(1);
@@ -135,10 +135,10 @@ Test(pops, at_the_end_of_its_wait_it_is_cancelled_and_only_then_empty)
     cr_assert_eq(client.told, 0);
     result(cancel, 0, "");
     expect(&client, E_QUEUE_EMPTY);
-    cr_assert_eq(blocking_count(rig.pops), 0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
 }
 
-Test(pops, an_item_that_was_handed_over_before_the_cancel_is_not_lost)
+Test(blocking, an_item_that_was_handed_over_before_the_cancel_is_not_lost)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 400);
@@ -151,7 +151,7 @@ Test(pops, an_item_that_was_handed_over_before_the_cancel_is_not_lost)
     cr_assert_str_eq(client.item, "item");
 }
 
-Test(pops, an_item_beats_the_cancel_that_is_under_way)
+Test(blocking, an_item_beats_the_cancel_that_is_under_way)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 400);
@@ -163,7 +163,7 @@ Test(pops, an_item_beats_the_cancel_that_is_under_way)
     expect(&client, 0);
 }
 
-Test(pops, a_wait_that_is_over_before_it_began_is_cancelled_when_it_begins)
+Test(blocking, a_wait_that_is_over_before_it_began_is_cancelled_when_it_begins)
 {
     struct client client;
     cr_assert_eq(begin(&client, 100), 0);
@@ -175,49 +175,45 @@ Test(pops, a_wait_that_is_over_before_it_began_is_cancelled_when_it_begins)
     expect(&client, E_QUEUE_EMPTY);
 }
 
-Test(pops, of_a_client_that_leaves_the_pop_is_cancelled)
+Test(blocking, of_a_client_that_leaves_the_pop_is_cancelled)
 {
     struct client client;
     struct sent sent = begin_waiting(&client, 30000);
-    pop_leave(client.pop);
+    wait_cancel(client.wait);
     cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, sent.sequence);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     cr_assert_eq(client.told, 0);
-    cr_assert_eq(blocking_count(rig.pops), 0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
     /* also before it is known whether it waits */
     cr_assert_eq(begin(&client, 30000), 0);
     sent = *find_last(COMMAND_QUEUE_POP);
-    pop_leave(client.pop);
+    wait_cancel(client.wait);
     cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, sent.sequence);
     result(&sent, 0, "nobody's");
+    cr_assert_eq(rig.unclaimed, 1);
     cr_assert_eq(client.told, 0);
-    cr_assert_eq(blocking_count(rig.pops), 0);
+    cr_assert_eq(blocking_count(rig.blocking), 0);
 }
 
-static bool everybody_has_left(void *arg)
-{
-    (void)arg;
-    return true;
-}
-
-Test(pops, a_client_that_closed_its_end_is_noticed_when_it_is_looked_for)
+Test(blocking, a_client_that_closed_its_end_is_noticed_when_it_is_looked_for)
 {
     struct client client;
     begin_waiting(&client, 30000);
-    blocking_end_left(rig.pops, everybody_has_left);
-    blocking_end_left(rig.pops, everybody_has_left);
+    wait_interrupt(client.wait);
+    wait_interrupt(client.wait);
     cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 1);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(&client, E_QUEUE_EMPTY); /* the answer goes nowhere, which h2o finds out */
 }
 
-Test(pops, when_the_process_is_to_end_nobody_waits_any_more)
+Test(blocking, when_the_process_is_to_end_nobody_waits_any_more)
 {
     struct client waiting, placing;
     begin_waiting(&waiting, 30000);
     cr_assert_eq(begin(&placing, 30000), 0);
     struct sent sent = *find_last(COMMAND_QUEUE_POP);
-    blocking_stop(rig.pops);
+    wait_expire(waiting.wait);
+    wait_expire(placing.wait);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(&waiting, E_QUEUE_EMPTY);
     result(&sent, E_QUEUE_WAITING, "");
@@ -227,48 +223,48 @@ Test(pops, when_the_process_is_to_end_nobody_waits_any_more)
 
 /* ---- when nothing can be applied ---- */
 
-Test(pops, without_a_leader_for_too_long_nobody_can_tell_what_becomes_of_it)
+Test(blocking, without_a_leader_for_too_long_nobody_can_tell_what_becomes_of_it)
 {
     struct client client;
     begin_waiting(&client, 60000);
     pass_ms(BLOCKING_RENEW_MS - 1);
-    blocking_on_leader(rig.pops, false);
+    blocking_on_leader(rig.blocking, false);
     pass_ms(1);
-    pass_ms(PATIENCE_MS - 1);
+    pass_ms(TIMEOUT_MS - 1);
     cr_assert_eq(client.told, 0);
     pass_ms(1);
     pass_ms(0);
     expect(&client, E_OUTCOME_UNKNOWN);
     /* what comes next has nothing to do with the session that is lost */
-    blocking_on_leader(rig.pops, true);
+    blocking_on_leader(rig.blocking, true);
     struct sent next = begin_waiting(&client, 60000);
     cr_assert_eq(rig.session_count, 2);
     cr_assert_eq(next.session, rig.sessions[1]);
     pass_ms(BLOCKING_RENEW_MS);
     cr_assert_eq(find_last(COMMAND_QUEUE_WAIT_RENEW)->session, rig.sessions[1]);
     uint64_t sessions[BLOCKING_SESSIONS];
-    cr_assert_eq(blocking_sessions(rig.pops, sessions), 1);
+    cr_assert_eq(blocking_sessions(rig.blocking, sessions), 1);
     cr_assert_eq(sessions[0], rig.sessions[1]);
 }
 
-Test(pops, one_that_was_never_proposed_is_surely_not_done)
+Test(blocking, one_that_was_never_proposed_is_surely_not_done)
 {
     struct client client;
-    blocking_on_leader(rig.pops, false);
+    blocking_on_leader(rig.blocking, false);
     cr_assert_eq(begin(&client, 60000), 0);
-    pass_ms(PATIENCE_MS);
+    pass_ms(TIMEOUT_MS);
     expect(&client, E_NO_LEADER);
 }
 
-Test(pops, a_change_of_leader_repeats_what_is_open_but_not_what_waits)
+Test(blocking, a_change_of_leader_repeats_what_is_open_but_not_what_waits)
 {
     struct client waiting, placing;
     struct sent first = begin_waiting(&waiting, 60000);
     cr_assert_eq(begin(&placing, 60000), 0);
     struct sent second = *find_last(COMMAND_QUEUE_POP);
     unsigned before = rig.sent_count;
-    blocking_on_raft_down(rig.pops);
-    blocking_on_leader(rig.pops, true);
+    blocking_on_raft_down(rig.blocking);
+    blocking_on_leader(rig.blocking, true);
     cr_assert_eq(rig.sent_count, before + 1);
     cr_assert_eq(rig.sent[before].sequence, second.sequence);
     result(&first, 0, "a");
@@ -277,7 +273,7 @@ Test(pops, a_change_of_leader_repeats_what_is_open_but_not_what_waits)
     expect(&placing, 0);
 }
 
-Test(pops, a_session_that_was_forgotten_loses_its_pops_and_begins_anew)
+Test(blocking, a_session_that_was_forgotten_loses_its_pops_and_begins_again)
 {
     struct client client;
     begin_waiting(&client, 60000);

@@ -18,7 +18,7 @@ Test(blocking_bounds, a_long_wait_does_not_use_up_the_window_for_others)
     expect(&patient, 0);
     pass_ms(1);
     uint64_t sessions[BLOCKING_SESSIONS];
-    cr_assert_leq(blocking_sessions(rig.pops, sessions), 2); /* the first one has gone */
+    cr_assert_leq(blocking_sessions(rig.blocking, sessions), 2); /* the first one has gone */
 }
 
 /* A worker keeps what was popped until the floor has passed it, which a pop that waits prevents. */
@@ -32,7 +32,7 @@ Test(blocking_bounds, a_long_wait_does_not_have_the_worker_keep_what_others_pop)
         cr_assert_eq(begin(&other, 1000), 0);
         struct sent sent = *find_last(COMMAND_QUEUE_POP);
         there += sent.session == waits_in ? large.detail.len : 0;
-        blocking_on_result(rig.pops, PROC_CACHEQ, sent.session, sent.sequence, &large);
+        blocking_on_result(rig.blocking, PROC_CACHEQ, sent.session, sent.sequence, &large);
     }
     cr_assert_leq(there, BLOCKING_HEAVY_BYTES);
     cr_assert_eq(rig.session_count, 2, "one in which nothing waits does for all");
@@ -67,7 +67,7 @@ Test(blocking_bounds, so_many_wait_and_no_more)
     for (unsigned i = 0; i < BLOCKING_MAX; i++)
         cr_assert_eq(begin(&clients[i], 60000), 0);
     cr_assert_eq(begin(&clients[BLOCKING_MAX], 60000), E_BUSY);
-    cr_assert_eq(blocking_count(rig.pops), BLOCKING_MAX);
+    cr_assert_eq(blocking_count(rig.blocking), BLOCKING_MAX);
 }
 
 /* ---- what the worker keeps, as it would count ---- */
@@ -113,7 +113,7 @@ static void feed_large(const struct sent *sent)
     const struct inflight_outcome large = {0, 1, slice_of(large_item, sizeof(large_item)), NULL};
     struct keeper *keeper = keeper_of(sent->session);
     keeper->sequences[keeper->count++] = sent->sequence;
-    blocking_on_result(rig.pops, PROC_CACHEQ, sent->session, sent->sequence, &large);
+    blocking_on_result(rig.blocking, PROC_CACHEQ, sent->session, sent->sequence, &large);
 }
 
 static unsigned answered; /* of what was sent */
@@ -210,7 +210,7 @@ Test(blocking_bounds, the_last_word_of_a_session_lets_the_worker_forget_all_of_i
     }
     cr_assert_gt(kept(), 16 - 1);
     result(&sent, 0, "mine");
-    cr_assert_eq(blocking_due_ns(rig.pops), 0);
+    cr_assert_eq(fake_time_next_ns(), 0);
     pass_ms(0);
     const struct sent *last = find_last(COMMAND_QUEUE_WAIT_RENEW);
     cr_assert(last != NULL && last->session == sent.session);
@@ -218,6 +218,6 @@ Test(blocking_bounds, the_last_word_of_a_session_lets_the_worker_forget_all_of_i
     result(last, 0, "");
     pass_ms(0);
     uint64_t sessions[BLOCKING_SESSIONS];
-    cr_assert_eq(blocking_sessions(rig.pops, sessions), 1);
+    cr_assert_eq(blocking_sessions(rig.blocking, sessions), 1);
     cr_assert_neq(sessions[0], sent.session);
 }

@@ -23,7 +23,7 @@ Test(inflight, a_write_is_proposed_at_once_and_ends_with_its_result)
     cr_assert_eq(told.index, 42);
     cr_assert_str_eq(told.detail, "7");
     cr_assert_eq(inflight_open_count(writes.inflight), 0);
-    cr_assert_eq(inflight_due_ns(writes.inflight), UINT64_MAX);
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
 Test(inflight, a_workers_refusal_is_the_outcome)
@@ -54,11 +54,39 @@ Test(inflight, a_client_that_left_is_not_called)
     struct told told;
     writes_serve();
     uint64_t ticket = writes_add(&told);
-    inflight_detach(writes.inflight, ticket);
+    wait_cancel(inflight_wait(writes.inflight, ticket));
     writes_result(PROC_STORAGE, ticket, 5, 0);
     cr_assert_eq(told.count, 0);
     cr_assert_eq(inflight_open_count(writes.inflight), 0);
-    inflight_detach(writes.inflight, ticket);
+    wait_cancel(inflight_wait(writes.inflight, ticket));
+}
+
+Test(inflight, a_client_that_left_leaves_a_proposal_that_still_ends_at_its_deadline)
+{
+    struct told told;
+    wait_cancel(inflight_wait(writes.inflight, writes_add(&told)));
+    fake_time_pass(TIMEOUT_NS);
+    cr_assert_eq(inflight_open_count(writes.inflight), 0);
+    cr_assert_eq(told.count, 0);
+}
+
+Test(inflight, only_what_was_taken_for_a_client_that_left_is_unclaimed)
+{
+    struct told told;
+    uint64_t tickets[4];
+    writes_serve();
+    for (unsigned i = 0; i < 4; i++) {
+        writes.gives_back = i > 0;
+        tickets[i] = writes_add(&told);
+        if (i < 3)
+            wait_cancel(inflight_wait(writes.inflight, tickets[i]));
+    }
+    writes_result(PROC_STORAGE, tickets[0], 5, 0);
+    writes_result(PROC_STORAGE, tickets[1], 6, E_CONFLICT);
+    writes_result(PROC_STORAGE, tickets[3], 7, 0);
+    cr_assert_eq(writes.unclaimed, 0);
+    writes_result(PROC_STORAGE, tickets[2], 8, 0);
+    cr_assert_eq(writes.unclaimed, 1);
 }
 
 Test(inflight, floor_is_the_smallest_open_sequence)
@@ -106,12 +134,12 @@ Test(inflight, a_worker_that_does_not_answer_is_asked_again_and_holds_up_nobody)
          interval_ms = interval_ms * 2 < INFLIGHT_OPEN_MAX_MS ? interval_ms * 2
                                                               : INFLIGHT_OPEN_MAX_MS) {
         unsigned before = writes.sent_count;
-        uint64_t due_ns = writes.now_ns + interval_ms * NS_PER_MS;
-        while (writes.now_ns < due_ns) {
+        uint64_t due_ns = fake_now_ns + interval_ms * NS_PER_MS;
+        while (fake_now_ns < due_ns) {
             cr_assert_eq(writes.sent_count, before);
-            writes_pass(inflight_due_ns(writes.inflight) - writes.now_ns);
+            fake_time_pass(fake_time_next_ns() - fake_now_ns);
         }
-        cr_assert_eq(writes.now_ns, due_ns);
+        cr_assert_eq(fake_now_ns, due_ns);
         cr_assert_eq(writes.sent_count, before + 1);
         cr_assert_eq(writes_last()->operation, COMMAND_SESSION_OPEN);
         cr_assert_eq(writes_last()->parts, 1);
@@ -160,7 +188,7 @@ Test(inflight, when_the_session_cannot_be_opened_for_lack_of_room_writes_are_tol
     inflight_on_leader(writes.inflight, true);
     inflight_on_refuse(writes.inflight, SESSION, writes_last()->sequence, E_STORAGE_FULL);
     writes_expect_told(&told, E_STORAGE_FULL);
-    writes_pass(INFLIGHT_OPEN_MIN_MS * NS_PER_MS);
+    fake_time_pass(INFLIGHT_OPEN_MIN_MS * NS_PER_MS);
     cr_assert_eq(writes.sent_count, 2); /* and it is tried again */
 }
 
@@ -172,18 +200,17 @@ Test(inflight, a_forgotten_session_is_followed_by_a_new_one_that_does_the_work)
     writes_result(PROC_STORAGE, tickets[0], 9, E_SESSION_EXPIRED);
     writes_add(&never_sent);
     cr_assert_eq(writes.sent_count, 3); /* nothing more under the old one */
-    cr_assert_not(inflight_wants_renewal(writes.inflight));
+    cr_assert_not(writes_renew());
     writes_result(PROC_STORAGE, tickets[1], 9, E_SESSION_EXPIRED);
-    cr_assert(inflight_wants_renewal(writes.inflight));
-    inflight_renew(writes.inflight, ++writes.session);
-    cr_assert_eq(inflight_session(writes.inflight), SESSION + 1);
-    cr_assert_not(inflight_wants_renewal(writes.inflight));
+    cr_assert(writes_renew());
+    cr_assert_neq(writes.session, SESSION);
+    cr_assert_not(writes_renew());
     cr_assert_eq(writes.sent_count, 4); /* the leader is still there */
-    cr_assert_eq(writes_last()->session, SESSION + 1);
+    cr_assert_eq(writes_last()->session, writes.session);
     writes_confirm();
     cr_assert_eq(writes.sent_count, 7);
     for (unsigned i = 4; i < 7; i++) {
-        cr_assert_eq(writes.sent[i].session, SESSION + 1);
+        cr_assert_eq(writes.sent[i].session, writes.session);
         writes_result(PROC_STORAGE, writes.sent[i].sequence, 20 + i, 0);
     }
     writes_expect_told(&first, 0);
@@ -199,10 +226,10 @@ Test(inflight, a_forgotten_session_leaves_unknown_what_may_have_been_applied_bef
     inflight_on_leader(writes.inflight, true); /* a second copy */
     writes_result(PROC_STORAGE, ticket, 9, E_SESSION_EXPIRED);
     writes_expect_told(&twice, E_OUTCOME_UNKNOWN);
-    inflight_renew(writes.inflight, ++writes.session);
+    cr_assert(writes_renew());
     writes_confirm();
     ticket = writes_add(&recalled_one);
-    writes_pass(INFLIGHT_RECALL_MS * NS_PER_MS); /* its result may have been lost */
+    fake_time_pass(INFLIGHT_RECALL_MS * NS_PER_MS); /* its result may have been lost */
     cr_assert_eq(writes.recall_count, 1);
     writes_result(PROC_STORAGE, ticket, 9, E_SESSION_EXPIRED);
     writes_expect_told(&recalled_one, E_OUTCOME_UNKNOWN);
@@ -214,12 +241,13 @@ Test(inflight, a_result_of_an_earlier_session_is_ignored)
     writes_serve();
     uint64_t ticket = writes_add(&told);
     writes_result(PROC_STORAGE, ticket, 9, E_SESSION_EXPIRED);
-    inflight_renew(writes.inflight, SESSION + 1);
+    cr_assert(writes_renew());
+    writes.session = SESSION;
     writes_result(PROC_STORAGE, writes_last()->sequence, 10, 0); /* confirms nothing */
     cr_assert_eq(writes_last()->operation, COMMAND_SESSION_OPEN);
     writes_result(PROC_STORAGE, ticket, 10, E_CONFLICT);
     cr_assert_eq(told.count, 0);
-    writes.session = SESSION + 1;
+    writes.session = inflight_session(writes.inflight);
     writes_confirm();
     cr_assert_eq(writes_last()->sequence, ticket);
     writes_result(PROC_STORAGE, ticket, 11, 0);
@@ -247,16 +275,16 @@ Test(inflight, a_worker_that_owes_a_result_for_long_is_asked_for_it)
     struct told told[2];
     writes_serve();
     uint64_t ticket = writes_add(&told[0]);
-    cr_assert_eq(inflight_due_ns(writes.inflight), writes.now_ns + INFLIGHT_RECALL_MS * NS_PER_MS);
-    writes.now_ns += INFLIGHT_RECALL_MS * NS_PER_MS - 1;
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + INFLIGHT_RECALL_MS * NS_PER_MS);
+    fake_now_ns += INFLIGHT_RECALL_MS * NS_PER_MS - 1;
     writes_add(&told[1]); /* not for long yet */
-    writes_pass(1);
+    fake_time_pass(1);
     cr_assert_eq(writes.recall_count, 1);
     cr_assert_eq(writes.recalled[0], ticket);
     writes_result(PROC_STORAGE, ticket, 9, 0);
     writes_expect_told(&told[0], 0);
     writes_result(PROC_STORAGE, ticket + 1, 9, 0);
-    cr_assert_eq(inflight_due_ns(writes.inflight), UINT64_MAX); /* nothing open, nothing to do */
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX); /* nothing open, nothing to do */
 }
 
 /* ---- bounds ---- */
@@ -282,7 +310,7 @@ Test(inflight, one_connection_cannot_fill_the_window)
     writes_serve();
     unsigned taken = 0;
     while (taken < LIMIT_SESSION_WINDOW && writes_add_from(5, &told, &ticket) == 0)
-        inflight_detach(writes.inflight, ticket), taken++;
+        wait_cancel(inflight_wait(writes.inflight, ticket)), taken++;
     cr_assert_eq(taken, INFLIGHT_PER_ORIGIN);
     cr_assert_eq(writes_add_from(6, &told, &ticket), 0);
     writes_result(PROC_STORAGE, 2, 1, 0);
@@ -304,7 +332,7 @@ Test(inflight, bytes_are_bounded_but_one_large_write_always_passes)
     const struct entry_part part = {PROC_STORAGE, buf_slice(&bytes)};
     const struct inflight_write write = {.parts = &part,
                                          .part_count = 1,
-                                         .deadline_ns = writes.now_ns + PATIENCE_NS,
+                                         .deadline_ns = fake_now_ns + TIMEOUT_NS,
                                          .done = writes_on_done,
                                          .arg = &told};
     cr_assert_eq(inflight_add(writes.inflight, &write, &ticket), 0);
@@ -346,9 +374,9 @@ Test(inflight, a_command_waits_while_the_level_is_unknown)
     cr_assert_eq(told.count, 0);
     cr_assert_eq(writes.sent_count, sent);
     writes.level = 1;
-    writes.now_ns += INFLIGHT_RETRY_MS * NS_PER_MS;
-    cr_assert_leq(inflight_due_ns(writes.inflight), writes.now_ns);
-    inflight_tick(writes.inflight);
+    fake_now_ns += INFLIGHT_RETRY_MS * NS_PER_MS;
+    cr_assert_leq(fake_time_next_ns(), fake_now_ns);
+    fake_time_pass(0);
     cr_assert_eq(writes_last()->sequence, ticket);
 }
 

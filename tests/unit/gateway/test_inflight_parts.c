@@ -26,7 +26,7 @@ static void start(void)
                                       {PROC_CACHEQ, buf_slice(&command)}};
     const struct inflight_write write = {.parts = both,
                                          .part_count = 2,
-                                         .deadline_ns = writes.now_ns + PATIENCE_NS,
+                                         .deadline_ns = fake_now_ns + TIMEOUT_NS,
                                          .done = on_done,
                                          .arg = &whole};
     cr_assert_eq(inflight_add(writes.inflight, &write, &ticket), 0);
@@ -52,7 +52,7 @@ Test(inflight_parts, keeps_a_copy_of_the_first_result_until_the_last_one_arrives
 Test(inflight_parts, shows_no_parts_if_a_result_is_missing_at_the_deadline)
 {
     writes_result(PROC_STORAGE, ticket, 9, 0);
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&whole, E_OUTCOME_UNKNOWN);
     cr_assert_eq(parts[0].count, 0);
 }
@@ -61,8 +61,7 @@ Test(inflight_parts, forgets_an_aborted_part_when_it_proposes_in_a_new_session)
 {
     writes_result(PROC_STORAGE, ticket, 9, E_ABORTED);
     writes_result(PROC_CACHEQ, ticket, 9, E_SESSION_EXPIRED);
-    cr_assert(inflight_wants_renewal(writes.inflight));
-    inflight_renew(writes.inflight, ++writes.session);
+    cr_assert(writes_renew());
     writes_confirm();
     cr_assert_eq(writes_last()->operation, COMMAND_TRANSACTION);
     writes_result(PROC_CACHEQ, ticket, 12, 0);

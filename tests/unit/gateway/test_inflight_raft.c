@@ -53,9 +53,9 @@ Test(inflight_raft, without_a_leader_a_write_waits_and_then_nothing_was_written)
 {
     struct told told;
     writes_add(&told);
-    writes_pass(PATIENCE_NS - 1);
+    fake_time_pass(TIMEOUT_NS - 1);
     cr_assert_eq(told.count, 0);
-    writes_pass(1);
+    fake_time_pass(1);
     writes_expect_told(&told, E_NO_LEADER);
     cr_assert_eq(writes.sent_count, 0);
 }
@@ -82,7 +82,7 @@ Test(inflight_raft, when_every_copy_was_refused_nothing_was_written)
     uint64_t ticket = writes_add(&told);
     inflight_on_leader(writes.inflight, false);
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&told, E_NO_LEADER);
 }
 
@@ -94,7 +94,7 @@ Test(inflight_raft, when_one_copy_was_not_refused_the_outcome_is_unknown)
     inflight_on_leader(writes.inflight, true); /* two copies */
     inflight_on_leader(writes.inflight, false);
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&told, E_OUTCOME_UNKNOWN);
 }
 
@@ -107,11 +107,11 @@ Test(inflight_raft, refused_in_three_copies_a_write_is_surely_not_done)
         inflight_on_leader(writes.inflight, true);
     inflight_on_leader(writes.inflight, false);
     for (unsigned i = 0; i < 3; i++) {
-        writes_pass(PATIENCE_NS / 10);
+        fake_time_pass(TIMEOUT_NS / 10);
         inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
     }
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER); /* of no copy that we know */
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&told, E_NO_LEADER);
 }
 
@@ -143,7 +143,7 @@ Test(inflight_raft, what_went_down_with_raft_is_unknown_even_when_its_second_cop
     inflight_on_raft_down(writes.inflight);
     inflight_on_leader(writes.inflight, true);
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_STORAGE_FULL);
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&told, E_OUTCOME_UNKNOWN);
 }
 
@@ -152,7 +152,7 @@ Test(inflight_raft, a_write_that_never_gets_an_answer_does_not_leak)
     struct told told;
     writes_serve();
     uint64_t ticket = writes_add(&told);
-    writes_pass(PATIENCE_NS);
+    fake_time_pass(TIMEOUT_NS);
     writes_expect_told(&told, E_OUTCOME_UNKNOWN);
     cr_assert_eq(inflight_open_count(writes.inflight), 0);
     writes_result(PROC_STORAGE, ticket, 5, 0); /* too late */
@@ -178,8 +178,8 @@ Test(inflight_raft, a_busy_raft_is_asked_again_until_it_takes_the_write)
     unsigned before = writes.sent_count;
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_BUSY);
     cr_assert_eq(told.count, 0);
-    cr_assert_eq(inflight_due_ns(writes.inflight), writes.now_ns + INFLIGHT_RETRY_MS * NS_PER_MS);
-    writes_pass(INFLIGHT_RETRY_MS * NS_PER_MS);
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + INFLIGHT_RETRY_MS * NS_PER_MS);
+    fake_time_pass(INFLIGHT_RETRY_MS * NS_PER_MS);
     cr_assert_eq(writes.sent_count, before + 1);
     cr_assert_eq(writes.recall_count, 0);
     writes_result(PROC_STORAGE, ticket, 5, 0);
@@ -192,13 +192,13 @@ Test(inflight_raft, what_was_refused_is_not_proposed_again_when_no_time_is_left_
     writes_serve();
     uint64_t ticket = writes_add(&told);
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
-    writes_pass(PATIENCE_NS - INFLIGHT_LAST_MS * NS_PER_MS);
+    fake_time_pass(TIMEOUT_NS - INFLIGHT_LAST_MS * NS_PER_MS);
     unsigned before = writes.sent_count;
     inflight_on_refuse(writes.inflight, SESSION, ticket, E_NO_LEADER);
-    writes.now_ns++;
+    fake_now_ns++;
     inflight_on_leader(writes.inflight, true);
     cr_assert_eq(writes.sent_count, before);
-    writes_pass(INFLIGHT_LAST_MS * NS_PER_MS);
+    fake_time_pass(INFLIGHT_LAST_MS * NS_PER_MS);
     writes_expect_told(&told, E_NO_LEADER);
 }
 
@@ -206,13 +206,13 @@ Test(inflight_raft, a_raft_that_stays_busy_is_told_as_that)
 {
     struct told told;
     writes_serve();
-    uint64_t ticket = writes_add(&told), end_ns = writes.now_ns + PATIENCE_NS;
-    while (told.count == 0 && writes.now_ns <= end_ns) {
+    uint64_t ticket = writes_add(&told), end_ns = fake_now_ns + TIMEOUT_NS;
+    while (told.count == 0 && fake_now_ns <= end_ns) {
         inflight_on_refuse(writes.inflight, SESSION, ticket, E_BUSY);
-        writes_pass(inflight_due_ns(writes.inflight) - writes.now_ns);
+        fake_time_pass(fake_time_next_ns() - fake_now_ns);
     }
     writes_expect_told(&told, E_BUSY);
-    cr_assert_eq(writes.now_ns, end_ns);
+    cr_assert_eq(fake_now_ns, end_ns);
 }
 
 Test(inflight_raft, a_link_that_takes_no_more_is_tried_again)
@@ -222,7 +222,7 @@ Test(inflight_raft, a_link_that_takes_no_more_is_tried_again)
     writes.wire_error = E_BUSY;
     uint64_t ticket = writes_add(&told);
     writes.wire_error = 0;
-    writes_pass(INFLIGHT_RETRY_MS * NS_PER_MS);
+    fake_time_pass(INFLIGHT_RETRY_MS * NS_PER_MS);
     cr_assert_eq(writes_last()->sequence, ticket);
 }
 

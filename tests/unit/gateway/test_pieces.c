@@ -195,12 +195,6 @@ static uint32_t wire_level(void *arg)
     return fake.level;
 }
 
-static uint64_t wire_now(void *arg)
-{
-    (void)arg;
-    return fake_now_ns;
-}
-
 static uint64_t count_bulk(void *arg, size_t bytes)
 {
     (void)arg;
@@ -228,8 +222,6 @@ static void pass_ms(unsigned ms)
             arrive(&one);
             buf_fini(&one.bytes);
         }
-        if (inflight_due_ns(fake.inflight) <= fake_now_ns)
-            inflight_tick(fake.inflight);
         fake_time_pass(0);
     }
 }
@@ -247,8 +239,10 @@ static void lose_raft(void)
 
 static void start(void)
 {
-    const struct inflight_wire wire = {
-        .propose = wire_propose, .recall = wire_recall, .level = wire_level, .now_ns = wire_now};
+    const struct inflight_wire wire = {.propose = wire_propose,
+                                       .recall = wire_recall,
+                                       .level = wire_level,
+                                       .timers = &fake_timers};
     fake.level = 1;
     fake_time_start();
     fake.way_ns = 2 * NS_PER_MS;

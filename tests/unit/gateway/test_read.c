@@ -38,15 +38,15 @@ Test(read, a_lease_holds_up_to_its_end_and_no_longer)
 {
     struct look look = {0};
     reading_make_map();
-    reading_write_lease(1, reading.now_ns + 1, 0);
+    reading_write_lease(1, fake_now_ns + 1, 0);
     cr_assert_eq(reading_try_read(READ_LINEARIZABLE, 0, &look), 0);
-    reading.now_ns++;
+    fake_now_ns++;
     cr_assert_eq(reading_try_read(READ_LINEARIZABLE, 0, &look), E_BUSY);
 }
 
 static void lease_runs_out(void)
 {
-    reading.now_ns += NS_PER_S;
+    fake_now_ns += NS_PER_S;
 }
 
 static void lease_is_dropped(void)
@@ -56,20 +56,20 @@ static void lease_is_dropped(void)
 
 static void term_changes(void)
 {
-    reading_write_lease(2, reading.now_ns + NS_PER_S, 0);
+    reading_write_lease(2, fake_now_ns + NS_PER_S, 0);
 }
 
 static void raft_restarts(void)
 {
     uint64_t epoch = board_raise_epoch(reading.board);
-    struct board_lease record = reading_lease(1, reading.now_ns + NS_PER_S, 0);
+    struct board_lease record = reading_lease(1, fake_now_ns + NS_PER_S, 0);
     record.epoch = epoch;
     board_write_lease(reading.board, &record);
 }
 
 static void lease_is_renewed(void)
 {
-    reading_write_lease(1, reading.now_ns + 2 * NS_PER_S, 3);
+    reading_write_lease(1, fake_now_ns + 2 * NS_PER_S, 3);
 }
 
 Test(read, what_was_read_while_the_lease_ended_is_not_told)
@@ -79,7 +79,7 @@ Test(read, what_was_read_while_the_lease_ended_is_not_told)
     reading_make_map();
     for (size_t i = 0; i < sizeof(endings) / sizeof(endings[0]); i++) {
         struct look look = {.meanwhile = endings[i]};
-        reading_write_lease(1, reading.now_ns + NS_PER_S, 0);
+        reading_write_lease(1, fake_now_ns + NS_PER_S, 0);
         cr_expect_eq(reading_try_read(READ_LINEARIZABLE, 0, &look), E_BUSY, "%zu", i);
         cr_expect_eq(look.count, 1, "%zu", i);
     }
@@ -89,7 +89,7 @@ Test(read, a_lease_that_is_only_renewed_meanwhile_is_the_same_lease)
 {
     struct look look = {.meanwhile = lease_is_renewed};
     reading_make_map();
-    reading_write_lease(1, reading.now_ns + NS_PER_S, 0);
+    reading_write_lease(1, fake_now_ns + NS_PER_S, 0);
     cr_assert_eq(reading_try_read(READ_LINEARIZABLE, 0, &look), 0);
 }
 
@@ -322,7 +322,7 @@ Test(read, a_stale_read_waits_until_a_lost_map_is_where_it_was)
     reading_begin(&waiter, READ_STALE);
     reading_apply_and_tell(19);
     cr_assert_eq(waiter.woken, 0);
-    cr_assert_str_eq(read_wait_obstacle(reading.reads, &waiter.wait),
+    cr_assert_str_eq(read_wait_obstacle(reading.reads, &waiter.read),
                      "this node is rebuilding its data");
     reading_apply_and_tell(20);
     cr_assert_eq(waiter.woken, 1);
@@ -361,15 +361,15 @@ Test(read, damage_that_rebuilds_bring_back_is_an_error_in_the_end)
     }
     cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_CORRUPT);
     cr_assert_eq(reading_try_read(READ_STALE, 0, &good), 0);
-    reading.now_ns += 86400 * NS_PER_S;
+    fake_now_ns += 86400 * NS_PER_S;
     cr_assert_eq(reading_try_read(READ_STALE, 0, &bad), E_CORRUPT);
 }
 
 /* A subscriber that began earlier would get old events as new ones. */
 Test(read, a_lost_map_of_events_is_waited_for_if_the_node_knows_how_far_it_must_get)
 {
-    struct reads *events =
-        reads_new(reading.board, reading.folder, MAP_EVENTS, PROC_EVENTS, &(struct read_wire){0});
+    struct reads *events = reads_new(reading.board, reading.folder, MAP_EVENTS, PROC_EVENTS,
+                                     &(struct read_wire){.timers = &fake_timers});
     board_lose_map(reading.board, PROC_EVENTS);
     board_write_applied(reading.board, PROC_EVENTS, 2);
     cr_assert_not(reads_are_rebuilding(events), "stale subscribers need no leader");

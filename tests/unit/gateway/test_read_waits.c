@@ -36,7 +36,7 @@ Test(read_waits, reads_of_a_turn_share_one_question)
     reads_on_answer(reading.reads, reading.questions[1], 0, 5);
     cr_assert_eq(late.woken, 1);
     cr_assert_eq(reads_waiting(reading.reads), 0);
-    cr_assert_eq(reads_due_ns(reading.reads), UINT64_MAX);
+    cr_assert_eq(fake_time_next_ns(), UINT64_MAX);
 }
 
 Test(read_waits, a_later_answer_serves_earlier_questions_but_never_the_other_way_round)
@@ -69,7 +69,7 @@ Test(read_waits, a_read_waits_until_the_worker_has_applied_the_index)
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 1);
     cr_assert_eq(reading.awaited[0], 8);
-    cr_assert_eq(reads_due_ns(reading.reads), reading.now_ns + NS_PER_S); /* nothing polls */
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S); /* nothing polls */
     reading_apply_and_tell(7);
     reads_flush(reading.reads);
     cr_assert_eq(waiter.woken, 0);
@@ -155,8 +155,8 @@ Test(read_waits, a_worker_that_cannot_be_asked_now_is_asked_a_moment_later)
     reading.await_error = 0;
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 0);
-    reading.now_ns = reads_due_ns(reading.reads);
-    reads_tick(reading.reads);
+    fake_now_ns = fake_time_next_ns();
+    fake_time_pass(0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 1);
     reading_apply_and_tell(8);
@@ -170,9 +170,9 @@ Test(read_waits, without_a_leader_a_read_waits_for_one_and_then_for_its_deadline
     reading_begin(&waiter, READ_LINEARIZABLE);
     reads_flush(reading.reads);
     cr_assert_eq(reading.question_count, 0);
-    cr_assert_eq(reads_due_ns(reading.reads), reading.now_ns + NS_PER_S); /* nothing polls */
-    reading.now_ns += NS_PER_S;
-    reads_tick(reading.reads);
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S); /* nothing polls */
+    fake_now_ns += NS_PER_S;
+    fake_time_pass(0);
     cr_assert_eq(waiter.woken, 1);
     cr_assert_eq(waiter.error, E_NO_LEADER);
 }
@@ -200,8 +200,8 @@ Test(read_waits, a_question_that_was_refused_or_lost_is_asked_again)
     reads_on_answer(reading.reads, reading.questions[0], E_NO_LEADER, 0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.question_count, 1); /* not at once */
-    reading.now_ns = reads_due_ns(reading.reads);
-    reads_tick(reading.reads);
+    fake_now_ns = fake_time_next_ns();
+    fake_time_pass(0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.question_count, 2);
     reads_on_raft_down(reading.reads);
@@ -246,9 +246,9 @@ Test(read_waits, a_stale_read_waits_for_the_map_only)
     reading_begin(&waiter, READ_STALE);
     reads_flush(reading.reads);
     cr_assert_eq(reading.question_count, 0);
-    reads_tick(reading.reads);
+    fake_time_pass(0);
     cr_assert_eq(waiter.woken, 0);
-    cr_assert_eq(reads_due_ns(reading.reads), reading.now_ns + NS_PER_S); /* nothing polls */
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S); /* nothing polls */
     reading_make_map();
     reads_on_worker_up(reading.reads);
     cr_assert_eq(waiter.woken, 1);
@@ -268,8 +268,8 @@ Test(read_waits, a_map_that_cannot_be_opened_is_tried_again_a_moment_later)
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 1);
     reading_make_map();
-    reading.now_ns = reads_due_ns(reading.reads);
-    reads_tick(reading.reads);
+    fake_now_ns = fake_time_next_ns();
+    fake_time_pass(0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited_count, 2);
     reads_on_applied(reading.reads, 0);
@@ -283,23 +283,23 @@ Test(read_waits, an_impatient_read_ends_before_patient_ones_that_came_earlier)
     reading_make_map();
     reading_begin(&patient, READ_LINEARIZABLE);
     hasty = (struct waiter){
-        .wait = {.wake = reading_on_wake, .deadline_ns = reading.now_ns + NS_PER_S / 2}};
-    hasty.wait.arg = &hasty;
-    cr_assert_eq(read_wait_begin(reading.reads, &hasty.wait, READ_LINEARIZABLE, 0), 0);
-    cr_assert_eq(reads_due_ns(reading.reads), reading.now_ns + NS_PER_S / 2);
-    reading.now_ns += NS_PER_S / 2;
-    reads_tick(reading.reads);
+        .read = {.wake = reading_on_wake, .deadline_ns = fake_now_ns + NS_PER_S / 2}};
+    hasty.read.arg = &hasty;
+    cr_assert_eq(read_wait_begin(reading.reads, &hasty.read, READ_LINEARIZABLE, 0), 0);
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S / 2);
+    fake_now_ns += NS_PER_S / 2;
+    fake_time_pass(0);
     cr_assert_eq(hasty.woken, 1);
     cr_assert_eq(hasty.error, E_NO_LEADER);
     cr_assert_eq(patient.woken, 0);
-    cr_assert_eq(reads_due_ns(reading.reads), reading.now_ns + NS_PER_S / 2);
+    cr_assert_eq(fake_time_next_ns(), fake_now_ns + NS_PER_S / 2);
 }
 
 /* ---- why ---- */
 
 static void expect_obstacle(const struct waiter *waiter, const char *words)
 {
-    const char *obstacle = read_wait_obstacle(reading.reads, &waiter->wait);
+    const char *obstacle = read_wait_obstacle(reading.reads, &waiter->read);
     cr_expect_not_null(strstr(obstacle, words), "'%s' lacks '%s'", obstacle, words);
 }
 
@@ -309,7 +309,7 @@ Test(read_waits, what_was_waited_for_in_vain_can_be_told)
     struct board_lease record = reading_lease(1, 0, 0);
     reading_begin(&waiter, READ_STALE);
     expect_obstacle(&waiter, "starting");
-    read_wait_end(reading.reads, &waiter.wait);
+    wait_cancel(&waiter.read.wait);
     reading_make_map();
     reading_begin(&waiter, READ_LINEARIZABLE);
     expect_obstacle(&waiter, "raft process is starting");
@@ -323,7 +323,7 @@ Test(read_waits, what_was_waited_for_in_vain_can_be_told)
     expect_obstacle(&waiter, "could not confirm");
     reads_on_answer(reading.reads, reading.questions[0], 0, 8);
     expect_obstacle(&waiter, "is behind the leader");
-    read_wait_end(reading.reads, &waiter.wait);
+    wait_cancel(&waiter.read.wait);
     expect_obstacle(&waiter, "is behind the leader");
     board_write_lack(reading.board, PROC_CACHEQ, BOARD_LACKS_ALL);
     expect_obstacle(&waiter, "tmpfs is full");
@@ -338,11 +338,11 @@ Test(read_waits, a_client_that_left_waits_no_more)
     reading_make_map();
     for (unsigned i = 0; i < 3; i++)
         reading_begin(&waiters[i], READ_LINEARIZABLE);
-    read_wait_end(reading.reads, &waiters[1].wait);
-    read_wait_end(reading.reads, &waiters[1].wait);
+    wait_cancel(&waiters[1].read.wait);
+    wait_cancel(&waiters[1].read.wait);
     cr_assert_eq(reads_waiting(reading.reads), 2);
-    reading.now_ns += NS_PER_S;
-    reads_tick(reading.reads);
+    fake_now_ns += NS_PER_S;
+    fake_time_pass(0);
     cr_assert_eq(waiters[0].woken + waiters[2].woken, 2);
     cr_assert_eq(waiters[1].woken, 0);
 }
@@ -353,20 +353,20 @@ Test(read_waits, the_number_of_waiting_reads_is_bounded)
     for (unsigned i = 0; i < READ_WAITS_MAX; i++)
         reading_begin(&waiters[i], READ_LINEARIZABLE);
     cr_assert_eq(
-        read_wait_begin(reading.reads, &waiters[READ_WAITS_MAX].wait, READ_LINEARIZABLE, 0),
+        read_wait_begin(reading.reads, &waiters[READ_WAITS_MAX].read, READ_LINEARIZABLE, 0),
         E_BUSY);
     free(waiters);
 }
 
 Test(read_waits, a_stale_read_waits_for_its_part_of_a_transaction_without_a_leader)
 {
-    struct waiter waiter = {.wait = {reading_on_wake, .arg = &waiter, .deadline_ns = UINT64_MAX}};
+    struct waiter waiter = {.read = {reading_on_wake, .arg = &waiter, .deadline_ns = UINT64_MAX}};
     struct look look = {0};
     reading_make_map();
     reading_apply(3);
     reads_on_worker_up(reading.reads);
     cr_assert_eq(reading_try_read(READ_STALE, 5, &look), E_BUSY);
-    cr_assert_eq(read_wait_begin(reading.reads, &waiter.wait, READ_STALE, 5), 0);
+    cr_assert_eq(read_wait_begin(reading.reads, &waiter.read, READ_STALE, 5), 0);
     reads_flush(reading.reads);
     cr_assert_eq(reading.awaited[0], 5);
     reading_apply_and_tell(4);

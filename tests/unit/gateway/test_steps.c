@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 
 #include "base/error.h"
-#include "procs/gateway/request/steps.h"
+#include "procs/gateway/loop/steps.h"
 #include "tests/unit/gateway/fake_time.h"
 
 #define TIMES_MAX 64

@@ -28,21 +28,30 @@ static int wire_recall(void *arg, enum proc worker, uint64_t session, uint64_t s
 {
     (void)arg;
     cr_assert_eq(session, inflight_session(writes.inflight));
-    cr_assert_eq(worker, PROC_STORAGE);
+    cr_assert(worker == PROC_STORAGE || writes_last()->operation == COMMAND_TRANSACTION);
     writes.recalled[writes.recall_count++] = sequence;
     return 0;
-}
-
-static uint64_t wire_now(void *arg)
-{
-    (void)arg;
-    return writes.now_ns;
 }
 
 static uint32_t wire_level(void *arg)
 {
     (void)arg;
     return writes.level;
+}
+
+static void wire_session_begun(void *arg)
+{
+    (void)arg;
+    writes.renewals++;
+}
+
+static void wire_unclaimed(void *arg, const struct command *command,
+                           const struct inflight_outcome *outcome)
+{
+    (void)arg;
+    cr_assert(slice_equal(command->key, slice_text("key")));
+    cr_assert_eq(outcome->error, 0);
+    writes.unclaimed++;
 }
 
 void writes_on_done(void *arg, const struct inflight_outcome *outcome)
@@ -58,9 +67,13 @@ void writes_on_done(void *arg, const struct inflight_outcome *outcome)
 
 void writes_start(void)
 {
-    const struct inflight_wire wire = {
-        .propose = wire_propose, .recall = wire_recall, .now_ns = wire_now, .level = wire_level};
-    writes.now_ns = 1000 * NS_PER_S;
+    const struct inflight_wire wire = {.propose = wire_propose,
+                                       .recall = wire_recall,
+                                       .session_begun = wire_session_begun,
+                                       .unclaimed = wire_unclaimed,
+                                       .timers = &fake_timers,
+                                       .level = wire_level};
+    fake_time_start();
     writes.session = SESSION;
     writes.inflight = inflight_new(SESSION, &wire);
 }
@@ -80,7 +93,8 @@ static int writes_add_command(const struct command *command, uint64_t origin, st
     const struct inflight_write write = {.parts = &part,
                                          .part_count = 1,
                                          .origin = origin,
-                                         .deadline_ns = writes.now_ns + PATIENCE_NS,
+                                         .gives_back = writes.gives_back,
+                                         .deadline_ns = fake_now_ns + TIMEOUT_NS,
                                          .done = writes_on_done,
                                          .arg = told};
     int error = inflight_add(writes.inflight, &write, ticket);
@@ -142,10 +156,12 @@ void writes_serve(void)
     writes_confirm();
 }
 
-void writes_pass(uint64_t ns)
+bool writes_renew(void)
 {
-    writes.now_ns += ns;
-    inflight_tick(writes.inflight);
+    const unsigned before = writes.renewals;
+    fake_time_pass(0);
+    writes.session = inflight_session(writes.inflight);
+    return writes.renewals == before + 1;
 }
 
 void writes_expect_told(const struct told *told, int error)

@@ -6,11 +6,12 @@
 #include "base/clock.h"
 #include "ipc/command.h"
 #include "procs/gateway/cluster/inflight.h"
+#include "tests/unit/gateway/fake_time.h"
 
 #define SESSION 77
 #define EVERY_WORKER 3
 #define SENT_MAX 20000
-#define PATIENCE_NS (5 * NS_PER_S) /* of the clients */
+#define TIMEOUT_NS (5 * NS_PER_S) /* of the clients */
 
 struct sent {
     uint64_t session, sequence, floor;
@@ -30,9 +31,10 @@ extern struct writes {
     struct sent sent[SENT_MAX];
     unsigned sent_count, recall_count;
     uint64_t recalled[SENT_MAX];
-    uint64_t now_ns;
+    unsigned renewals, unclaimed;
     uint64_t session; /* of the results */
     int wire_error;   /* what the wire answers */
+    bool gives_back;  /* of the next writes */
     uint32_t level;   /* of the cluster */
 } writes;
 
@@ -51,7 +53,8 @@ void writes_result(enum proc worker, uint64_t sequence, uint64_t index, int erro
 const struct sent *writes_last(void);
 void writes_confirm(void); /* the session is open at every worker */
 void writes_serve(void);   /* a leader, and the session open */
-void writes_pass(uint64_t ns);
+/* Whether a turn of the loop replaces the session. Later results are then of the new one. */
+bool writes_renew(void);
 void writes_expect_told(const struct told *told, int error); /* once */
 
 #endif

@@ -1,5 +1,5 @@
 /* steps.c - the line of long work, and its share of each turn. */
-#include "procs/gateway/request/steps.h"
+#include "procs/gateway/loop/steps.h"
 
 #include "base/check.h"
 #include "base/duty_cycle.h"

@@ -1,12 +1,20 @@
-/* request_token.c - see request.h: the token of a request, its right to make this call, and the
- * rate limit. */
+/* admission.c - the token of a request, its right to make this call, and the rate limits. */
+#include "procs/gateway/request/admission.h"
+
 #include "base/clock.h"
-#include "base/error.h"
-#include "procs/gateway/request/request_private.h"
+#include "procs/gateway/request/answer.h"
 #include "shm/metrics.h"
 
+/* ---- the token ------------------------------------------------------------------------------- */
+
+static bool admission_needs_token(const struct request *request)
+{
+    return request->route->right != ROUTE_ANYBODY &&
+           !(request->route->right == ROUTE_ROOT_OR_ADMIN && request->port == HTTP_ADMIN);
+}
+
 /* Browsers cannot set headers on a WebSocket, so the query of a subscription may have the token. */
-static bool request_has_token_in_query(struct request *request)
+static bool admission_has_token_in_query(struct request *request)
 {
     struct slice token;
     if (request->route->kind != ROUTE_SUBSCRIBE || !query_find(&request->query, "token", &token) ||
@@ -16,33 +24,29 @@ static bool request_has_token_in_query(struct request *request)
     return true;
 }
 
-bool request_has_token(struct request *request)
+static bool admission_has_token(struct request *request)
 {
     const h2o_headers_t *headers = &request->http->headers;
     ssize_t at = h2o_find_header(headers, H2O_TOKEN_AUTHORIZATION, -1);
     if (at == -1)
-        return request_has_token_in_query(request);
+        return admission_has_token_in_query(request);
     if (h2o_find_header(headers, H2O_TOKEN_AUTHORIZATION, at) != -1)
         return false;
     h2o_iovec_t value = headers->entries[at].value;
     return auth_hash_of_header(slice_of(value.base, value.len), request->token_hash);
 }
 
-void request_refuse_token(struct request *request)
+bool admission_take_token(struct request *request)
 {
-    request_refuse(request, REPLY_AUTHENTICATION_FAILED, "the token is missing or unknown");
+    if (!admission_needs_token(request) || admission_has_token(request))
+        return true;
+    request_refuse_token(request);
+    return false;
 }
 
-bool request_needs_token(const struct request *request)
+bool admission_knows_token(struct request *request)
 {
-    return request->route->right != ROUTE_ANYBODY &&
-           !(request->route->right == ROUTE_ROOT_OR_ADMIN && request->port == HTTP_ADMIN);
-}
-
-/* Whether the request can do without a look-up of the token in the map. */
-bool request_knows_token(struct request *request)
-{
-    if (!request_needs_token(request))
+    if (!admission_needs_token(request))
         return true;
     if (!auth_is_root(&request->shared->auth, request->token_hash))
         return false;
@@ -50,27 +54,13 @@ bool request_knows_token(struct request *request)
     return true;
 }
 
-static int request_look_for_token(struct map *map, MDB_txn *txn, void *arg)
-{
-    const struct request *request = arg;
-    struct identity who;
-    return auth_find_apikey(request->shared->board, map, txn, request->token_hash, &who);
-}
+/* ---- rate limits ----------------------------------------------------------------------------- */
 
-/* A map that is being rebuilt may lack the key, so it must have reached all that it has shown. */
-bool request_token_has_ended(struct request *request)
-{
-    const struct request_shared *shared = request->shared;
-    return !request->who.is_root && read_now(request_reads(shared, PROC_STORAGE), READ_STALE,
-                                             board_read_shown(shared->board, PROC_STORAGE),
-                                             request_look_for_token, request) == E_NOT_FOUND;
-}
-
-bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
+bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
 {
     const uint64_t limit = request->who.requests_per_second;
     uint64_t wait_ns;
-    if (!request_needs_token(request) || limit == QUOTA_NONE || calls == counted)
+    if (!admission_needs_token(request) || limit == QUOTA_NONE || calls == counted)
         return true;
     if (calls > limit) /* waiting would not help */
         request_refuse(request, REPLY_BATCH_TOO_LARGE,
@@ -84,7 +74,7 @@ bool request_pass_scope_limiter(struct request *request, unsigned calls, unsigne
     return false;
 }
 
-bool request_pass_limiter(struct request *request, enum rate_class class, unsigned count)
+bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count)
 {
     const struct config *config = &request->shared->process->config;
     const struct config_rate *rates[RATE_CLASS_COUNT] = {
@@ -106,7 +96,9 @@ bool request_pass_limiter(struct request *request, enum rate_class class, unsign
     return false;
 }
 
-static unsigned request_needed_rights(enum route_right right)
+/* ---- rights ---------------------------------------------------------------------------------- */
+
+static unsigned admission_needed_rights(enum route_right right)
 {
     switch (right) {
     case ROUTE_MAY_READ:
@@ -124,13 +116,13 @@ static unsigned request_needed_rights(enum route_right right)
     }
 }
 
-static bool request_check_right(struct request *request)
+static bool admission_check_right(struct request *request)
 {
     const struct identity *who = &request->who;
     const enum route_right right = request->route->right;
-    unsigned missing = request_needed_rights(right) & ~who->rights;
+    unsigned missing = admission_needed_rights(right) & ~who->rights;
     bool is_for_root =
-        right == ROUTE_ROOT || (right == ROUTE_ROOT_OR_ADMIN && request_needs_token(request));
+        right == ROUTE_ROOT || (right == ROUTE_ROOT_OR_ADMIN && admission_needs_token(request));
     if (is_for_root && !who->is_root)
         request_refuse(request, REPLY_FORBIDDEN, "this call needs the root token");
     else if (right == ROUTE_MAIN_KEY && (who->is_root || who->is_alias))
@@ -143,15 +135,15 @@ static bool request_check_right(struct request *request)
     return false;
 }
 
-/* The token is valid. Checks its right to make this call, and the rate limit. */
-void request_admit(struct request *request)
+void admission_decide(struct request *request)
 {
-    if (!request_check_right(request))
+    if (!admission_check_right(request))
         return;
     request->verdict = REQUEST_ADMITTED;
     if (request->is_counted)
         return;
-    request->is_counted = true; /* only once, even if the steps start again */
-    if (request_pass_scope_limiter(request, 1, 0) && request->route->rate_class != ROUTE_UNLIMITED)
-        request_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
+    request->is_counted = true; /* only once, even if the phases start again */
+    if (admission_pass_scope_limiter(request, 1, 0) &&
+        request->route->rate_class != ROUTE_UNLIMITED)
+        admission_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
 }

@@ -1,17 +1,21 @@
-/* request_answer.c - see request.h: builds answers, and sends them. */
+/* answer.c - answers and refusals, what the metrics count of them, and how they leave. */
+#include "procs/gateway/request/answer.h"
+
 #include <string.h>
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/error.h"
+#include "base/log.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/long_answer.h"
-#include "procs/gateway/request/request_private.h"
 #include "procs/gateway/streams/websocket.h"
 #include "shm/metrics.h"
+#include "shm/standing.h"
 
 #define ANSWER_RETRY_MS 5000ull /* for browsers whose subscription was refused */
 
@@ -40,6 +44,8 @@ void request_reply_with(struct request *request, struct buf *built)
     *built = unused;
     request_reply(request);
 }
+
+/* ---- refusals -------------------------------------------------------------------------------- */
 
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
                           struct slice about, const char *after)
@@ -97,31 +103,73 @@ void request_refuse_later(struct request *request, const char *message, uint64_t
     request->reply.retry_after_s = wait_ns / NS_PER_S + 1;
 }
 
-/* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
- * what it accepts, and by a header that sets a browser apart from a program such as insic. */
-static bool request_is_of_page(const h2o_req_t *http)
+void request_refuse_token(struct request *request)
 {
-    if (http_header(http, "sec-fetch-mode").len > 0)
-        return true;
-    return slice_equal(http_header(http, "accept"), slice_text("text/event-stream")) &&
-           (slice_begins_with(http_header(http, "user-agent"), slice_text("Mozilla/")) ||
-            http_header(http, "origin").len > 0 || http_header(http, "referer").len > 0);
+    request_refuse(request, REPLY_AUTHENTICATION_FAILED, "the token is missing or unknown");
 }
 
-/* An EventSource reconnects only after status 200. So a page that is refused for a while gets a
- * stream that ends at once, and its browser tries again. */
-static void request_let_page_retry(struct request *request)
+void request_refuse_no_leader(struct request *request, const char *why, const char *after)
 {
-    unsigned status = request->reply.status;
-    uint64_t wait_ms = request->reply.retry_after_s * 1000;
-    if (!request_is_for_stream(request) || (status != 429 && status != 503) ||
-        !request_is_of_page(request->http))
-        return;
-    wait_ms = wait_ms > ANSWER_RETRY_MS ? wait_ms : ANSWER_RETRY_MS;
-    buf_printf(request_answer(request), "retry: %llu\n\n", (unsigned long long)wait_ms);
-    request_reply(request);
-    request->reply.is_stream = true;
+    char text[MISSING_TEXT_BYTES];
+    struct board_lease lease;
+    const struct process *process = request->shared->process;
+    if (board_read_lease(request->shared->board, &lease) == 0 &&
+        standing_describe(text, &process->config, process->node, request->shared->board, &lease))
+        why = text;
+    request_refuse_about(request, REPLY_NO_LEADER,
+                         "no leader or no quorum within the request timeout: ", slice_text(why),
+                         after);
 }
+
+void request_refuse_outcome(struct request *request, int error)
+{
+    const char *message;
+    enum reply_error type = reply_of_outcome(error, &message);
+    if (error == E_CONFLICT && request->route->conflict.message != NULL) {
+        message = request->route->conflict.message;
+        type = request->route->conflict.reason;
+    }
+    if (error == E_NOT_FOUND && request->route->not_found != NULL)
+        message = request->route->not_found;
+    if (error == E_UPGRADE_PENDING && request->write.has_bytes)
+        message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
+    if (type == REPLY_INTERNAL)
+        LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
+                  LOG_STR("error", error_name(error)));
+    if (type == REPLY_RATE_LIMITED)
+        request_refuse_later(request, message, 0);
+    else if (error == E_NO_LEADER)
+        request_refuse_no_leader(request,
+                                 reads_obstacle(request_reads(request->shared, PROC_STORAGE)),
+                                 "; nothing was written");
+    else
+        request_refuse(request, type, message);
+}
+
+const char *request_why_outcast(const struct request_shared *shared)
+{
+    struct board_lease lease;
+    if (reads_leader_is_known(request_reads(shared, PROC_STORAGE)) ||
+        board_read_lease(shared->board, &lease) != 0)
+        return NULL;
+    if (lease.standing == BOARD_STANDING_REMOVED)
+        return "this node was removed from its cluster; an operator has to add it again";
+    if (lease.standing == BOARD_STANDING_REPLACED)
+        return "this node's cluster was replaced by a new one; see its log";
+    if (lease.standing == BOARD_STANDING_FOREIGN)
+        return "this node's data belongs to a different cluster; see its log";
+    return NULL;
+}
+
+bool request_is_of_outcast(struct request *request)
+{
+    const char *why = request_why_outcast(request->shared);
+    if (why != NULL)
+        request_refuse(request, REPLY_NO_LEADER, why);
+    return why != NULL;
+}
+
+/* ---- metrics --------------------------------------------------------------------------------- */
 
 /* For the rates and latencies that operators see at a glance: only what clients do with data. */
 static void request_count_recent(const struct request *request, uint64_t now_ns)
@@ -162,6 +210,40 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
                             response_bytes);
 }
 
+/* ---- sending --------------------------------------------------------------------------------- */
+
+bool request_is_for_stream(const struct request *request)
+{
+    return request->route != NULL && route_has(request->route, ROUTE_EVENT_STREAM) &&
+           !websocket_is_wanted(request->http);
+}
+
+/* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
+ * what it accepts, and by a header that sets a browser apart from a program such as insic. */
+static bool request_is_of_page(const h2o_req_t *http)
+{
+    if (http_header(http, "sec-fetch-mode").len > 0)
+        return true;
+    return slice_equal(http_header(http, "accept"), slice_text("text/event-stream")) &&
+           (slice_begins_with(http_header(http, "user-agent"), slice_text("Mozilla/")) ||
+            http_header(http, "origin").len > 0 || http_header(http, "referer").len > 0);
+}
+
+/* An EventSource reconnects only after status 200. So a page that is refused for a while gets a
+ * stream that ends at once, and its browser tries again. */
+static void request_let_page_retry(struct request *request)
+{
+    unsigned status = request->reply.status;
+    uint64_t wait_ms = request->reply.retry_after_s * 1000;
+    if (!request_is_for_stream(request) || (status != 429 && status != 503) ||
+        !request_is_of_page(request->http))
+        return;
+    wait_ms = wait_ms > ANSWER_RETRY_MS ? wait_ms : ANSWER_RETRY_MS;
+    buf_printf(request_answer(request), "retry: %llu\n\n", (unsigned long long)wait_ms);
+    request_reply(request);
+    request->reply.is_stream = true;
+}
+
 void request_send(struct request *request)
 {
     request_let_page_retry(request);
@@ -171,14 +253,8 @@ void request_send(struct request *request)
     if (request->shared->process->stopping)
         request->reply.closes = true;
     size_t bytes = long_answer_bytes(request->long_answer, &request->reply);
-    if (request->guard != NULL)
+    if (request->hold != NULL)
         http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, bytes);
     long_answer_send(request->long_answer, &request->reply, request->http);
-}
-
-bool request_is_for_stream(const struct request *request)
-{
-    return request->route != NULL && route_has(request->route, ROUTE_EVENT_STREAM) &&
-           !websocket_is_wanted(request->http);
 }

@@ -1,5 +1,6 @@
-/* read.c - see read.h. */
-#include "procs/gateway/request/read.h"
+/* reads.c - opens a worker's map, applies the rule of reads.h, and keeps the reads that wait in one
+ * list. Each of them has a state, which says what it lacks. */
+#include "procs/gateway/cluster/reads.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,7 +13,6 @@
 #include "base/path.h"
 #include "shm/map/map_crashes.h"
 
-#define READ_NEVER UINT64_MAX
 #define READ_OPEN_TRIES 4 /* if the worker replaces the map meanwhile */
 
 enum read_state {
@@ -37,23 +37,21 @@ struct reads {
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];
-    uint64_t late_ns; /* no deadline is earlier */
 
     /* raft */
     bool raft_is_up, leader_is_known;
     uint64_t questions;
-    uint64_t retry_ns; /* 0: there is no question to repeat */
+    struct timer ask_pause; /* while it is set, no question is sent */
 
     /* the worker */
     bool worker_is_up;
-    bool is_awaiting;        /* it will send APPLIED_AT ... */
-    uint64_t awaited_index;  /* ... until it has reached this */
-    uint64_t wanted_index;   /* the highest index that a read waits for */
-    uint64_t await_retry_ns; /* 0: there is nothing to repeat */
+    bool is_awaiting;         /* it will send APPLIED_AT ... */
+    uint64_t awaited_index;   /* ... until it has reached this */
+    uint64_t wanted_index;    /* the highest index that a read waits for */
+    struct timer await_pause; /* while it is set, no WAIT_APPLIED is sent */
 };
 
-/* ---- the map ---------------------------------------------------------------------------------
- */
+/* ---- the map --------------------------------------------------------------------------------- */
 
 /* Returns the error for the caller: E_BUSY if the map is going to be rebuilt. */
 static int reads_judge(struct reads *reads, int error)
@@ -132,13 +130,12 @@ static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, 
     return reads_judge(reads, error);
 }
 
-/* ---- the rule --------------------------------------------------------------------------------
- */
+/* ---- the rule -------------------------------------------------------------------------------- */
 
 static bool reads_lease_holds(const struct reads *reads, const struct board_lease *lease)
 {
     return lease->lease_end_ns == BOARD_LEASE_FOREVER ||
-           (lease->lease_end_ns != 0 && reads->wire.now_ns(reads->wire.arg) < lease->lease_end_ns);
+           (lease->lease_end_ns != 0 && timers_now(reads->wire.timers) < lease->lease_end_ns);
 }
 
 static int reads_by_lease(struct reads *reads, uint64_t least_index, read_look_fn *look, void *arg)
@@ -166,14 +163,13 @@ int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look
     return reads_look(reads, mode, index, look, arg);
 }
 
-/* ---- waiting ---------------------------------------------------------------------------------
- */
+/* ---- waiting --------------------------------------------------------------------------------- */
 
-static void reads_set_state(struct reads *reads, struct read_wait *wait, enum read_state state)
+static void reads_set_state(struct reads *reads, struct read_wait *read, enum read_state state)
 {
-    reads->counts[wait->state]--;
+    reads->counts[read->state]--;
     reads->counts[state]++;
-    wait->state = (uint8_t)state;
+    read->state = (uint8_t)state;
 }
 
 static enum read_state read_first_state(enum read_mode mode)
@@ -183,56 +179,63 @@ static enum read_state read_first_state(enum read_mode mode)
                                    : READ_WAITS_TO_ASK;
 }
 
-int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode mode,
+static void read_wait_end(void *arg)
+{
+    struct read_wait *read = arg;
+    wait_end(&read->wait);
+    read->reads->counts[read->state]--;
+    TAILQ_REMOVE(&read->reads->line, read, line);
+}
+
+static void read_wait_wake(struct read_wait *read, int error)
+{
+    read_wait_end(read);
+    read->wake(read->arg, error, read->state == READ_WAITS_FOR_WORKER ? READ_AT_INDEX : read->mode,
+               read->index);
+}
+
+static void read_wait_expire(void *arg)
+{
+    read_wait_wake(arg, E_NO_LEADER);
+}
+
+int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode mode,
                     uint64_t index)
 {
-    CHECK(!wait->is_waiting);
+    static const struct wait_kind kind = {.cancel = read_wait_end, .expire = read_wait_expire};
+    CHECK(!wait_is_open(&read->wait));
     if (reads_waiting(reads) >= READ_WAITS_MAX)
         return E_BUSY;
     uint64_t floor = mode == READ_STALE ? reads_floor(reads) : 0;
     if (floor > index && floor != BOARD_INDEX_UNKNOWN)
         index = floor;
-    wait->is_waiting = true;
-    wait->mode = mode;
-    wait->state = (uint8_t)read_first_state(mode);
-    wait->index = index;
+    wait_begin(&read->wait, &kind, read, reads->wire.timers, read->deadline_ns);
+    read->reads = reads;
+    read->mode = mode;
+    read->state = (uint8_t)read_first_state(mode);
+    read->index = index;
     if (mode != READ_LINEARIZABLE && index > reads->wanted_index)
         reads->wanted_index = index;
-    reads->counts[wait->state]++;
-    TAILQ_INSERT_TAIL(&reads->line, wait, line);
-    if (wait->deadline_ns < reads->late_ns)
-        reads->late_ns = wait->deadline_ns;
+    reads->counts[read->state]++;
+    TAILQ_INSERT_TAIL(&reads->line, read, line);
     return 0;
 }
 
-void read_wait_end(struct reads *reads, struct read_wait *wait)
+bool read_wait_has_index(const struct read_wait *read)
 {
-    if (!wait->is_waiting)
-        return;
-    wait->is_waiting = false;
-    reads->counts[wait->state]--;
-    TAILQ_REMOVE(&reads->line, wait, line);
-}
-
-bool read_wait_has_index(const struct read_wait *wait)
-{
-    return wait->is_waiting && wait->state == READ_WAITS_FOR_WORKER;
+    return wait_is_open(&read->wait) && read->state == READ_WAITS_FOR_WORKER;
 }
 
 /* Wakes every wait for which ready returns true. A wake may begin new waits, which go to the end of
  * the list and are not checked now. It must not end other waits. */
-static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct read_wait *),
-                       int error)
+static void reads_wake(struct reads *reads, bool (*ready)(struct reads *, struct read_wait *))
 {
     struct read_wait *last = TAILQ_LAST(&reads->line, read_line);
-    for (struct read_wait *wait = TAILQ_FIRST(&reads->line), *next; wait != NULL; wait = next) {
-        bool is_last = wait == last;
-        next = TAILQ_NEXT(wait, line);
-        if (ready(reads, wait)) {
-            enum read_mode mode = wait->state == READ_WAITS_FOR_WORKER ? READ_AT_INDEX : wait->mode;
-            read_wait_end(reads, wait);
-            wait->wake(wait->arg, error, mode, wait->index);
-        }
+    for (struct read_wait *read = TAILQ_FIRST(&reads->line), *next; read != NULL; read = next) {
+        bool is_last = read == last;
+        next = TAILQ_NEXT(read, line);
+        if (ready(reads, read))
+            read_wait_wake(read, 0);
         if (is_last)
             return;
     }
@@ -246,27 +249,22 @@ int reads_look_at_nothing(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-static bool read_has_needs(const struct reads *reads, const struct read_wait *wait)
+static bool read_has_needs(const struct reads *reads, const struct read_wait *read)
 {
-    return (!wait->needs_time || board_has_cluster_time(reads->board)) &&
-           (!wait->needs_level || board_knows_level(reads->board));
+    return (!read->needs_time || board_has_cluster_time(reads->board)) &&
+           (!read->needs_level || board_knows_level(reads->board));
 }
 
-static bool read_has_index(struct reads *reads, struct read_wait *wait)
+static bool read_has_index(struct reads *reads, struct read_wait *read)
 {
-    return (wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
-           read_has_needs(reads, wait) &&
-           wait->index <= board_read_applied(reads->board, reads->worker);
+    return (read->state == READ_WAITS_FOR_MAP || read->state == READ_WAITS_FOR_WORKER) &&
+           read_has_needs(reads, read) &&
+           read->index <= board_read_applied(reads->board, reads->worker);
 }
 
-static bool read_may_try(struct reads *reads, struct read_wait *wait)
+static bool read_may_try(struct reads *reads, struct read_wait *read)
 {
-    return wait->state == READ_WAITS_TO_ASK && read_has_needs(reads, wait);
-}
-
-static bool read_is_late(struct reads *reads, struct read_wait *wait)
-{
-    return wait->deadline_ns <= reads->wire.now_ns(reads->wire.arg);
+    return read->state == READ_WAITS_TO_ASK && read_has_needs(reads, read);
 }
 
 static bool reads_wait_for_worker(const struct reads *reads)
@@ -280,16 +278,10 @@ static void reads_check_map(struct reads *reads)
     uint64_t applied_index;
     if (!reads_wait_for_worker(reads) || !reads_open_at(reads, &applied_index))
         return;
-    reads_wake(reads, read_has_index, 0);
+    reads_wake(reads, read_has_index);
 }
 
-static uint64_t reads_retry_time(const struct reads *reads)
-{
-    return reads->wire.now_ns(reads->wire.arg) + READ_RETRY_MS * NS_PER_MS;
-}
-
-/* ---- raft ------------------------------------------------------------------------------------
- */
+/* ---- raft ------------------------------------------------------------------------------------ */
 
 /* Whether this node has a lease, so that reads can be tried at once. */
 static bool reads_has_lease(struct reads *reads)
@@ -301,11 +293,11 @@ static bool reads_has_lease(struct reads *reads)
  * these indexes. */
 static void reads_ask_again(struct reads *reads)
 {
-    struct read_wait *wait;
-    TAILQ_FOREACH (wait, &reads->line, line) {
-        if (wait->state == READ_WAITS_FOR_WORKER) {
-            wait->mode = READ_LINEARIZABLE;
-            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
+    struct read_wait *read;
+    TAILQ_FOREACH (read, &reads->line, line) {
+        if (read->state == READ_WAITS_FOR_WORKER) {
+            read->mode = READ_LINEARIZABLE;
+            reads_set_state(reads, read, READ_WAITS_TO_ASK);
         }
     }
 }
@@ -316,38 +308,38 @@ void reads_on_leader(struct reads *reads, bool is_known)
         reads_ask_again(reads);
     reads->raft_is_up = true;
     reads->leader_is_known = is_known;
-    reads->retry_ns = 0;
+    timer_clear(&reads->ask_pause);
     if (is_known && reads->counts[READ_WAITS_TO_ASK] > 0 && reads_has_lease(reads))
-        reads_wake(reads, read_may_try, 0);
+        reads_wake(reads, read_may_try);
 }
 
 void reads_on_raft_down(struct reads *reads)
 {
     reads->raft_is_up = false;
     reads->leader_is_known = false;
-    reads->retry_ns = 0;
-    struct read_wait *wait;
-    TAILQ_FOREACH (wait, &reads->line, line) {
-        if (wait->state == READ_WAITS_FOR_ANSWER)
-            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
+    timer_clear(&reads->ask_pause);
+    struct read_wait *read;
+    TAILQ_FOREACH (read, &reads->line, line) {
+        if (read->state == READ_WAITS_FOR_ANSWER)
+            reads_set_state(reads, read, READ_WAITS_TO_ASK);
     }
 }
 
 void reads_on_answer(struct reads *reads, uint64_t question, int error, uint64_t index)
 {
     bool is_answered = false;
-    struct read_wait *wait;
-    TAILQ_FOREACH (wait, &reads->line, line) {
-        if (wait->state != READ_WAITS_FOR_ANSWER || wait->question > question)
+    struct read_wait *read;
+    TAILQ_FOREACH (read, &reads->line, line) {
+        if (read->state != READ_WAITS_FOR_ANSWER || read->question > question)
             continue;
         if (error == 0) {
             /* Reads of earlier questions can use this index too, because it was taken later. */
-            wait->index = index;
-            reads_set_state(reads, wait, READ_WAITS_FOR_WORKER);
+            read->index = index;
+            reads_set_state(reads, read, READ_WAITS_FOR_WORKER);
             is_answered = true;
-        } else if (wait->question == question) {
-            reads_set_state(reads, wait, READ_WAITS_TO_ASK);
-            reads->retry_ns = reads_retry_time(reads);
+        } else if (read->question == question) {
+            reads_set_state(reads, read, READ_WAITS_TO_ASK);
+            timer_set_in(&reads->ask_pause, READ_RETRY_MS);
         }
     }
     if (!is_answered)
@@ -359,32 +351,32 @@ void reads_on_answer(struct reads *reads, uint64_t question, int error, uint64_t
 
 static void reads_ask(struct reads *reads)
 {
-    if (reads->counts[READ_WAITS_TO_ASK] == 0 || !reads->leader_is_known || reads->retry_ns != 0)
+    if (reads->counts[READ_WAITS_TO_ASK] == 0 || !reads->leader_is_known ||
+        timer_is_set(&reads->ask_pause))
         return;
     uint64_t question = reads->questions + 1;
     if (reads->wire.ask(reads->wire.arg, question) != 0) {
-        reads->retry_ns = reads_retry_time(reads);
+        timer_set_in(&reads->ask_pause, READ_RETRY_MS);
         return;
     }
     reads->questions = question;
-    struct read_wait *wait;
-    TAILQ_FOREACH (wait, &reads->line, line) {
-        if (wait->state == READ_WAITS_TO_ASK) {
-            wait->question = question;
-            reads_set_state(reads, wait, READ_WAITS_FOR_ANSWER);
+    struct read_wait *read;
+    TAILQ_FOREACH (read, &reads->line, line) {
+        if (read->state == READ_WAITS_TO_ASK) {
+            read->question = question;
+            reads_set_state(reads, read, READ_WAITS_FOR_ANSWER);
         }
     }
 }
 
-/* ---- the worker ------------------------------------------------------------------------------
- */
+/* ---- the worker ------------------------------------------------------------------------------ */
 
 void reads_on_worker_up(struct reads *reads)
 {
     reads->worker_is_up = true;
     reads->is_awaiting = false; /* it has forgotten earlier WAIT_APPLIEDs */
     reads->is_damage_reported = false;
-    reads->await_retry_ns = 0;
+    timer_clear(&reads->await_pause);
     reads_check_map(reads);
 }
 
@@ -401,28 +393,28 @@ void reads_on_applied(struct reads *reads, uint64_t index)
         reads->is_awaiting = false;
     reads_check_map(reads);
     if (!reads->is_awaiting && reads_wait_for_worker(reads) && index >= reads->wanted_index)
-        reads->await_retry_ns = reads_retry_time(reads);
+        timer_set_in(&reads->await_pause, READ_RETRY_MS);
 }
 
 static void reads_await(struct reads *reads)
 {
     if (!reads_wait_for_worker(reads))
         reads->wanted_index = 0;
-    if (!reads_wait_for_worker(reads) || !reads->worker_is_up || reads->await_retry_ns != 0 ||
+    if (!reads_wait_for_worker(reads) || !reads->worker_is_up ||
+        timer_is_set(&reads->await_pause) ||
         (reads->is_awaiting && reads->wanted_index <= reads->awaited_index))
         return;
     if (reads->wire.await(reads->wire.arg, reads->wanted_index) != 0) {
-        reads->await_retry_ns = reads_retry_time(reads);
+        timer_set_in(&reads->await_pause, READ_RETRY_MS);
         return;
     }
     reads->is_awaiting = true;
     reads->awaited_index = reads->wanted_index;
 }
 
-/* ---- turns -----------------------------------------------------------------------------------
- */
+/* ---- turns ----------------------------------------------------------------------------------- */
 
-/* A file that was replaced takes its room until every gateway has closed it, and the next read may
+/* A file that was replaced takes its space until every gateway has closed it, and the next read may
  * be far away. */
 static void reads_close_replaced(struct reads *reads)
 {
@@ -442,39 +434,10 @@ void reads_flush(struct reads *reads)
     reads_await(reads);
 }
 
-static void reads_end_late(struct reads *reads)
+/* The timer has woken the loop, and reads_flush sends what has to be repeated. */
+static void reads_on_pause_over(void *arg)
 {
-    reads_wake(reads, read_is_late, E_NO_LEADER);
-    reads->late_ns = READ_NEVER;
-    const struct read_wait *wait;
-    TAILQ_FOREACH (wait, &reads->line, line) {
-        if (wait->deadline_ns < reads->late_ns)
-            reads->late_ns = wait->deadline_ns;
-    }
-}
-
-/* reads_flush sends what has to be repeated, at the end of this turn. */
-void reads_tick(struct reads *reads)
-{
-    uint64_t now_ns = reads->wire.now_ns(reads->wire.arg);
-    if (reads->retry_ns <= now_ns)
-        reads->retry_ns = 0;
-    if (reads->await_retry_ns <= now_ns)
-        reads->await_retry_ns = 0;
-    if (reads->late_ns <= now_ns)
-        reads_end_late(reads);
-}
-
-uint64_t reads_due_ns(const struct reads *reads)
-{
-    if (TAILQ_EMPTY(&reads->line))
-        return READ_NEVER;
-    uint64_t due_ns = reads->late_ns;
-    if (reads->retry_ns != 0 && reads->retry_ns < due_ns)
-        due_ns = reads->retry_ns;
-    if (reads->await_retry_ns != 0 && reads->await_retry_ns < due_ns)
-        due_ns = reads->await_retry_ns;
-    return due_ns;
+    (void)arg;
 }
 
 unsigned reads_waiting(const struct reads *reads)
@@ -485,8 +448,7 @@ unsigned reads_waiting(const struct reads *reads)
     return count;
 }
 
-/* ---- why nothing came of it ------------------------------------------------------------------
- */
+/* ---- why nothing came of it ------------------------------------------------------------------ */
 
 const char *read_broken(const struct board *board, enum proc worker)
 {
@@ -502,8 +464,8 @@ const char *read_broken(const struct board *board, enum proc worker)
     return broken & 1u << worker ? texts[worker] : NULL;
 }
 
-/* A worker that waits for room stops all progress, because a leader announces only what all its
- * workers have applied. NULL: no worker waits for room. */
+/* A worker that waits for space stops all progress, because a leader announces only what all its
+ * workers have applied. NULL: no worker waits for space. */
 static const char *reads_full(const struct reads *reads)
 {
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
@@ -530,22 +492,22 @@ const char *reads_obstacle(const struct reads *reads)
     return "no leader is known";
 }
 
-const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *wait)
+const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read)
 {
     const char *cause = read_broken(reads->board, reads->worker);
     cause = cause ? cause : reads_full(reads);
     if (cause)
         return cause;
-    if ((wait->state == READ_WAITS_FOR_MAP || wait->state == READ_WAITS_FOR_WORKER) &&
-        !read_has_needs(reads, wait))
+    if ((read->state == READ_WAITS_FOR_MAP || read->state == READ_WAITS_FOR_WORKER) &&
+        !read_has_needs(reads, read))
         return board_has_cluster_time(reads->board)
                    ? "this node does not know the cluster's level yet"
                    : "this node does not know the cluster's time yet";
-    if (wait->state == READ_WAITS_FOR_MAP && reads_are_rebuilding(reads))
+    if (read->state == READ_WAITS_FOR_MAP && reads_are_rebuilding(reads))
         return "this node is rebuilding its data";
-    switch ((enum read_state)wait->state) {
+    switch ((enum read_state)read->state) {
     case READ_WAITS_FOR_MAP:
-        return wait->index > 0 ? "a state worker of this node is behind the others"
+        return read->index > 0 ? "a state worker of this node is behind the others"
                                : "a state worker of this node is starting";
     case READ_WAITS_FOR_WORKER:
         return "this node's data is behind the leader's";
@@ -559,8 +521,7 @@ bool reads_leader_is_known(const struct reads *reads)
     return reads->leader_is_known;
 }
 
-/* ---- life ------------------------------------------------------------------------------------
- */
+/* ---- life ------------------------------------------------------------------------------------ */
 
 struct reads *reads_new(const struct board *board, const char *folder, enum map_kind kind,
                         enum proc worker, const struct read_wire *wire)
@@ -570,7 +531,8 @@ struct reads *reads_new(const struct board *board, const char *folder, enum map_
     reads->wire = *wire;
     reads->kind = kind;
     reads->worker = worker;
-    reads->late_ns = READ_NEVER;
+    timer_init(&reads->ask_pause, wire->timers, reads_on_pause_over, NULL);
+    timer_init(&reads->await_pause, wire->timers, reads_on_pause_over, NULL);
     TAILQ_INIT(&reads->line);
     int len = snprintf(reads->folder, sizeof(reads->folder), "%s", folder);
     CHECK(len > 0 && (size_t)len < sizeof(reads->folder));
@@ -581,6 +543,8 @@ void reads_free(struct reads **reads)
 {
     if (*reads == NULL)
         return;
+    timer_clear(&(*reads)->ask_pause);
+    timer_clear(&(*reads)->await_pause);
     map_close(&(*reads)->map);
     free(*reads);
     *reads = NULL;

@@ -1,4 +1,4 @@
-/* read.h - reads a worker's map, and decides when a client may get what was read.
+/* reads.h - reads a worker's map, and decides when a client may get what was read.
  *
  * THE RULE. A linearizable read shows every write that anybody knew of before the read was
  * requested. The gateway serves it in one of two ways.
@@ -59,13 +59,14 @@
  * only timers are the read's deadline, and a short one after a refusal and while cluster time is
  * unknown. At its deadline a read ends with E_NO_LEADER.
  */
-#ifndef INSI_GATEWAY_READ_H
-#define INSI_GATEWAY_READ_H
+#ifndef INSI_GATEWAY_READS_H
+#define INSI_GATEWAY_READS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/queue.h>
 
+#include "procs/gateway/loop/wait.h"
 #include "shm/board.h"
 #include "shm/map/map.h"
 
@@ -83,7 +84,7 @@ enum read_mode {
 typedef int read_look_fn(struct map *map, MDB_txn *txn, void *arg);
 read_look_fn reads_look_at_nothing; /* for a read that only has to be possible */
 
-/* Called once, unless read_wait_end comes first. 0: call read_now again, within this call, with
+/* Called once, unless the wait is cancelled first. 0: call read_now again, within this call, with
  * this mode and index. E_NO_LEADER: the deadline has passed. */
 typedef void read_wake_fn(void *arg, int error, enum read_mode mode, uint64_t index);
 
@@ -93,9 +94,10 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
     uint64_t deadline_ns;
     bool needs_time;  /* cluster time must be known */
     bool needs_level; /* the cluster's level must be known */
-    /* of read.c */
+    /* of reads.c */
+    struct wait wait;
+    struct reads *reads;
     TAILQ_ENTRY(read_wait) line;
-    bool is_waiting;
     enum read_mode mode;
     uint8_t state;
     uint64_t question; /* its number */
@@ -106,8 +108,8 @@ struct read_wire {
     int (*ask)(void *arg, uint64_t question); /* READ_INDEX to raft; 0, E_PEER_DOWN, E_BUSY */
     int (*await)(void *arg, uint64_t index);  /* WAIT_APPLIED to the worker; the same errors */
     int (*report_damage)(void *arg, uint64_t generation); /* MAP_DAMAGED; the same errors */
-    uint64_t (*now_ns)(void *arg);
     void *arg;
+    struct timers *timers;
 };
 
 struct reads;
@@ -125,16 +127,14 @@ int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look
 /* The caller sets wake, arg, deadline_ns and the needs. mode: READ_STALE waits for the map to
  * exist and to reach index. READ_AT_INDEX is for a read that already has its index from the reads
  * of another worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
-int read_wait_begin(struct reads *reads, struct read_wait *wait, enum read_mode mode,
+int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode mode,
                     uint64_t index);
-void read_wait_end(struct reads *reads,
-                   struct read_wait *wait); /* may be called if it does not wait */
 
 /* Whether raft has answered, and only the worker has yet to catch up. */
-bool read_wait_has_index(const struct read_wait *wait);
+bool read_wait_has_index(const struct read_wait *read);
 
 /* What a failed wait has waited for last, as a text for people. */
-const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *wait);
+const char *read_wait_obstacle(const struct reads *reads, const struct read_wait *read);
 /* The same for a write that waits now. */
 const char *reads_obstacle(const struct reads *reads);
 /* NULL, unless this worker or raft cannot start on this node (`insid ctl status` says why). */
@@ -151,8 +151,6 @@ void reads_on_applied(struct reads *reads, uint64_t index); /* APPLIED_AT */
 
 /* At the end of a turn: asks raft and the worker, and closes a map that was replaced. */
 void reads_flush(struct reads *reads);
-void reads_tick(struct reads *reads);
-uint64_t reads_due_ns(const struct reads *reads); /* when to tick next; UINT64_MAX: never */
 unsigned reads_waiting(const struct reads *reads);
 
 #endif

@@ -1,0 +1,27 @@
+/* admission.h - whether a request may make its call: its token, the token's rights, and the rate
+ * limits. auth.h finds out whose token it is.
+ *
+ * Functions that return false have built a refusal.
+ */
+#ifndef INSI_GATEWAY_ADMISSION_H
+#define INSI_GATEWAY_ADMISSION_H
+
+#include "procs/gateway/request/request.h"
+
+/* Takes the hash of the token out of the request, if its call needs one. */
+bool admission_take_token(struct request *request);
+
+/* Whether the request can do without a look-up in the map: it needs no token, or has root's. Sets
+ * request->who for root. Builds no refusal. */
+bool admission_knows_token(struct request *request);
+
+/* request->who is valid. Checks the right, counts the request once for the rate limits, and sets
+ * the verdict: REQUEST_ADMITTED or REQUEST_ANSWERED. */
+void admission_decide(struct request *request);
+
+/* Counts this many requests for a rate limit. */
+bool admission_pass_limiter(struct request *request, enum rate_class class, unsigned count);
+/* The same for the limit of its scope, which has already counted some of the request's calls. */
+bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted);
+
+#endif

@@ -1,0 +1,51 @@
+/* answer.h - builds the answer to a request, or a refusal, and sends it.
+ *
+ * Building and sending are separate, because what a look() has built may not leave before its lease
+ * was checked again. A handler only builds. Whoever ends a wait also sends.
+ */
+#ifndef INSI_GATEWAY_ANSWER_H
+#define INSI_GATEWAY_ANSWER_H
+
+#include "procs/gateway/request/request.h"
+
+/* An empty buffer to build an answer in, one at a time. Then call request_reply. */
+struct buf *request_answer(struct request *request);
+void request_reply(struct request *request);                         /* 200 with that buffer */
+void request_reply_with(struct request *request, struct buf *built); /* 200; takes the bytes */
+
+/* ---- refusals ---- */
+
+void request_refuse(struct request *request, enum reply_error error, const char *message);
+void request_refuse_about(struct request *request, enum reply_error error, const char *before,
+                          struct slice about, const char *after);
+/* fields: more members of the answer, such as "\"ttl\":5". */
+void request_refuse_with(struct request *request, enum reply_error error, const char *message,
+                         struct slice fields);
+void request_refuse_absent(struct request *request, struct slice key,
+                           struct slice fields);                                           /* 404 */
+void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
+void request_refuse_token(struct request *request);              /* 401: it is missing or unknown */
+void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */
+/* 503. It names the nodes that are missing, if they are known, and otherwise `why`. */
+void request_refuse_no_leader(struct request *request, const char *why, const char *after);
+/* Refuses a transaction with the refusal of the call at this place. call may be request. */
+void request_refuse_for_call(struct request *request, const struct request *call, unsigned place);
+
+/* An outcast is a node that was removed or replaced, or belongs to another cluster. Waiting for a
+ * leader or a change is useless there. Returns the cause as a text for people, or NULL. */
+const char *request_why_outcast(const struct request_shared *shared);
+bool request_is_of_outcast(struct request *request); /* true: it has built a refusal */
+
+/* ---- sending ---- */
+
+/* Sends the answer that was built. The request may be freed before this returns. */
+void request_send(struct request *request);
+
+/* Counts the request (shm/metrics.h). To be called just before its response begins, by handlers
+ * that send it themselves. */
+void request_count(const struct request *request, unsigned status, uint64_t response_bytes);
+
+/* Whether the answer is a stream: some calls also answer with a WebSocket, if asked for it. */
+bool request_is_for_stream(const struct request *request);
+
+#endif

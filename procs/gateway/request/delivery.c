@@ -1,0 +1,159 @@
+/* delivery.c - proposes pops and acquisitions, and undoes those whose client has left. */
+#include "procs/gateway/request/delivery.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "ipc/popped.h"
+#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/hold.h"
+#include "procs/gateway/request/idempotency_key.h"
+#include "procs/gateway/request/write.h"
+
+/* ---- taking ---------------------------------------------------------------------------------- */
+
+static void delivery_block(struct request *request, const struct command *command)
+{
+    const enum proc worker = request->route->worker;
+    const struct blocking_params params = {.command = command,
+                                           .timeout_ms = request_timeout_ms(request),
+                                           .origin = request->http->conn->id,
+                                           .gives_back = request->write.gives_back,
+                                           .done = write_on_outcome,
+                                           .arg = request};
+    struct wait *wait;
+    if (!write_is_possible(request, worker))
+        return;
+    request->may_wait = true;
+    int error = blocking_begin(request->shared->blocking[PROC_WORKER_SLOT(worker)], &params, &wait);
+    if (error == 0)
+        request_await(request, wait);
+    else
+        request_refuse_outcome(request, error);
+}
+
+/* What a client gets here goes back if it leaves. So a first answer may no longer be true, and only
+ * the worker can tell. */
+void delivery_take(struct request *request, const struct command *wanted)
+{
+    uint8_t once[IDEMPOTENCY_HASH_BYTES];
+    struct command command = *wanted;
+    bool is_pop = command.operation == COMMAND_QUEUE_POP || command.operation == COMMAND_QUEUE_TAKE;
+    if (request->idempotency_key != NULL) {
+        idempotency_key_hash(request, once);
+        command.operation =
+            is_pop ? COMMAND_QUEUE_TAKE_IDEMPOTENT : COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
+        command.idempotency_hash = slice_of(once, sizeof(once));
+        command.body_hash = request->idempotency_key->body_hash;
+        request->idempotency_key = NULL; /* this command has it, and needs none around it */
+    }
+    request->write.key = command.key;
+    request->write.gives_back =
+        command.operation != COMMAND_QUEUE_POP &&
+        command.operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT; /* its client may ask again */
+    if (command.wait_ms > 0) {
+        delivery_block(request, &command);
+        return;
+    }
+    CHECK(command_pack(write_pack(request), &command) == 0);
+    write_submit(request, request->route->worker);
+}
+
+/* ---- giving back ----------------------------------------------------------------------------- */
+
+struct delivery { /* in the request's memory, and freed with it */
+    const struct request *request;
+    enum proc worker;
+    size_t len;
+    uint8_t undo[]; /* the command that gives back; the body may be freed before this */
+};
+
+static void delivery_find_leases(struct buf *out, struct slice popped)
+{
+    struct popped item;
+    while (popped_next(&popped, &item)) {
+        uint8_t id[LEASE_ID_BYTES];
+        lease_id_put(id, &item.id);
+        if (item.lease_ms > 0)
+            CHECK(buf_append(out, id, sizeof(id)) == 0);
+    }
+}
+
+/* Encodes the command that undoes `taken`, and returns its worker. out stays empty if the items
+ * have no leases. */
+static enum proc delivery_encode_undo(struct buf *out, const struct command *taken,
+                                      const struct inflight_outcome *outcome)
+{
+    struct command undo = {.scope = taken->scope, .key = taken->key};
+    struct buf leases;
+    buf_init(out, LIMIT_ENTRY_BYTES);
+    if (taken->operation == COMMAND_LOCK_ACQUIRE) {
+        undo.operation = COMMAND_LOCK_RELEASE;
+        undo.fence = outcome->index;
+        CHECK(command_encode(out, &undo) == 0);
+        return PROC_STORAGE;
+    }
+    buf_init(&leases, (size_t)LIMIT_BATCH_ITEMS * LEASE_ID_BYTES);
+    delivery_find_leases(&leases, outcome->detail);
+    undo.operation = COMMAND_QUEUE_NACK;
+    undo.leases = buf_slice(&leases);
+    undo.uncounted = true;
+    if (leases.len > 0)
+        CHECK(command_encode(out, &undo) == 0);
+    buf_fini(&leases);
+    return PROC_CACHEQ;
+}
+
+/* If this fails, the leases end by themselves. */
+static void delivery_propose_undo(const struct request_shared *shared, enum proc worker,
+                                  struct slice undo)
+{
+    const uint64_t timeout_ms = shared->process->config.limits.request_timeout_ms;
+    const struct entry_part part = {worker, undo};
+    const struct inflight_write write = {.parts = &part,
+                                         .part_count = 1,
+                                         .origin = INFLIGHT_NO_ORIGIN,
+                                         .deadline_ns = clock_boot_ns() + timeout_ms * NS_PER_MS};
+    uint64_t ticket;
+    (void)inflight_add(shared->inflight, &write, &ticket);
+}
+
+void delivery_on_unclaimed(const struct request_shared *shared, const struct command *command,
+                           const struct inflight_outcome *outcome)
+{
+    struct buf undo;
+    const enum proc worker = delivery_encode_undo(&undo, command, outcome);
+    if (undo.len > 0)
+        delivery_propose_undo(shared, worker, buf_slice(&undo));
+    buf_fini(&undo);
+}
+
+static void delivery_on_freed(void *memory)
+{
+    const struct delivery *delivery = memory;
+    if (!http_was_answered(delivery->request->http))
+        delivery_propose_undo(delivery->request->shared, delivery->worker,
+                              slice_of(delivery->undo, delivery->len));
+}
+
+bool delivery_hand_over(struct request *request, const struct inflight_outcome *outcome)
+{
+    const struct command taken = {.operation = request->route->command,
+                                  .scope = request->who.scope,
+                                  .key = request->write.key};
+    struct buf undo;
+    const enum proc worker = delivery_encode_undo(&undo, &taken, outcome);
+    const bool has_left = undo.len > 0 && http_client_has_ended(request->http);
+    if (has_left) {
+        delivery_propose_undo(request->shared, worker, buf_slice(&undo));
+    } else if (undo.len > 0) {
+        struct delivery *delivery = h2o_mem_alloc_shared(
+            &request->http->pool, sizeof(*delivery) + undo.len, delivery_on_freed);
+        *delivery = (struct delivery){request, worker, undo.len};
+        memcpy(delivery->undo, undo.data, undo.len);
+    }
+    buf_fini(&undo);
+    return !has_left;
+}

@@ -1,0 +1,29 @@
+/* idempotency_key.h - the header Idempotency-Key of a write, and how it enters the command. The
+ * worker that applies the write decides what it means (procs/worker/idempotency.h).
+ */
+#ifndef INSI_GATEWAY_IDEMPOTENCY_KEY_H
+#define INSI_GATEWAY_IDEMPOTENCY_KEY_H
+
+#include "procs/gateway/request/request.h"
+
+struct idempotency_key { /* in the request's memory */
+    struct slice text;
+    uint64_t body_hash; /* of the body as it arrived */
+};
+
+/* Sets request->idempotency_key if there is one, and the call takes it. To be called before the
+ * body is parsed, which overwrites it. False: it has built a refusal. */
+bool idempotency_key_take(struct request *request);
+
+/* The hash that stands for the request's idempotency key, in its scope and path. */
+void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY_HASH_BYTES]);
+
+/* Packs the beginning of an IDEMPOTENT command, if the request has an idempotency key. */
+void idempotency_key_pack(const struct request *request, struct pack *pack);
+
+/* *first: what the client gets. True: it is the answer to an earlier request with the same
+ * idempotency key, and *age_ms is set. */
+bool idempotency_key_take_replay(const struct inflight_outcome *outcome,
+                                 struct inflight_outcome *first, uint64_t *age_ms);
+
+#endif

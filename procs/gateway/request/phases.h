@@ -1,0 +1,25 @@
+/* phases.h - takes a request from its arrival to its answer. phases.c describes the way. */
+#ifndef INSI_GATEWAY_PHASES_H
+#define INSI_GATEWAY_PHASES_H
+
+#include "procs/gateway/request/request.h"
+
+/* Answers, now or later. route: the row of the call. NULL: there is none, and allow names the
+ * methods of the path, or is NULL if no such path exists. */
+void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_port port,
+                   const struct route *route, const char *allow);
+
+/* Continues after a wait that request_pause has begun: the request reads again, with a new
+ * deadline. Not from within the function that begins the wait. */
+void request_resume(struct request *request);
+
+/* ---- the calls of a transaction ---- */
+
+void request_init_call(struct request *call, const struct request *request,
+                       const struct route *route, const struct body_value *object);
+/* Checks the token's right, and runs the row's handler, which leaves its command in
+ * shared->command. False: the call has a refusal, or is REQUEST_UNFINISHED and has to be made again
+ * in the next step. */
+bool request_pack_call(struct request *call);
+
+#endif

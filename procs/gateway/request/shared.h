@@ -1,0 +1,74 @@
+/* shared.h - what all requests of a gateway share: its process, what the node shows in shared
+ * memory, the modules at which requests wait, and the buffers in which they build answers and
+ * commands. gateway.c owns it.
+ */
+#ifndef INSI_GATEWAY_SHARED_H
+#define INSI_GATEWAY_SHARED_H
+
+#include "ipc/gather_buf.h"
+#include "procs/gateway/cluster/admin_rpc.h"
+#include "procs/gateway/cluster/blocking.h"
+#include "procs/gateway/cluster/inflight.h"
+#include "procs/gateway/cluster/pieces.h"
+#include "procs/gateway/cluster/reads.h"
+#include "procs/gateway/loop/steps.h"
+#include "procs/gateway/request/auth.h"
+#include "procs/gateway/streams/subscribers.h"
+#include "procs/process/process.h"
+#include "shm/rate.h"
+
+struct request_shared {
+    const struct process *process;
+    const struct route *routes; /* the table of all calls */
+    uint64_t started_ns;        /* boot time at which the node was started */
+    struct timers *timers;
+    struct steps steps;
+
+    struct board *board;
+    struct rate *rate;
+    struct traffic *traffic;
+    struct auth auth;
+    struct apikeys *apikeys;       /* apikeys.h */
+    struct long_waits *long_waits; /* hold.h */
+
+    /* The arrays are by PROC_WORKER_SLOT. */
+    struct reads *reads[PROC_WORKER_COUNT];
+    struct inflight *inflight; /* all writes except waiters */
+    struct blocking *blocking[BLOCKING_WORKERS];
+    struct piece_sender pieces; /* large writes and blobs */
+    struct admin_rpc raft_rpc, events_rpc;
+    uint64_t copying_bytes; /* api/copying.h */
+
+    struct subscribers *subscribers[PROC_WORKER_COUNT];
+    struct feed *feeds[PROC_WORKER_COUNT];        /* watch/feed.h; NULL for events */
+    struct polls *polls;                          /* api/polls.h */
+    struct timer probe_timers[PROC_WORKER_COUNT]; /* subscriber_sources.h */
+
+    struct buf answer;         /* to build answers in, one at a time (reply.h) */
+    struct gather_buf command; /* to pack commands in, one at a time */
+    struct pack command_pack;
+};
+
+/* Tokens, values and counters are in the map of PROC_STORAGE. */
+static inline struct reads *request_reads(const struct request_shared *shared, enum proc worker)
+{
+    return shared->reads[PROC_WORKER_SLOT(worker)];
+}
+
+/* Of events, or the watchers of values and atomics (PROC_STORAGE) or of the cache (PROC_CACHEQ). */
+static inline struct subscribers *request_subscribers(const struct request_shared *shared,
+                                                      enum proc worker)
+{
+    return shared->subscribers[PROC_WORKER_SLOT(worker)];
+}
+
+/* A client has begun to wait for changes of this worker's data. From now on, and as long as there
+ * are such clients, the gateway checks that the node is not cut off. */
+static inline void request_start_probes(struct request_shared *shared, enum proc worker)
+{
+    struct timer *timer = &shared->probe_timers[PROC_WORKER_SLOT(worker)];
+    if (!timer_is_set(timer))
+        timer_set(timer, 0);
+}
+
+#endif
