@@ -10,6 +10,7 @@
 #include "shm/apikeys.h"
 
 struct admin_new_key { /* between the request and its result */
+    struct slice name; /* in the body */
     char key[TOKEN_APIKEY_BYTES];
     uint8_t hash[SHA256_BYTES];
 };
@@ -23,6 +24,7 @@ static void admin_propose_key(struct request *request, struct command *command)
     token_apikey_hash(slice_text(fresh->key), fresh->hash);
     command->apikey_hash = slice_of(fresh->hash, SHA256_BYTES);
     command->created_ms = board_date_ms(request->shared->board);
+    fresh->name = command->name;
     request->own = fresh;
     write_propose(request, command);
 }
@@ -59,9 +61,10 @@ void call_admin_create(struct request *request)
 
 void call_admin_created(struct request *request, const struct inflight_outcome *outcome)
 {
+    const struct admin_new_key *fresh = request->own;
     struct buf *out = request_answer(request);
     json_begin(out);
-    json_put_string(out, "key_name", request->write.key);
+    json_put_string(out, "key_name", fresh->name);
     admin_show_key(request, out, "key", outcome->index);
 }
 
