@@ -75,6 +75,7 @@ async function keepPlace<Result extends object>(
       const isDue = sleep(Math.min(hold / 2, uncovered), scope.signal);
       const result = await Promise.race([request, ...replaced, isDue]);
       if (typeof result !== "boolean") return result;
+      scope.signal.throwIfAborted();
       // A request that is replaced is turned away. Any other failure is one of the node.
       const outcome = request.catch((error: unknown) => {
         if (isTurnedAway(error)) return new Promise<never>(() => undefined);
