@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// Blobs are files under keys. They pass through as streams, so their size costs no memory. The
-// client's timeout bounds a pause of a transfer, not its length.
+// Blobs are files under keys. They pass through as streams, so their size costs no memory. A
+// transfer may take any time, but counts as broken after a pause of half the client's timeout.
 type Blobs struct{ client *Client }
 
 // Blobs returns the blobs.
@@ -41,7 +41,8 @@ type PutOptions struct {
 // key, so Put returns [ErrOutcomeUnknown] if it has sent everything and gets no response. Put
 // never returns during a read of content, even if ctx ends.
 func (b Blobs) Put(ctx context.Context, key string, content io.Reader, options PutOptions) (index uint64, err error) {
-	r := &request{method: http.MethodPut, path: blobPath(key), header: http.Header{}, effect: writesOnce, isBulk: true}
+	r := &request{method: http.MethodPut, path: blobPath(key), effect: writesOnce, isBulk: true}
+	r.header = http.Header{}
 	if strings.ContainsFunc(options.ContentType, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return 0, fmt.Errorf("%w: the content type %q is not printable ASCII", ErrBadRequest, options.ContentType)
 	}
@@ -157,7 +158,7 @@ func (r *BlobReader) Read(p []byte) (int, error) {
 		if failures > len(r.client.endpoints) && time.Since(began) > r.client.timeout {
 			return 0, giveUp(false, nil, err)
 		}
-		r.client.sleep(r.ctx, backoff(failures, 25*time.Millisecond, time.Second))
+		r.client.sleep(r.ctx, backoff(failures, firstPause, time.Second))
 	}
 	return 0, io.EOF
 }

@@ -2,9 +2,11 @@ package insi
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,6 +67,10 @@ const (
 	ErrUpgradePending  Code = "UPGRADE_PENDING"
 	ErrTooManySessions Code = "TOO_MANY_SESSIONS"
 )
+
+func isAny(err error, codes ...Code) bool {
+	return slices.ContainsFunc(codes, func(code Code) bool { return errors.Is(err, code) })
+}
 
 // An Error is a refusal by a node.
 type Error struct {

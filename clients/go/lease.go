@@ -141,7 +141,7 @@ func await[T any](ctx context.Context, c *Client, path string, body func() field
 		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
 			refusal.Code = busy // an earlier attempt has arrived late, and taken the place
 		}
-		pause := backoff(early, 25*time.Millisecond, time.Second)
+		pause := backoff(early, firstPause, time.Second)
 		if !errors.Is(err, busy) || time.Until(until) < pause {
 			return result, sent, err
 		}

@@ -128,7 +128,8 @@ func (q *Queue) prepare(ctx context.Context) error {
 
 func (q *Queue) create(ctx context.Context) error {
 	s := q.settings
-	body := fields{"key": q.name}.with("lease", s.lease).with("max_attempts", s.maxAttempts).with("dead", s.dead)
+	body := fields{"key": q.name}.with("lease", s.lease).
+		with("max_attempts", s.maxAttempts).with("dead", s.dead)
 	err := q.client.post(ctx, "/queue/new", body, nil)
 	if errors.Is(err, ErrOutcomeUnknown) { // the caller's own write was not sent
 		return giveUp(false, q.client.interrupted(ctx), fmt.Errorf("cannot create the queue: %v", err))
@@ -148,7 +149,8 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 			Lease seconds
 		}
 	}
-	if err := q.client.get(ctx, "/queue/list", url.Values{"prefix": {q.name}, "limit": {"1"}}, &list); err != nil {
+	query := url.Values{"prefix": {q.name}, "limit": {"1"}}
+	if err := q.client.get(ctx, "/queue/list", query, &list); err != nil {
 		return 0, err
 	}
 	lease := defaultTTL

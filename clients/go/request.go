@@ -18,8 +18,12 @@ import (
 	"time"
 )
 
-// attemptTimeout leaves a node its 5 s (limits.requestTimeout) to report that it has no leader.
-const attemptTimeout = 6 * time.Second
+const (
+	// attemptTimeout leaves a node its 5 s (limits.requestTimeout) to report that it has no leader.
+	attemptTimeout = 6 * time.Second
+	slowestUpload  = 256 << 10 // bytes a second
+	firstPause     = 25 * time.Millisecond
+)
 
 var errSilent = errors.New("no response in time")
 
@@ -65,56 +69,52 @@ type response struct {
 // send tries a request at one node after the other, until it has a result or the time is over.
 // accept must close the body sooner or later. Its error counts as a broken connection.
 func (c *Client) send(ctx context.Context, r *request, accept func(*response) error) error {
-	deadline := time.Now().Add(c.timeout)
-	patience := c.patienceFor(ctx, r)
+	deadline, patience := time.Now().Add(c.timeout), c.patienceFor(ctx, r)
 	var last error
-	unknown := false
+	unknown := false // an attempt may have written
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
 		node, began := c.moves.Load(), time.Now()
 		delivered, err := c.attempt(ctx, r, node, r.wait+min(patience, deadline.Sub(began)), accept)
 		if err == nil {
 			return nil
 		}
-		if failures == 1 { // neither a wait nor a transfer that went well uses up the timeout
-			deadline = deadline.Add(min(time.Since(began), r.wait) + r.upload.duration())
-		}
-		refusal, _ := err.(*Error)
-		if refusal != nil && (!refusal.isTemporary() || refusal.Code == r.final) {
-			if !unknown || refusal.isVerdict() {
-				return refusal
-			}
-			last = err
-			break
-		}
-		if refusal != nil {
-			delivered = refusal.mayHaveWritten()
-		}
-		unknown = unknown || delivered && r.effect != reads
-		if c.interrupted(ctx) != nil {
-			break
-		}
-		if refusal != nil || !isRefusal(last) || !errors.Is(err, errSilent) {
-			last = err // silence says less than a refusal before it
-		}
 		if r.upload != nil && r.upload.err != nil {
 			return r.upload.err
 		}
-		var pause time.Duration
-		triedAll := failures >= len(c.endpoints)
-		if refusal != nil && refusal.Status == http.StatusTooManyRequests {
-			pause = refusal.RetryAfter + backoff(failures, 25*time.Millisecond, time.Second)
-		} else if c.leave(node); triedAll {
-			pause = backoff(failures/len(c.endpoints), 25*time.Millisecond, min(time.Second, patience))
+		unknown = unknown || delivered && r.effect != reads
+		refusal, isRefusal := err.(*Error)
+		if isRefusal && (!refusal.isTemporary() || refusal.Code == r.final) {
+			if unknown && !refusal.isVerdict() {
+				return giveUp(true, nil, err)
+			}
+			return err
 		}
-		if unknown && r.effect == writesOnce || triedAll && isMisconfigured(err) || !r.upload.rewind() {
+		if interruption := c.interrupted(ctx); interruption != nil {
+			if interruption == context.DeadlineExceeded && r.wait == 0 {
+				c.leave(node) // or calls with short deadlines would stay with a frozen node
+			}
 			break
 		}
-		// If the deadline cut the next attempt short, a known outcome would become an unknown one.
-		needed := pause
-		if refusal != nil && triedAll && r.effect != reads && !unknown && r.wait == 0 {
-			needed += time.Since(began) + c.timeout/20
+		if _, wasRefusal := last.(*Error); !wasRefusal || !errors.Is(err, errSilent) {
+			last = err // silence says less than a refusal before it
 		}
-		if time.Until(deadline) <= needed {
+
+		var pause, reserve time.Duration
+		rounds := failures / len(c.endpoints)
+		if isRefusal && refusal.Status == http.StatusTooManyRequests {
+			pause = refusal.RetryAfter + backoff(failures, firstPause, time.Second)
+		} else if c.leave(node); rounds > 0 {
+			pause = backoff(rounds, firstPause, min(time.Second, patience))
+		}
+		if failures == 1 { // neither a wait nor a transfer that went well uses up the timeout
+			deadline = deadline.Add(min(time.Since(began), r.wait) + r.upload.duration())
+		}
+		if isRefusal && rounds > 0 && r.effect != reads && !unknown && r.wait == 0 {
+			// If the deadline cut the next attempt short, the outcome would become unknown.
+			reserve = time.Since(began) + c.timeout/20
+		}
+		isHopeless := time.Until(deadline) <= pause+reserve || rounds > 0 && isMisconfigured(err)
+		if isHopeless || unknown && r.effect == writesOnce || !r.upload.rewind() {
 			break
 		}
 		c.sleep(ctx, pause)
@@ -127,17 +127,18 @@ func (c *Client) patienceFor(ctx context.Context, r *request) time.Duration {
 	if r.effect == writesOnce && r.upload == nil {
 		return c.timeout // no other node can help once it is sent
 	}
-	patience := cmp.Or(r.patience, attemptTimeout)
-	if len(c.endpoints) > 1 { // a frozen node must leave time for another
-		patience = min(patience, c.timeout*3/5)
-		if deadline, ok := ctx.Deadline(); ok && r.wait == 0 {
-			patience = min(patience, time.Until(deadline)*3/5)
-		}
+	patience, total := cmp.Or(r.patience, attemptTimeout), c.timeout
+	if deadline, ok := ctx.Deadline(); ok && r.wait == 0 {
+		total = min(total, time.Until(deadline))
 	}
-	return patience + time.Duration(len(r.body))*time.Second/(256<<10)
+	if len(c.endpoints) > 1 {
+		// A frozen node must leave time for another, but one that is only slow gets a second.
+		patience = min(patience, max(total*3/5, time.Second))
+	}
+	return patience + time.Duration(len(r.body))*time.Second/slowestUpload
 }
 
-// attempt sends a request once. If it fails, delivered says whether a node may have all of it.
+// attempt sends a request once. If it fails, delivered says whether a node may have applied it.
 func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit time.Duration,
 	accept func(*response) error) (delivered bool, err error) {
 	var connected atomic.Bool
@@ -157,7 +158,7 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 	watchdog := time.AfterFunc(limit, func() { cancel(errSilent) })
 	transport, silence := c.calls, min(attemptTimeout, c.timeout)
 	if r.isBulk {
-		transport, silence = c.bulk, c.timeout
+		transport, silence = c.bulk, c.timeout/2
 	}
 	r.upload.attach(req, watchdog, silence)
 	sent := time.Now()
@@ -175,7 +176,7 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 			path, _, _ := strings.Cut(r.path, "?")
 			var refusal *Error
 			if refusal, err = readRefusal(resp, path); err == nil {
-				return true, refusal
+				return refusal.mayHaveWritten(), refusal
 			}
 		}
 	}
@@ -277,23 +278,14 @@ func giveUp(unknown bool, interruption, last error) error {
 	return fmt.Errorf("%w: %w", ErrUnavailable, cause)
 }
 
-func isRefusal(err error) bool {
-	_, ok := err.(*Error)
-	return ok
-}
-
 // isMisconfigured reports whether TLS has failed in a way that waiting does not mend.
 func isMisconfigured(err error) bool {
-	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError))
+	return errors.As(err, new(*tls.CertificateVerificationError)) ||
+		errors.As(err, new(tls.RecordHeaderError))
 }
 
 // isOutage reports whether a call that has failed may succeed later, although the program does
 // not change.
 func isOutage(err error) bool {
-	for _, code := range []Code{ErrUnavailable, ErrOutcomeUnknown, ErrInternal, ErrStorageFull, ErrQuotaExceeded} {
-		if errors.Is(err, code) {
-			return true
-		}
-	}
-	return false
+	return isAny(err, ErrUnavailable, ErrOutcomeUnknown, ErrInternal, ErrStorageFull, ErrQuotaExceeded)
 }

@@ -107,7 +107,7 @@ func (s *stream) next(ctx context.Context) ([]byte, error) {
 			}
 		}
 		s.failures++
-		s.client.sleep(ctx, backoff(s.failures, 25*time.Millisecond, 2*time.Second))
+		s.client.sleep(ctx, backoff(s.failures, firstPause, 2*time.Second))
 	}
 	return nil, s.client.interrupted(ctx)
 }

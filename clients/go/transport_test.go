@@ -64,6 +64,18 @@ func TestEndOfContextTellsWhetherAWriteWasSent(t *testing.T) {
 	want(t, err, context.Canceled)
 }
 
+func TestShortDeadlinesLeaveAFrozenNode(t *testing.T) {
+	t.Parallel()
+	frozen := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer frozen.Close()
+	db := connect(t, insi.WithEndpoints("http://"+frozen.Addr().String(), endpoint))
+	eventually(t, func() string { return "the client stays with the frozen node" }, func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		return db.Call(ctx, "/ping", nil, nil) == nil
+	})
+}
+
 func TestBrokenUploadStartsAgainOnlyIfItCanSeek(t *testing.T) {
 	t.Parallel()
 	content := make([]byte, 32<<20) // more than the sockets hold

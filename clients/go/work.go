@@ -53,7 +53,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 			}()
 		}
 		switch {
-		case err == nil || ctx.Err() != nil || errors.Is(err, ErrQueueEmpty) || errors.Is(err, ErrQueueNotFound):
+		case err == nil || ctx.Err() != nil || isAny(err, ErrQueueEmpty, ErrQueueNotFound):
 			failures = 0
 		case isOutage(err):
 			failures++
@@ -104,7 +104,7 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 	persist := func(call func() error) error {
 		for {
 			err := call()
-			isDown := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown)
+			isDown := isAny(err, ErrUnavailable, ErrOutcomeUnknown)
 			if !isDown || j.lease.err() != nil || !c.sleep(worker, time.Second) {
 				return err
 			}
@@ -113,7 +113,7 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 	err := protect(func() error { return handle(j.lease.ctx, j) })
 	if err == nil && !j.isDone.Load() {
 		err = persist(func() error { return j.Ack(ctx) })
-		if errors.Is(err, ErrLeaseLost) || errors.Is(err, ErrUnavailable) || errors.Is(err, ErrOutcomeUnknown) {
+		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
 			report("cannot complete a job", err) // if it is still open, its lease returns it
 			return
 		}
