@@ -136,7 +136,8 @@ lint-clients-go: deps-clients-go
 	$(Q)export $(GO_ENV) && ! gofmt -d $(GO_MODULES) 2>&1 | grep . && for module in $(GO_MODULES); do \
 	    (cd $$module && go vet ./... && $(STATICCHECK) -checks all ./...) || exit; done
 
-test-clients-go: all | $(GO_ROOT)/bin/go
+# Building the driver fills the cache for -race, which would take much of a test's time limit.
+test-clients-go: all programs-clients-go
 	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/test_go.py $(PYTEST_ARGS)
 
 # ---- measuring --------------------------------------------------------------------------------
