@@ -1,12 +1,16 @@
-/* acked.c - acks of the last ten minutes, so that a client may repeat one.
+/* acked.c - the records of the database "acked".
  *
  * One record holds the acks of ACKED_ITEMS items with neighbouring numbers, which mostly come
- * soon after each other. So an ack takes some 12 bytes. A block is forgotten as a whole, at a time
- * that is rounded up, so that a busy queue wakes the worker seldom.
+ * soon after each other. So an ack takes about 12 bytes. A block is forgotten as a whole, at a time
+ * that is rounded up, so that a busy queue seldom wakes the worker.
  */
+#include "procs/cacheq/acked.h"
+
+#include <string.h>
+
 #include "base/bytes.h"
 #include "base/error.h"
-#include "procs/cacheq/cacheq.h"
+#include "procs/cacheq/queue_timers.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 

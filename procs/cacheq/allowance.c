@@ -1,9 +1,9 @@
-/* allowance.c - see allowance.h. */
+/* allowance.c - measures tmpfs and memory, and reports when they are short. */
 #include "procs/cacheq/allowance.h"
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "shm/board.h"
+#include "procs/worker/worker_state.h"
 
 /* Measures the map files; a missing file counts as 0. */
 static void allowance_measure(const struct allowance *allowance, struct room_use *use)

@@ -10,7 +10,8 @@
 #define INSI_PROCS_CACHEQ_ALLOWANCE_H
 
 #include "base/room.h"
-#include "procs/cacheq/cacheq.h"
+#include "procs/cacheq/state.h"
+#include "procs/worker/worker.h"
 
 #define ALLOWANCE_LOOK_MS 100
 #define ALLOWANCE_AGAIN_MS 500

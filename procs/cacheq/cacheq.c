@@ -1,16 +1,20 @@
-/* cacheq.c - what concerns every command. */
+/* cacheq.c - loads and stores the state, finds the function of each command, and applies those
+ * that concern both the cache and queues. */
 #include "procs/cacheq/cacheq.h"
 
-#include <inttypes.h>
-#include <stdio.h>
+#include <string.h>
 
 #include "base/error.h"
+#include "procs/cacheq/entries.h"
+#include "procs/cacheq/queue_timers.h"
+#include "procs/cacheq/queues.h"
+#include "procs/cacheq/waiters.h"
 #include "shm/metrics.h"
 
 static const char cacheq_meta_used[] = "used_bytes";
 static const char cacheq_meta_leased[] = "leased";
 
-/* ---- scopes of deleted keys ---- */
+/* ---- deleted scopes -------------------------------------------------------------------------- */
 
 /* Removes keys of the scope until the step is over. It seeks the first key each time;
  * procs/worker/deleted_scopes.c explains why. */
@@ -36,7 +40,7 @@ static int cacheq_remove_keys(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi datab
         step->bytes += key.mv_size + stored.mv_size;
         const MDB_val copy = {key.mv_size, bytes};
         uint64_t due;
-        error = is_cache ? cache_remove(cacheq, txn, &copy, &due)
+        error = is_cache ? entries_remove(cacheq, txn, &copy, &due)
                          : queues_mark_deleted(cacheq, txn, &copy);
     }
     return error;
@@ -70,11 +74,11 @@ static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
         error = deleted_scopes_purge(&cacheq->deleted_scopes, turn->txn, &command->scope,
                                      command->step, &removed);
     if (error == 0)
-        result->detail = cacheq_number(cacheq, removed);
+        worker_result_add_text(result, (int64_t)removed);
     return error;
 }
 
-/* ---- loading and storing ---- */
+/* ---- loading and storing --------------------------------------------------------------------- */
 
 static uint64_t cacheq_count(MDB_txn *txn, MDB_dbi database)
 {
@@ -87,12 +91,12 @@ static uint64_t cacheq_count(MDB_txn *txn, MDB_dbi database)
 /* Everything in "later" is a leased item, a delayed one, or a block of acks (shm/volatile.h). */
 static void cacheq_show(const struct cacheq *cacheq, MDB_txn *txn)
 {
-    uint64_t others = cacheq->leased + cacheq_count(txn, cacheq->acked);
-    uint64_t later = cacheq_count(txn, cacheq->later);
+    uint64_t others = cacheq->leased_count + cacheq_count(txn, cacheq->acked);
+    uint64_t timers = cacheq_count(txn, cacheq->timers);
 
     metric_set(&metrics->cache_used_bytes, cacheq->used_bytes);
-    metric_set(&metrics->queue_leased_items, cacheq->leased);
-    metric_set(&metrics->queue_delayed_items, later > others ? later - others : 0);
+    metric_set(&metrics->queue_leased_items, cacheq->leased_count);
+    metric_set(&metrics->queue_delayed_items, timers > others ? timers - others : 0);
 }
 
 int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
@@ -102,10 +106,10 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->dead_items = 0;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
     if (error == 0)
-        error = map_meta_get(map, txn, cacheq_meta_leased, &cacheq->leased);
-    cacheq->stored_leased = cacheq->leased;
+        error = map_meta_get(map, txn, cacheq_meta_leased, &cacheq->leased_count);
+    cacheq->stored_leased_count = cacheq->leased_count;
     if (error == 0)
-        error = expiry_load(cacheq, txn);
+        error = entries_load(cacheq, txn);
     if (error == 0)
         error = queues_load(cacheq, map, txn);
     if (error == 0)
@@ -122,18 +126,15 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
 
     cacheq_free(cacheq);
     buf_init(&cacheq->item, LIMIT_BODY_MAX);
-    buf_init(&cacheq->popped, LIMIT_MESSAGE_BYTES);
-    buf_init(&cacheq->brief, LIMIT_MESSAGE_BYTES);
-    buf_init(&cacheq->lost, LIMIT_MESSAGE_BYTES);
-    buf_init(&cacheq->replay, LIMIT_MESSAGE_BYTES);
+    worker_result_init(&cacheq->deferred);
     cacheq->map = map;
     cacheq->cache = map_database(map, MAP_CACHE);
     cacheq->deadlines = map_database(map, MAP_DEADLINES);
     cacheq->queues = map_database(map, MAP_QUEUES);
     cacheq->items = map_database(map, MAP_ITEMS);
     cacheq->deleted = map_database(map, MAP_DELETED);
-    cacheq->held = map_database(map, MAP_HELD);
-    cacheq->later = map_database(map, MAP_LATER);
+    cacheq->leased = map_database(map, MAP_HELD);
+    cacheq->timers = map_database(map, MAP_LATER);
     cacheq->wakes = map_database(map, MAP_WAKES);
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
@@ -151,10 +152,10 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
     cacheq->dead_items = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
-    if (error != 0 || cacheq->leased == cacheq->stored_leased)
+    if (error != 0 || cacheq->leased_count == cacheq->stored_leased_count)
         return error;
-    cacheq->stored_leased = cacheq->leased;
-    return map_meta_put(map, txn, cacheq_meta_leased, cacheq->leased);
+    cacheq->stored_leased_count = cacheq->leased_count;
+    return map_meta_put(map, txn, cacheq_meta_leased, cacheq->leased_count);
 }
 
 void cacheq_free(struct cacheq *cacheq)
@@ -162,41 +163,45 @@ void cacheq_free(struct cacheq *cacheq)
     deleted_scopes_free(&cacheq->deleted_scopes);
     waiting_free(&cacheq->waiting);
     buf_fini(&cacheq->item);
-    buf_fini(&cacheq->popped);
-    buf_fini(&cacheq->brief);
-    buf_fini(&cacheq->lost);
-    buf_fini(&cacheq->replay);
+    worker_result_free(&cacheq->deferred);
     *cacheq = (struct cacheq){0};
 }
 
-int cacheq_give_back(struct cacheq *cacheq, uint64_t bytes)
+/* ---- applying -------------------------------------------------------------------------------- */
+
+static int cacheq_expire(struct cacheq *cacheq, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
 {
-    if (bytes > cacheq->used_bytes)
-        return E_CORRUPT;
-    cacheq->used_bytes -= bytes;
-    return 0;
+    unsigned entries = 0, waiters = 0;
+
+    (void)command;
+    cacheq->sweeps++;
+    int error = entries_expire(cacheq, turn, EXPIRE_STEP_ENTRIES, 0, &entries);
+    if (error == 0)
+        error = waiters_drop_dead(cacheq, turn, EXPIRE_STEP_WAITERS, &waiters);
+    worker_result_add_text(result, (int64_t)(entries + waiters));
+    return error;
 }
 
-struct slice cacheq_number(struct cacheq *cacheq, uint64_t number)
+static int cacheq_set_limits(struct cacheq *cacheq, const struct worker_turn *turn,
+                             struct command *command, struct worker_result *result)
 {
-    int len = snprintf(cacheq->number, sizeof(cacheq->number), "%" PRIu64, number);
-
-    return slice_of(cacheq->number, (size_t)len);
+    (void)cacheq;
+    return usage_set_limits(turn, command, result);
 }
-
-/* ---- applying ---- */
 
 static const struct cacheq_command cacheq_commands[] = {
     {COMMAND_SCOPE_PURGE, cacheq_purge},
+    {COMMAND_CACHE_EXPIRE, cacheq_expire},
+    {COMMAND_QUOTA_SET, cacheq_set_limits},
     {0, NULL},
 };
 
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands,  expiry_commands,       queues_commands,
-        leases_commands, waiters_commands,      queue_timers_commands,
-        cacheq_commands, cacheq_reads_commands, cacheq_limits_commands};
+        cache_commands,   queues_commands,   pops_commands,  leases_commands,
+        waiters_commands, delivery_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {
@@ -207,42 +212,16 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
     return NULL;
 }
 
-/* The other commands name no scope, or purge a deleted one. */
-static bool cacheq_needs_live_scope(enum command_operation operation)
-{
-    switch (operation) {
-    case COMMAND_CACHE_EXPIRE:
-    case COMMAND_QUEUE_POP_CANCEL:
-    case COMMAND_QUEUE_WAIT_RENEW:
-    case COMMAND_QUEUE_PURGE:
-    case COMMAND_QUEUE_WAKE:
-    case COMMAND_SCOPE_PURGE:
-        return false;
-    default:
-        return true;
-    }
-}
-
 int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *command,
                  struct worker_result *result)
 {
     struct cacheq *cacheq = arg;
     cacheq_apply_fn *apply = cacheq_function(command->operation);
-    int error = 0;
 
     if (apply == NULL) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    if (cacheq_needs_live_scope(command->operation))
-        error = deleted_scopes_check(&cacheq->deleted_scopes, turn->txn, &command->scope);
-    if (error == E_SCOPE_GONE) {
-        result->error = error;
-        return 0;
-    }
-    cacheq->moved_bytes = 0;
-    if (error == 0)
-        error = apply(cacheq, turn, command, result);
-    result->kept_bytes += cacheq->moved_bytes;
-    return error;
+    int error = deleted_scopes_admit(&cacheq->deleted_scopes, turn, command, result);
+    return error != 0 || result->error != 0 ? error : apply(cacheq, turn, command, result);
 }

@@ -3,7 +3,10 @@
 
 #include "procs/cacheq/allowance.h"
 #include "procs/cacheq/cacheq.h"
-#include "procs/worker/sweeper.h"
+#include "procs/cacheq/pops.h"
+#include "procs/cacheq/state.h"
+#include "procs/worker/run.h"
+#include "procs/worker/worker_state.h"
 
 #define CACHEQ_RESERVE_BYTES (4u << 20)
 #define CACHEQ_LATE_MS 1000 /* expired data may stay this long, so that much goes at a time */
@@ -11,7 +14,6 @@
 #define CACHEQ_WAKE_PAUSE_MS 2
 
 static struct cacheq cacheq;
-static struct sweeper sweeper, waker;
 static struct allowance allowance;
 
 /* Removes what is no longer needed: data of deleted keys, deleted queues, expired entries, waiters
@@ -20,12 +22,8 @@ static uint64_t cacheq_next_sweep(const void *state, struct command *command)
 {
     const struct cacheq *of = state;
 
-    if (of->deleted_scopes.pending_count > 0) {
-        *command = (struct command){.operation = COMMAND_SCOPE_PURGE,
-                                    .scope = of->deleted_scopes.pending[0].scope,
-                                    .step = of->deleted_scopes.pending[0].steps};
+    if (deleted_scopes_next_step(&of->deleted_scopes, command) == 0)
         return 0;
-    }
     if (of->deleted_count > 0) {
         *command = (struct command){.operation = COMMAND_QUEUE_PURGE};
         return 0;
@@ -54,17 +52,14 @@ static void cacheq_configured(void *arg, const struct config *config)
 static void cacheq_on_committed(void *arg, struct worker *worker)
 {
     (void)arg;
-    sweeper_on_committed(&sweeper, worker);
-    sweeper_on_committed(&waker, worker);
     allowance_on_committed(&allowance, worker);
 }
 
-static void cacheq_on_role_changed(void *arg, struct worker *worker)
-{
-    (void)arg;
-    sweeper_on_role_changed(&sweeper, worker);
-    sweeper_on_role_changed(&waker, worker);
-}
+static const struct sweeper_job cacheq_sweepers[] = {
+    {cacheq_next_sweep, &cacheq, &cacheq.sweeps, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
+    {cacheq_next_wake, &cacheq, &cacheq.wakings, .pause_ms = CACHEQ_WAKE_PAUSE_MS},
+    {.next = NULL},
+};
 
 int main(int argc, char **argv)
 {
@@ -78,17 +73,13 @@ int main(int argc, char **argv)
         .rewind = cacheq_rewind,
         .store = cacheq_store,
         .apply = cacheq_apply,
-        .recall = leases_recall,
+        .recall = pops_recall,
         .committed = cacheq_on_committed,
-        .role_changed = cacheq_on_role_changed,
+        .sweepers = cacheq_sweepers,
         .configured = cacheq_configured,
         .arg = &cacheq,
     };
 
-    sweeper_init(&sweeper, &(struct sweeper_job){cacheq_next_sweep, &cacheq, &cacheq.sweeps,
-                                                 CACHEQ_SWEEP_PAUSE_MS});
-    sweeper_init(&waker, &(struct sweeper_job){cacheq_next_wake, &cacheq, &cacheq.wakings,
-                                               CACHEQ_WAKE_PAUSE_MS});
     allowance_init(&allowance, &cacheq);
     worker_run(&kind, argc, argv);
 }

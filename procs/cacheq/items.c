@@ -1,13 +1,13 @@
-/* items.c - items that can be popped, in the order of their numbers. An item that comes back keeps
- * its number, and with it its place. */
+/* items.c - the records of the database "items". */
+#include "procs/cacheq/items.h"
+
+#include <string.h>
+
 #include "base/bytes.h"
-#include "base/check.h"
 #include "base/error.h"
-#include "procs/cacheq/cacheq.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define ITEMS_HEAD_BYTES 8
 #define ITEMS_REFUNDED (1u << 31)    /* in the stored attempts */
 #define ITEMS_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
 
@@ -43,8 +43,6 @@ void items_forgo_number(struct queue_view *queue)
     queue->head--;
     queue->tail--;
 }
-
-/* ---- items that can be popped ---- */
 
 static MDB_val items_key(uint8_t bytes[QUEUE_RETURNED_BYTES], const struct queue_view *queue,
                          const struct queue_item *item)
@@ -109,20 +107,17 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
     return 0;
 }
 
-void items_copy(struct cacheq *cacheq, const struct worker_turn *turn, struct buf *to,
-                struct slice *data)
+void items_copy(const struct worker_turn *turn, struct buf *to, struct slice *data)
 {
-    worker_turn_copies(turn, data->len);
-    cacheq->moved_bytes += data->len + QUEUE_MOVED_BYTES;
-    CHECK(buf_append(to, data->data, data->len) == 0);
-    *data = slice_of(to->data + to->len - data->len, data->len);
+    worker_turn_move(turn, to, data);
+    worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
 }
 
 void items_keep(struct cacheq *cacheq, const struct worker_turn *turn, struct slice *data)
 {
     buf_clear(&cacheq->item);
     buf_shrink(&cacheq->item, ITEMS_KEEP_BYTES);
-    items_copy(cacheq, turn, &cacheq->item, data);
+    items_copy(turn, &cacheq->item, data);
 }
 
 int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -137,7 +132,7 @@ int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct que
     if (error == 0 && lease != NULL && (out->number != lease->number || out->hand != lease->hand))
         error = E_NOT_FOUND;
     if (error == 0 && to != NULL) {
-        items_copy(cacheq, turn, to, &out->data);
+        items_copy(turn, to, &out->data);
         error = map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
@@ -145,54 +140,4 @@ int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct que
         return error;
     queue->head++;
     return cacheq_give_back(cacheq, items_cost(out->data.len));
-}
-
-/* ---- deleted queues ---- */
-
-static uint64_t items_purged_cost(const struct cacheq *cacheq, MDB_dbi database,
-                                  const MDB_val *stored)
-{
-    if (database == cacheq->items)
-        return items_cost(stored->mv_size - ITEMS_HEAD_BYTES);
-    if (database == cacheq->acked)
-        return acked_cost(stored->mv_size);
-    return queue_timers_cost(stored);
-}
-
-/* Returns E_NOT_FOUND if the database has nothing of the queue. */
-static int items_purge_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint64_t queue_id,
-                           uint64_t *bytes)
-{
-    uint8_t key_bytes[QUEUE_PART_BYTES];
-    MDB_val key = queue_part_key(key_bytes, queue_id, 0), stored;
-    MDB_cursor *cursor;
-
-    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
-    if (error != 0)
-        return error;
-    int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
-    if (found == MDB_NOTFOUND || (found == 0 && bytes_get_key_u64(key.mv_data) != queue_id))
-        error = E_NOT_FOUND;
-    else
-        error = map_error_unless_done("cursor", found);
-    if (error == 0) {
-        *bytes += stored.mv_size;
-        error = database == cacheq->held
-                    ? held_purge(cacheq, txn, &key, &stored)
-                    : cacheq_give_back(cacheq, items_purged_cost(cacheq, database, &stored));
-    }
-    if (error == 0)
-        error = map_delete_at(cursor);
-    mdb_cursor_close(cursor);
-    return error;
-}
-
-int items_purge(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t *bytes)
-{
-    const MDB_dbi databases[] = {cacheq->items, cacheq->held, cacheq->later, cacheq->acked};
-    int error = E_NOT_FOUND;
-
-    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)
-        error = items_purge_one(cacheq, txn, databases[i], queue_id, bytes);
-    return error;
 }

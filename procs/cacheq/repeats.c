@@ -1,13 +1,10 @@
-/* repeats.c - pops with an idempotency key (QUEUE_TAKE_IDEMPOTENT), which a client may repeat.
- *
- * The leases of the first pop tell whether it can be repeated: "taken" has a record for each item
- * that a key has, as long as the item is held. So nothing has to be forgotten after a time, and a
- * repeated pop never gets an item that somebody else has got meanwhile.
- */
+/* repeats.c - the records of the database "taken". */
+#include "procs/cacheq/repeats.h"
+
+#include <string.h>
+
 #include "base/bytes.h"
-#include "base/check.h"
 #include "base/error.h"
-#include "procs/cacheq/cacheq.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -16,13 +13,12 @@
 #define REPEATS_WAITER_BYTES 32
 #define REPEATS_WAITER UINT64_MAX  /* in place of the number of an item */
 #define REPEATS_AGAIN (1ull << 63) /* in the index of an item that a repeated pop got, too */
-#define REPEATS_KEEP_BYTES (64u << 10)
 
 static MDB_val repeats_key(uint8_t bytes[REPEATS_KEY_BYTES],
-                           const uint8_t once[IDEMPOTENCY_HASH_BYTES], uint64_t queue_id,
-                           uint64_t number)
+                           const uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES],
+                           uint64_t queue_id, uint64_t number)
 {
-    memcpy(bytes, once, IDEMPOTENCY_HASH_BYTES);
+    memcpy(bytes, idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     bytes_put_key_u64(bytes + IDEMPOTENCY_HASH_BYTES, queue_id);
     bytes_put_key_u64(bytes + IDEMPOTENCY_HASH_BYTES + 8, number);
     return (MDB_val){REPEATS_KEY_BYTES, bytes};
@@ -43,62 +39,39 @@ int repeats_add(const struct cacheq *cacheq, const struct worker_turn *turn, uin
                 uint64_t number, const struct take_params *params)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
-    MDB_val key = repeats_key(bytes, params->once, queue_id, number);
+    MDB_val key = repeats_key(bytes, params->idempotency_hash, queue_id, number);
 
     return repeats_put(cacheq, turn->txn, &key, turn->index, params->body_hash);
 }
 
-int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                 const struct held_item *held, bool *is_repeated)
+int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
+                 const uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES], bool *is_repeated)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
-    MDB_val key = repeats_key(bytes, held->once, queue_id, held->item.number), stored;
+    MDB_val key = repeats_key(bytes, idempotency_hash, queue_id, number), stored;
 
-    *is_repeated = false;
-    if (!held->is_once)
-        return 0;
     int error = map_error_unless_done("get", mdb_get(txn, cacheq->taken, &key, &stored));
     *is_repeated = error == 0 && (bytes_get_u64(stored.mv_data) & REPEATS_AGAIN) != 0;
     return error;
 }
 
 int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
-                 const uint8_t once[IDEMPOTENCY_HASH_BYTES])
+                 const uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES])
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
-    MDB_val key = repeats_key(bytes, once, queue_id, number);
+    MDB_val key = repeats_key(bytes, idempotency_hash, queue_id, number);
 
     return map_delete(txn, cacheq->taken, &key);
 }
 
-/* ---- a repeated pop ---- */
-
-/* Appends the item to cacheq->popped, with the rest of its lease. */
-static int repeats_append(struct cacheq *cacheq, const struct worker_turn *turn,
-                          const struct queue_view *queue, uint64_t number)
-{
-    struct held_item held;
-    size_t place;
-
-    int error = held_get(cacheq, turn->txn, queue, number, &held);
-    if (error != 0)
-        return error == E_NOT_FOUND ? E_CORRUPT : error;
-    const struct popped popped = {
-        .id = leases_id(cacheq, queue->id, number, held.item.hand),
-        .attempt = held.item.attempts,
-        .lease_ms = held.until_ms > turn->stamp_ms ? held.until_ms - turn->stamp_ms : 1};
-    CHECK(popped_begin(&cacheq->popped, &place) == 0);
-    items_copy(cacheq, turn, &cacheq->popped, &held.item.data);
-    popped_end(&cacheq->popped, place, &popped);
-    return 0;
-}
+/* ---- a repeated pop -------------------------------------------------------------------------- */
 
 /* Visits the records of the key. Returns E_KEY_REUSED if it came with another body before, maybe to
  * another queue. If a record of another queue has the same body, that queue had the same name and
  * was deleted. */
-static int repeats_collect(struct cacheq *cacheq, const struct worker_turn *turn,
-                           const struct command *command, const struct queue_view *queue,
-                           MDB_cursor *cursor, uint64_t *first_index)
+static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *turn,
+                        const struct command *command, const struct queue_view *queue,
+                        MDB_cursor *cursor, struct repeats_found *out)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
     MDB_val key = repeats_key(bytes, command->idempotency_hash.data, 0, 0), stored;
@@ -115,12 +88,12 @@ static int repeats_collect(struct cacheq *cacheq, const struct worker_turn *turn
         if (is_item && bytes_get_key_u64(place + IDEMPOTENCY_HASH_BYTES) == queue->id) {
             uint8_t item_bytes[REPEATS_KEY_BYTES];
             MDB_val item = {sizeof(item_bytes), memcpy(item_bytes, key.mv_data, key.mv_size)};
-            *first_index = bytes_get_u64(record) & ~REPEATS_AGAIN;
-            error = repeats_put(cacheq, turn->txn, &item, *first_index | REPEATS_AGAIN,
+            out->first_index = bytes_get_u64(record) & ~REPEATS_AGAIN;
+            error = repeats_put(cacheq, turn->txn, &item, out->first_index | REPEATS_AGAIN,
                                 command->body_hash);
-            if (error == 0)
-                error = repeats_append(cacheq, turn, queue,
-                                       bytes_get_key_u64(item_bytes + REPEATS_KEY_BYTES - 8));
+            if (out->count == LIMIT_BATCH_ITEMS)
+                return E_CORRUPT;
+            out->numbers[out->count++] = bytes_get_key_u64(item_bytes + REPEATS_KEY_BYTES - 8);
         }
         found = mdb_cursor_get(cursor, &key, &stored, MDB_NEXT);
     }
@@ -129,43 +102,22 @@ static int repeats_collect(struct cacheq *cacheq, const struct worker_turn *turn
                : map_error_unless_done("cursor", found);
 }
 
-int repeats_answer(struct cacheq *cacheq, const struct worker_turn *turn,
-                   const struct command *command, const struct queue_view *queue,
-                   struct worker_result *result, bool *is_done)
+int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
+                    const struct command *command, const struct queue_view *queue,
+                    struct repeats_found *out)
 {
-    bool has_lease =
-        command->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms != 0 : command->lease_ms != 0;
-    uint64_t first_index = 0;
     MDB_cursor *cursor;
 
-    *is_done = !has_lease;
-    if (!has_lease) {
-        result->error = E_LEASE_MISSING;
-        return 0;
-    }
+    out->count = 0;
     int error = map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->taken, &cursor));
     if (error != 0)
         return error;
-    buf_clear(&cacheq->popped);
-    error = repeats_collect(cacheq, turn, command, queue, cursor, &first_index);
+    error = repeats_walk(cacheq, turn, command, queue, cursor, out);
     mdb_cursor_close(cursor);
-    *is_done = error == E_KEY_REUSED || cacheq->popped.len > 0;
-    if (error != 0 && error != E_KEY_REUSED)
-        return error;
-    if (!*is_done)
-        return 0;
-    result->error = error != 0 ? error : E_REPLAYED;
-    if (error != 0)
-        return 0;
-    buf_clear(&cacheq->replay);
-    buf_shrink(&cacheq->replay, REPEATS_KEEP_BYTES);
-    replay_encode(&cacheq->replay,
-                  &(struct replay){.index = first_index, .detail = buf_slice(&cacheq->popped)});
-    result->detail = buf_slice(&cacheq->replay);
-    return 0;
+    return error;
 }
 
-/* ---- a repeated pop that waits ---- */
+/* ---- a repeated pop that waits --------------------------------------------------------------- */
 
 /* Ends the pop that waits with the same key, and returns its place. */
 static int repeats_replace(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -209,5 +161,7 @@ int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                      const struct take_params *params)
 {
-    return params->is_once ? repeats_drop(cacheq, txn, queue_id, REPEATS_WAITER, params->once) : 0;
+    return params->is_idempotent
+               ? repeats_drop(cacheq, txn, queue_id, REPEATS_WAITER, params->idempotency_hash)
+               : 0;
 }

@@ -1,34 +1,39 @@
-/* waiters.c - pops that wait for an item, in the line of their queue (procs/worker/waiting.h). The
- * wish of a QUEUE_TAKE is lease_ms(8), and that of a QUEUE_TAKE_IDEMPOTENT lease_ms(8) once(16)
- * body_hash(8). A QUEUE_POP has none. */
+/* waiters.c - the parameters that a waiter keeps are lease_ms(8) for a QUEUE_TAKE, and lease_ms(8)
+ * idempotency_hash(16) body_hash(8) for a QUEUE_TAKE_IDEMPOTENT. A QUEUE_POP has none. */
+#include "procs/cacheq/waiters.h"
+
+#include <string.h>
+
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/cacheq/cacheq.h"
+#include "procs/cacheq/handout.h"
+#include "procs/cacheq/queues.h"
+#include "procs/cacheq/repeats.h"
 
 #define WAITERS_TAKE_BYTES 8
-#define WAITERS_ONCE_BYTES (WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES + 8)
+#define WAITERS_IDEMPOTENT_BYTES (WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES + 8)
 
-static struct slice waiters_write_params(uint8_t out[WAITERS_ONCE_BYTES],
+static struct slice waiters_write_params(uint8_t out[WAITERS_IDEMPOTENT_BYTES],
                                          const struct command *command)
 {
-    const struct take_params params = leases_params(command);
+    const struct take_params params = handout_params(command);
 
     bytes_put_u64(out, params.lease_ms);
-    memcpy(out + WAITERS_TAKE_BYTES, params.once, IDEMPOTENCY_HASH_BYTES);
+    memcpy(out + WAITERS_TAKE_BYTES, params.idempotency_hash, IDEMPOTENCY_HASH_BYTES);
     bytes_put_u64(out + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES, params.body_hash);
     return slice_of(out, command->operation == COMMAND_QUEUE_POP ? 0
-                         : params.is_once                        ? WAITERS_ONCE_BYTES
+                         : params.is_idempotent                  ? WAITERS_IDEMPOTENT_BYTES
                                                                  : WAITERS_TAKE_BYTES);
 }
 
 static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
 {
-    struct take_params params = {.is_once = len == WAITERS_ONCE_BYTES};
+    struct take_params params = {.is_idempotent = len == WAITERS_IDEMPOTENT_BYTES};
 
     params.lease_ms = len > 0 ? bytes_get_u64(bytes) : 0;
-    if (params.is_once) {
-        memcpy(params.once, bytes + WAITERS_TAKE_BYTES, IDEMPOTENCY_HASH_BYTES);
+    if (params.is_idempotent) {
+        memcpy(params.idempotency_hash, bytes + WAITERS_TAKE_BYTES, IDEMPOTENCY_HASH_BYTES);
         params.body_hash = bytes_get_u64(bytes + WAITERS_TAKE_BYTES + IDEMPOTENCY_HASH_BYTES);
     }
     return params;
@@ -37,7 +42,7 @@ static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
 int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
                 const struct command *command, struct queue_view *queue)
 {
-    uint8_t params[WAITERS_ONCE_BYTES];
+    uint8_t params[WAITERS_IDEMPOTENT_BYTES];
     uint64_t number = queue->next_waiter;
     int error = 0;
 
@@ -76,9 +81,9 @@ static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
         CHECK(waiters_finish(turn, waiter, 0, item->data));
         return 0;
     }
-    int error = leases_hand_out(cacheq, turn, queue, item, &params);
-    CHECK(worker_turn_finish_brief(turn, waiter->session, waiter->sequence,
-                                   buf_slice(&cacheq->popped), buf_slice(&cacheq->brief)) == 0);
+    worker_result_clear(&cacheq->deferred);
+    int error = handout_give(cacheq, turn, queue, item, &params, &cacheq->deferred);
+    CHECK(worker_turn_finish_with(turn, waiter->session, waiter->sequence, &cacheq->deferred) == 0);
     return error;
 }
 

@@ -133,12 +133,8 @@ static int events_publish(struct events *events, const struct worker_turn *turn,
                                .topic = command->key,
                                .data = command->value};
 
-    int error = deleted_scopes_check(&events->deleted_scopes, turn->txn, &command->scope);
-    if (error == E_SCOPE_GONE) {
-        result->error = error;
-        return 0;
-    }
-    if (error != 0)
+    int error = deleted_scopes_admit(&events->deleted_scopes, turn, command, result);
+    if (error != 0 || result->error != 0)
         return error;
     /* The later events of a transaction bring no date, so they get that of the first. */
     uint64_t date_ms = turn->index == events->ring.appended_index ? 0 : command->created_ms;

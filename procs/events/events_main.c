@@ -3,6 +3,9 @@
 
 #include "base/clock.h"
 #include "procs/events/events.h"
+#include "procs/events/feed.h"
+#include "procs/worker/commit.h"
+#include "procs/worker/run.h"
 
 #define EVENTS_RESERVE_BYTES (4u << 20)
 #define EVENTS_REACHED_NS (250 * NS_PER_MS) /* between two EVENT_REACHED */

@@ -3,10 +3,11 @@
  *
  * The functions that do the work return a client's mistake like any error. apikeys_end turns it
  * into the result of the command. */
+#include "procs/storage/apikeys.h"
+
 #include <string.h>
 
 #include "base/error.h"
-#include "procs/storage/storage.h"
 #include "shm/map/map_write.h"
 
 #define APIKEYS_STEP_KEYS 256 /* that one command indexes, or removes after their deadline */
@@ -24,7 +25,7 @@ static int apikeys_end(struct storage *storage, const struct worker_turn *turn, 
         result->error = error;
         return 0;
     default:
-        return error != 0 ? error : keyring_plan(&storage->keys, turn->txn);
+        return error != 0 ? error : keyring_plan(&storage->keyring, turn->txn);
     }
 }
 
@@ -47,14 +48,14 @@ static int apikeys_find(struct storage *storage, const struct worker_turn *turn,
 {
     if (id.len != TOKEN_ID_BYTES)
         return E_NOT_FOUND;
-    int error = apikey_find_id(turn->txn, storage->keys.apikeys, id.data, out);
+    int error = apikey_find_id(turn->txn, storage->keyring.apikeys, id.data, out);
     return error != 0 ? error : apikeys_check_alive(storage, turn, &out->scope);
 }
 
 static int apikeys_check_scope(struct storage *storage, const struct worker_turn *turn,
                                const struct scope *scope)
 {
-    const struct keyring *ring = &storage->keys;
+    const struct keyring *ring = &storage->keyring;
     struct apikey_view found;
     bool is_indexed;
 
@@ -69,10 +70,12 @@ static int apikeys_check_scope(struct storage *storage, const struct worker_turn
     return is_indexed ? E_NOT_FOUND : E_NOT_INDEXED;
 }
 
-/* A key that is not indexed yet must be the only one of its scope. So this indexes the key before
+/* Finds the scope that a command's target names. E_NOT_FOUND, E_NOT_INDEXED.
+ *
+ * A key that is not indexed yet must be the only one of its scope. So this indexes the key before
  * the caller adds another one. */
-int apikeys_find_scope(struct storage *storage, const struct worker_turn *turn, struct slice target,
-                       struct scope *out)
+static int apikeys_find_scope(struct storage *storage, const struct worker_turn *turn,
+                              struct slice target, struct scope *out)
 {
     struct apikey_view key;
 
@@ -84,7 +87,7 @@ int apikeys_find_scope(struct storage *storage, const struct worker_turn *turn, 
     if (error != 0)
         return error;
     *out = key.scope;
-    return keyring_index(&storage->keys, turn->txn, &key);
+    return keyring_index(&storage->keyring, turn->txn, &key);
 }
 
 /* ---- new keys -------------------------------------------------------------------------------- */
@@ -96,8 +99,8 @@ static int apikeys_store(struct storage *storage, const struct worker_turn *turn
     key->index = turn->index;
     memcpy(key->hash, command->apikey_hash.data, SHA256_BYTES);
     if (apikeys_have_indexes(turn))
-        return keyring_add(&storage->keys, turn->txn, key);
-    return apikey_put(turn->txn, storage->keys.apikeys, key->hash, key);
+        return keyring_add(&storage->keyring, turn->txn, key);
+    return apikey_put(turn->txn, storage->keyring.apikeys, key->hash, key);
 }
 
 /* APIKEY_CREATE is an APIKEY_ADD whose other operands are zero. */
@@ -127,8 +130,8 @@ static int apikeys_store_alias(struct storage *storage, const struct worker_turn
     struct apikey_view alias = *parent;
     struct apikey_aliases others;
 
-    int error =
-        apikey_aliases(turn->txn, storage->keys.scope_keys, &parent->scope, &parent->id, &others);
+    int error = apikey_aliases(turn->txn, storage->keyring.scope_keys, &parent->scope, &parent->id,
+                               &others);
     if (error != 0)
         return error;
     if (others.count == LIMIT_APIKEY_ALIASES || token_id_is_set(&parent->parent))
@@ -136,7 +139,7 @@ static int apikeys_store_alias(struct storage *storage, const struct worker_turn
     alias.parent = parent->id;
     alias.used_ms = 0;
     error = apikeys_store(storage, turn, command, &alias);
-    return error != 0 ? error : keyring_index(&storage->keys, turn->txn, parent);
+    return error != 0 ? error : keyring_index(&storage->keyring, turn->txn, parent);
 }
 
 static int apikeys_alias(struct storage *storage, const struct worker_turn *turn,
@@ -163,7 +166,7 @@ static int apikeys_revoke(struct storage *storage, const struct worker_turn *tur
         !slice_equal(command->parent, slice_of(&key.parent, TOKEN_ID_BYTES)))
         error = E_NOT_FOUND;
     if (error == 0)
-        error = keyring_remove(&storage->keys, turn->txn, &key, &removed);
+        error = keyring_remove(&storage->keyring, turn->txn, &key, &removed);
     return apikeys_end(storage, turn, error, result);
 }
 
@@ -174,7 +177,7 @@ static int apikeys_delete_scope(struct storage *storage, const struct worker_tur
 {
     struct token_id other;
 
-    int error = apikey_find_in_scope(turn->txn, storage->keys.scope_keys, scope, named, &other);
+    int error = apikey_find_in_scope(turn->txn, storage->keyring.scope_keys, scope, named, &other);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     if (error == 0 && !command->is_forced)
@@ -194,8 +197,8 @@ static int apikeys_delete_key(struct storage *storage, const struct worker_turn 
     if (error != 0)
         return error;
     if (apikeys_have_indexes(turn))
-        return keyring_remove(&storage->keys, turn->txn, key, &removed);
-    return map_delete(turn->txn, storage->keys.apikeys, &where);
+        return keyring_remove(&storage->keyring, turn->txn, key, &removed);
+    return map_delete(turn->txn, storage->keyring.apikeys, &where);
 }
 
 static int apikeys_delete(struct storage *storage, const struct worker_turn *turn,
@@ -203,7 +206,7 @@ static int apikeys_delete(struct storage *storage, const struct worker_turn *tur
 {
     struct apikey_view key;
 
-    int error = apikey_find(turn->txn, storage->keys.apikeys, command->apikey_hash.data, &key);
+    int error = apikey_find(turn->txn, storage->keyring.apikeys, command->apikey_hash.data, &key);
     if (error == 0 && apikeys_have_indexes(turn))
         error = apikeys_check_alive(storage, turn, &key.scope);
     if (error == 0)
@@ -239,10 +242,10 @@ static int apikeys_used(struct storage *storage, const struct worker_turn *turn,
     (void)result;
     for (size_t i = 0; i < command->apikey_ids.len / TOKEN_ID_BYTES; i++) {
         struct apikey_view key;
-        int error = apikey_find_id(turn->txn, storage->keys.apikeys, &ids[i], &key);
+        int error = apikey_find_id(turn->txn, storage->keyring.apikeys, &ids[i], &key);
         if (error == 0 && key.used_ms != command->created_ms) {
             key.used_ms = command->created_ms;
-            error = keyring_update(&storage->keys, turn->txn, &key);
+            error = keyring_update(&storage->keyring, turn->txn, &key);
         }
         if (error != 0 && error != E_NOT_FOUND)
             return error;
@@ -257,15 +260,15 @@ static int apikeys_expire(struct storage *storage, const struct worker_turn *tur
     int error = 0;
 
     (void)command;
-    storage->keys.sweeps++;
+    storage->keyring.sweeps++;
     while (error == 0 && removed < APIKEYS_STEP_KEYS) {
         struct apikey_view key;
-        error = keyring_find_expiring(&storage->keys, turn->txn, &key);
+        error = keyring_find_expiring(&storage->keyring, turn->txn, &key);
         if (error != 0 || key.deadline_ms > turn->stamp_ms)
             break;
-        error = keyring_remove(&storage->keys, turn->txn, &key, &removed);
+        error = keyring_remove(&storage->keyring, turn->txn, &key, &removed);
     }
-    result->detail = number_format((int64_t)removed, storage->detail);
+    worker_result_add_text(result, (int64_t)removed);
     return apikeys_end(storage, turn, error == E_NOT_FOUND ? 0 : error, result);
 }
 
@@ -287,7 +290,7 @@ static bool apikeys_collect(const uint8_t hash[SHA256_BYTES], const struct apike
 static int apikeys_index(struct storage *storage, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
-    struct keyring *ring = &storage->keys;
+    struct keyring *ring = &storage->keyring;
     struct apikeys_step step = {0};
 
     ring->sweeps++;
@@ -309,33 +312,10 @@ uint64_t apikeys_next_sweep(const void *keyring, struct command *command)
     return ring->is_indexed ? ring->deadline_ms : 0;
 }
 
-/* The result says how much was removed, so that the state hash tells nodes that differ. */
-static int apikeys_purge(struct storage *storage, const struct worker_turn *turn,
-                         struct command *command, struct worker_result *result)
-{
-    unsigned removed;
-
-    storage->purge = turn;
-    int error = deleted_scopes_purge(&storage->deleted_scopes, turn->txn, &command->scope,
-                                     command->step, &removed);
-    if (error == E_NOT_FOUND) {
-        result->error = E_NOT_FOUND;
-        return 0;
-    }
-    result->detail = number_format((int64_t)removed, storage->detail);
-    return error;
-}
-
 const struct storage_command apikeys_commands[] = {
-    {COMMAND_APIKEY_CREATE, apikeys_add},
-    {COMMAND_APIKEY_ADD, apikeys_add},
-    {COMMAND_APIKEY_ALIAS, apikeys_alias},
-    {COMMAND_APIKEY_REVOKE, apikeys_revoke},
-    {COMMAND_APIKEY_REMOVE, apikeys_remove},
-    {COMMAND_APIKEY_USED, apikeys_used},
-    {COMMAND_APIKEY_INDEX, apikeys_index},
-    {COMMAND_APIKEY_EXPIRE, apikeys_expire},
-    {COMMAND_APIKEY_DELETE, apikeys_delete},
-    {COMMAND_SCOPE_PURGE, apikeys_purge},
-    {0, NULL},
+    {COMMAND_APIKEY_CREATE, apikeys_add},    {COMMAND_APIKEY_ADD, apikeys_add},
+    {COMMAND_APIKEY_ALIAS, apikeys_alias},   {COMMAND_APIKEY_REVOKE, apikeys_revoke},
+    {COMMAND_APIKEY_REMOVE, apikeys_remove}, {COMMAND_APIKEY_USED, apikeys_used},
+    {COMMAND_APIKEY_INDEX, apikeys_index},   {COMMAND_APIKEY_EXPIRE, apikeys_expire},
+    {COMMAND_APIKEY_DELETE, apikeys_delete}, {0, NULL},
 };

@@ -1,7 +1,9 @@
 /* atomics.c - durable counters, separate from values: 64 bits, never below 0. */
 #include "base/bytes.h"
 #include "base/error.h"
-#include "procs/storage/storage.h"
+#include "procs/storage/state.h"
+#include "procs/worker/number.h"
+#include "procs/worker/part.h"
 #include "procs/worker/prefix.h"
 #include "shm/map/map_write.h"
 
@@ -69,7 +71,7 @@ static int atomics_add(struct storage *storage, const struct worker_turn *turn,
                                 command->operation == COMMAND_ATOMIC_ADD_EXACT, &value);
     if (result->error != 0)
         return 0;
-    result->detail = number_format(value, storage->detail);
+    worker_result_add_text(result, value);
     return atomics_put(storage, turn, command, value, result);
 }
 
@@ -102,8 +104,22 @@ static int atomics_delete(struct storage *storage, const struct worker_turn *tur
 static int atomics_delete_prefix(struct storage *storage, const struct worker_turn *turn,
                                  struct command *command, struct worker_result *result)
 {
-    return prefix_delete(turn, command, storage->atomics, atomics_remove, storage,
-                         (uint8_t *)storage->detail, result);
+    return prefix_delete(turn, command, storage->atomics, atomics_remove, storage, result);
+}
+
+/* A read or a check of a transaction. */
+static int atomics_read(struct storage *storage, const struct worker_turn *turn,
+                        struct command *command, struct worker_result *result)
+{
+    struct atomic_view atomic = {0};
+    char text[NUMBER_TEXT_BYTES];
+
+    int error = atomic_get(turn->txn, storage->atomics, &command->scope, command->key, &atomic);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    const struct part_found found = {atomic.index, number_format(atomic.value, text)};
+    part_answer(turn, command, error == 0 ? &found : NULL, result);
+    return 0;
 }
 
 const struct storage_command atomics_commands[] = {
@@ -113,5 +129,7 @@ const struct storage_command atomics_commands[] = {
     {COMMAND_ATOMIC_ADD_EXACT, atomics_add},
     {COMMAND_ATOMIC_DELETE, atomics_delete},
     {COMMAND_ATOMIC_DELETE_PREFIX, atomics_delete_prefix},
+    {COMMAND_ATOMIC_GET, atomics_read},
+    {COMMAND_ATOMIC_CHECK, atomics_read},
     {0, NULL},
 };

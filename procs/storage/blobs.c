@@ -5,6 +5,8 @@
  * renews the upload's time to live. BLOB_PUT brings the last piece, decides the conditions, and
  * gives the content to the key. A blob of one piece needs only BLOB_PUT.
  */
+#include "procs/storage/blobs.h"
+
 #include <string.h>
 
 #include "base/error.h"

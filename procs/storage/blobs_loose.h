@@ -9,7 +9,7 @@
 #ifndef INSI_PROCS_STORAGE_BLOBS_LOOSE_H
 #define INSI_PROCS_STORAGE_BLOBS_LOOSE_H
 
-#include "procs/storage/storage.h"
+#include "procs/storage/state.h"
 #include "shm/blobs.h"
 
 /* A replaced content stays for its downloads. No scope is charged for it, so all of them together

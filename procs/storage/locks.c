@@ -9,10 +9,13 @@
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
  * waits or holds the lock. A repeated one takes its place, or gets the same fence. */
+#include "procs/storage/locks.h"
+
+#include <string.h>
+
 #include "base/bytes.h"
-#include "base/check.h"
 #include "base/error.h"
-#include "procs/storage/locks_private.h"
+#include "procs/storage/locks_records.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -35,6 +38,30 @@ struct lock_params {
     size_t once_len;    /* 0: it has no idempotency key */
     uint8_t once[LOCK_ONCE_BYTES];
 };
+
+/* The detail of a result: milliseconds (8 bytes), and perhaps an owner. */
+struct lock_detail {
+    uint8_t bytes[8 + LOCK_OWNER_BYTES];
+};
+
+static struct slice locks_detail(struct lock_detail *out, uint64_t ms, struct slice owner)
+{
+    bytes_put_u64(out->bytes, ms);
+    if (owner.len > 0)
+        memcpy(out->bytes + 8, owner.data, owner.len);
+    return slice_of(out->bytes, 8 + owner.len);
+}
+
+/* The detail about the holder whose time ends first. Empty: nobody holds the lock. */
+static struct slice locks_describe(const struct storage *storage, const struct worker_turn *turn,
+                                   struct lock_detail *out)
+{
+    struct lock_holder first;
+
+    if (!locks_find_first(storage, &first))
+        return slice_of(NULL, 0);
+    return locks_detail(out, first.deadline_ms - turn->stamp_ms, first.owner);
+}
 
 /* ---- waiters --------------------------------------------------------------------------------- */
 
@@ -86,8 +113,8 @@ static int locks_forget_once(struct storage *storage, MDB_txn *txn, uint64_t lin
     return params->once_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
 }
 
-static struct slice locks_give(struct storage *storage, const struct worker_turn *turn,
-                               struct lock *lock, const struct lock_params *params)
+static void locks_give(struct storage *storage, const struct worker_turn *turn, struct lock *lock,
+                       const struct lock_params *params)
 {
     const struct lock_holder holder = {.fence = turn->index,
                                        .deadline_ms = turn->stamp_ms + params->ttl_ms,
@@ -97,7 +124,6 @@ static struct slice locks_give(struct storage *storage, const struct worker_turn
 
     lock_holder_append(&storage->record, &holder);
     lock->is_given = true;
-    return locks_detail(storage, params->ttl_ms, slice_of(NULL, 0));
 }
 
 /* Gives the lock to the first live waiter, if there is room, and drops those before it. */
@@ -107,6 +133,7 @@ static int locks_serve(struct storage *storage, const struct worker_turn *turn, 
     while (lock->view.waiters > 0) {
         struct waiter waiter;
         struct lock_params params;
+        struct lock_detail bytes;
         int error = waiting_first(&storage->waiting, turn->txn, lock->view.line, &waiter);
         if (error == 0)
             error = locks_read_params(waiter.params, waiter.params_len, &params);
@@ -123,8 +150,12 @@ static int locks_serve(struct storage *storage, const struct worker_turn *turn, 
         if (error != 0)
             return error;
         lock->view.waiters--;
-        const struct slice detail =
-            is_live ? locks_give(storage, turn, lock, &params) : locks_describe(storage, turn);
+        if (is_live)
+            locks_give(storage, turn, lock, &params);
+        const struct slice detail = is_live ? locks_detail(&bytes, params.ttl_ms, slice_of(NULL, 0))
+                                            : locks_describe(storage, turn, &bytes);
+        if (detail.len > 0)
+            lock->served_ms = bytes_get_u64(detail.data);
         (void)worker_turn_finish(turn, waiter.session, waiter.sequence, is_live ? 0 : E_QUEUE_EMPTY,
                                  detail);
     }
@@ -157,10 +188,12 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
     return map_put(turn->txn, storage->waiting.waiters, &key, &stored, 0);
 }
 
-/* A waiter has left the line: ends its wait, and serves those after it. */
+/* A waiter has left the line: ends its wait, and serves those after it. If there is a result, it
+ * gets the same detail as the waiter. */
 static int locks_end_wait(struct storage *storage, const struct worker_turn *turn,
-                          const struct waiting_place *place, struct slice *detail)
+                          const struct waiting_place *place, struct worker_result *result)
 {
+    struct lock_detail bytes;
     struct lock_params params;
     struct lock lock;
 
@@ -178,8 +211,10 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
     error = locks_serve(storage, turn, &lock);
     if (error != 0)
         return error;
-    *detail = locks_describe(storage, turn);
-    (void)worker_turn_finish(turn, place->session, place->sequence, E_QUEUE_EMPTY, *detail);
+    const struct slice detail = locks_describe(storage, turn, &bytes);
+    if (result != NULL)
+        worker_result_add(result, detail);
+    (void)worker_turn_finish(turn, place->session, place->sequence, E_QUEUE_EMPTY, detail);
     return locks_save(storage, turn, &lock);
 }
 
@@ -201,6 +236,7 @@ static bool locks_repeat_holder(struct storage *storage, const struct worker_tur
 {
     struct slice holders = locks_holders(storage);
     struct lock_holder holder;
+    struct lock_detail bytes;
 
     while (lock_holder_next(&holders, &holder)) {
         if (!locks_is_same(params, holder.once, &result->error))
@@ -209,12 +245,9 @@ static bool locks_repeat_holder(struct storage *storage, const struct worker_tur
             return true;
         const struct replay replay = {
             .index = holder.fence,
-            .detail =
-                locks_detail(storage, holder.deadline_ms - turn->stamp_ms, slice_of(NULL, 0))};
-        buf_clear(&storage->replay);
-        replay_encode(&storage->replay, &replay);
+            .detail = locks_detail(&bytes, holder.deadline_ms - turn->stamp_ms, slice_of(NULL, 0))};
+        replay_encode(&result->detail, &replay);
         result->error = E_REPLAYED;
-        result->detail = buf_slice(&storage->replay);
         return true;
     }
     return false;
@@ -270,15 +303,17 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
         command->wait_ms > 0 && turn->session != 0 && lock->view.waiters < LOCKS_WAITERS;
 
     if (!is_free && !may_wait) {
+        struct lock_detail bytes;
         result->error = E_CONFLICT;
-        result->detail = locks_describe(storage, turn);
+        worker_result_add(result, locks_describe(storage, turn, &bytes));
         return 0;
     }
     int error = usage_admit_put(turn, MAP_LOCKS, command, len, result);
     if (error != 0 || result->error != 0)
         return error;
     if (is_free) {
-        result->detail = locks_give(storage, turn, lock, &params);
+        locks_give(storage, turn, lock, &params);
+        worker_result_add_u64(result, params.ttl_ms);
         return 0;
     }
     result->error = E_QUEUE_WAITING;
@@ -322,11 +357,11 @@ static int locks_renew(struct storage *storage, const struct worker_turn *turn,
     }
     bytes_put_u64(storage->record.data + at + sizeof(holder.fence),
                   turn->stamp_ms + command->ttl_ms);
-    /* Serving a waiter overwrites the detail. Earlier levels leave it so, and it is in the hash. */
-    result->detail = locks_detail(storage, command->ttl_ms, slice_of(NULL, 0));
     error = locks_serve(storage, turn, &lock);
-    if (turn->level >= LOCKS_OWN_TTL_LEVEL)
-        result->detail = locks_detail(storage, command->ttl_ms, slice_of(NULL, 0));
+    /* Earlier releases answer with the time of a waiter that they served, and the state hash has
+     * it. */
+    const bool is_own = turn->level >= LOCKS_OWN_TTL_LEVEL || lock.served_ms == 0;
+    worker_result_add_u64(result, is_own ? command->ttl_ms : lock.served_ms);
     return error != 0 ? error : locks_save(storage, turn, &lock);
 }
 
@@ -351,6 +386,19 @@ static int locks_release(struct storage *storage, const struct worker_turn *turn
     return error != 0 ? error : locks_save(storage, turn, &lock);
 }
 
+static int locks_check(struct storage *storage, const struct worker_turn *turn,
+                       struct command *command, struct worker_result *result)
+{
+    struct lock_holder holder;
+    struct lock lock;
+    size_t at;
+
+    int error = locks_open(storage, turn, &command->scope, command->key, &lock);
+    if (error == 0 && !locks_find_holder(storage, command->fence, &at, &holder))
+        result->error = E_LOCK_LOST;
+    return error;
+}
+
 static int locks_cancel(struct storage *storage, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
 {
@@ -360,7 +408,7 @@ static int locks_cancel(struct storage *storage, const struct worker_turn *turn,
     int error = waiting_cancel(&storage->waiting, turn, command, result, &place, &has_left);
     if (error != 0 || !has_left)
         return error;
-    return locks_end_wait(storage, turn, &place, &result->detail);
+    return locks_end_wait(storage, turn, &place, result);
 }
 
 static int locks_wait_renew(struct storage *storage, const struct worker_turn *turn,
@@ -417,7 +465,6 @@ static int locks_wake(struct storage *storage, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
     struct waiting_place place;
-    struct slice detail;
     unsigned locks = 0, waiters = 0;
 
     (void)command;
@@ -430,10 +477,10 @@ static int locks_wake(struct storage *storage, const struct worker_turn *turn,
     while (error == 0 && waiters < LOCKS_WAKE_STEPS) {
         error = waiting_remove_dead(&storage->waiting, turn, &place);
         if (error == 0)
-            error = locks_end_wait(storage, turn, &place, &detail);
+            error = locks_end_wait(storage, turn, &place, NULL);
         waiters += error == 0;
     }
-    result->detail = number_format((int64_t)locks + waiters, storage->detail);
+    worker_result_add_text(result, (int64_t)locks + waiters);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -498,7 +545,6 @@ int locks_load(struct storage *storage, const struct map *map, MDB_txn *txn)
     storage->locks = map_database(map, MAP_LOCKS);
     storage->lock_wakes = map_database(map, MAP_LOCK_WAKES);
     buf_init(&storage->record, LOCK_HEAD_BYTES + LOCKS_HOLDERS_BYTES);
-    buf_init(&storage->replay, LIMIT_MESSAGE_BYTES);
     return locks_rewind(storage, map, txn);
 }
 
@@ -509,8 +555,13 @@ int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn)
 }
 
 const struct storage_command locks_commands[] = {
-    {COMMAND_LOCK_ACQUIRE, locks_acquire}, {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
-    {COMMAND_LOCK_RENEW, locks_renew},     {COMMAND_LOCK_RELEASE, locks_release},
-    {COMMAND_LOCK_CANCEL, locks_cancel},   {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew},
-    {COMMAND_LOCK_WAKE, locks_wake},       {0, NULL},
+    {COMMAND_LOCK_ACQUIRE, locks_acquire},
+    {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
+    {COMMAND_LOCK_RENEW, locks_renew},
+    {COMMAND_LOCK_RELEASE, locks_release},
+    {COMMAND_LOCK_CANCEL, locks_cancel},
+    {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew},
+    {COMMAND_LOCK_WAKE, locks_wake},
+    {COMMAND_LOCK_CHECK, locks_check},
+    {0, NULL},
 };

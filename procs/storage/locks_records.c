@@ -1,8 +1,9 @@
-/* locks_records.c - see locks_private.h. */
+/* locks_records.c - reads and writes the record of a lock, and its record in lock_wakes. */
+#include "procs/storage/locks_records.h"
+
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/storage/locks_private.h"
 #include "shm/map/map_write.h"
 
 #define LOCKS_LATE_MS 1000 /* if nobody waits, an expired lock is removed this much later */
@@ -147,24 +148,13 @@ bool locks_find_holder(const struct storage *storage, uint64_t fence, size_t *at
     return false;
 }
 
-struct slice locks_detail(struct storage *storage, uint64_t ms, struct slice owner)
-{
-    uint8_t *out = storage->lock_detail;
-
-    bytes_put_u64(out, ms);
-    if (owner.len > 0)
-        memcpy(out + 8, owner.data, owner.len);
-    return slice_of(out, 8 + owner.len);
-}
-
-struct slice locks_describe(struct storage *storage, const struct worker_turn *turn)
+bool locks_find_first(const struct storage *storage, struct lock_holder *out)
 {
     struct slice holders = locks_holders(storage);
-    struct lock_holder first = {.deadline_ms = UINT64_MAX}, holder;
+    struct lock_holder holder;
 
+    *out = (struct lock_holder){.deadline_ms = UINT64_MAX};
     while (lock_holder_next(&holders, &holder))
-        first = holder.deadline_ms < first.deadline_ms ? holder : first;
-    if (first.deadline_ms == UINT64_MAX)
-        return slice_of(NULL, 0);
-    return locks_detail(storage, first.deadline_ms - turn->stamp_ms, first.owner);
+        *out = holder.deadline_ms < out->deadline_ms ? holder : *out;
+    return out->deadline_ms != UINT64_MAX;
 }

@@ -1,7 +1,10 @@
-/* storage.c - what concerns every command. */
+/* storage.c - loads the state, finds the function of each command, and applies those about
+ * scopes. */
 #include "procs/storage/storage.h"
 
 #include "base/error.h"
+#include "procs/storage/blobs.h"
+#include "procs/storage/locks.h"
 
 /* Implements deleted_scopes_remove_fn. Locks come first, because clients may wait for them. */
 static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scope,
@@ -13,7 +16,7 @@ static int storage_remove_some(void *arg, MDB_txn *txn, const struct scope *scop
     if (error == 0)
         error = locks_remove_some(storage, txn, scope, step, is_empty);
     if (error == 0 && *is_empty)
-        error = keyring_remove_some(&storage->keys, txn, scope, step, is_empty);
+        error = keyring_remove_some(&storage->keyring, txn, scope, step, is_empty);
     if (error == 0 && *is_empty)
         error = deleted_scopes_remove_keys(txn, storage->values, scope, step, is_empty);
     if (error == 0 && *is_empty)
@@ -32,7 +35,7 @@ int storage_load(void *arg, const struct map *map, MDB_txn *txn)
     storage->atomics = map_database(map, MAP_ATOMICS);
     int error = locks_load(storage, map, txn);
     if (error == 0)
-        error = keyring_load(&storage->keys, map, txn);
+        error = keyring_load(&storage->keyring, map, txn);
     if (error == 0)
         error = blobs_load(storage, map, txn);
     if (error != 0)
@@ -50,15 +53,45 @@ void storage_free(struct storage *storage)
     deleted_scopes_free(&storage->deleted_scopes);
     waiting_free(&storage->waiting);
     buf_fini(&storage->record);
-    buf_fini(&storage->replay);
     *storage = (struct storage){0};
 }
 
+/* The result says how much was removed, so that the state hash tells nodes that differ. */
+static int storage_purge(struct storage *storage, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    unsigned removed;
+
+    storage->purge = turn;
+    storage->purge_steps++;
+    int error = deleted_scopes_purge(&storage->deleted_scopes, turn->txn, &command->scope,
+                                     command->step, &removed);
+    if (error == E_NOT_FOUND) {
+        result->error = E_NOT_FOUND;
+        return 0;
+    }
+    worker_result_add_text(result, (int64_t)removed);
+    return error;
+}
+
+static int storage_set_limits(struct storage *storage, const struct worker_turn *turn,
+                              struct command *command, struct worker_result *result)
+{
+    (void)storage;
+    return usage_set_limits(turn, command, result);
+}
+
+static const struct storage_command storage_commands[] = {
+    {COMMAND_SCOPE_PURGE, storage_purge},
+    {COMMAND_QUOTA_SET, storage_set_limits},
+    {0, NULL},
+};
+
 static storage_apply_fn *storage_function(enum command_operation operation)
 {
-    static const struct storage_command *const lists[] = {
-        values_commands, atomics_commands, apikeys_commands,      locks_commands,
-        limits_commands, blobs_commands,   storage_reads_commands};
+    static const struct storage_command *const lists[] = {values_commands,  atomics_commands,
+                                                          apikeys_commands, locks_commands,
+                                                          blobs_commands,   storage_commands};
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct storage_command *command = lists[i]; command->apply != NULL; command++) {
             if (command->operation == operation)
@@ -68,45 +101,16 @@ static storage_apply_fn *storage_function(enum command_operation operation)
     return NULL;
 }
 
-/* The other commands name no scope, or purge a deleted one. */
-static bool storage_needs_live_scope(enum command_operation operation)
-{
-    switch (operation) {
-    case COMMAND_APIKEY_DELETE:
-    case COMMAND_APIKEY_ALIAS:
-    case COMMAND_APIKEY_REVOKE:
-    case COMMAND_APIKEY_REMOVE:
-    case COMMAND_APIKEY_USED:
-    case COMMAND_APIKEY_INDEX:
-    case COMMAND_APIKEY_EXPIRE:
-    case COMMAND_SCOPE_PURGE:
-    case COMMAND_LOCK_CANCEL:
-    case COMMAND_LOCK_WAIT_RENEW:
-    case COMMAND_LOCK_WAKE:
-    case COMMAND_BLOB_DROP:
-    case COMMAND_BLOB_SWEEP:
-        return false;
-    default:
-        return true;
-    }
-}
-
 int storage_apply(void *arg, const struct worker_turn *turn, struct command *command,
                   struct worker_result *result)
 {
     struct storage *storage = arg;
     storage_apply_fn *apply = storage_function(command->operation);
-    int error = 0;
 
     if (apply == NULL) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    if (storage_needs_live_scope(command->operation))
-        error = deleted_scopes_check(&storage->deleted_scopes, turn->txn, &command->scope);
-    if (error == E_SCOPE_GONE) {
-        result->error = error;
-        return 0;
-    }
-    return error != 0 ? error : apply(storage, turn, command, result);
+    int error = deleted_scopes_admit(&storage->deleted_scopes, turn, command, result);
+    return error != 0 || result->error != 0 ? error : apply(storage, turn, command, result);
 }

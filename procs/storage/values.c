@@ -1,6 +1,13 @@
 /* values.c - durable values. Each is stored with the index of the write that set it. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/check.h"
 #include "base/error.h"
-#include "procs/storage/storage.h"
+#include "procs/storage/blobs.h"
+#include "procs/storage/state.h"
+#include "procs/worker/number.h"
+#include "procs/worker/part.h"
 #include "procs/worker/prefix.h"
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_write.h"
@@ -60,13 +67,82 @@ static int values_delete(struct storage *storage, const struct worker_turn *turn
     return values_remove(storage, turn, &command->scope, command->key);
 }
 
+/* ---- batches --------------------------------------------------------------------------------- */
+
+struct batch_item {
+    struct slice key; /* in the command, so the address tells which item comes later */
+    uint64_t bytes;
+};
+
+static uint64_t batch_cost(struct slice key, struct slice value)
+{
+    return usage_cost(MAP_VALUES_DB, SCOPE_BYTES + key.len, value_stored_len(value.len));
+}
+
+/* Brings equal keys together, with the last of them first. */
+static int batch_compare(const void *first, const void *second)
+{
+    const struct batch_item *one = first, *other = second;
+
+    if (one->key.len != other->key.len)
+        return one->key.len < other->key.len ? -1 : 1;
+    int order = memcmp(one->key.data, other->key.data, one->key.len);
+    return order != 0 ? order
+                      : (one->key.data < other->key.data) - (one->key.data > other->key.data);
+}
+
+/* How much the items add to the scope's use, given the values that they replace. */
+static int batch_growth(const struct storage *storage, MDB_txn *txn, const struct command *command,
+                        struct batch_item *items, uint64_t *out)
+{
+    uint64_t old_bytes = 0, new_bytes = 0;
+
+    qsort(items, command->item_count, sizeof(items[0]), batch_compare);
+    for (uint32_t i = 0; i < command->item_count; i++) {
+        struct value_view old;
+        if (i > 0 && slice_equal(items[i].key, items[i - 1].key))
+            continue;
+        int error = value_get(txn, storage->values, &command->scope, items[i].key, &old);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        old_bytes += error == 0 ? batch_cost(items[i].key, old.data) : 0;
+        new_bytes += items[i].bytes;
+    }
+    *out = new_bytes > old_bytes ? new_bytes - old_bytes : 0;
+    return 0;
+}
+
+/* Refuses a batch unless the quota allows what it leaves in the end. */
+static int batch_admit(const struct storage *storage, const struct worker_turn *turn,
+                       const struct command *command, struct worker_result *result)
+{
+    struct command walk = *command;
+    struct slice key, value;
+    uint64_t room, bytes = 0;
+
+    int error = usage_room(turn, &command->scope, QUOTA_VALUES, &room);
+    if (error != 0 || room == QUOTA_NONE || command->item_count == 0)
+        return error;
+    struct batch_item *items = mem_alloc(command->item_count * sizeof(*items));
+    for (uint32_t i = 0; command_item(&walk, &key, &value); i++) {
+        items[i] = (struct batch_item){key, batch_cost(key, value)};
+        bytes += items[i].bytes;
+    }
+    if (bytes > room)
+        error = batch_growth(storage, turn->txn, command, items, &bytes);
+    if (bytes > room)
+        usage_refuse(QUOTA_VALUES, result);
+    free(items);
+    return error;
+}
+
 /* One after the other, so the last of several values for one key stays. */
 static int values_batch_set(struct storage *storage, const struct worker_turn *turn,
                             struct command *command, struct worker_result *result)
 {
     struct slice key, value;
 
-    int error = limits_admit_batch(storage, turn, command, result);
+    int error = batch_admit(storage, turn, command, result);
     while (error == 0 && result->error == 0 && command_item(command, &key, &value))
         error = values_put(storage, turn, &command->scope, key, value);
     return error;
@@ -95,9 +171,10 @@ static int values_remove_found(void *arg, const struct worker_turn *turn,
 static int values_delete_prefix(struct storage *storage, const struct worker_turn *turn,
                                 struct command *command, struct worker_result *result)
 {
-    return prefix_delete(turn, command, storage->values, values_remove_found, storage,
-                         (uint8_t *)storage->detail, result);
+    return prefix_delete(turn, command, storage->values, values_remove_found, storage, result);
 }
+
+/* ---- writes that depend on the old value ----------------------------------------------------- */
 
 static int values_setnx(struct storage *storage, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
@@ -131,6 +208,7 @@ static int values_bump(struct storage *storage, const struct worker_turn *turn,
                        struct command *command, struct worker_result *result)
 {
     struct value_view old;
+    char text[NUMBER_TEXT_BYTES];
     int64_t number = 0;
 
     int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
@@ -143,8 +221,9 @@ static int values_bump(struct storage *storage, const struct worker_turn *turn,
                                     command->operation == COMMAND_VALUE_BUMP_EXACT, &number);
     if (result->error != 0)
         return 0;
-    result->detail = number_format(number, storage->detail);
-    return values_write(storage, turn, command, result->detail, result);
+    const struct slice sum = number_format(number, text);
+    worker_result_add(result, sum);
+    return values_write(storage, turn, command, sum, result);
 }
 
 /* An absent value counts as empty. What is written must not lie in the map, so it is joined
@@ -165,17 +244,41 @@ static int values_append(struct storage *storage, const struct worker_turn *turn
     error = values_admit(turn, command, old.data.len + command->value.len, result);
     if (error != 0 || result->error != 0)
         return error;
-    worker_turn_copies(turn, old.data.len);
-    map_ahead_value(old.data.data, old.data.len);
     buf_init(&joined, command->limit_bytes);
     buf_reserve(&joined, old.data.len + command->value.len);
-    buf_append(&joined, old.data.data, old.data.len);
+    worker_turn_move(turn, &joined, &old.data);
     buf_append(&joined, command->value.data, command->value.len);
-    result->detail = number_format((int64_t)joined.len, storage->detail);
-    result->kept_bytes = old.data.len;
+    worker_result_add_text(result, (int64_t)joined.len);
     error = values_put(storage, turn, &command->scope, command->key, buf_slice(&joined));
     buf_fini(&joined);
     return error;
+}
+
+/* ---- reads and checks of transactions -------------------------------------------------------- */
+
+static int values_read(struct storage *storage, const struct worker_turn *turn,
+                       struct command *command, struct worker_result *result)
+{
+    struct value_view value = {0};
+
+    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &value);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    const struct part_found found = {value.index, value.data};
+    part_answer(turn, command, error == 0 ? &found : NULL, result);
+    return 0;
+}
+
+static int values_match(struct storage *storage, const struct worker_turn *turn,
+                        struct command *command, struct worker_result *result)
+{
+    struct value_view value = {0};
+
+    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &value);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    result->error = blobs_check_tags(command, value.index);
+    return 0;
 }
 
 const struct storage_command values_commands[] = {
@@ -189,5 +292,8 @@ const struct storage_command values_commands[] = {
     {COMMAND_VALUE_BUMP_EXACT, values_bump},
     {COMMAND_VALUE_APPEND, values_append},
     {COMMAND_VALUE_DELETE_PREFIX, values_delete_prefix},
+    {COMMAND_VALUE_GET, values_read},
+    {COMMAND_VALUE_CHECK, values_read},
+    {COMMAND_VALUE_MATCH, values_match},
     {0, NULL},
 };

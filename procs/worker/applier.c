@@ -1,20 +1,16 @@
-/* applier.c - see applier.h. */
+/* applier.c - an entry from its session to its result, rollbacks, and commits. */
 #include "procs/worker/applier.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/hash.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
-
-#define APPLIER_FINALS_KEEP_BYTES (64u << 10)
 
 static const char applier_meta_hash[] = MAP_META_STATE_HASH;
 static const char applier_meta_lineage[] = MAP_META_LINEAGE;
@@ -33,7 +29,7 @@ static void applier_pass(struct applier *applier, uint64_t index)
     applier->checkpoint_hash = applier->state_hash;
 }
 
-bool applier_has_changes(const struct applier *applier)
+static bool applier_has_changes(const struct applier *applier)
 {
     return map_kind(applier->map) != MAP_EVENTS;
 }
@@ -55,11 +51,11 @@ static int applier_load(struct applier *applier, MDB_txn *txn)
     if (error == 0)
         error = pieces_load(&applier->pieces, applier->map, txn);
     if (error == 0)
-        error = idempotency_load(&applier->keyed, applier->map, txn);
+        error = idempotency_load(&applier->idempotency, applier->map, txn);
     if (error == 0)
         error = outcomes_load(&applier->outcomes, applier->map, txn);
     if (error == 0)
-        error = usage_load(&applier->usage, applier->map, txn);
+        error = usage_load(&applier->usage, applier->map, txn, &applier->effects.tally);
     if (error == 0 && applier_has_changes(applier))
         error = changes_load(&applier->changes, applier->map, txn);
     if (error == 0 && kind->load != NULL)
@@ -72,7 +68,8 @@ int applier_open(struct applier *applier, struct map *map, const struct worker_k
     MDB_txn *txn;
 
     *applier = (struct applier){.map = map, .kind = kind, .last_index = map_applied_index(map)};
-    buf_init(&applier->final_details, SESSIONS_RESULTS_BYTES);
+    turn_effects_init(&applier->effects);
+    worker_result_init(&applier->result);
     part_init(&applier->part);
     int error = map_write_begin(map, &txn);
     if (error != 0)
@@ -90,12 +87,12 @@ void applier_close(struct applier *applier)
     applier->txn = NULL;
     sessions_free(&applier->sessions);
     pieces_free(&applier->pieces);
-    idempotency_free(&applier->keyed);
+    idempotency_free(&applier->idempotency);
     changes_free(&applier->changes);
     backlog_clear(&applier->redo);
     part_free(&applier->part);
-    free(applier->finals);
-    buf_fini(&applier->final_details);
+    turn_effects_free(&applier->effects);
+    worker_result_free(&applier->result);
 }
 
 void applier_set_lineage(struct applier *applier, const uint8_t lineage[RAFT_LINEAGE_BYTES])
@@ -114,14 +111,29 @@ static uint64_t applier_fold_bytes(uint64_t hash, struct slice bytes)
     return hash_crc64(hash, bytes.data, bytes.len);
 }
 
-static void applier_fold_finals(struct applier *applier)
+void applier_deferred(const struct applier *applier, unsigned number, uint64_t *session,
+                      uint64_t *sequence, struct session_result *result)
+{
+    const struct turn_effects *effects = &applier->effects;
+
+    CHECK(number < effects->deferred_count);
+    const struct turn_deferred *deferred = &effects->deferred[number];
+    *session = deferred->session;
+    *sequence = deferred->sequence;
+    *result = (struct session_result){.index = applier->last_index, .error = deferred->error};
+    if (deferred->detail_len > 0)
+        result->detail =
+            slice_of(effects->deferred_details.data + deferred->detail_at, deferred->detail_len);
+}
+
+static void applier_fold_deferred(struct applier *applier)
 {
     uint8_t head[32];
 
-    for (unsigned i = 0; i < applier->final_count; i++) {
+    for (unsigned i = 0; i < applier->effects.deferred_count; i++) {
         struct session_result result;
         uint64_t session, sequence;
-        applier_final(applier, i, &session, &sequence, &result);
+        applier_deferred(applier, i, &session, &sequence, &result);
         bytes_put_u64(head, session);
         bytes_put_u64(head + 8, sequence);
         bytes_put_u64(head + 16, (uint64_t)result.error);
@@ -143,20 +155,18 @@ static void applier_fold(struct applier *applier, const struct msg_apply *entry,
     uint64_t hash = applier_fold_bytes(applier->state_hash, slice_of(head, sizeof(head)));
     hash = applier_fold_bytes(hash, entry->command);
     applier->state_hash = applier_fold_bytes(hash, result->detail);
-    applier_fold_finals(applier);
+    applier_fold_deferred(applier);
 }
 
 /* The result for those who ask again. */
-static int applier_complete(const struct applier *applier, MDB_txn *txn,
-                            struct session_result *result)
+static int applier_complete(struct applier *applier, MDB_txn *txn, struct session_result *result)
 {
-    struct worker_result outcome = {0};
-
     if (result->error != E_BRIEF)
         return 0;
-    int error = applier->kind->recall(applier->kind->arg, txn, result->detail, &outcome);
-    result->error = outcome.error;
-    result->detail = outcome.detail;
+    worker_result_clear(&applier->result);
+    int error = applier->kind->recall(applier->kind->arg, txn, result->detail, &applier->result);
+    result->error = applier->result.error;
+    result->detail = buf_slice(&applier->result.detail);
     return error;
 }
 
@@ -171,20 +181,26 @@ static int applier_run(struct applier *applier, const struct msg_apply *entry,
                                      .session = entry->session,
                                      .sequence = entry->sequence,
                                      .is_transaction = command->operation == COMMAND_TRANSACTION,
-                                     .applier = applier};
-    struct worker_result outcome = {0};
+                                     .sessions = applier->sessions,
+                                     .changes = &applier->changes,
+                                     .usage = &applier->usage,
+                                     .effects = &applier->effects,
+                                     .board = applier->board,
+                                     .proc = kind->proc};
 
     if (kind->apply == NULL || (entry->workers != 0 && !turn.is_transaction)) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = turn.is_transaction ? part_apply(&applier->part, &turn, command, &outcome)
-                                    : kind->apply(kind->arg, &turn, command, &outcome);
-    CHECK(outcome.error >= 0 && outcome.error <= UINT8_MAX);
-    result->error = outcome.error;
-    result->detail = outcome.detail;
-    applier->bytes += outcome.kept_bytes;
-    applier->brief = outcome.brief;
+    if (turn.is_transaction) {
+        int error = part_apply(&applier->part, kind, &turn, command);
+        result->error = applier->part.error;
+        result->detail = buf_slice(&applier->part.detail);
+        return error;
+    }
+    int error = worker_turn_apply(&turn, kind->apply, kind->arg, command, &applier->result);
+    result->error = applier->result.error;
+    result->detail = buf_slice(&applier->result.detail);
     return error;
 }
 
@@ -228,20 +244,21 @@ static int applier_run_inner(struct applier *applier, const struct msg_apply *en
     return 0;
 }
 
-static int applier_run_keyed(struct applier *applier, const struct msg_apply *entry,
-                             const struct command *command, struct session_result *result)
+static int applier_run_idempotent(struct applier *applier, const struct msg_apply *entry,
+                                  const struct command *command, struct session_result *result)
 {
     bool is_new;
 
-    int error =
-        idempotency_judge(&applier->keyed, applier->txn, command, entry->stamp_ms, &is_new, result);
+    int error = idempotency_judge(&applier->idempotency, applier->txn, command, entry->stamp_ms,
+                                  &is_new, result);
     if (error != 0 || !is_new)
         return error;
-    applier->part.is_keyed = true;
+    applier->part.idempotency = &applier->idempotency;
     error = applier_run_inner(applier, entry, command->inner, result);
     if (error != 0)
         return error;
-    return idempotency_remember(&applier->keyed, applier->txn, command, entry->stamp_ms, result);
+    return idempotency_remember(&applier->idempotency, applier->txn, command, entry->stamp_ms,
+                                result);
 }
 
 static int applier_run_pieces(struct applier *applier, const struct msg_apply *entry,
@@ -254,7 +271,7 @@ static int applier_run_pieces(struct applier *applier, const struct msg_apply *e
     if (error != 0 || result->error != 0)
         return error;
     if (command_operation(bytes) == COMMAND_IDEMPOTENT && command_decode(&command, bytes) == 0)
-        return applier_run_keyed(applier, entry, &command, result);
+        return applier_run_idempotent(applier, entry, &command, result);
     return applier_run_inner(applier, entry, bytes, result);
 }
 
@@ -281,7 +298,7 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
     case COMMAND_PIECE_DROP:
         return pieces_drop(&applier->pieces, applier->txn, command->pieces, entry->stamp_ms);
     case COMMAND_IDEMPOTENT:
-        return applier_run_keyed(applier, entry, command, result);
+        return applier_run_idempotent(applier, entry, command, result);
     default:
         return applier_run(applier, entry, command, result);
     }
@@ -306,9 +323,9 @@ static int applier_decide(struct applier *applier, const struct msg_apply *entry
     }
     if (!is_new)
         return applier_complete(applier, applier->txn, result);
-    applier->brief = slice_of(NULL, 0);
+    worker_result_clear(&applier->result);
     int error = applier_perform(applier, entry, is_understood ? &command : NULL, result);
-    struct session_result kept = applier_shorten(result, applier->brief);
+    struct session_result kept = worker_result_shorten(result, buf_slice(&applier->result.brief));
     if (kept.detail.len > TRANSACTION_RECALL_BYTES && transaction_is_possible(entry->command))
         kept = (struct session_result){.index = entry->index, .error = E_OUTCOME_UNKNOWN};
     if (error == 0 && origin.session != 0)
@@ -328,14 +345,13 @@ static int applier_begin(struct applier *applier)
     return map_write_begin(applier->map, &applier->txn);
 }
 
-int applier_try(struct applier *applier, const struct msg_apply *entry,
-                struct session_result *result)
+/* Leaves the calls of a refused part in the map. */
+static int applier_try(struct applier *applier, const struct msg_apply *entry,
+                       struct session_result *result)
 {
     *result = (struct session_result){0};
-    applier->final_count = 0;
     pieces_release(&applier->pieces);
-    buf_clear(&applier->final_details);
-    buf_shrink(&applier->final_details, APPLIER_FINALS_KEEP_BYTES);
+    turn_effects_clear(&applier->effects);
     if (entry->index <= applier->last_index)
         return 0;
     int error = applier->txn == NULL ? applier_begin(applier) : 0;
@@ -350,7 +366,8 @@ int applier_try(struct applier *applier, const struct msg_apply *entry,
     applier->last_stamp_ms = entry->stamp_ms;
     applier_fold(applier, entry, result);
     applier->entries++;
-    applier->bytes += weight + result->detail.len + applier->final_details.len;
+    applier->bytes += weight + result->detail.len + applier->effects.deferred_details.len +
+                      applier->effects.kept_bytes + applier->effects.change_bytes;
     return 0;
 }
 
@@ -366,6 +383,149 @@ bool applier_is_full(const struct applier *applier, uint64_t weight)
     return applier->txn != NULL &&
            (applier->entries >= APPLIER_ENTRIES || applier->bytes >= APPLIER_BYTES ||
             weight >= APPLIER_LARGE_BYTES);
+}
+
+/* ---- refused parts --------------------------------------------------------------------------- */
+
+/* LMDB can only abort a whole transaction. That restores the map, and what the worker keeps in
+ * memory is loaded from there, as after a restart. Then the earlier entries of the batch are
+ * applied again, from copies. A commit follows before the next part, so no entry is redone
+ * twice. */
+
+bool applier_can_rehearse(struct slice command)
+{
+    const struct command_row *row = command_row(command_operation(command_inner(command)));
+
+    return row != NULL && (row->runs == COMMAND_RUNS_CALL || row->runs == COMMAND_RUNS_ALONE);
+}
+
+static int applier_rewind(struct applier *applier, MDB_txn *txn)
+{
+    const struct worker_kind *kind = applier->kind;
+
+    usage_rewind(&applier->usage);
+    idempotency_rewind(&applier->idempotency, applier->last_index);
+    int error = sessions_rewind(applier->sessions, txn);
+    if (error == 0 && applier->pieces.count != applier->began.piece_commands) {
+        pieces_free(&applier->pieces);
+        error = pieces_load(&applier->pieces, applier->map, txn);
+    }
+    if (error == 0 && applier_has_changes(applier))
+        error = changes_load(&applier->changes, applier->map, txn);
+    if (error == 0 && kind->rewind != NULL)
+        error = kind->rewind(kind->arg, applier->map, txn);
+    return error;
+}
+
+int applier_roll_back(struct applier *applier)
+{
+    const struct applier_mark *began = &applier->began;
+    MDB_txn *txn;
+
+    CHECK(applier->txn != NULL);
+    map_write_abort(applier->map);
+    applier->txn = NULL;
+    applier->entries = 0;
+    applier->bytes = 0;
+    applier->last_index = began->last_index;
+    applier->last_stamp_ms = began->last_stamp_ms;
+    applier->state_hash = began->state_hash;
+    applier->checkpoint_index = began->checkpoint_index;
+    applier->checkpoint_hash = began->checkpoint_hash;
+    int error = map_write_begin(applier->map, &txn);
+    if (error != 0)
+        return error;
+    error = applier_rewind(applier, txn);
+    map_write_abort(applier->map);
+    return error;
+}
+
+static int applier_note_outcome(struct applier *applier, const struct msg_apply *entry)
+{
+    if (entry->workers == 0)
+        return 0;
+    return outcomes_add(&applier->outcomes, applier->txn, applier_siblings(applier, entry),
+                        entry->index, applier->part.state == PART_ACCEPTED);
+}
+
+/* Takes back the last entry, whose part was refused. The caller already has the results of the
+ * others, and they come out the same (I2). */
+static int applier_undo(struct applier *applier)
+{
+    const unsigned earlier_entries = applier->entries - 1;
+    const struct part refused = applier->part;
+
+    part_init(&applier->part);
+    int error = applier_roll_back(applier);
+    for (; error == 0 && applier->redo.first != NULL; backlog_pop(&applier->redo)) {
+        error = applier_rehearse(applier, &applier->redo.first->apply);
+        if (error == 0)
+            error = applier_note_outcome(applier, &applier->redo.first->apply);
+    }
+    CHECK(error != 0 || applier->entries == earlier_entries);
+    part_free(&applier->part);
+    applier->part = refused;
+    applier->part.state = PART_ROLLED_BACK;
+    return error;
+}
+
+/* Only a transaction that began with a part keeps copies, so plain writes alone pay nothing. */
+static void applier_keep_copy(struct applier *applier, const struct msg_apply *entry)
+{
+    const bool begins = applier->entries == 1 && applier->part.state == PART_ACCEPTED;
+
+    if ((begins || applier->redo.first != NULL) && applier_can_rehearse(entry->command))
+        backlog_push(&applier->redo, &(struct backlog_item){.type = MSG_APPLY, .apply = *entry});
+    else
+        backlog_clear(&applier->redo);
+}
+
+bool applier_must_commit(const struct applier *applier, struct slice command)
+{
+    return applier->txn != NULL && applier->redo.first == NULL && transaction_is_possible(command);
+}
+
+static int applier_conclude(struct applier *applier, const struct msg_apply *entry, bool is_vetoed,
+                            struct session_result *result)
+{
+    part_reset(&applier->part);
+    int error = applier_try(applier, entry, result);
+    if (is_vetoed)
+        part_veto(&applier->part);
+    if (error == 0 && applier->part.state == PART_REFUSED) {
+        error = applier_undo(applier);
+        if (error == 0)
+            error = applier_try(applier, entry, result);
+    }
+    if (error != 0 || result->index == 0)
+        return error;
+    applier_keep_copy(applier, entry);
+    return applier_note_outcome(applier, entry);
+}
+
+int applier_apply(struct applier *applier, const struct msg_apply *entry,
+                  struct session_result *result)
+{
+    return applier_conclude(applier, entry, false, result);
+}
+
+int applier_veto(struct applier *applier, const struct msg_apply *entry,
+                 struct session_result *result)
+{
+    return applier_conclude(applier, entry, true, result);
+}
+
+unsigned applier_siblings(const struct applier *applier, const struct msg_apply *entry)
+{
+    return entry->workers & ~PROC_WORKER_BIT(applier->kind->proc);
+}
+
+int applier_rehearse(struct applier *applier, const struct msg_apply *entry)
+{
+    struct session_result result;
+
+    part_reset(&applier->part);
+    return applier_try(applier, entry, &result);
 }
 
 /* ---- committing ---- */
@@ -384,7 +544,7 @@ static int applier_store(struct applier *applier)
 
     int error = sessions_store(applier->sessions, applier->txn);
     if (error == 0)
-        error = idempotency_store(&applier->keyed, applier->txn, applier->last_stamp_ms);
+        error = idempotency_store(&applier->idempotency, applier->txn, applier->last_stamp_ms);
     if (error == 0)
         error = outcomes_store(&applier->outcomes, applier->txn, log_start);
     if (error == 0)
@@ -408,7 +568,7 @@ static int applier_commit_open(struct applier *applier)
     int error = applier_store(applier);
     if (error != 0)
         return error;
-    metric_set(&metrics->idempotency_keys, applier->keyed.next - applier->keyed.first);
+    metric_set(&metrics->idempotency_keys, applier->idempotency.next - applier->idempotency.first);
     error = map_write_commit(applier->map, applier->last_index);
     if (applier->entries > 0) {
         metric_time(&metrics->apply_duration_seconds, clock_boot_ns() - applier->began_ns);
@@ -462,7 +622,7 @@ int applier_recall(struct applier *applier, uint64_t session, uint64_t sequence,
 }
 
 struct applier_visit {
-    const struct applier *applier;
+    struct applier *applier;
     MDB_txn *txn;
     session_result_fn *visit;
     void *arg;

@@ -46,12 +46,6 @@
 
 struct board;
 
-struct applier_final { /* the final result of another command, which waited */
-    uint64_t session, sequence;
-    int error;
-    size_t detail_at, detail_len; /* in applier->final_details */
-};
-
 struct applier_mark { /* the applier when the open transaction began */
     uint64_t last_index, last_stamp_ms, state_hash;
     uint64_t checkpoint_index, checkpoint_hash;
@@ -62,32 +56,29 @@ struct applier {
     struct map *map;
     const struct worker_kind *kind;
     struct sessions *sessions;
-    struct pieces pieces;      /* of commands that are not complete yet */
-    struct idempotency keyed;  /* results of keyed writes */
-    struct changes changes;    /* for watchers; the maps of events have none */
-    struct outcomes outcomes;  /* of shared entries */
-    struct usage usage;        /* use and limits of scopes */
-    struct part part;          /* of the last entry */
-    MDB_txn *txn;              /* NULL: none is open */
-    uint64_t last_index;       /* applied, including the open transaction */
-    uint64_t last_stamp_ms;    /* of the last entry; 0: none since the map was opened */
-    uint64_t state_hash;       /* at last_index */
+    struct pieces pieces;           /* of commands that are not complete yet */
+    struct idempotency idempotency; /* results of keyed writes */
+    struct changes changes;         /* for watchers; the maps of events have none */
+    struct outcomes outcomes;       /* of shared entries */
+    struct usage usage;             /* use and limits of scopes */
+    struct part part;               /* of the last entry */
+    MDB_txn *txn;                   /* NULL: none is open */
+    uint64_t last_index;            /* applied, including the open transaction */
+    uint64_t last_stamp_ms;         /* of the last entry; 0: none since the map was opened */
+    uint64_t state_hash;            /* at last_index */
     uint32_t level;            /* the cluster's at last_index (docs/internals/architecture.md) */
     uint64_t checkpoint_index; /* 0: none */
     uint64_t checkpoint_hash;
     uint8_t lineage[RAFT_LINEAGE_BYTES]; /* zeros: none yet */
     bool lineage_changed;
-    struct applier_final *finals; /* that the last entry gave */
-    unsigned final_count, final_capacity;
-    struct slice brief; /* of the command that is being applied */
-    struct buf final_details;
+    struct worker_result result; /* of the last command */
+    struct turn_effects effects;
     unsigned entries; /* in the open transaction */
     uint64_t began_ns;
     struct applier_mark began;
     struct backlog redo; /* all entries of the open transaction, or none */
     size_t bytes;
-    struct board *board;    /* NULL: nobody waits for this applier */
-    uint64_t copying_bytes; /* as on the board */
+    struct board *board; /* NULL: nobody waits for this applier */
 };
 
 int applier_open(struct applier *applier, struct map *map, const struct worker_kind *kind);
@@ -119,8 +110,8 @@ int applier_roll_back(struct applier *applier);
 void applier_show_shared(const struct applier *applier);
 
 /* A final result that the last entry gave; they count from 0. Borrowed until the next entry. */
-void applier_final(const struct applier *applier, unsigned number, uint64_t *session,
-                   uint64_t *sequence, struct session_result *result);
+void applier_deferred(const struct applier *applier, unsigned number, uint64_t *session,
+                      uint64_t *sequence, struct session_result *result);
 
 /* Raft has sent all entries of this worker up to index. */
 void applier_advance(struct applier *applier, uint64_t index);
@@ -146,14 +137,5 @@ int applier_recall(struct applier *applier, uint64_t session, uint64_t sequence,
 /* All remembered results of a session. No transaction may be open. */
 int applier_recall_all(struct applier *applier, uint64_t session, session_result_fn *visit,
                        void *arg);
-
-/* ---- between the applier's files ---- */
-
-/* Applies an entry, and leaves the calls of a refused part in the map. */
-int applier_try(struct applier *applier, const struct msg_apply *entry,
-                struct session_result *result);
-bool applier_has_changes(const struct applier *applier);
-/* Shortens a result to what sessions have to remember. */
-struct session_result applier_shorten(const struct session_result *result, struct slice brief);
 
 #endif

@@ -1,4 +1,4 @@
-/* deleted_scopes.c - see deleted_scopes.h. */
+/* deleted_scopes.c - tombstones, and the steps that empty their scopes. */
 #include "procs/worker/deleted_scopes.h"
 
 #include <stdlib.h>
@@ -145,6 +145,30 @@ int deleted_scopes_check(struct deleted_scopes *scopes, MDB_txn *txn, const stru
         scopes->checked_is_deleted = error == 0;
     }
     return scopes->checked_is_deleted ? E_SCOPE_GONE : 0;
+}
+
+int deleted_scopes_admit(struct deleted_scopes *scopes, const struct worker_turn *turn,
+                         const struct command *command, struct worker_result *result)
+{
+    if (command_row((int)command->operation)->scope != COMMAND_SCOPE_LIVE)
+        return 0;
+    int error = deleted_scopes_check(scopes, turn->txn, &command->scope);
+    if (error != E_SCOPE_GONE)
+        return error;
+    result->error = error;
+    return 0;
+}
+
+uint64_t deleted_scopes_next_step(const void *state, struct command *command)
+{
+    const struct deleted_scopes *scopes = state;
+
+    if (scopes->pending_count == 0)
+        return UINT64_MAX;
+    *command = (struct command){.operation = COMMAND_SCOPE_PURGE,
+                                .scope = scopes->pending[0].scope,
+                                .step = scopes->pending[0].steps};
+    return 0;
 }
 
 int deleted_scopes_add(struct deleted_scopes *scopes, MDB_txn *txn, const struct scope *scope,

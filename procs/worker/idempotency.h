@@ -53,24 +53,25 @@ struct idempotency {
     struct buf replay;                        /* the detail of the last answer */
 };
 
-int idempotency_load(struct idempotency *keyed, const struct map *map, MDB_txn *txn);
-void idempotency_free(struct idempotency *keyed);
+int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB_txn *txn);
+void idempotency_free(struct idempotency *idempotency);
 
 /* Decides about an IDEMPOTENT command with this stamp. *is_new: the command in it has to be
  * applied, and its result remembered. Otherwise result has error and detail, borrowed until the
  * next call. */
-int idempotency_judge(struct idempotency *keyed, MDB_txn *txn, const struct command *command,
+int idempotency_judge(struct idempotency *idempotency, MDB_txn *txn, const struct command *command,
                       uint64_t stamp_ms, bool *is_new, struct session_result *result);
-int idempotency_remember(struct idempotency *keyed, MDB_txn *txn, const struct command *command,
-                         uint64_t stamp_ms, const struct session_result *result);
+int idempotency_remember(struct idempotency *idempotency, MDB_txn *txn,
+                         const struct command *command, uint64_t stamp_ms,
+                         const struct session_result *result);
 
 /* The size of the large details of all keys that are known at this stamp. */
-uint64_t idempotency_large_bytes(const struct idempotency *keyed, uint64_t stamp_ms);
+uint64_t idempotency_large_bytes(const struct idempotency *idempotency, uint64_t stamp_ms);
 
 /* The transaction was aborted: forgets the results after this index. */
-void idempotency_rewind(struct idempotency *keyed, uint64_t applied_index);
+void idempotency_rewind(struct idempotency *idempotency, uint64_t applied_index);
 
 /* Before each commit. stamp_ms: of the last entry. */
-int idempotency_store(struct idempotency *keyed, MDB_txn *txn, uint64_t stamp_ms);
+int idempotency_store(struct idempotency *idempotency, MDB_txn *txn, uint64_t stamp_ms);
 
 #endif

@@ -1,13 +1,11 @@
-/* part.c - see part.h. */
+/* part.c - the calls of a part, their bounds, and the results of reads and checks. */
 #include "procs/worker/part.h"
 
 #include <string.h>
 
-#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/transaction.h"
-#include "procs/worker/applier.h"
 #include "shm/map/map_ahead.h"
 
 #define PART_KEEP_BYTES (64u << 10)
@@ -16,26 +14,25 @@ void part_init(struct part *part)
 {
     *part = (struct part){0};
     buf_init(&part->detail, LIMIT_BODY_MAX);
-    buf_init(&part->read, TRANSACTION_TOUCHED_BYTES);
+    worker_result_init(&part->call);
 }
 
 void part_free(struct part *part)
 {
     buf_fini(&part->detail);
-    buf_fini(&part->read);
+    worker_result_free(&part->call);
 }
 
 void part_reset(struct part *part)
 {
-    part->is_keyed = false;
+    part->idempotency = NULL;
     if (part->state == PART_NONE)
         return;
     part->state = PART_NONE;
     part->error = 0;
     buf_clear(&part->detail);
     buf_shrink(&part->detail, PART_KEEP_BYTES);
-    buf_clear(&part->read);
-    buf_shrink(&part->read, PART_KEEP_BYTES);
+    worker_result_clear(&part->call);
 }
 
 static void part_refuse(struct part *part, int error)
@@ -51,16 +48,17 @@ void part_veto(struct part *part)
         part_refuse(part, E_ABORTED);
 }
 
-static int part_run_call(const struct worker_turn *turn, const struct scope *scope,
-                         struct slice bytes, struct worker_result *result)
+static int part_run_call(const struct worker_kind *kind, const struct worker_turn *turn,
+                         const struct scope *scope, struct slice bytes,
+                         struct worker_result *result)
 {
-    const struct worker_kind *kind = turn->applier->kind;
     struct command call;
 
     if (command_decode(&call, bytes) == 0 && transaction_allows((int)call.operation) &&
         command_level((int)call.operation) <= turn->level && call.wait_ms == 0 &&
         memcmp(&call.scope, scope, sizeof(*scope)) == 0)
-        return kind->apply(kind->arg, turn, &call, result);
+        return worker_turn_apply(turn, kind->apply, kind->arg, &call, result);
+    worker_result_clear(result);
     result->error = E_BAD_COMMAND;
     return 0;
 }
@@ -69,44 +67,49 @@ static void part_check_room(struct part *part, const struct worker_turn *turn, u
 {
     const size_t len = part->detail.len;
 
-    if (!part->is_keyed || len <= IDEMPOTENCY_SMALL_BYTES)
+    if (part->idempotency == NULL || len <= IDEMPOTENCY_SMALL_BYTES)
         return;
     if (len > limit_bytes)
         part_refuse(part, E_TRANSACTION_TOO_LARGE);
-    else if (len + idempotency_large_bytes(&turn->applier->keyed, turn->stamp_ms) > limit_bytes)
+    else if (len + idempotency_large_bytes(part->idempotency, turn->stamp_ms) > limit_bytes)
         part_refuse(part, E_KEYS_FULL);
 }
 
-static int part_run(struct part *part, const struct worker_turn *turn,
-                    const struct command *command, size_t *kept_bytes)
+int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
+               const struct command *command)
 {
+    const struct turn_effects *effects = turn->effects;
+    struct worker_result *result = &part->call;
     const bool knows_conditions = turn->level >= TRANSACTION_CONDITIONS_LEVEL;
     const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
     const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
     struct slice calls = command->calls, call;
     struct pack details;
 
+    if (part->state == PART_ROLLED_BACK)
+        return 0;
     part->state = PART_ACCEPTED;
     pack_init(&details, &part->detail);
     for (unsigned place = 0; place < most_calls && transaction_next(&calls, &call); place++) {
-        struct worker_result result = {0};
-        int error = part_run_call(turn, &command->scope, call, &result);
+        int error = part_run_call(kind, turn, &command->scope, call, result);
         if (error != 0)
             return error;
-        *kept_bytes += result.kept_bytes;
         size_t returned_bytes =
-            part->detail.len + result.detail.len + turn->applier->final_details.len;
-        if (result.error == 0 && is_bounded &&
+            part->detail.len + result->detail.len + effects->deferred_details.len;
+        if (result->error == 0 && is_bounded &&
             (returned_bytes > TRANSACTION_TOUCHED_BYTES ||
-             *kept_bytes > TRANSACTION_TOUCHED_BYTES || *kept_bytes > command->limit_bytes))
-            result = (struct worker_result){.error = E_TRANSACTION_TOO_LARGE};
-        if (result.error != 0) {
-            part_refuse(part, result.error);
-            transaction_refusal_encode(&part->detail,
-                                       &(struct transaction_refusal){place, result.detail});
+             effects->kept_bytes > TRANSACTION_TOUCHED_BYTES ||
+             effects->kept_bytes > command->limit_bytes)) {
+            worker_result_clear(result);
+            result->error = E_TRANSACTION_TOO_LARGE;
+        }
+        if (result->error != 0) {
+            const struct transaction_refusal refusal = {place, buf_slice(&result->detail)};
+            part_refuse(part, result->error);
+            transaction_refusal_encode(&part->detail, &refusal);
             return 0;
         }
-        pack_bytes(&details, result.detail);
+        pack_bytes(&details, buf_slice(&result->detail));
     }
     CHECK(pack_result(&details) == 0);
     if (calls.len > 0)
@@ -114,17 +117,6 @@ static int part_run(struct part *part, const struct worker_turn *turn,
     else
         part_check_room(part, turn, command->limit_bytes);
     return 0;
-}
-
-int part_apply(struct part *part, const struct worker_turn *turn, const struct command *command,
-               struct worker_result *result)
-{
-    int error =
-        part->state == PART_ROLLED_BACK ? 0 : part_run(part, turn, command, &result->kept_bytes);
-
-    result->error = part->error;
-    result->detail = buf_slice(&part->detail);
-    return error;
 }
 
 /* ---- reads and checks ---- */
@@ -146,24 +138,18 @@ static int part_check(const struct worker_turn *turn, const struct command *chec
 void part_answer(const struct worker_turn *turn, const struct command *command,
                  const struct part_found *found, struct worker_result *result)
 {
-    struct buf *read = &turn->applier->part.read;
-    uint8_t number[8];
-
     if (command->conditions != 0) {
         result->error = part_check(turn, command, found);
         return;
     }
     if (found == NULL)
         return;
-    if (sizeof(number) + found->value.len > read->max) {
+    if (sizeof(found->number) + found->value.len > TRANSACTION_TOUCHED_BYTES) {
         result->error = E_TRANSACTION_TOO_LARGE;
         return;
     }
     worker_turn_copies(turn, found->value.len);
     map_ahead_value(found->value.data, found->value.len);
-    bytes_put_u64(number, found->number);
-    buf_clear(read);
-    CHECK(buf_append(read, number, sizeof(number)) == 0);
-    CHECK(buf_append(read, found->value.data, found->value.len) == 0);
-    result->detail = buf_slice(read);
+    worker_result_add_u64(result, found->number);
+    worker_result_add(result, found->value);
 }

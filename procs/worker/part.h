@@ -6,6 +6,7 @@
 #ifndef INSI_PROCS_WORKER_PART_H
 #define INSI_PROCS_WORKER_PART_H
 
+#include "procs/worker/idempotency.h"
 #include "procs/worker/worker_kind.h"
 
 enum part_state {
@@ -17,19 +18,20 @@ enum part_state {
 
 struct part { /* of the entry that is being applied */
     enum part_state state;
-    bool is_keyed; /* its result will be remembered for an idempotency key */
+    const struct idempotency *idempotency; /* which will remember the result; NULL: no key */
     int error;
     struct buf detail;
-    struct buf read; /* the detail of the last read */
+    struct worker_result call; /* of the last call */
 };
 
 void part_init(struct part *part);
 void part_free(struct part *part);
 void part_reset(struct part *part); /* before each entry */
 
-/* Applies a TRANSACTION command, like the hook apply. E_IO, E_CORRUPT. */
-int part_apply(struct part *part, const struct worker_turn *turn, const struct command *command,
-               struct worker_result *result);
+/* Applies a TRANSACTION command. Its result is the error and the detail of the part. E_IO,
+ * E_CORRUPT. */
+int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
+               const struct command *command);
 /* A sibling has refused its part. The worker's own refusal, if it has one, stays the result. */
 void part_veto(struct part *part);
 

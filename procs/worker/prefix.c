@@ -4,7 +4,6 @@
 
 #include <string.h>
 
-#include "base/bytes.h"
 #include "base/error.h"
 
 struct prefix_first {
@@ -26,8 +25,7 @@ static int prefix_take_first(struct slice key, const MDB_val *stored, void *arg)
 }
 
 int prefix_delete(const struct worker_turn *turn, const struct command *command, MDB_dbi database,
-                  prefix_remove_fn *remove, void *arg, uint8_t detail[PREFIX_DETAIL_BYTES],
-                  struct worker_result *result)
+                  prefix_remove_fn *remove, void *arg, struct worker_result *result)
 {
     uint64_t deleted = 0, removed = 0, bytes = 0;
     struct prefix_first first;
@@ -48,13 +46,13 @@ int prefix_delete(const struct worker_turn *turn, const struct command *command,
             return error;
         deleted += counts;
     }
-    result->kept_bytes = bytes + removed * PREFIX_KEY_COST_BYTES;
+    worker_turn_keeps(turn, bytes + removed * PREFIX_KEY_COST_BYTES);
     if (first.key_len > 0 && turn->is_transaction) {
         result->error = E_TRANSACTION_TOO_LARGE;
         return 0;
     }
-    bytes_put_u64(detail, deleted);
-    detail[8] = first.key_len > 0;
-    result->detail = slice_of(detail, PREFIX_DETAIL_BYTES);
+    const uint8_t has_more = first.key_len > 0;
+    worker_result_add_u64(result, deleted);
+    worker_result_add(result, slice_of(&has_more, 1));
     return 0;
 }

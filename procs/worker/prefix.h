@@ -6,22 +6,20 @@
 #ifndef INSI_PROCS_WORKER_PREFIX_H
 #define INSI_PROCS_WORKER_PREFIX_H
 
-#include "procs/worker/worker_kind.h"
+#include "procs/worker/turn.h"
 
 #define PREFIX_STEP_KEYS 5000
 #define PREFIX_STEP_BYTES (8u << 20) /* of keys and values; the last value may exceed it */
 #define PREFIX_KEY_COST_BYTES 256    /* what a key adds to kept_bytes, besides its record */
-#define PREFIX_DETAIL_BYTES 9
 
 /* Removes the record of a key of the command's scope, and reports the change. *counts is false if
  * clients no longer saw the key. */
 typedef int prefix_remove_fn(void *arg, const struct worker_turn *turn,
                              const struct command *command, struct slice key, bool *counts);
 
-/* Applies a ..._DELETE_PREFIX to a database, and builds the result's detail in `detail`. A call of
+/* Applies a ..._DELETE_PREFIX to a database. A call of
  * a transaction that would leave keys results in E_TRANSACTION_TOO_LARGE. E_IO, E_CORRUPT. */
 int prefix_delete(const struct worker_turn *turn, const struct command *command, MDB_dbi database,
-                  prefix_remove_fn *remove, void *arg, uint8_t detail[PREFIX_DETAIL_BYTES],
-                  struct worker_result *result);
+                  prefix_remove_fn *remove, void *arg, struct worker_result *result);
 
 #endif

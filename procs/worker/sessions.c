@@ -1,102 +1,110 @@
-/* sessions.c - the rules of sessions.h, applied to the sessions in memory. */
+/* sessions.c - sessions in memory, their records in the map, and the rules of sessions.h, which are
+ * cited by number. */
 #include "procs/worker/sessions.h"
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/queue.h>
 
+#include "base/buf.h"
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/worker/sessions_private.h"
+#include "base/table.h"
+#include "ipc/pack.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
 
 #define SESSION_FIRST_SLOTS 16
 
-/* ---- the table: ids are random, so their low bits are hash enough ---- */
+#define SESSION_KEY_BYTES 8
+#define GROUP_KEY_BYTES 16
+#define SESSION_HEAD_BYTES 16
+#define PENDING_KEEP_BYTES (16u << 10)
+#define GROUPS_FIRST 8
 
-static unsigned sessions_home(uint64_t id)
+_Static_assert((LIMIT_SESSION_WINDOW & (LIMIT_SESSION_WINDOW - 1)) == 0, "rings are masked");
+
+struct session_group { /* one record of results in the map */
+    uint64_t first_index;
+    uint64_t last_sequence; /* the highest of its sequences */
+};
+
+struct session {
+    struct table_entry entry;
+    uint64_t id;
+    uint64_t floor;
+    uint64_t last_used; /* an index */
+    TAILQ_ENTRY(session) by_use;
+
+    /* Sequence n of the window is at n & (capacity - 1), as packed by session_slot. 0: it was not
+     * applied. */
+    uint64_t *slots;
+    uint64_t capacity; /* a power of two, or 0 */
+
+    struct session_group *groups; /* by index, ascending */
+    unsigned group_start, group_end, group_capacity;
+
+    /* results of the open transaction, encoded; empty: none */
+    struct buf pending;
+    uint64_t pending_base;
+    struct session_group pending_group;
+
+    bool is_dirty; /* on the list of changed sessions */
+    LIST_ENTRY(session) in_dirty;
+};
+
+struct sessions {
+    const struct map *map;
+    struct table table;           /* by id */
+    TAILQ_HEAD(, session) by_use; /* the oldest first */
+    LIST_HEAD(, session) dirty;
+    struct buf detail; /* holds the detail that a result borrows */
+};
+
+/* Packs a result into 8 bytes: index, whether it has a detail, and error. */
+static uint64_t session_slot(uint64_t index, int error, bool has_detail)
 {
-    return (unsigned)id & (SESSIONS_TABLE_SLOTS - 1);
+    return index << 9 | (uint64_t)has_detail << 8 | (uint64_t)error;
 }
 
-static unsigned sessions_next(unsigned slot)
+static uint64_t session_slot_index(uint64_t slot)
 {
-    return (slot + 1) & (SESSIONS_TABLE_SLOTS - 1);
+    return slot >> 9;
 }
+
+static bool session_slot_has_detail(uint64_t slot)
+{
+    return (slot >> 8 & 1) != 0;
+}
+
+static int session_slot_error(uint64_t slot)
+{
+    return (int)(slot & 0xff);
+}
+
+/* ---- sessions in memory ---------------------------------------------------------------------- */
 
 static struct session *sessions_find(const struct sessions *sessions, uint64_t id)
 {
-    unsigned slot = sessions_home(id);
-
-    while (sessions->table[slot] != NULL && sessions->table[slot]->id != id)
-        slot = sessions_next(slot);
-    return sessions->table[slot];
+    return (struct session *)table_first(&sessions->table, table_hash_number(id));
 }
 
-static void sessions_insert(struct sessions *sessions, struct session *session)
+static void sessions_make_newest(struct sessions *sessions, struct session *session)
 {
-    unsigned slot = sessions_home(session->id);
-
-    while (sessions->table[slot] != NULL)
-        slot = sessions_next(slot);
-    sessions->table[slot] = session;
+    TAILQ_REMOVE(&sessions->by_use, session, by_use);
+    TAILQ_INSERT_TAIL(&sessions->by_use, session, by_use);
 }
 
-/* Empties the slot. Then inserts the following sessions again, because this one may have displaced
- * them. */
-static void sessions_take_out(struct sessions *sessions, const struct session *session)
-{
-    unsigned slot = sessions_home(session->id);
-
-    while (sessions->table[slot] != session)
-        slot = sessions_next(slot);
-    sessions->table[slot] = NULL;
-    for (slot = sessions_next(slot); sessions->table[slot] != NULL; slot = sessions_next(slot)) {
-        struct session *follower = sessions->table[slot];
-        sessions->table[slot] = NULL;
-        sessions_insert(sessions, follower);
-    }
-}
-
-/* ---- the order of use ---- */
-
-static void sessions_unlink(struct sessions *sessions, struct session *session)
-{
-    if (session->older != NULL)
-        session->older->newer = session->newer;
-    else if (sessions->oldest == session)
-        sessions->oldest = session->newer;
-    if (session->newer != NULL)
-        session->newer->older = session->older;
-    else if (sessions->newest == session)
-        sessions->newest = session->older;
-    session->older = session->newer = NULL;
-}
-
-void sessions_make_newest(struct sessions *sessions, struct session *session)
-{
-    if (sessions->newest == session)
-        return;
-    sessions_unlink(sessions, session);
-    session->older = sessions->newest;
-    if (sessions->newest != NULL)
-        sessions->newest->newer = session;
-    else
-        sessions->oldest = session;
-    sessions->newest = session;
-}
-
-/* ---- adding and removing ----------------------------------------------------------------------
- */
-
-struct session *sessions_add(struct sessions *sessions, uint64_t id)
+static struct session *sessions_add(struct sessions *sessions, uint64_t id)
 {
     struct session *session = mem_alloc(sizeof(*session));
 
-    CHECK(sessions->count < LIMIT_SESSIONS);
+    CHECK(sessions->table.count < LIMIT_SESSIONS);
     session->id = id;
     buf_init(&session->pending, SESSIONS_RESULTS_BYTES);
-    sessions_insert(sessions, session);
-    sessions_make_newest(sessions, session);
-    sessions->count++;
+    table_add(&sessions->table, &session->entry, table_hash_number(id));
+    TAILQ_INSERT_TAIL(&sessions->by_use, session, by_use);
     return session;
 }
 
@@ -108,32 +116,6 @@ static void session_free(struct session *session)
     free(session);
 }
 
-static void sessions_unmark_dirty(struct sessions *sessions, struct session *session)
-{
-    struct session **at = &sessions->dirty;
-
-    if (!session->is_dirty)
-        return;
-    while (*at != session)
-        at = &(*at)->next_dirty;
-    *at = session->next_dirty;
-}
-
-static int sessions_forget_oldest(struct sessions *sessions, MDB_txn *txn)
-{
-    struct session *session = sessions->oldest;
-
-    int error = session_erase(sessions, session, txn);
-    if (error != 0)
-        return error;
-    sessions_unmark_dirty(sessions, session);
-    sessions_take_out(sessions, session);
-    sessions_unlink(sessions, session);
-    sessions->count--;
-    session_free(session);
-    return 0;
-}
-
 void sessions_free(struct sessions **sessions_pointer)
 {
     struct sessions *sessions = *sessions_pointer;
@@ -141,20 +123,20 @@ void sessions_free(struct sessions **sessions_pointer)
     if (sessions == NULL)
         return;
     *sessions_pointer = NULL;
-    for (struct session *session = sessions->oldest, *newer; session != NULL; session = newer) {
-        newer = session->newer;
+    for (struct session *session = TAILQ_FIRST(&sessions->by_use), *newer; session != NULL;
+         session = newer) {
+        newer = TAILQ_NEXT(session, by_use);
         session_free(session);
     }
+    table_free(&sessions->table);
     buf_fini(&sessions->detail);
     free(sessions);
 }
 
 unsigned sessions_count(const struct sessions *sessions)
 {
-    return sessions->count;
+    return sessions->table.count;
 }
-
-/* ---- the window ---- */
 
 static void session_grow(struct session *session, uint64_t needed)
 {
@@ -178,7 +160,8 @@ static bool session_in_window(const struct session *session, uint64_t sequence)
     return sequence >= session->floor && sequence - session->floor < LIMIT_SESSION_WINDOW;
 }
 
-uint64_t *session_slot_for(struct session *session, uint64_t sequence)
+/* Makes room in the ring for a sequence of the window, and returns its slot. */
+static uint64_t *session_slot_for(struct session *session, uint64_t sequence)
 {
     CHECK(session_in_window(session, sequence));
     uint64_t needed = sequence - session->floor + 1;
@@ -210,16 +193,396 @@ static void session_raise_floor(struct session *session, uint64_t floor)
     session->floor = floor;
 }
 
-/* ---- decisions --------------------------------------------------------------------------------
- */
+/* ---- records in the map ---------------------------------------------------------------------- */
+
+static MDB_dbi records_database(const struct sessions *sessions)
+{
+    return map_database(sessions->map, MAP_SESSIONS);
+}
+
+static MDB_val records_key(uint8_t bytes[GROUP_KEY_BYTES], uint64_t id, uint64_t first_index)
+{
+    bytes_put_key_u64(bytes, id);
+    bytes_put_key_u64(bytes + SESSION_KEY_BYTES, first_index);
+    return (MDB_val){GROUP_KEY_BYTES, bytes};
+}
+
+/* Adds a result to those of the open transaction. */
+static void session_encode(struct session *session, uint64_t sequence,
+                           const struct session_result *result)
+{
+    struct session_group *group = &session->pending_group;
+    struct pack pack;
+
+    pack_init(&pack, &session->pending);
+    if (session->pending.len == 0) {
+        *group = (struct session_group){.first_index = result->index, .last_sequence = sequence};
+        session->pending_base = session->floor;
+        pack_u64(&pack, session->pending_base);
+    }
+    if (sequence > group->last_sequence)
+        group->last_sequence = sequence;
+    pack_u64(&pack, sequence - session->pending_base);
+    pack_u64(&pack, result->index - group->first_index);
+    pack_u64(&pack, (uint64_t)result->error);
+    pack_bytes(&pack, result->detail);
+    CHECK(pack_result(&pack) == 0);
+}
+
+struct group_reader {
+    struct unpack unpack;
+    uint64_t base, first_index;
+};
+
+static void group_read_begin(struct group_reader *reader, struct slice bytes, uint64_t first_index)
+{
+    unpack_init(&reader->unpack, bytes);
+    reader->base = unpack_u64(&reader->unpack);
+    reader->first_index = first_index;
+}
+
+/* False: after the last result, or if the record is corrupt. unpack_end tells which. */
+static bool group_read_next(struct group_reader *reader, uint64_t *sequence,
+                            struct session_result *result)
+{
+    struct unpack *unpack = &reader->unpack;
+
+    if (!unpack_more(unpack))
+        return false;
+    *sequence = reader->base + unpack_u64(unpack);
+    result->index = reader->first_index + unpack_u64(unpack);
+    result->error = (int)unpack_error_code(unpack);
+    result->detail = unpack_bytes(unpack);
+    return unpack->error == 0;
+}
+
+/* The record with the results of this index: the last one that begins at or before it. */
+static const struct session_group *session_group_of(const struct session *session, uint64_t index)
+{
+    unsigned low = session->group_start, high = session->group_end;
+
+    while (low < high) {
+        unsigned middle = low + (high - low) / 2;
+        if (session->groups[middle].first_index <= index)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low > session->group_start ? &session->groups[low - 1] : NULL;
+}
+
+/* A sequence may appear twice: while it waits, and at a higher index with its final result. */
+static int session_copy_detail(struct sessions *sessions, struct slice bytes, uint64_t first_index,
+                               uint64_t sequence, uint64_t index)
+{
+    struct group_reader reader;
+    struct session_result result;
+    uint64_t found;
+
+    group_read_begin(&reader, bytes, first_index);
+    while (group_read_next(&reader, &found, &result)) {
+        if (found != sequence || result.index != index)
+            continue;
+        buf_clear(&sessions->detail);
+        CHECK(buf_append(&sessions->detail, result.detail.data, result.detail.len) == 0);
+        return 0;
+    }
+    return E_CORRUPT;
+}
+
+/* Fetches the detail of an applied sequence into sessions->detail. */
+static int session_read_detail(struct sessions *sessions, const struct session *session,
+                               MDB_txn *txn, uint64_t sequence, uint64_t index)
+{
+    uint8_t bytes[GROUP_KEY_BYTES];
+    MDB_val stored;
+
+    if (session->pending.len > 0 && index >= session->pending_group.first_index)
+        return session_copy_detail(sessions, buf_slice(&session->pending),
+                                   session->pending_group.first_index, sequence, index);
+    const struct session_group *group = session_group_of(session, index);
+    if (group == NULL)
+        return E_CORRUPT;
+    MDB_val key = records_key(bytes, session->id, group->first_index);
+    int error =
+        map_error_unless_done("get", mdb_get(txn, records_database(sessions), &key, &stored));
+    return error != 0 ? error
+                      : session_copy_detail(sessions, slice_of(stored.mv_data, stored.mv_size),
+                                            group->first_index, sequence, index);
+}
+
+/* Moves the used part of the array back to the front when half of the array is unused. */
+static void session_add_group(struct session *session, struct session_group group)
+{
+    if (session->group_start > 0 && session->group_end == session->group_capacity &&
+        session->group_start >= session->group_capacity / 2) {
+        memmove(session->groups, session->groups + session->group_start,
+                (session->group_end - session->group_start) * sizeof(group));
+        session->group_end -= session->group_start;
+        session->group_start = 0;
+    }
+    if (session->group_end == session->group_capacity)
+        session->groups =
+            mem_grow(session->groups, &session->group_capacity, sizeof(group), GROUPS_FIRST);
+    session->groups[session->group_end++] = group;
+}
+
+static int session_delete_group(const struct sessions *sessions, const struct session *session,
+                                MDB_txn *txn, uint64_t first_index)
+{
+    uint8_t bytes[GROUP_KEY_BYTES];
+    MDB_val key = records_key(bytes, session->id, first_index);
+
+    return map_delete(txn, records_database(sessions), &key);
+}
+
+/* Removes records only from the front. A record that waits there for a late sequence holds up at
+ * most a window of others. */
+static int session_drop_passed_groups(const struct sessions *sessions, struct session *session,
+                                      MDB_txn *txn)
+{
+    while (session->group_start < session->group_end) {
+        const struct session_group *group = &session->groups[session->group_start];
+        if (group->last_sequence >= session->floor)
+            return 0;
+        int error = session_delete_group(sessions, session, txn, group->first_index);
+        if (error != 0)
+            return error;
+        session->group_start++;
+    }
+    session->group_start = session->group_end = 0;
+    return 0;
+}
+
+static int session_store_pending(const struct sessions *sessions, struct session *session,
+                                 MDB_txn *txn)
+{
+    uint8_t bytes[GROUP_KEY_BYTES];
+    int error = 0;
+
+    if (session->pending.len > 0 && session->pending_group.last_sequence >= session->floor) {
+        MDB_val key = records_key(bytes, session->id, session->pending_group.first_index);
+        MDB_val value = {session->pending.len, session->pending.data};
+        error = map_put(txn, records_database(sessions), &key, &value, 0);
+        if (error == 0)
+            session_add_group(session, session->pending_group);
+    }
+    buf_clear(&session->pending);
+    buf_shrink(&session->pending, PENDING_KEEP_BYTES);
+    return error;
+}
+
+static int session_store_head(const struct sessions *sessions, const struct session *session,
+                              MDB_txn *txn)
+{
+    uint8_t key_bytes[SESSION_KEY_BYTES], bytes[SESSION_HEAD_BYTES];
+    MDB_val key = {sizeof(key_bytes), key_bytes}, value = {sizeof(bytes), bytes};
+
+    bytes_put_key_u64(key_bytes, session->id);
+    bytes_put_u64(bytes, session->floor);
+    bytes_put_u64(bytes + 8, session->last_used);
+    return map_put(txn, records_database(sessions), &key, &value, 0);
+}
+
+int sessions_store(struct sessions *sessions, MDB_txn *txn)
+{
+    int error = 0;
+
+    while (!LIST_EMPTY(&sessions->dirty) && error == 0) {
+        struct session *session = LIST_FIRST(&sessions->dirty);
+        error = session_store_head(sessions, session, txn);
+        if (error == 0)
+            error = session_store_pending(sessions, session, txn);
+        if (error == 0)
+            error = session_drop_passed_groups(sessions, session, txn);
+        LIST_REMOVE(session, in_dirty);
+        session->is_dirty = false;
+    }
+    return error;
+}
+
+/* Removes all records of a session. */
+static int session_erase(const struct sessions *sessions, const struct session *session,
+                         MDB_txn *txn)
+{
+    uint8_t bytes[SESSION_KEY_BYTES];
+    MDB_val key = {sizeof(bytes), bytes};
+
+    for (unsigned i = session->group_start; i < session->group_end; i++) {
+        int error = session_delete_group(sessions, session, txn, session->groups[i].first_index);
+        if (error != 0)
+            return error;
+    }
+    bytes_put_key_u64(bytes, session->id);
+    /* A session that was opened in this transaction has nothing in the map yet. */
+    return session->is_dirty ? map_delete_any(txn, records_database(sessions), &key)
+                             : map_delete(txn, records_database(sessions), &key);
+}
+
+/* ---- loading --------------------------------------------------------------------------------- */
+
+static int session_load_head(struct session *session, const MDB_val *value)
+{
+    const uint8_t *bytes = value->mv_data;
+
+    if (value->mv_size != SESSION_HEAD_BYTES)
+        return E_CORRUPT;
+    session->floor = bytes_get_u64(bytes);
+    session->last_used = bytes_get_u64(bytes + 8);
+    return 0;
+}
+
+static int session_load_group(struct session *session, uint64_t first_index, const MDB_val *value)
+{
+    struct session_group group = {.first_index = first_index};
+    struct group_reader reader;
+    struct session_result result;
+    uint64_t sequence;
+
+    group_read_begin(&reader, slice_of(value->mv_data, value->mv_size), first_index);
+    while (group_read_next(&reader, &sequence, &result)) {
+        if (sequence > group.last_sequence)
+            group.last_sequence = sequence;
+        if (sequence < session->floor)
+            continue; /* the floor has passed it */
+        if (sequence - session->floor >= LIMIT_SESSION_WINDOW)
+            return E_CORRUPT;
+        *session_slot_for(session, sequence) =
+            session_slot(result.index, result.error, result.detail.len > 0);
+    }
+    session_add_group(session, group);
+    return unpack_end(&reader.unpack) == 0 ? 0 : E_CORRUPT;
+}
+
+/* The head of a session comes before its results, because its key is shorter. */
+static int session_load(const struct sessions *sessions, struct session *session, MDB_txn *txn)
+{
+    uint8_t id[SESSION_KEY_BYTES];
+    MDB_val key = {sizeof(id), id}, value;
+    MDB_cursor *cursor;
+
+    bytes_put_key_u64(id, session->id);
+    int error =
+        map_error_unless_done("cursor", mdb_cursor_open(txn, records_database(sessions), &cursor));
+    if (error != 0)
+        return error;
+    error = map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &value, MDB_SET));
+    if (error == 0)
+        error = session_load_head(session, &value);
+    while (error == 0) {
+        int found = mdb_cursor_get(cursor, &key, &value, MDB_NEXT);
+        if (found == MDB_NOTFOUND || (found == 0 && key.mv_size == SESSION_KEY_BYTES))
+            break;
+        const uint8_t *bytes = key.mv_data;
+        error = map_error_unless_done("cursor", found);
+        if (error == 0 &&
+            (key.mv_size != GROUP_KEY_BYTES || bytes_get_key_u64(bytes) != session->id))
+            error = E_CORRUPT;
+        if (error == 0)
+            error =
+                session_load_group(session, bytes_get_key_u64(bytes + SESSION_KEY_BYTES), &value);
+    }
+    mdb_cursor_close(cursor);
+    return error;
+}
+
+static int sessions_load_all(struct sessions *sessions, MDB_txn *txn)
+{
+    uint8_t bytes[GROUP_KEY_BYTES];
+    MDB_val key, value;
+
+    int error = key_seek(txn, records_database(sessions), MDB_FIRST, &key, &value);
+    while (error == 0) {
+        uint64_t id = key.mv_size == SESSION_KEY_BYTES ? bytes_get_key_u64(key.mv_data) : 0;
+        if (id == 0 || sessions->table.count == LIMIT_SESSIONS)
+            return E_CORRUPT;
+        error = session_load(sessions, sessions_add(sessions, id), txn);
+        if (error != 0)
+            return error;
+        key = records_key(bytes, id, UINT64_MAX);
+        error = key_seek(txn, records_database(sessions), MDB_SET_RANGE, &key, &value);
+    }
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+int sessions_rewind(struct sessions *sessions, MDB_txn *txn)
+{
+    int error = 0;
+
+    while (!LIST_EMPTY(&sessions->dirty) && error == 0) {
+        struct session *session = LIST_FIRST(&sessions->dirty);
+        LIST_REMOVE(session, in_dirty);
+        session->is_dirty = false;
+        session->group_start = session->group_end = 0;
+        buf_clear(&session->pending);
+        if (session->capacity > 0)
+            memset(session->slots, 0, session->capacity * sizeof(session->slots[0]));
+        error = session_load(sessions, session, txn);
+    }
+    return error;
+}
+
+static int sessions_compare_use(const void *a, const void *b)
+{
+    const struct session *const *left = (const struct session *const *)a;
+    const struct session *const *right = (const struct session *const *)b;
+
+    return ((*left)->last_used > (*right)->last_used) - ((*left)->last_used < (*right)->last_used);
+}
+
+static void sessions_sort_by_use(struct sessions *sessions)
+{
+    struct session **order = mem_alloc(LIMIT_SESSIONS * sizeof(struct session *));
+    unsigned count = 0;
+
+    for (struct session *session = TAILQ_FIRST(&sessions->by_use); session != NULL;
+         session = TAILQ_NEXT(session, by_use))
+        order[count++] = session;
+    qsort((void *)order, count, sizeof(struct session *), sessions_compare_use);
+    for (unsigned i = 0; i < count; i++)
+        sessions_make_newest(sessions, order[i]);
+    free((void *)order);
+}
+
+int sessions_load(struct sessions **out, const struct map *map, MDB_txn *txn)
+{
+    struct sessions *sessions = mem_alloc(sizeof(*sessions));
+
+    sessions->map = map;
+    TAILQ_INIT(&sessions->by_use);
+    buf_init(&sessions->detail, LIMIT_MESSAGE_BYTES);
+    int error = sessions_load_all(sessions, txn);
+    if (error == 0)
+        sessions_sort_by_use(sessions);
+    else
+        sessions_free(&sessions);
+    *out = sessions;
+    return error;
+}
+
+/* ---- the rules ------------------------------------------------------------------------------- */
+
+static int sessions_forget_oldest(struct sessions *sessions, MDB_txn *txn)
+{
+    struct session *session = TAILQ_FIRST(&sessions->by_use);
+
+    int error = session_erase(sessions, session, txn);
+    if (error != 0)
+        return error;
+    if (session->is_dirty)
+        LIST_REMOVE(session, in_dirty);
+    table_remove(&sessions->table, &session->entry);
+    TAILQ_REMOVE(&sessions->by_use, session, by_use);
+    session_free(session);
+    return 0;
+}
 
 static void sessions_mark_dirty(struct sessions *sessions, struct session *session)
 {
     if (session->is_dirty)
         return;
     session->is_dirty = true;
-    session->next_dirty = sessions->dirty;
-    sessions->dirty = session;
+    LIST_INSERT_HEAD(&sessions->dirty, session, in_dirty);
 }
 
 static void sessions_use(struct sessions *sessions, struct session *session, uint64_t index,
@@ -234,7 +597,7 @@ static void sessions_use(struct sessions *sessions, struct session *session, uin
 static int sessions_open(struct sessions *sessions, MDB_txn *txn,
                          const struct session_origin *origin, struct session **out)
 {
-    if (sessions->count == LIMIT_SESSIONS) { /* rule 5 */
+    if (sessions->table.count == LIMIT_SESSIONS) { /* rule 5 */
         int error = sessions_forget_oldest(sessions, txn);
         if (error != 0)
             return error;
@@ -301,8 +664,6 @@ void sessions_remember(struct sessions *sessions, const struct session_origin *o
     session_encode(session, origin->sequence, result);
 }
 
-/* ---- final results (rule 7) ---- */
-
 bool sessions_wait(const struct sessions *sessions, uint64_t session_id, uint64_t sequence)
 {
     const struct session *session = sessions_find(sessions, session_id);
@@ -326,9 +687,6 @@ int sessions_finish(struct sessions *sessions, uint64_t session_id, uint64_t seq
     session_encode(session, sequence, result);
     return 0;
 }
-
-/* ---- remembered results -----------------------------------------------------------------------
- */
 
 int sessions_recall(struct sessions *sessions, MDB_txn *txn, uint64_t session_id, uint64_t sequence,
                     struct session_result *result)

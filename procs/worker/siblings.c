@@ -1,10 +1,12 @@
-/* siblings.c - the links to the other state workers of this node, and the entries that the worker
- * shares with them. verdicts.h has the rules. */
+/* siblings.c - exchanges verdicts, and acts on their outcome. */
+#include "procs/worker/siblings.h"
+
 #include "base/check.h"
-#include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "procs/worker/worker_private.h"
+#include "ipc/link_private.h"
+#include "procs/worker/commit.h"
+#include "procs/worker/worker.h"
 
 /* While this much waits for a sibling, the next message stays owed. */
 #define SIBLINGS_QUEUED_BYTES (1u << 20)
@@ -87,7 +89,7 @@ bool siblings_apply(struct worker *worker, const struct backlog_item *first)
         worker_fail(worker, "rehearse", error);
     FAILPOINT_OF("verdict_given", self);
     if (step == VERDICTS_FORGOTTEN)
-        worker_begin_anew(worker, "another worker continues from a later snapshot");
+        worker_restart_empty(worker, "another worker continues from a later snapshot");
     if (step == VERDICTS_WAIT)
         return false;
     FAILPOINT_OF("verdict_heard", self);

@@ -1,11 +1,16 @@
-/* stream.c - the worker's end of the worker stream: asks for it, and applies its entries. */
+/* stream.c - the messages from raft, and the order in which they take effect. */
+#include "procs/worker/stream.h"
+
 #include <string.h>
 
-#include "base/check.h"
 #include "base/clock.h"
-#include "base/error.h"
 #include "base/log.h"
-#include "procs/worker/worker_private.h"
+#include "procs/worker/commit.h"
+#include "procs/worker/map_room.h"
+#include "procs/worker/siblings.h"
+#include "procs/worker/sweeper.h"
+#include "procs/worker/worker.h"
+#include "procs/worker/worker_snapshots.h"
 
 #define STREAM_HOLD_NS NS_PER_S
 #define STREAM_TURN_ITEMS 1024 /* of the backlog; then results and reports leave */
@@ -13,24 +18,7 @@
 static void stream_set_leader(struct worker *worker, bool is_leader)
 {
     worker->is_leader = is_leader;
-    sweeper_on_role_changed(&worker->backfill, worker);
-    if (worker->kind->role_changed != NULL)
-        worker->kind->role_changed(worker->kind->arg, worker);
-}
-
-void stream_resume(struct worker *worker)
-{
-    struct msg_resume resume = {.applied_index = worker->applier.last_index,
-                                .state_hash = worker->applier.state_hash};
-
-    if (worker->stream == STREAM_ENDED || !link_is_up(worker->raft))
-        return;
-    if (resume.applied_index > 0)
-        memcpy(resume.lineage, worker->applier.lineage, sizeof(resume.lineage));
-    worker->stream = STREAM_ASKED;
-    backlog_clear(&worker->backlog);
-    int error = msg_resume_send(worker->raft, &resume);
-    CHECK(error == 0 || error == E_PEER_DOWN); /* the link is down: RESUME is sent when it is up */
+    sweepers_on_role_changed(worker);
 }
 
 static void stream_on_up(void *arg, const struct link_peer *peer)
@@ -42,7 +30,7 @@ static void stream_on_up(void *arg, const struct link_peer *peer)
         return;
     worker_commit(worker);                     /* of an earlier connection */
     if (!worker_snapshots_are_loading(worker)) /* otherwise after the loading */
-        stream_resume(worker);
+        worker_resume(worker);
 }
 
 static void stream_on_down(void *arg)
@@ -53,7 +41,7 @@ static void stream_on_down(void *arg)
         return;
     worker->stream = STREAM_DOWN;
     worker->is_awaited = false;
-    stream_show_lack(worker);
+    worker_show_lack(worker);
     loop_timer_clear(worker->loop, &worker->hold_timer);
     loop_timer_clear(worker->loop, &worker->report_timer);
     worker_snapshots_on_down(worker);
@@ -77,7 +65,53 @@ static void stream_on_resume_ok(struct worker *worker, struct unpack *body)
     LOG_INFO("stream_resumed", LOG_U64("applied_index", applier->last_index));
 }
 
-/* ---- messages that must keep the order of the log ---- */
+/* ---- when space is lacking ------------------------------------------------------------------- */
+
+/* Entries that arrived in the meantime were skipped, so the worker asks for them again. */
+static void stream_on_hold_over(void *arg)
+{
+    struct worker *worker = arg;
+
+    if (!worker_may_write(worker, worker->held_bytes)) {
+        loop_timer_set(worker->loop, &worker->hold_timer,
+                       loop_now_ns(worker->loop) + STREAM_HOLD_NS);
+        return;
+    }
+    LOG_INFO("apply_goes_on", LOG_U64("applied_index", worker->applier.last_index));
+    worker_resume(worker);
+    worker_show_lack(worker);
+}
+
+/* Stops applying until there is space for a command of this size. */
+static void stream_hold(struct worker *worker, uint64_t bytes)
+{
+    LOG_ERROR("apply_held", LOG_STR("folder", worker->folder),
+              LOG_U64("reserve_bytes", worker->kind->reserve_bytes),
+              LOG_U64("command_bytes", bytes),
+              LOG_U64("applied_index", worker->applier.last_index));
+    worker->stream = STREAM_HELD;
+    worker->held_bytes = bytes;
+    worker_show_lack(worker);
+    loop_timer_set(worker->loop, &worker->hold_timer, loop_now_ns(worker->loop) + STREAM_HOLD_NS);
+}
+
+/* Commits if the entry needs a new transaction. False: there is no space, and the stream is
+ * held. */
+static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
+{
+    const struct applier *applier = &worker->applier;
+    uint64_t weight = command_weight(entry->command);
+
+    if (applier_is_full(applier, weight) || map_room_is_short() ||
+        applier_must_commit(applier, entry->command))
+        worker_commit(worker);
+    if (applier->txn != NULL || worker_may_write(worker, weight))
+        return true;
+    stream_hold(worker, weight);
+    return false;
+}
+
+/* ---- messages that must keep the order of the log -------------------------------------------- */
 
 static bool stream_is_shared(const struct worker *worker, const struct backlog_item *item)
 {
@@ -101,7 +135,7 @@ static bool stream_take(struct worker *worker, const struct backlog_item *item)
         const bool is_shared = stream_is_shared(worker, item);
         if (is_shared && verdicts_will_rehearse(&worker->verdicts, &item->apply))
             worker_commit(worker);
-        if (!worker_prepare(worker, &item->apply))
+        if (!stream_prepare(worker, &item->apply))
             return true;
         if (!is_shared)
             worker_apply(worker, &item->apply, false);
@@ -152,32 +186,13 @@ void stream_run_backlog(struct worker *worker)
     loop_run_again(worker->loop);
 }
 
-/* ---- reports and roles ---- */
-
-static void stream_send_applied(struct worker *worker)
-{
-    const struct applier *applier = &worker->applier;
-    const struct msg_applied msg = {.index = applier->last_index,
-                                    .state_hash = applier->state_hash,
-                                    .checkpoint_index = applier->checkpoint_index,
-                                    .checkpoint_hash = applier->checkpoint_hash};
-
-    loop_timer_clear(worker->loop, &worker->report_timer);
-    worker->unreported.batches = 0;
-    worker->unreported.bytes = 0;
-    worker->unreported.checkpoint_index = msg.checkpoint_index;
-    if (worker->stream != STREAM_FLOWING && worker->stream != STREAM_HELD)
-        return; /* RESUME will report it */
-    int error = msg_applied_send(worker->raft, &msg);
-    /* The next message will report more. */
-    CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
-}
+/* ---- reports and roles ----------------------------------------------------------------------- */
 
 /* What this turn has applied so far may not be committed yet. */
 static void stream_on_report_timer(void *arg)
 {
     worker_commit(arg);
-    stream_send_applied(arg);
+    worker_report(arg);
 }
 
 static void stream_on_role(struct worker *worker, struct unpack *body)
@@ -191,7 +206,7 @@ static void stream_on_role(struct worker *worker, struct unpack *body)
     worker_commit(worker);
     worker->is_awaited = msg.is_awaited;
     if (msg.is_awaited && worker->report_timer.due_ns != 0)
-        stream_send_applied(worker);
+        worker_report(worker);
     stream_set_leader(worker, msg.is_leader);
 }
 
@@ -224,64 +239,6 @@ static void stream_on_message(void *arg, enum msg type, struct unpack *body)
     }
 }
 
-/* ---- no room ---- */
-
-void stream_show_lack(struct worker *worker)
-{
-    enum board_lack lack = worker->lacks_large ? BOARD_LACKS_LARGE : BOARD_LACKS_NOTHING;
-
-    if (worker->is_short)
-        lack = BOARD_LACKS_GROWTH;
-    if (worker->stream == STREAM_HELD || worker->loading.lacks_room)
-        lack = BOARD_LACKS_ALL;
-    board_write_lack(worker->board, worker->kind->proc, lack);
-}
-
-/* Entries that arrived in the meantime were skipped, so the worker asks for them again. */
-static void stream_on_hold_over(void *arg)
-{
-    struct worker *worker = arg;
-
-    if (!worker_may_write(worker, worker->held_bytes)) {
-        loop_timer_set(worker->loop, &worker->hold_timer,
-                       loop_now_ns(worker->loop) + STREAM_HOLD_NS);
-        return;
-    }
-    LOG_INFO("apply_goes_on", LOG_U64("applied_index", worker->applier.last_index));
-    stream_resume(worker);
-    stream_show_lack(worker);
-}
-
-void stream_hold(struct worker *worker, uint64_t bytes)
-{
-    LOG_ERROR("apply_held", LOG_STR("folder", worker->folder),
-              LOG_U64("reserve_bytes", worker->kind->reserve_bytes),
-              LOG_U64("command_bytes", bytes),
-              LOG_U64("applied_index", worker->applier.last_index));
-    worker->stream = STREAM_HELD;
-    worker->held_bytes = bytes;
-    stream_show_lack(worker);
-    loop_timer_set(worker->loop, &worker->hold_timer, loop_now_ns(worker->loop) + STREAM_HOLD_NS);
-}
-
-/* ---- calls of the worker's other files --------------------------------------------------------
- */
-
-void stream_report(struct worker *worker)
-{
-    const struct applier *applier = &worker->applier;
-    bool is_due = worker->is_awaited || worker->unreported.batches >= RAFT_WORKER_REPORT_BATCHES ||
-                  worker->unreported.bytes >= RAFT_WORKER_REPORT_BYTES ||
-                  worker->unreported.checkpoint_index != applier->checkpoint_index;
-
-    worker->shown_index = applier->last_index;
-    if (is_due)
-        stream_send_applied(worker);
-    else if (worker->report_timer.due_ns == 0)
-        loop_timer_set(worker->loop, &worker->report_timer,
-                       loop_now_ns(worker->loop) + RAFT_WORKER_REPORT_MS * NS_PER_MS);
-}
-
 int stream_open(struct worker *worker)
 {
     const struct link_options options = {
@@ -296,54 +253,10 @@ int stream_open(struct worker *worker)
         .arg = worker,
     };
 
-    stream_show_lack(worker); /* an earlier life of this process may have ended while it waited */
+    worker_show_lack(worker); /* an earlier life of this process may have ended while it waited */
     worker->hold_timer.fire = stream_on_hold_over;
     worker->hold_timer.arg = worker;
     worker->report_timer = (struct loop_timer){.fire = stream_on_report_timer, .arg = worker};
     int error = link_open(&worker->raft, &options);
     return error != 0 ? error : link_attach(worker->raft, worker->loop);
-}
-
-/* This worker has applied the raise, so every later leader has it in its log, before this entry. */
-static int stream_propose(struct worker *worker, const struct msg_worker_propose *msg)
-{
-    if (worker->raft == NULL)
-        return E_PEER_DOWN;
-    if (command_level_of(msg->command) > worker->applier.level)
-        return E_UPGRADE_PENDING;
-    return msg_worker_propose_send(worker->raft, msg);
-}
-
-int worker_propose(struct worker *worker, struct slice command)
-{
-    const struct msg_worker_propose msg = {.command = command};
-
-    return stream_propose(worker, &msg);
-}
-
-int worker_propose_to_all(struct worker *worker, struct slice command)
-{
-    const struct msg_worker_propose msg = {.command = command, .is_for_all = true};
-
-    return stream_propose(worker, &msg);
-}
-
-uint32_t worker_level(const struct worker *worker)
-{
-    return worker->applier.level;
-}
-
-bool worker_is_leader(const struct worker *worker)
-{
-    return worker->is_leader;
-}
-
-uint64_t worker_cluster_time_ms(const struct worker *worker)
-{
-    return board_cluster_time_ms(worker->board);
-}
-
-bool worker_has_cluster_time(const struct worker *worker)
-{
-    return board_has_cluster_time(worker->board);
 }

@@ -1,20 +1,27 @@
-/* sweeper.c - see sweeper.h. */
+/* sweeper.c - decides when each job proposes its next command. */
 #include "procs/worker/sweeper.h"
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "procs/worker/worker.h"
 
-#define SWEEPER_COMMAND_BYTES 64
+#define SWEEPER_TIME_MS 100 /* between two checks whether cluster time is known */
+#define SWEEPER_BACKFILL_PAUSE_MS 1
+
+struct sweeper {
+    struct sweeper_job job;
+    struct worker *worker;
+    struct loop_timer timer;
+    bool is_in_flight;
+    uint64_t applied; /* commands of this job, at the time of the proposal */
+    uint64_t pause_until_ns, retry_at_ns;
+};
 
 static void sweeper_propose(struct sweeper *sweeper, const struct command *command, uint64_t now_ns)
 {
-    struct buf bytes;
+    int error = worker_propose(sweeper->worker, command, sweeper->job.is_for_all);
 
-    buf_init(&bytes, SWEEPER_COMMAND_BYTES);
-    CHECK(command_encode(&bytes, command) == 0);
-    int error = worker_propose(sweeper->worker, buf_slice(&bytes));
-    buf_fini(&bytes);
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY); /* the timer tries again */
     sweeper->is_in_flight = true;
     sweeper->applied = *sweeper->job.applied;
@@ -34,23 +41,24 @@ static void sweeper_note_done(struct sweeper *sweeper, uint64_t now_ns)
 
 static void sweeper_drive(struct sweeper *sweeper)
 {
-    struct loop *loop = worker_loop(sweeper->worker);
+    const struct worker *worker = sweeper->worker;
+    struct loop *loop = worker->loop;
     uint64_t now_ns = loop_now_ns(loop), at_ns;
     struct command command;
 
     sweeper_note_done(sweeper, now_ns);
-    uint64_t due_ms = sweeper->job.next(sweeper->job.state, &command);
-    if (!worker_is_leader(sweeper->worker) || due_ms == UINT64_MAX ||
-        command_level((int)command.operation) > worker_level(sweeper->worker)) {
+    uint64_t due_ms =
+        worker->is_leader ? sweeper->job.next(sweeper->job.state, &command) : UINT64_MAX;
+    if (due_ms == UINT64_MAX || command_level((int)command.operation) > worker->applier.level) {
         sweeper->is_in_flight = false;
         loop_timer_clear(loop, &sweeper->timer);
         return;
     }
-    if (!worker_has_cluster_time(sweeper->worker)) { /* a new leader learns it soon */
+    if (due_ms > 0 && !board_has_cluster_time(worker->board)) { /* a new leader learns it soon */
         loop_timer_set(loop, &sweeper->timer, now_ns + SWEEPER_TIME_MS * NS_PER_MS);
         return;
     }
-    uint64_t now_ms = worker_cluster_time_ms(sweeper->worker);
+    uint64_t now_ms = due_ms > 0 ? board_cluster_time_ms(worker->board) : 0;
     uint64_t due_ns = due_ms > now_ms ? now_ns + (due_ms - now_ms) * NS_PER_MS : now_ns;
     at_ns = due_ns > sweeper->pause_until_ns ? due_ns : sweeper->pause_until_ns;
     if (!sweeper->is_in_flight && at_ns <= now_ns)
@@ -63,21 +71,44 @@ static void sweeper_on_timer(void *arg)
     sweeper_drive(arg);
 }
 
-void sweeper_init(struct sweeper *sweeper, const struct sweeper_job *job)
+static uint64_t sweeper_next_backfill(const void *state, struct command *command)
 {
-    *sweeper = (struct sweeper){.job = *job};
-    sweeper->timer = (struct loop_timer){.fire = sweeper_on_timer, .arg = sweeper};
+    const struct usage *usage = state;
+
+    *command = (struct command){.operation = COMMAND_QUOTA_COUNT};
+    return usage->backfill.stage == QUOTA_BACKFILL_DONE ? UINT64_MAX : 0;
 }
 
-void sweeper_on_committed(struct sweeper *sweeper, struct worker *worker)
+void sweepers_open(struct worker *worker)
 {
-    sweeper->worker = worker;
-    sweeper_drive(sweeper);
+    const struct usage *usage = &worker->applier.usage;
+    const struct sweeper_job backfill = {sweeper_next_backfill, usage, &usage->steps,
+                                         SWEEPER_BACKFILL_PAUSE_MS, false};
+    const struct sweeper_job *jobs = worker->kind->sweepers;
+    unsigned count = 0;
+
+    while (jobs != NULL && jobs[count].next != NULL)
+        count++;
+    worker->sweeper_count = count + 1;
+    worker->sweepers = mem_alloc(worker->sweeper_count * sizeof(*worker->sweepers));
+    for (unsigned i = 0; i <= count; i++) {
+        struct sweeper *sweeper = &worker->sweepers[i];
+        *sweeper = (struct sweeper){.job = i < count ? jobs[i] : backfill,
+                                    .worker = worker,
+                                    .timer = {.fire = sweeper_on_timer, .arg = sweeper}};
+    }
 }
 
-void sweeper_on_role_changed(struct sweeper *sweeper, struct worker *worker)
+void sweepers_on_committed(struct worker *worker)
 {
-    sweeper->worker = worker;
-    sweeper->is_in_flight = false;
-    sweeper_drive(sweeper);
+    for (unsigned i = 0; i < worker->sweeper_count; i++)
+        sweeper_drive(&worker->sweepers[i]);
+}
+
+void sweepers_on_role_changed(struct worker *worker)
+{
+    for (unsigned i = 0; i < worker->sweeper_count; i++) {
+        worker->sweepers[i].is_in_flight = false;
+        sweeper_drive(&worker->sweepers[i]);
+    }
 }

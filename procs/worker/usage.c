@@ -1,4 +1,4 @@
-/* usage.c - see usage.h. */
+/* usage.c - accounts of scopes, the backfill, and limits. */
 #include "procs/worker/usage.h"
 
 #include <string.h>
@@ -6,12 +6,10 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
-#include "procs/worker/applier.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 #include "shm/volatile.h"
 
-#define USAGE_STEP_PAUSE_MS 1
 #define USAGE_ID_BYTES 8
 #define USAGE_RECORD_BYTES 40 /* for LMDB's own bytes, and pages that are not full */
 #define USAGE_INDEX_BYTES 64  /* for a second record that refers to this one */
@@ -27,11 +25,12 @@ static const struct usage_source {
     enum quota_kind kind;
     bool has_index;
     bool is_by_queue; /* keys begin with the id of a queue instead of a scope */
+    bool is_watched;  /* each write needs a worker_turn_changed */
 } usage_sources[] = {
-    {MAP_VALUES_DB, MAP_VALUES, QUOTA_VALUES, .has_index = false},
-    {MAP_ATOMICS, MAP_VALUES, QUOTA_VALUES, .has_index = false},
+    {MAP_VALUES_DB, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
+    {MAP_ATOMICS, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
     {MAP_LOCKS, MAP_VALUES, QUOTA_VALUES, .has_index = true},
-    {MAP_CACHE, MAP_VOLATILE, QUOTA_CACHE, .has_index = true},
+    {MAP_CACHE, MAP_VOLATILE, QUOTA_CACHE, .has_index = true, .is_watched = true},
     {MAP_QUEUES, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true},
     {MAP_ITEMS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
     {MAP_HELD, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true},
@@ -109,6 +108,7 @@ static int usage_book(struct usage *usage, MDB_txn *txn, const struct scope *sco
         return error;
     if (quota->used[kind] < old_bytes)
         return E_CORRUPT;
+    usage->tally->has_added_usage |= new_bytes > old_bytes;
     quota->used[kind] = quota->used[kind] - old_bytes + new_bytes;
     return 0;
 }
@@ -116,13 +116,13 @@ static int usage_book(struct usage *usage, MDB_txn *txn, const struct scope *sco
 int usage_charge(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
                  uint64_t bytes)
 {
-    return usage_book(&turn->applier->usage, turn->txn, scope, kind, 0, bytes);
+    return usage_book(turn->usage, turn->txn, scope, kind, 0, bytes);
 }
 
 int usage_refund(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
                  uint64_t bytes)
 {
-    return usage_book(&turn->applier->usage, turn->txn, scope, kind, bytes, 0);
+    return usage_book(turn->usage, turn->txn, scope, kind, bytes, 0);
 }
 
 /* ---- owners of records ---- */
@@ -141,7 +141,7 @@ int usage_add_queue(const struct worker_turn *turn, uint64_t id, const struct sc
 {
     if (turn->level < command_level(COMMAND_QUOTA_COUNT))
         return 0;
-    return usage_put_owner(&turn->applier->usage, turn->txn, id, scope);
+    return usage_put_owner(turn->usage, turn->txn, id, scope);
 }
 
 int usage_remove_queue(const struct worker_turn *turn, uint64_t id)
@@ -150,7 +150,7 @@ int usage_remove_queue(const struct worker_turn *turn, uint64_t id)
     MDB_val key = {sizeof(bytes), bytes};
 
     bytes_put_key_u64(bytes, id);
-    return map_delete_any(turn->txn, map_database(turn->applier->map, MAP_OWNERS), &key);
+    return map_delete_any(turn->txn, map_database(turn->usage->map, MAP_OWNERS), &key);
 }
 
 /* E_NOT_FOUND: the record belongs to a queue that was deleted before the census found it. */
@@ -252,23 +252,6 @@ int usage_count(struct usage *usage, MDB_txn *txn)
     return quota_backfill_put(usage->map, txn, backfill);
 }
 
-static uint64_t usage_next_step(const void *state, struct command *command)
-{
-    const struct applier *applier = state;
-
-    if (applier->usage.backfill.stage == QUOTA_BACKFILL_DONE ||
-        applier->level < command_level(COMMAND_QUOTA_COUNT))
-        return UINT64_MAX;
-    *command = (struct command){.operation = COMMAND_QUOTA_COUNT};
-    return 0;
-}
-
-void usage_init_backfill(struct sweeper *sweeper, const struct applier *applier)
-{
-    sweeper_init(sweeper, &(struct sweeper_job){usage_next_step, applier, &applier->usage.steps,
-                                                USAGE_STEP_PAUSE_MS});
-}
-
 static bool usage_has_counted(struct usage *usage, MDB_txn *txn, const struct usage_source *source,
                               const MDB_val *key)
 {
@@ -287,11 +270,14 @@ static int usage_on_resize(void *arg, MDB_txn *txn, enum map_database database, 
                            size_t old_len, size_t new_len)
 {
     const struct usage_source *source = usage_source(database);
-    const uint64_t old_bytes = usage_cost(database, key->mv_size, old_len);
-    const uint64_t new_bytes = usage_cost(database, key->mv_size, new_len);
     struct usage *usage = arg;
     struct scope scope = {0};
 
+    usage->tally->watched_writes += source->is_watched;
+    if (old_len == new_len)
+        return 0;
+    const uint64_t old_bytes = usage_cost(database, key->mv_size, old_len);
+    const uint64_t new_bytes = usage_cost(database, key->mv_size, new_len);
     if (old_bytes == new_bytes || !usage_has_counted(usage, txn, source, key))
         return 0;
     int error = usage_find_owner(usage, txn, source, key, &scope);
@@ -300,11 +286,11 @@ static int usage_on_resize(void *arg, MDB_txn *txn, enum map_database database, 
     return usage_book(usage, txn, &scope, source->kind, old_bytes, new_bytes);
 }
 
-int usage_load(struct usage *usage, struct map *map, MDB_txn *txn)
+int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_tally *tally)
 {
     uint64_t databases = 0;
 
-    *usage = (struct usage){.map = map};
+    *usage = (struct usage){.map = map, .tally = tally};
     for (size_t i = 0; i < USAGE_SOURCES; i++)
         databases |= 1ull << usage_sources[i].database;
     map_set_meter(map, (struct map_meter){databases, usage_on_resize, usage});
@@ -334,7 +320,8 @@ int usage_room(const struct worker_turn *turn, const struct scope *scope, enum q
 {
     struct quota *quota;
 
-    int error = usage_open(&turn->applier->usage, turn->txn, scope, &quota);
+    turn->usage->tally->has_asked_quota = true;
+    int error = usage_open(turn->usage, turn->txn, scope, &quota);
     *out = quota->limit[kind];
     if (*out != QUOTA_NONE)
         *out = *out > quota->used[kind] ? *out - quota->used[kind] : 0;
@@ -344,7 +331,8 @@ int usage_room(const struct worker_turn *turn, const struct scope *scope, enum q
 void usage_refuse(enum quota_kind kind, struct worker_result *result)
 {
     result->error = E_QUOTA_EXCEEDED;
-    result->detail = slice_text(quota_name(kind));
+    buf_clear(&result->detail);
+    worker_result_add(result, slice_text(quota_name(kind)));
 }
 
 int usage_admit(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
@@ -370,7 +358,7 @@ int usage_admit_put(const struct worker_turn *turn, enum map_database database,
     int error = usage_room(turn, &command->scope, kind, &room);
     if (error != 0 || bytes <= room)
         return error;
-    error = key_find(turn->txn, map_database(turn->applier->map, database), &command->scope,
+    error = key_find(turn->txn, map_database(turn->usage->map, database), &command->scope,
                      command->key, &old);
     if (error != 0 || bytes > room + usage_cost(database, key_len, old.mv_size))
         usage_refuse(kind, result);
@@ -380,7 +368,7 @@ int usage_admit_put(const struct worker_turn *turn, enum map_database database,
 int usage_set_limits(const struct worker_turn *turn, const struct command *command,
                      struct worker_result *result)
 {
-    struct usage *usage = &turn->applier->usage;
+    struct usage *usage = turn->usage;
     const uint8_t *limits = command->limits.data;
     struct quota *quota;
 
@@ -401,7 +389,7 @@ int usage_remove_limits(const struct worker_turn *turn, const struct scope *scop
 {
     struct quota *quota;
 
-    int error = usage_open_to_change(&turn->applier->usage, turn->txn, scope, &quota);
+    int error = usage_open_to_change(turn->usage, turn->txn, scope, &quota);
     for (unsigned kind = 0; kind < QUOTA_KINDS; kind++)
         quota->limit[kind] = QUOTA_NONE;
     return error;

@@ -11,13 +11,13 @@
  * log alone (I2), and nothing is stored while an older release could still open the map. Limits can
  * be set once the census is done.
  *
- * The applier owns the ledger, and stores it or rolls it back with the transaction. Functions
+ * The applier owns the accounts, and stores them or rolls them back with the transaction. Functions
  * return 0, E_IO or E_CORRUPT.
  */
 #ifndef INSI_PROCS_WORKER_USAGE_H
 #define INSI_PROCS_WORKER_USAGE_H
 
-#include "procs/worker/sweeper.h"
+#include "procs/worker/turn.h"
 #include "shm/quota.h"
 
 #define USAGE_ACCOUNTS 64       /* in memory; each has a bit in `loaded` and `changed` */
@@ -30,6 +30,7 @@ struct usage_account {
 
 struct usage {
     const struct map *map;
+    struct turn_tally *tally; /* of the command that is being applied */
     struct quota_backfill backfill;
     uint64_t steps; /* of the census, since the map was opened */
     uint64_t loaded, changed;
@@ -70,11 +71,10 @@ int usage_remove_limits(const struct worker_turn *turn, const struct scope *scop
 
 /* ---- for the worker's library ---- */
 
-int usage_load(struct usage *usage, struct map *map, MDB_txn *txn);
+int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_tally *tally);
 void usage_rewind(struct usage *usage);
 int usage_store(struct usage *usage, MDB_txn *txn);
 
 int usage_count(struct usage *usage, MDB_txn *txn); /* does a step of the census */
-void usage_init_backfill(struct sweeper *sweeper, const struct applier *applier);
 
 #endif

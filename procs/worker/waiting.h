@@ -22,7 +22,7 @@
 #ifndef INSI_PROCS_WORKER_WAITING_H
 #define INSI_PROCS_WORKER_WAITING_H
 
-#include "procs/worker/worker_kind.h"
+#include "procs/worker/turn.h"
 #include "shm/keys.h"
 
 #define WAITING_PARAMS_BYTES 320

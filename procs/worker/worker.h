@@ -1,36 +1,16 @@
-/* worker.h - runs a state worker. Storage, cacheq and events only add a few hooks (worker_kind.h).
- *
- * The library opens the map by the rules of store.h, follows raft's worker stream, keeps
- * sessions (sessions.h), applies entries in transactions (applier.h), publishes the applied index
- * on the board, sends results to the gateways of this node, and stops cleanly. Each kind of worker
- * adds how it applies commands to its own databases.
- */
-#ifndef INSI_PROCS_WORKER_H
-#define INSI_PROCS_WORKER_H
-
-#include <stdbool.h>
-#include <stdint.h>
+/* worker.h - a running state worker: its map, its links, its space, and how it fails. run.h starts
+ * one. */
+#ifndef INSI_PROCS_WORKER_WORKER_H
+#define INSI_PROCS_WORKER_WORKER_H
 
 #include "base/path.h"
 #include "procs/worker/worker_kind.h"
 
-/* Runs the whole process. */
-_Noreturn void worker_run(const struct worker_kind *kind, int argc, char **argv);
-
-/* Asks raft to propose a command of this worker, without a session. The command may get lost or be
- * applied twice, so that must do no harm. E_PEER_DOWN, E_BUSY, E_TOO_LARGE. E_UPGRADE_PENDING: the
- * command does not exist yet at the cluster's level. */
-int worker_propose(struct worker *worker, struct slice command);
-/* The same, in one entry that every state worker of every node applies. */
-int worker_propose_to_all(struct worker *worker, struct slice command);
-
-bool worker_is_leader(const struct worker *worker); /* as this node's raft process last reported */
-uint32_t worker_level(const struct worker *worker); /* the cluster's, as far as it has applied */
-/* The current time, once it is known. */
-uint64_t worker_cluster_time_ms(const struct worker *worker);
-bool worker_has_cluster_time(const struct worker *worker);
 struct loop *worker_loop(struct worker *worker);
 struct link *worker_gateway_link(struct worker *worker, unsigned gateway);
+/* The paths of this node. */
+const struct node_paths *worker_paths(const struct worker *worker);
+struct board *worker_board(struct worker *worker);
 
 /* All entries up to this index have been applied. */
 uint64_t worker_applied_index(const struct worker *worker);
@@ -41,22 +21,42 @@ uint64_t worker_applied_index(const struct worker *worker);
 MDB_txn *worker_read_begin(struct worker *worker);
 void worker_read_end(struct worker *worker);
 
-/* Runs a transaction without an entry, in which the hook store is called: for work that is not part
- * of the replicated state. To be called from turn_ended. False: there is no room for it now. */
-bool worker_keep_house(struct worker *worker);
-
 /* How much the changes that the map retains for watchers may take, and how much they do. */
 void worker_set_retention(struct worker *worker, uint64_t bytes);
 uint64_t worker_retained_bytes(const struct worker *worker);
 
-/* The paths of this node. */
-const struct node_paths *worker_paths(const struct worker *worker);
-struct board *worker_board(struct worker *worker);
 /* Reports that room is short, so that the leader refuses writes that make this worker's data larger
  * (ipc/growth.h). True: this has changed. */
 bool worker_show_short(struct worker *worker, bool is_short);
 
 /* To be called after a failed call on the map. After E_CORRUPT the map is removed. */
 _Noreturn void worker_fail(struct worker *worker, const char *what, int error);
+
+/* ---- for the files of this library ---- */
+
+void worker_open_applier(struct worker *worker); /* over worker->map */
+void worker_resume(struct worker *worker);       /* asks raft for the stream, if the link is up */
+
+/* Asks raft to propose a command of this worker, without a session. The command may get lost or be
+ * applied twice, so that must do no harm. is_for_all: every state worker applies it. Returns
+ * E_PEER_DOWN, E_BUSY, or E_UPGRADE_PENDING if the cluster's level does not have the command. */
+int worker_propose(struct worker *worker, const struct command *command, bool is_for_all);
+
+/* Whether there is room for a transaction with this many bytes of commands. This decides only when
+ * something is applied, never how. */
+bool worker_may_write(const struct worker *worker, uint64_t bytes);
+/* The free space that the file system needs for a new map, or for a map in addition to the map's
+ * own bytes. */
+uint64_t worker_room_for_map(const struct worker *worker);
+/* Shows on the board what this worker has no room for. */
+void worker_show_lack(struct worker *worker);
+
+/* If map_check_written returns E_CORRUPT, removes the map and ends the process. */
+void worker_check_written(struct worker *worker);
+void worker_release_readers(struct worker *worker); /* that died while they read the map */
+/* Removes the map and ends the process. After the restart, raft sends everything again. */
+_Noreturn void worker_restart_empty(struct worker *worker, const char *reason);
+/* Raft or this worker found that the state does not belong to this log. Removes it. */
+_Noreturn void worker_rebuild(struct worker *worker, const char *reason);
 
 #endif

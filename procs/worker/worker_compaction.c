@@ -4,17 +4,19 @@
  * helper writes to the disk what the steps have added, one MiB at a time (base/spool.h).
  * The steps of all compactions take at most a tenth of the worker's time, however much is written.
  */
+#include "procs/worker/worker_compaction.h"
+
 #include <errno.h>
 
 #include "base/check.h"
 #include "base/clock.h"
-#include "base/duty_cycle.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "base/room.h"
+#include "procs/worker/commit.h"
 #include "procs/worker/store.h"
-#include "procs/worker/worker_private.h"
+#include "procs/worker/worker.h"
 
 #define COMPACTION_STEP_NS NS_PER_MS
 #define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */

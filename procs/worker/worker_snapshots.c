@@ -1,5 +1,6 @@
-/* worker_snapshots.c - a worker's part in snapshots: copies its map while it continues to apply,
- * and loads the state of a snapshot. */
+/* worker_snapshots.c - the steps of making and of loading, between the loop and its helpers. */
+#include "procs/worker/worker_snapshots.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -8,8 +9,11 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
+#include "procs/worker/commit.h"
+#include "procs/worker/results.h"
 #include "procs/worker/store.h"
-#include "procs/worker/worker_private.h"
+#include "procs/worker/worker.h"
+#include "procs/worker/worker_compaction.h"
 
 #define LOADING_WAIT_NS NS_PER_S /* between two looks for room */
 
@@ -36,15 +40,6 @@ static void making_run(struct helper_job *job)
     struct worker_making *making = (struct worker_making *)job;
 
     snapshot_copy_run(&making->copy);
-}
-
-void worker_snapshots_on_committed(struct worker *worker)
-{
-    struct worker_making *making = &worker->making;
-
-    if (making->is_running && making->timer.due_ns == 0 &&
-        map_copy_missing_bytes(making->copy.state) > 0)
-        loop_timer_set(worker->loop, &making->timer, loop_now_ns(worker->loop));
 }
 
 /* A map that cannot be copied completely is removed. It is made again from an older snapshot and
@@ -242,6 +237,29 @@ static int loading_check(const struct worker_loading *loading, struct map *stage
     return is_right ? 0 : E_CORRUPT;
 }
 
+/* Readers that have the old files open continue with the old state until they see the new
+ * generation. The generation is raised before the new files count. After a crash in between, the
+ * map is made again, and the generation is raised again. */
+static void worker_replace_map(struct worker *worker, struct map *staged)
+{
+    const enum proc proc = worker->kind->proc;
+
+    applier_close(&worker->applier);
+    map_close(&worker->map);
+    worker->map = staged;
+    board_write_applied(worker->board, proc, 0);
+    board_write_data(worker->board, proc, 0); /* not known until the next look */
+    if (store_place(staged, worker->folder) != 0)
+        process_exit(&worker->process, 1);
+    FAILPOINT("map_placed");
+    worker_open_applier(worker);
+    board_raise_generation(worker->board, proc);
+    if (store_accept(worker->folder, board_read_map_token(worker->board, proc)) != 0)
+        process_exit(&worker->process, 1);
+    FAILPOINT("map_accepted");
+    results_push(worker); /* the stream did not bring these results */
+}
+
 static int loading_take(struct worker *worker)
 {
     struct worker_loading *loading = &worker->loading;
@@ -266,7 +284,7 @@ static int loading_take(struct worker *worker)
 static void loading_set_lack(struct worker *worker, bool lacks_room)
 {
     worker->loading.lacks_room = lacks_room;
-    stream_show_lack(worker);
+    worker_show_lack(worker);
 }
 
 /* A small tmpfs may not have room for the old and the new state at the same time. Then the old
@@ -287,7 +305,7 @@ static void loading_wait_for_room(struct worker *worker)
     struct worker_loading *loading = &worker->loading;
 
     if (loading_has_to_replace(worker))
-        worker_begin_anew(worker, "no room for the old state and the snapshot at the same time");
+        worker_restart_empty(worker, "no room for the old state and the snapshot at the same time");
     if (!loading->lacks_room)
         LOG_ERROR("map_has_no_room", LOG_STR("folder", worker->folder),
                   LOG_U64("needed_bytes", loading->load.bytes + loading->load.reserve_bytes));
@@ -322,7 +340,7 @@ static void loading_finish(struct worker *worker)
     if (!is_void)
         loading_answer(worker, loading->index, error);
     if (is_void || error == 0)
-        stream_resume(worker);
+        worker_resume(worker);
 }
 
 /* The map is about to be closed, which is not allowed while it is being copied. That copy was

@@ -59,7 +59,7 @@ static int write_measure(MDB_cursor *cursor, const MDB_val *key, size_t len, uns
         return map_error_unless_done("cursor", found);
     if ((flags & MDB_NOOVERWRITE) != 0)
         return E_EXISTS;
-    return old.mv_size == len ? 0 : write_resize(cursor, key, old.mv_size, len);
+    return write_resize(cursor, key, old.mv_size, len);
 }
 
 /* Where a put goes. Only metered ones have a cursor, because it costs an allocation. */

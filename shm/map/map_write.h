@@ -11,8 +11,8 @@
 
 #include "shm/map/map.h"
 
-/* Called before a record gets another size; 0 stands for no record. It may write to other
- * databases. An error stops the write. */
+/* Called before a record is written or deleted; a length of 0 stands for no record. It may write to
+ * other databases. An error stops the write. */
 typedef int map_resize_fn(void *arg, MDB_txn *txn, enum map_database database, const MDB_val *key,
                           size_t old_len, size_t new_len);
 struct map_meter {

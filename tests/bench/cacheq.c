@@ -213,7 +213,7 @@ static void ack(const char *key)
 {
     static uint8_t id[LEASE_ID_BYTES]; /* of the last QUEUE_TAKE */
 
-    memcpy(id, cacheq.popped.data, sizeof(id));
+    memcpy(id, applier.result.detail.data, sizeof(id));
     apply(&(struct command){.operation = COMMAND_QUEUE_ACK,
                             .scope = scope,
                             .key = slice_text(key),

@@ -1,5 +1,7 @@
 #include "caching.h"
 
+#include "procs/cacheq/pops.h"
+
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,7 +30,7 @@ static const struct worker_kind kind = {.proc = PROC_CACHEQ,
                                         .rewind = cacheq_rewind,
                                         .store = cacheq_store,
                                         .apply = cacheq_apply,
-                                        .recall = leases_recall,
+                                        .recall = pops_recall,
                                         .arg = &cacheq};
 
 static void swallow_log(enum log_level level, const char *line, void *arg)
@@ -48,6 +50,7 @@ static void open_all(void)
 
 static void close_all(void)
 {
+    cr_expect_eq(applier.effects.breaches, 0, "a command has not kept to its row");
     applier_close(&applier);
     rewriting_stop();
     cacheq_free(&cacheq);
@@ -138,6 +141,14 @@ int apply_keyed(uint64_t session, uint64_t sequence, const struct command *keyed
         memcpy(last_detail, result.detail.data, len);
     last_index = result.index;
     return result.error;
+}
+
+struct slice last_items(void)
+{
+    struct replay replay = {.detail = buf_slice(&applier.result.detail)};
+    if (applier.result.error == E_REPLAYED)
+        cr_assert_eq(replay_decode(&replay, replay.detail), 0);
+    return replay.detail;
 }
 
 int apply(const struct command *command)
@@ -380,10 +391,10 @@ const char *finals(void)
 {
     size_t len = 0;
     text[0] = '\0';
-    for (unsigned i = 0; i < applier.final_count; i++) {
+    for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
         struct session_result result;
         uint64_t session, sequence;
-        applier_final(&applier, i, &session, &sequence, &result);
+        applier_deferred(&applier, i, &session, &sequence, &result);
         cr_assert_eq(result.index, next_index - 1);
         len += (size_t)snprintf(
             text + len, sizeof(text) - len, "%s%c:%llu%s%.*s", i > 0 ? "," : "",

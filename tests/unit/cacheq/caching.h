@@ -30,6 +30,9 @@ extern const struct scope scope, other_scope;
 extern char last_detail[256];
 extern uint64_t last_index;
 
+struct slice
+last_items(void); /* of the last pop with leases, repeated or recalled (ipc/popped.h) */
+
 /* Without a session. The error of the result. */
 int apply(const struct command *command);
 /* As the next one of a session; its number is returned by last_sequence. */

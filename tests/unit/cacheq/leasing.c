@@ -74,7 +74,7 @@ const char *take(const char *key, uint64_t lease_ms, uint64_t count)
     command.count = count;
     int error = apply(&command);
     cr_assert(error == 0 || error == E_QUEUE_EMPTY, "%s", error_name(error));
-    return say(error == 0 ? buf_slice(&cacheq.popped) : slice_of(NULL, 0));
+    return say(error == 0 ? last_items() : slice_of(NULL, 0));
 }
 
 static struct command once_of(const char *once, uint64_t body_hash, const char *key,
@@ -96,8 +96,7 @@ const char *take_once(const char *once, uint64_t body_hash, const char *key, uin
     struct command command = once_of(once, body_hash, key, lease_ms);
     command.count = count;
     last_error = apply(&command);
-    return say(last_error == 0 || last_error == E_REPLAYED ? buf_slice(&cacheq.popped)
-                                                           : slice_of(NULL, 0));
+    return say(last_error == 0 || last_error == E_REPLAYED ? last_items() : slice_of(NULL, 0));
 }
 
 uint64_t wait_once(uint64_t session, const char *once, const char *key, uint64_t lease_ms)
@@ -122,8 +121,8 @@ const char *given(void)
 {
     struct session_result result;
     uint64_t session, sequence;
-    cr_assert_eq(applier.final_count, 1);
-    applier_final(&applier, 0, &session, &sequence, &result);
+    cr_assert_eq(applier.effects.deferred_count, 1);
+    applier_deferred(&applier, 0, &session, &sequence, &result);
     cr_assert_eq(result.error, 0);
     return say(result.detail);
 }
@@ -132,7 +131,7 @@ const char *recalled(uint64_t session, uint64_t sequence)
 {
     int error = remembered(session, sequence);
     cr_assert(error == 0 || error == E_QUEUE_EMPTY, "%s", error_name(error));
-    return say(error == 0 ? buf_slice(&cacheq.popped) : slice_of(NULL, 0));
+    return say(error == 0 ? last_items() : slice_of(NULL, 0));
 }
 
 static int do_with(struct command *command, struct lease_id lease)
@@ -143,9 +142,10 @@ static int do_with(struct command *command, struct lease_id lease)
     int error = apply(command);
     if (error != 0)
         return error;
-    last_done = bytes_get_u64(cacheq.lost.data);
-    cr_assert(cacheq.lost.len == 8 || memcmp(cacheq.lost.data + 8, id, sizeof(id)) == 0);
-    return cacheq.lost.len == 8 ? 0 : E_NOT_FOUND;
+    last_done = bytes_get_u64(applier.result.detail.data);
+    cr_assert(applier.result.detail.len == 8 ||
+              memcmp(applier.result.detail.data + 8, id, sizeof(id)) == 0);
+    return applier.result.detail.len == 8 ? 0 : E_NOT_FOUND;
 }
 
 int ack(const char *key, struct lease_id lease)

@@ -26,7 +26,7 @@ Test(bounds, a_push_may_give_the_two_largest_items_to_one_session)
     (void)wait_to_take(SESSION_A, "q", 5000, LEASE_MS);
     now_ms += 1000;
     cr_assert_eq(push("q", largest), 0);
-    cr_assert_eq(applier.final_count, 2);
+    cr_assert_eq(applier.effects.deferred_count, 2);
     caching_commit();
     caching_restart();
     cr_assert_str_eq(lengths("q"), "0 2 0");
@@ -49,7 +49,7 @@ Test(bounds, a_pop_may_bury_the_largest_item_and_get_another)
     now_ms += LEASE_MS;
     (void)wait_to_take(SESSION_A, "dead", 5000, LEASE_MS);
     cr_assert_eq(apply_as(SESSION_A, &take_one), 0);
-    cr_assert_eq(applier.final_count, 1);
+    cr_assert_eq(applier.effects.deferred_count, 1);
     caching_commit();
     cr_assert_str_eq(lengths("q"), "0 1 0");
     cr_assert_str_eq(lengths("dead"), "0 1 0");
@@ -69,7 +69,7 @@ Test(bounds, a_transaction_ends_after_the_items_that_it_moved)
                                      .lease_ms = LEASE_MS,
                                      .count = 1};
     cr_assert_eq(apply(&take_one), 0);
-    struct slice rest = buf_slice(&cacheq.popped);
+    struct slice rest = last_items();
     struct popped popped;
     cr_assert(popped_next(&rest, &popped));
     caching_commit();

@@ -19,7 +19,7 @@ Test(delays, items_come_in_the_order_in_which_they_become_available)
     cr_assert_eq(push("q", "fourth"), 0);
     cr_assert_str_eq(last_detail, "4");
     cr_assert_str_eq(take("q", 0, 9), "first/1,second/1,third/1,fourth/1");
-    cr_assert_eq(count(cacheq.later), 0);
+    cr_assert_eq(count(cacheq.timers), 0);
 }
 
 Test(delays, an_item_is_popped_at_its_time_and_not_before)
@@ -160,21 +160,21 @@ Test(delays, what_earlier_maps_have_for_later_is_done)
     cr_assert_eq(ack("q", leases[0]), 0);
     cr_assert_eq(push_later("q", "b", 1000), 0);
     for (unsigned i = 0; i < 2; i++) {
-        cr_assert_eq(key_seek(applier.txn, cacheq.later, MDB_LAST, &key, &stored), 0);
+        cr_assert_eq(key_seek(applier.txn, cacheq.timers, MDB_LAST, &key, &stored), 0);
         cr_assert(key.mv_size == sizeof(bytes) && stored.mv_size <= sizeof(record));
         key.mv_data = memcpy(bytes, key.mv_data, sizeof(bytes));
         stored.mv_data = memcpy(record, stored.mv_data, stored.mv_size);
-        cr_assert_eq(map_delete(applier.txn, cacheq.later, &key), 0);
+        cr_assert_eq(map_delete(applier.txn, cacheq.timers, &key), 0);
         cr_assert_neq(bytes[8], 0);
         bytes[8] = 0;
-        cr_assert_eq(map_put(applier.txn, cacheq.later, &key, &stored, 0), 0);
+        cr_assert_eq(map_put(applier.txn, cacheq.timers, &key, &stored, 0), 0);
     }
     now_ms += 1000;
     cr_assert_str_eq(take("q", 0, 1), "b/1");
     now_ms += 2UL * QUEUE_ACKED_MS;
     while (cacheq.wake_ms <= now_ms)
         (void)wake();
-    cr_assert_eq(count(cacheq.later), 0);
+    cr_assert_eq(count(cacheq.timers), 0);
     cr_assert_eq(count(cacheq.acked), 0);
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "leasing.h"
+#include "procs/cacheq/queue_timers.h"
 #include "tests/unit/worker/rewriting.h"
 
 #define COMMANDS 4000
@@ -205,9 +206,10 @@ static void choose_leases(struct step *step)
 
 static void note_acked(const struct step *step)
 {
-    const uint8_t *lost = cacheq.lost.data + 8, *end = cacheq.lost.data + cacheq.lost.len;
+    const uint8_t *lost = applier.result.detail.data + 8,
+                  *end = applier.result.detail.data + applier.result.detail.len;
     /* Otherwise one of them was acked before, and this cannot tell which. */
-    bool is_first = bytes_get_u64(cacheq.lost.data) == last_index;
+    bool is_first = bytes_get_u64(applier.result.detail.data) == last_index;
     for (unsigned i = 0; i < 3; i++) {
         const uint8_t *id = step->leases + (size_t)i * LEASE_ID_BYTES;
         if (lost < end && memcmp(lost, id, LEASE_ID_BYTES) == 0) {
@@ -252,17 +254,17 @@ static void apply_step(struct step *step, bool notes)
     if (is_push(step->command.operation) && error == 0)
         pushed[number_of(step->value, strlen(step->value))] = true;
     if (takes(&step->command) && (error == 0 || error == E_REPLAYED) && notes)
-        note_popped(buf_slice(&cacheq.popped), step->command.key);
+        note_popped(last_items(), step->command.key);
     if (step->command.operation == COMMAND_QUEUE_ACK && error == 0 && notes)
         note_acked(step);
     if (!notes)
         return;
     if (step->command.operation == COMMAND_QUEUE_POP && error == 0)
         note_consumed(last_detail, strlen(last_detail));
-    for (unsigned i = 0; i < applier.final_count; i++) {
+    for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
         struct session_result result;
         uint64_t session, sequence;
-        applier_final(&applier, i, &session, &sequence, &result);
+        applier_deferred(&applier, i, &session, &sequence, &result);
         const struct step *waiter = find_step(session, sequence);
         if (result.error != 0)
             continue;
@@ -398,7 +400,7 @@ static void drain(bool found[COMMANDS])
                                   .key = slice_text(keys[i]),
                                   .count = LIMIT_BATCH_ITEMS};
         while (apply(&command) == 0) {
-            struct slice result = buf_slice(&cacheq.popped);
+            struct slice result = last_items();
             struct popped popped;
             while (popped_next(&result, &popped)) {
                 unsigned number = number_of(popped.value.data, popped.value.len);
@@ -443,18 +445,18 @@ static uint64_t size_of(MDB_dbi database, const MDB_val *key, const MDB_val *sto
                (stored->mv_size > 80 ? stored->mv_size - 80 : 0);
     if (database == cacheq.items)
         return stored->mv_size - 8 + QUEUE_ITEM_BYTES;
-    if (database == cacheq.held)
-        return stored->mv_size - 25 + QUEUE_ITEM_BYTES + QUEUE_HELD_BYTES +
+    if (database == cacheq.leased)
+        return stored->mv_size - 25 + QUEUE_ITEM_BYTES + QUEUE_LEASED_BYTES +
                (record[16] == 2 ? QUEUE_TAKEN_BYTES - IDEMPOTENCY_HASH_BYTES : 0);
-    if (database == cacheq.later)
+    if (database == cacheq.timers)
         return record[0] == QUEUE_TIMER_ITEM ? stored->mv_size - 9 + QUEUE_ITEM_BYTES : 0;
     return stored->mv_size + QUEUE_ACKED_BYTES;
 }
 
 static uint64_t used_anew(void)
 {
-    const MDB_dbi databases[] = {cacheq.cache, cacheq.queues, cacheq.items,
-                                 cacheq.held,  cacheq.later,  cacheq.acked};
+    const MDB_dbi databases[] = {cacheq.cache,  cacheq.queues, cacheq.items,
+                                 cacheq.leased, cacheq.timers, cacheq.acked};
     uint64_t size = 0;
     MDB_txn *txn;
     caching_commit();
@@ -499,9 +501,9 @@ Test(determinism, the_records_agree_at_every_step)
         }
         cr_assert_eq(count(cacheq.waiting.waiters), waiting);
         cr_assert_eq(count(cacheq.items), items);
-        cr_assert_eq(count(cacheq.later), later + count(cacheq.acked));
+        cr_assert_eq(count(cacheq.timers), later + count(cacheq.acked));
         cr_assert_eq(count(cacheq.wakes), wakes);
-        cr_assert_eq(cacheq.leased, leased);
+        cr_assert_eq(cacheq.leased_count, leased);
         cr_assert_eq(cacheq.used_bytes, used_anew(), "after %u steps", i);
     }
 }

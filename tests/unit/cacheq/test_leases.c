@@ -16,12 +16,12 @@ static void expect_all_returned(void) /* after all queues were deleted */
     while (cacheq.deleted_count > 0)
         cr_assert_eq(purge_queues(), 0);
     expect_nothing_left();
-    const MDB_dbi databases[] = {cacheq.held, cacheq.taken, cacheq.later, cacheq.wakes,
+    const MDB_dbi databases[] = {cacheq.leased, cacheq.taken, cacheq.timers, cacheq.wakes,
                                  cacheq.acked};
     for (unsigned i = 0; i < 5; i++)
         cr_assert_eq(count(databases[i]), 0, "%u", i);
     cr_assert_eq(cacheq.used_bytes, 0);
-    cr_assert_eq(cacheq.leased, 0);
+    cr_assert_eq(cacheq.leased_count, 0);
 }
 
 Test(leases, an_acked_item_is_gone_and_the_others_are_not)
@@ -110,7 +110,7 @@ Test(leases, an_ack_can_be_repeated_for_ten_minutes)
     wake();
     cr_assert_eq(ack("q", first), E_NOT_FOUND);
     cr_assert_eq(count(cacheq.acked), 0);
-    cr_assert_eq(count(cacheq.later), 0);
+    cr_assert_eq(count(cacheq.timers), 0);
     cr_assert_eq(count(cacheq.wakes), 0);
     cr_assert_eq(queue_delete("q"), 0);
     expect_all_returned();
@@ -337,7 +337,7 @@ Test(leases, results_are_remembered_without_the_items)
     cr_assert_str_eq(recalled(SESSION_A, first), "a/1,b/1,c/1");
     struct lease_id a = leases[0], b = leases[1];
     cr_assert_eq(remembered(SESSION_A, waiter), 0);
-    cr_assert_eq(cacheq.popped.len, 36 + sizeof(large) - 1);
+    cr_assert_eq(last_items().len, 36 + sizeof(large) - 1);
     cr_assert_eq(ack("q", a), 0);
     cr_assert_eq(nack("q", b, 1000), 0);
     cr_assert_str_eq(recalled(SESSION_A, first), "c/1");

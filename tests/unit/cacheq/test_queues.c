@@ -44,9 +44,9 @@ Test(queues, the_size_of_an_item_is_announced_before_a_pop_copies_it)
 {
     cr_assert_eq(queue_new("q"), 0);
     expect_push("q", "twelve bytes", "1");
-    cr_assert_eq(applier.copying_bytes, 0);
+    cr_assert_eq(applier.effects.copying_bytes, 0);
     expect_pop("q", "twelve bytes");
-    cr_assert_eq(applier.copying_bytes, 12);
+    cr_assert_eq(applier.effects.copying_bytes, 12);
 }
 
 Test(queues, a_queue_that_is_not_there_takes_and_gives_nothing)

@@ -70,10 +70,10 @@ static void apply_one(unsigned number)
         answered(session, sequence - 4000);
     int error = apply_as(session, &command);
     note_result(session, sequence, error, slice_text(last_detail));
-    for (unsigned i = 0; i < applier.final_count; i++) {
+    for (unsigned i = 0; i < applier.effects.deferred_count; i++) {
         struct session_result result;
         uint64_t fed, by;
-        applier_final(&applier, i, &fed, &by, &result);
+        applier_deferred(&applier, i, &fed, &by, &result);
         note_result(fed, by, result.error, result.detail);
     }
 }

@@ -215,7 +215,7 @@ Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
         begin_to_wait(SESSION_B, "q", 60000);
     uint64_t last = last_sequence(SESSION_B);
     cr_assert_eq(queue_delete("q"), 0);
-    cr_assert_eq(applier.final_count, PURGE_STEP_PARTS);
+    cr_assert_eq(applier.effects.deferred_count, PURGE_STEP_PARTS);
     cr_assert_eq(remembered(SESSION_A, first), E_QUEUE_NOT_FOUND);
     cr_assert_eq(remembered(SESSION_B, last), E_QUEUE_WAITING);
     cr_assert_eq(cancel(SESSION_B, last), 0);

@@ -160,7 +160,7 @@ Test(live, who_unsubscribed_hears_no_more)
     publish("t", "1");
     turns();
     cr_assert_str_eq(heard(2), "");
-    cr_assert_eq(events.feeds[0].topics.topics.count, 0);
+    cr_assert_eq(events.feeds[0].topics.entries.count, 0);
     cr_assert_eq(events.feeds[0].topics.scopes.count, 0);
 }
 

@@ -58,7 +58,7 @@ Test(many, each_gets_what_is_its_own_and_the_others_cost_nothing)
     timing_expect_below(many_ns, 20 * alone_ns + NS_PER_S);
     for (unsigned i = 1; i <= MANY; i++)
         unsubscribe(i);
-    cr_assert_eq(events.feeds[0].topics.topics.count, 0);
+    cr_assert_eq(events.feeds[0].topics.entries.count, 0);
     cr_assert_eq(events.feeds[0].topics.scopes.count, 0);
     cr_assert_eq(events.feeds[0].subscribers.count, 0);
 }

@@ -43,6 +43,7 @@ static void open_all(void)
 
 static void close_all(void)
 {
+    cr_expect_eq(applier.effects.breaches, 0, "a command has not kept to its row");
     applier_close(&applier);
     rewriting_stop();
     storage_free(&storage);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "procs/storage/apikeys.h"
 #include "storing.h"
 #include "tests/unit/worker/changed.h"
 
@@ -35,7 +36,7 @@ static int find(const uint8_t *hash, struct apikey_view *view)
     MDB_txn *txn;
     storing_commit();
     cr_assert_eq(map_write_begin(applier.map, &txn), 0);
-    int error = apikey_find(txn, storage.keys.apikeys, hash, view);
+    int error = apikey_find(txn, storage.keyring.apikeys, hash, view);
     map_write_abort(applier.map);
     return error;
 }
@@ -315,7 +316,7 @@ Test(apikeys, keys_of_an_earlier_level_are_indexed_in_steps_whatever_restarts)
     cr_assert_eq(records(MAP_KEY_ORDER) + records(MAP_SCOPE_KEYS), 0);
     applier.level = 2;
     cr_assert_eq(add_to_scope(1000), E_NOT_INDEXED);
-    while (apikeys_next_sweep(&storage.keys, &command) == 0) {
+    while (apikeys_next_sweep(&storage.keyring, &command) == 0) {
         cr_assert_eq(apply(&command), 0);
         storing_commit();
         if (++steps == 2)

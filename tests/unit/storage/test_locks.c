@@ -462,7 +462,7 @@ static void check_holders(const char *key)
 /* When no LOCK_WAKE is due, nobody waits for a lock that he could have. */
 static void check_first_waiter(const char *key)
 {
-    struct worker_turn turn = {.stamp_ms = now_ms, .applier = &applier};
+    struct worker_turn turn = {.stamp_ms = now_ms, .sessions = applier.sessions};
     struct lock_view lock = {0};
     struct lock_holder holder;
     struct waiter waiter;

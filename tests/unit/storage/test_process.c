@@ -7,8 +7,8 @@
 #include <unistd.h>
 
 #include "base/file.h"
-#include "procs/storage/purger.h"
 #include "procs/worker/deleted_scopes.h"
+#include "procs/worker/sweeper.h"
 #include "rig.h"
 
 static void open_rig(void)
@@ -656,7 +656,7 @@ Test(process, a_proposal_that_raft_lost_is_made_again)
     RIG_WAIT_FOR(rig.proposals == 1 && rig.applied_index == rig.last_index);
     uint64_t start_ms = clock_boot_ms();
     RIG_WAIT_FOR(rig.proposals == 2);
-    cr_assert_geq(clock_boot_ms() - start_ms, PURGER_RETRY_MS - 500);
+    cr_assert_geq(clock_boot_ms() - start_ms, SWEEPER_RETRY_MS - 500);
     rig.drops_proposals = false;
     RIG_WAIT_FOR(rig.proposals == 2 + SHOP_STEPS && rig.applied_index == rig.last_index);
     cr_assert_eq(rig_count_keys(&shop), 0);

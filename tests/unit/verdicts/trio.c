@@ -14,8 +14,10 @@ struct trio trio;
 static int apply_to_storage(void *arg, const struct worker_turn *turn, struct command *command,
                             struct worker_result *result)
 {
-    if (trio.fault == TRIO_APPLIED_TWICE && turn->is_transaction)
-        cr_assert_eq(storage_apply(arg, turn, command, &(struct worker_result){0}), 0);
+    if (trio.fault == TRIO_APPLIED_TWICE && turn->is_transaction) {
+        cr_assert_eq(storage_apply(arg, turn, command, result), 0);
+        worker_result_clear(result);
+    }
     return storage_apply(arg, turn, command, result);
 }
 

@@ -33,7 +33,7 @@ static int apply_next_to_nothing(void *arg, const struct worker_turn *turn, stru
     uint64_t len = (uint64_t)llabs(command->delta);
     cr_assert_leq(len, sizeof(detail));
     memset(detail, (int)('a' + turn->index % 26), len);
-    result->detail = slice_of(detail, len);
+    worker_result_add(result, slice_of(detail, len));
     result->error = command->delta < 0 ? E_CONFLICT : 0;
     return 0;
 }

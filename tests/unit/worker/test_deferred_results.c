@@ -64,8 +64,8 @@ static void expect_final(unsigned number, const char *detail)
 {
     struct session_result result;
     uint64_t session, sequence;
-    cr_assert_lt(number, applier.final_count);
-    applier_final(&applier, number, &session, &sequence, &result);
+    cr_assert_lt(number, applier.effects.deferred_count);
+    applier_deferred(&applier, number, &session, &sequence, &result);
     cr_assert_eq(session, SESSION);
     cr_assert_eq(sequence, 2);
     expect_here(result, 0);
@@ -85,10 +85,10 @@ Test(finals, a_final_result_takes_the_place_of_the_first_one)
 {
     open_both();
     expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
-    cr_assert_eq(applier.final_count, 0);
+    cr_assert_eq(applier.effects.deferred_count, 0);
     expect_remembered(3, E_QUEUE_WAITING, "");
     expect_here(finish(2, "item"), 0);
-    cr_assert_eq(applier.final_count, 1);
+    cr_assert_eq(applier.effects.deferred_count, 1);
     expect_final(0, "item");
     expect_remembered(4, 0, "item");
     restart_waiting();
@@ -125,7 +125,7 @@ Test(finals, there_is_only_one)
     expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
     expect_here(finish(2, "item"), 0);
     expect_here(finish(3, "other"), E_CONFLICT);
-    cr_assert_eq(applier.final_count, 0);
+    cr_assert_eq(applier.effects.deferred_count, 0);
     expect_remembered(4, 0, "item");
 }
 
@@ -161,7 +161,7 @@ Test(finals, nobody_waits_below_the_floor_or_in_a_session_that_is_not_known)
     expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
     expect_here(bump(SESSION, 3, 3, 0), 0);
     expect_here(finish(3, "item"), E_NOT_FOUND);
-    cr_assert_eq(applier.final_count, 0);
+    cr_assert_eq(applier.effects.deferred_count, 0);
 }
 
 Test(finals, a_final_result_does_not_count_as_a_use_of_the_session)

@@ -195,12 +195,12 @@ Test(keyed, follow_the_rules_in_any_mix)
         }
     }
     next_stamp_ms += IDEMPOTENCY_MS + IDEMPOTENCY_LATE_MS;
-    for (unsigned i = 0; i < 100 && applier.keyed.first < applier.keyed.next; i++) {
+    for (unsigned i = 0; i < 100 && applier.idempotency.first < applier.idempotency.next; i++) {
         set(SESSION, next_sequence++, 0); /* any entry removes old records */
         commit();
     }
-    cr_assert_eq(applier.keyed.first, applier.keyed.next);
-    cr_assert_leq(applier.keyed.capacity, 4096);
+    cr_assert_eq(applier.idempotency.first, applier.idempotency.next);
+    cr_assert_leq(applier.idempotency.capacity, 4096);
 }
 
 /* The state hash covers the answers. So it shows whether restarts and commits change an outcome. */

@@ -1,8 +1,8 @@
-/* locks_private.h - shared by locks.c (commands, waiters) and locks_records.c (holders). */
-#ifndef INSI_PROCS_STORAGE_LOCKS_PRIVATE_H
-#define INSI_PROCS_STORAGE_LOCKS_PRIVATE_H
+/* locks_records.h - a lock in the map: its holders, and the time at which it needs a LOCK_WAKE. */
+#ifndef INSI_PROCS_STORAGE_LOCKS_RECORDS_H
+#define INSI_PROCS_STORAGE_LOCKS_RECORDS_H
 
-#include "procs/storage/storage.h"
+#include "procs/storage/state.h"
 #include "shm/locks.h"
 
 #define LOCKS_WAKE_BYTES 8 /* of the keys of lock_wakes, before scope and key */
@@ -16,6 +16,7 @@ struct lock {
     uint64_t stored_wake_ms; /* 0: it has no record */
     bool is_given;           /* by this entry */
     bool is_due;             /* the next waiter can have it, too */
+    uint64_t served_ms; /* the time in the result of the last waiter that was served; 0: none */
 };
 
 /* Reads a lock, without the holders whose time is over. */
@@ -37,10 +38,7 @@ bool locks_has_room(const struct storage *storage, uint64_t limit);
 /* Finds a holder by its fence, and the place of its record in storage->record. */
 bool locks_find_holder(const struct storage *storage, uint64_t fence, size_t *at,
                        struct lock_holder *out);
-/* The detail of a result: milliseconds (8 bytes), and an owner. The next one overwrites it, so a
- * command makes its own after it has served the waiters. */
-struct slice locks_detail(struct storage *storage, uint64_t ms, struct slice owner);
-/* The same for the holder whose time ends first. Empty: nobody holds the lock. */
-struct slice locks_describe(struct storage *storage, const struct worker_turn *turn);
+/* Finds the holder whose time ends first. False: nobody holds the lock. */
+bool locks_find_first(const struct storage *storage, struct lock_holder *out);
 
 #endif

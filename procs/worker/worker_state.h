@@ -1,7 +1,11 @@
-/* worker_private.h - shared by worker.c (life, transactions), stream.c (raft), results.c
- * (gateways) and siblings.c (other state workers). Only the loop's thread uses it. */
-#ifndef INSI_PROCS_WORKER_PRIVATE_H
-#define INSI_PROCS_WORKER_PRIVATE_H
+/* worker_state.h - what the files of a state worker's process share. Only the loop's thread uses
+ * it.
+ *
+ * Each file calls only those before it: worker.c, sweeper.c, results.c, commit.c, then siblings.c,
+ * gateways.c, worker_compaction.c, worker_snapshots.c, stream.c, and run.c.
+ */
+#ifndef INSI_PROCS_WORKER_WORKER_STATE_H
+#define INSI_PROCS_WORKER_WORKER_STATE_H
 
 #include "base/buf.h"
 #include "base/limits.h"
@@ -14,11 +18,11 @@
 #include "procs/worker/applier.h"
 #include "procs/worker/snapshot_copy.h"
 #include "procs/worker/snapshot_load.h"
-#include "procs/worker/sweeper.h"
 #include "procs/worker/verdicts.h"
-#include "procs/worker/worker.h"
 #include "shm/board.h"
 #include "shm/map/map_compaction.h"
+
+struct sweeper;
 
 enum stream_state {
     STREAM_DOWN,    /* there is no link, or RESUME was not sent on it yet */
@@ -107,7 +111,8 @@ struct worker {
     struct map *map;
     struct board *board;
     struct applier applier;
-    struct sweeper backfill;  /* proposes the steps of usage.h */
+    struct sweeper *sweepers;
+    unsigned sweeper_count;
     uint64_t retention_bytes; /* of changes for watchers */
 
     /* raft */
@@ -151,82 +156,5 @@ struct worker {
     struct loop_timer stop_timer;
     uint64_t stop_deadline_ns;
 };
-
-/* worker.c */
-/* Commits if the entry needs a new transaction. False: there is no room, and the stream is held. */
-bool worker_prepare(struct worker *worker, const struct msg_apply *entry);
-void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_vetoed);
-/* Commits the open transaction, and reports it to raft and gateways. */
-void worker_commit(struct worker *worker);
-/* Puts the applied index on the board, and sends it to the gateways that wait for it. The board may
- * have a higher index from an earlier life of this process, which moved past other workers' entries
- * and was not stored. That index is still true, so it is not taken back. */
-void worker_publish(struct worker *worker);
-/* If map_check_written returns E_CORRUPT, removes the map and ends the process. */
-void worker_check_written(struct worker *worker);
-/* Whether there is room for a transaction with this many bytes of commands. This decides only when
- * something is applied, never how. */
-bool worker_may_write(const struct worker *worker, uint64_t bytes);
-/* The free space that the file system needs for a new map, or for a map in addition to the map's
- * own bytes. */
-uint64_t worker_room_for_map(const struct worker *worker);
-void worker_sweep(struct worker *worker); /* releases the slots of readers that died */
-/* Removes the map and ends the process. After the restart, raft sends everything again. */
-_Noreturn void worker_begin_anew(struct worker *worker, const char *reason);
-/* Raft or this worker found that the state does not belong to this log. Removes it. */
-_Noreturn void worker_rebuild(struct worker *worker, const char *reason);
-
-/* Replaces the worker's map by another one, and continues with that. */
-void worker_replace_map(struct worker *worker, struct map *staged);
-
-/* worker_snapshots.c */
-void worker_snapshots_init(struct worker *worker);
-/* A transaction was committed, which may have changed large records that a copy needs. */
-void worker_snapshots_on_committed(struct worker *worker);
-void worker_snapshots_on_make(struct worker *worker, const struct msg_snapshot_make *msg);
-void worker_snapshots_on_drop(struct worker *worker, const struct msg_snapshot_drop *msg);
-void worker_snapshots_on_load(struct worker *worker, struct unpack *body);
-/* The link to raft is down, so all of raft's requests are void. */
-void worker_snapshots_on_down(struct worker *worker);
-bool worker_snapshots_are_loading(const struct worker *worker);
-
-/* worker_compaction.c */
-void worker_compaction_init(struct worker *worker);
-/* Begins a compaction if the map has grown far beyond its data, and if nothing else is going on. */
-void worker_compaction_consider(struct worker *worker);
-/* A copy of the map was made. */
-void worker_compaction_on_copied(struct worker *worker);
-/* Abandons the compaction, if there is one. */
-void worker_compaction_give_up(struct worker *worker);
-
-/* stream.c */
-int stream_open(struct worker *worker);
-/* Stops applying until there is room for a command of this size. */
-void stream_hold(struct worker *worker, uint64_t bytes);
-/* Shows on the board what this worker has no room for. */
-void stream_show_lack(struct worker *worker);
-/* Reports a commit to raft, now or soon. */
-void stream_report(struct worker *worker);
-void stream_resume(struct worker *worker); /* asks raft for the stream, if the link is up */
-/* At the end of a turn: continues with the backlog, as far as outcomes are known. */
-void stream_run_backlog(struct worker *worker);
-
-/* siblings.c */
-int siblings_open(struct worker *worker);
-/* Applies or refuses the shared entry at the front of the backlog, after worker_prepare. False: it
- * has to wait. */
-bool siblings_apply(struct worker *worker, const struct backlog_item *first);
-void siblings_send(struct worker *worker); /* at the end of a turn, after the commit */
-
-/* results.c */
-int results_open(struct worker *worker);
-void results_note(struct worker *worker, uint64_t session, uint64_t sequence,
-                  const struct session_result *result);
-void results_send(struct worker *worker); /* sends the results noted in the transaction */
-/* Sends all remembered results to connected gateways. */
-void results_push(struct worker *worker);
-/* Reports the applied index to gateways that wait for it. */
-void results_tell_waiting(struct worker *worker);
-bool results_are_idle(struct worker *worker);
 
 #endif

@@ -1,0 +1,225 @@
+/* delivery.c - offers items to waiters, moves dead ones, and runs the timers of queues. */
+#include "procs/cacheq/delivery.h"
+
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "procs/cacheq/acked.h"
+#include "procs/cacheq/leased.h"
+#include "procs/cacheq/queue_timers.h"
+#include "procs/cacheq/queues.h"
+#include "procs/cacheq/waiters.h"
+
+struct delivery_step {
+    unsigned parts; /* left to do */
+    uint64_t bytes; /* of items; the last one may exceed it */
+};
+
+/* ---- items that arrive ----------------------------------------------------------------------- */
+
+int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                   const struct queue_item *item)
+{
+    bool is_fed;
+
+    int error = waiters_feed(cacheq, turn, queue, item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, item);
+}
+
+/* Moves an item to the queue for dead ones. It needs no room. */
+static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
+                         const struct scope *scope, struct slice key, const struct queue_item *item)
+{
+    struct queue_view dead;
+
+    int error = queue_get(turn->txn, cacheq->queues, scope, key, &dead);
+    if (error == E_QUEUE_NOT_FOUND)
+        error = queues_create(cacheq, turn, scope, key.len, &dead);
+    if (error != 0)
+        return error;
+    const struct queue_item moved = {
+        .number = items_number(&dead), .index = turn->index, .data = item->data};
+    cacheq->dead_items++;
+    error = delivery_offer(cacheq, turn, &dead, &moved);
+    return error != 0 ? error : queues_put(cacheq, turn->txn, scope, key, &dead);
+}
+
+bool delivery_gives_up(const struct queue_view *queue, const struct queue_item *item)
+{
+    return queue->max_attempts != 0 && queue->dead_len > 0 && !item->is_refunded &&
+           item->attempts >= queue->max_attempts;
+}
+
+int delivery_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
+                       const struct scope *scope, struct queue_view *queue,
+                       const struct queue_item *item)
+{
+    if (!delivery_gives_up(queue, item))
+        return delivery_offer(cacheq, turn, queue, item);
+    return delivery_bury(cacheq, turn, scope, slice_of(queue->dead, queue->dead_len), item);
+}
+
+/* ---- what is due ----------------------------------------------------------------------------- */
+
+static int delivery_end_delay(struct cacheq *cacheq, const struct worker_turn *turn,
+                              struct queue_view *queue, const struct queue_timer *timer)
+{
+    struct queue_item item = timer->item;
+
+    if (queue->delayed == 0)
+        return E_CORRUPT;
+    queue->delayed--;
+    items_keep(cacheq, turn, &item.data);
+    int error = cacheq_give_back(cacheq, items_cost(item.data.len));
+    if (error == 0)
+        error =
+            queue_timers_drop(cacheq, turn->txn, queue, timer->line, timer->time_ms, timer->number);
+    item.number = items_number(queue);
+    return error != 0 ? error : delivery_offer(cacheq, turn, queue, &item);
+}
+
+static int delivery_end_lease(struct cacheq *cacheq, const struct worker_turn *turn,
+                              const struct scope *scope, struct queue_view *queue, uint64_t number,
+                              uint64_t *bytes)
+{
+    struct leased_item leased;
+
+    int error = leased_get(cacheq, turn->txn, queue, number, &leased);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    *bytes += leased.item.data.len;
+    error = leased_take(cacheq, turn, queue, &leased);
+    if (error != 0)
+        return error;
+    return leased.is_delayed ? delivery_offer(cacheq, turn, queue, &leased.item)
+                             : delivery_take_back(cacheq, turn, scope, queue, &leased.item);
+}
+
+int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *turn,
+                       const struct queue_view *queue, bool *is_due)
+{
+    struct queue_timer timer;
+
+    *is_due = queue_timers_is_due(queue, turn);
+    if (!*is_due)
+        return 0;
+    int error = queue_timers_first(cacheq, turn->txn, queue, QUEUE_TIMER_ITEM, &timer);
+    *is_due = timer.time_ms <= turn->stamp_ms;
+    return error;
+}
+
+/* Does the first thing that is due in the queue. Returns E_NOT_FOUND, with the queue's next time,
+ * if there is none. */
+static int delivery_do_first(struct cacheq *cacheq, const struct worker_turn *turn,
+                             const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
+{
+    static const enum queue_timers_kind lines[] = {QUEUE_TIMER_ITEM, QUEUE_TIMER_RETURN,
+                                                   QUEUE_TIMER_FORGET};
+    struct queue_timer timer = {0};
+    uint64_t next_ms = UINT64_MAX;
+
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > turn->stamp_ms; i++) {
+        int error = queue_timers_first(cacheq, turn->txn, queue, lines[i], &timer);
+        if (error != 0)
+            return error;
+        next_ms = timer.time_ms < next_ms ? timer.time_ms : next_ms;
+    }
+    queue->next_ms = next_ms == UINT64_MAX ? 0 : next_ms;
+    if (next_ms > turn->stamp_ms)
+        return E_NOT_FOUND;
+    *bytes += timer.stored_len;
+    if (timer.kind == QUEUE_TIMER_ITEM)
+        return delivery_end_delay(cacheq, turn, queue, &timer);
+    if (timer.kind == QUEUE_TIMER_RETURN)
+        return delivery_end_lease(cacheq, turn, scope, queue, timer.number, bytes);
+    int error =
+        queue_timers_drop(cacheq, turn->txn, queue, timer.line, timer.time_ms, timer.number);
+    return error != 0 ? error : acked_forget(cacheq, turn, queue, timer.number);
+}
+
+/* Does what is due in a queue until the step is over. */
+static int delivery_run(struct cacheq *cacheq, const struct worker_turn *turn,
+                        const struct scope *scope, struct queue_view *queue,
+                        struct delivery_step *step)
+{
+    int error = 0;
+
+    while (error == 0 && step->parts > 0 && step->bytes < WAKE_STEP_BYTES &&
+           queue_timers_is_due(queue, turn)) {
+        error = delivery_do_first(cacheq, turn, scope, queue, &step->bytes);
+        step->parts -= error == 0;
+    }
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+/* If more is due, the queue keeps its turn among the others. Otherwise the turns of a few large
+ * queues would come first as long as clients use them. */
+int delivery_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
+                      const struct scope *scope, struct queue_view *queue)
+{
+    struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
+
+    int error = delivery_run(cacheq, turn, scope, queue, &step);
+    if (queue_timers_is_due(queue, turn) && queue->next_ms < queue->wake_ms)
+        queue->next_ms = queue->wake_ms;
+    return error;
+}
+
+/* ---- QUEUE_WAKE ------------------------------------------------------------------------------ */
+
+/* Does a part of what is due in the first queue. Whatever is left has to wait until the other
+ * queues had their turn. Returns E_NOT_FOUND if no queue has something due. */
+static int delivery_wake_first(struct cacheq *cacheq, const struct worker_turn *turn,
+                               struct delivery_step *step)
+{
+    uint8_t bytes[KEY_SCOPED_BYTES];
+    const unsigned parts = step->parts < WAKE_TURN_PARTS ? step->parts : WAKE_TURN_PARTS;
+    struct delivery_step part = {parts, step->bytes};
+    struct queue_view queue;
+    struct scope scope;
+    MDB_val key, stored;
+
+    cacheq->wake_ms = UINT64_MAX;
+    int error = key_seek(turn->txn, cacheq->wakes, MDB_FIRST, &key, &stored);
+    if (error != 0)
+        return error;
+    cacheq->wake_ms = bytes_get_key_u64(key.mv_data);
+    if (cacheq->wake_ms > turn->stamp_ms)
+        return E_NOT_FOUND;
+    if (stored.mv_size <= SCOPE_BYTES || stored.mv_size > sizeof(bytes))
+        return E_CORRUPT;
+    memcpy(bytes, stored.mv_data, stored.mv_size);
+    memcpy(scope.id, bytes, SCOPE_BYTES);
+    const struct slice name = slice_of(bytes + SCOPE_BYTES, stored.mv_size - SCOPE_BYTES);
+    error = queue_get(turn->txn, cacheq->queues, &scope, name, &queue);
+    if (error != 0)
+        return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
+    error = delivery_run(cacheq, turn, &scope, &queue, &part);
+    step->parts -= parts - part.parts;
+    step->bytes = part.bytes;
+    if (queue_timers_is_due(&queue, turn))
+        queue.next_ms = turn->stamp_ms;
+    return error != 0 ? error : queues_put(cacheq, turn->txn, &scope, name, &queue);
+}
+
+static int delivery_wake(struct cacheq *cacheq, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    struct delivery_step step = {.parts = WAKE_STEP_PARTS};
+    unsigned visits = 0; /* of queues, which may have nothing to do */
+    int error = 0;
+
+    (void)command;
+    cacheq->wakings++;
+    while (error == 0 && step.parts > 0 && step.bytes < WAKE_STEP_BYTES &&
+           visits++ < WAKE_STEP_PARTS)
+        error = delivery_wake_first(cacheq, turn, &step);
+    worker_result_add_text(result, (int64_t)(WAKE_STEP_PARTS - step.parts));
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+const struct cacheq_command delivery_commands[] = {
+    {COMMAND_QUEUE_WAKE, delivery_wake},
+    {0, NULL},
+};

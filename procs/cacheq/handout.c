@@ -1,0 +1,70 @@
+/* handout.c - ids of leases, and the record of an item in a result. */
+#include "procs/cacheq/handout.h"
+
+#include <string.h>
+
+#include "base/check.h"
+#include "procs/cacheq/leased.h"
+
+struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
+                           uint32_t hand)
+{
+    return (struct lease_id){queue_id, number + eras_offset(&cacheq->eras, hand), hand};
+}
+
+struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id)
+{
+    id.number -= eras_offset(&cacheq->eras, id.hand);
+    return id;
+}
+
+struct take_params handout_params(const struct command *command)
+{
+    struct take_params params = {.lease_ms = command->lease_ms,
+                                 .is_idempotent =
+                                     command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT,
+                                 .body_hash = command->body_hash};
+
+    if (params.is_idempotent)
+        memcpy(params.idempotency_hash, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
+    return params;
+}
+
+int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
+                     struct queue_view *queue, const struct queue_item *item,
+                     const struct take_params *params, size_t place, struct worker_result *result)
+{
+    struct popped popped = {.lease_ms = params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
+                                                                             : params->lease_ms};
+    struct leased_item leased = {.item = *item,
+                                 .until_ms = turn->stamp_ms + popped.lease_ms,
+                                 .is_idempotent = params->is_idempotent};
+
+    leased.item.hand =
+        turn->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
+    leased.item.attempts++;
+    leased.item.is_refunded = false;
+    popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
+    popped.attempt = leased.item.attempts;
+    popped_end(&result->detail, place, &popped);
+    if (popped.lease_ms == 0)
+        return 0;
+    CHECK(popped_begin(&result->brief, &place) == 0);
+    popped_end(&result->brief, place, &popped);
+    memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
+    int error = leased_put(cacheq, turn, queue, &leased);
+    return error != 0 || !params->is_idempotent
+               ? error
+               : repeats_add(cacheq, turn, queue->id, item->number, params);
+}
+
+int handout_give(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                 const struct queue_item *item, const struct take_params *params,
+                 struct worker_result *result)
+{
+    size_t place;
+
+    CHECK(popped_begin(&result->detail, &place) == 0);
+    CHECK(buf_append(&result->detail, item->data.data, item->data.len) == 0);
+    return handout_complete(cacheq, turn, queue, item, params, place, result);
+}

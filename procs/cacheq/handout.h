@@ -1,0 +1,30 @@
+/* handout.h - gives an item to a pop, with a lease if it wants one.
+ *
+ * The id of a lease has the number of the item and how often it was handed out (ipc/popped.h). So
+ * the id stays valid after the lease has ended, until the item is handed out again.
+ */
+#ifndef INSI_PROCS_CACHEQ_HANDOUT_H
+#define INSI_PROCS_CACHEQ_HANDOUT_H
+
+#include "procs/cacheq/items.h"
+#include "procs/cacheq/repeats.h"
+
+struct take_params handout_params(const struct command *command);
+
+/* The id that clients know. After a restore, its number is not that of the item (shm/eras.h). */
+struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,
+                           uint32_t hand);
+/* The reverse: the id with the number of its item. If another cluster has handed it out, no item
+ * has that number. */
+struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id);
+
+/* Hands out an item that is in no database: adds it to the result, and leases it. */
+int handout_give(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                 const struct queue_item *item, const struct take_params *params,
+                 struct worker_result *result);
+/* The same for an item whose data are in the result's detail, after popped_begin at this place. */
+int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
+                     struct queue_view *queue, const struct queue_item *item,
+                     const struct take_params *params, size_t place, struct worker_result *result);
+
+#endif

@@ -1,0 +1,186 @@
+/* pops.c - the commands that take items: plain, with leases, repeated, and those that must wait. */
+#include "procs/cacheq/pops.h"
+
+#include "base/check.h"
+#include "base/error.h"
+#include "procs/cacheq/delivery.h"
+#include "procs/cacheq/handout.h"
+#include "procs/cacheq/items.h"
+#include "procs/cacheq/leased.h"
+#include "procs/cacheq/queues.h"
+#include "procs/cacheq/repeats.h"
+#include "procs/cacheq/waiters.h"
+
+/* A pop has found no item: lets it wait, if it may. Stores the queue's record. */
+static int pops_wait(struct cacheq *cacheq, const struct worker_turn *turn,
+                     const struct command *command, struct queue_view *queue,
+                     struct worker_result *result)
+{
+    bool is_fed;
+    int error = 0;
+
+    /* Nobody could receive the result of a pop without a session later. */
+    if (command->wait_ms == 0 || turn->session == 0) {
+        result->error = E_QUEUE_EMPTY;
+        return queues_save(cacheq, turn, command, queue);
+    }
+    if (queue->waiters >= QUEUE_WAITERS)
+        error = waiters_feed(cacheq, turn, queue, NULL, &is_fed);
+    result->error = queue->waiters < QUEUE_WAITERS ? E_QUEUE_WAITING : E_QUEUE_EMPTY;
+    if (error == 0 && result->error == E_QUEUE_WAITING)
+        error = waiters_add(cacheq, turn, command, queue);
+    return error != 0 ? error : queues_save(cacheq, turn, command, queue);
+}
+
+static int pops_pop(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
+                    struct worker_result *result)
+{
+    struct queue_view queue;
+    struct queue_item item;
+    bool found;
+
+    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    if (!found)
+        return error;
+    if (queue.lease_ms != 0) {
+        result->error = E_LEASES_ONLY;
+        return 0;
+    }
+    error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
+    if (error != 0)
+        return error;
+    if (queue.head == queue.tail)
+        return pops_wait(cacheq, turn, command, &queue, result);
+    error = items_take(cacheq, turn, &queue, NULL, &result->detail, &item);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return queues_save(cacheq, turn, command, &queue);
+}
+
+/* ---- a repeated pop -------------------------------------------------------------------------- */
+
+/* Appends the item to the buffer, with the rest of its lease. */
+static int pops_append_repeated(struct cacheq *cacheq, const struct worker_turn *turn,
+                                const struct queue_view *queue, uint64_t number, struct buf *out)
+{
+    struct leased_item leased;
+    size_t place;
+
+    int error = leased_get(cacheq, turn->txn, queue, number, &leased);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    const struct popped popped = {
+        .id = handout_id(cacheq, queue->id, number, leased.item.hand),
+        .attempt = leased.item.attempts,
+        .lease_ms = leased.until_ms > turn->stamp_ms ? leased.until_ms - turn->stamp_ms : 1};
+    CHECK(popped_begin(out, &place) == 0);
+    items_copy(turn, out, &leased.item.data);
+    popped_end(out, place, &popped);
+    return 0;
+}
+
+static int pops_replay(struct cacheq *cacheq, const struct worker_turn *turn,
+                       const struct queue_view *queue, const struct repeats_found *found,
+                       struct worker_result *result)
+{
+    struct buf items;
+    int error = 0;
+
+    buf_init(&items, LIMIT_MESSAGE_BYTES);
+    for (unsigned i = 0; i < found->count && error == 0; i++)
+        error = pops_append_repeated(cacheq, turn, queue, found->numbers[i], &items);
+    result->error = E_REPLAYED;
+    replay_encode(&result->detail,
+                  &(struct replay){.index = found->first_index, .detail = buf_slice(&items)});
+    buf_fini(&items);
+    return error;
+}
+
+/* Sets the result's error if the pop repeats one whose leases last, or may not be applied at
+ * all. */
+static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
+                       const struct command *command, const struct queue_view *queue,
+                       struct worker_result *result)
+{
+    struct repeats_found found;
+
+    if ((command->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms : command->lease_ms) == 0) {
+        result->error = E_LEASE_MISSING;
+        return 0;
+    }
+    int error = repeats_collect(cacheq, turn, command, queue, &found);
+    if (error == E_KEY_REUSED) {
+        result->error = error;
+        return 0;
+    }
+    return error != 0 || found.count == 0 ? error
+                                          : pops_replay(cacheq, turn, queue, &found, result);
+}
+
+/* ---- pops with leases ------------------------------------------------------------------------ */
+
+static int pops_take(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
+                     struct worker_result *result)
+{
+    const struct take_params params = handout_params(command);
+    struct queue_view queue;
+    bool found;
+
+    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    if (!found)
+        return error;
+    error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
+    if (error == 0 && params.is_idempotent)
+        error = pops_repeat(cacheq, turn, command, &queue, result);
+    if (error == 0 && result->error != 0)
+        return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
+    if (error != 0)
+        return error;
+    if (queue.head == queue.tail)
+        return pops_wait(cacheq, turn, command, &queue, result);
+    for (uint64_t i = 0; i < command->count && error == 0 && queue.head < queue.tail &&
+                         result->detail.len < QUEUE_TAKE_BYTES;
+         i++) {
+        struct queue_item item;
+        size_t place;
+        CHECK(popped_begin(&result->detail, &place) == 0);
+        error = items_take(cacheq, turn, &queue, NULL, &result->detail, &item);
+        if (error == 0)
+            error = handout_complete(cacheq, turn, &queue, &item, &params, place, result);
+    }
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
+}
+
+/* A gateway asks again after a restart of this process, for example. An item that is no longer
+ * leased may have been handed out again. */
+int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result)
+{
+    struct cacheq *cacheq = arg;
+    struct popped popped;
+
+    while (popped_next(&brief, &popped)) {
+        const struct queue_view queue = {.id = popped.id.queue};
+        struct leased_item leased;
+        size_t place;
+        int error =
+            leased_get(cacheq, txn, &queue, handout_resolve(cacheq, popped.id).number, &leased);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        if (error != 0 || leased.is_delayed || leased.item.hand != popped.id.hand)
+            continue;
+        CHECK(popped_begin(&result->detail, &place) == 0);
+        CHECK(buf_append(&result->detail, leased.item.data.data, leased.item.data.len) == 0);
+        popped_end(&result->detail, place, &popped);
+    }
+    result->error = result->detail.len > 0 ? 0 : E_QUEUE_EMPTY;
+    return 0;
+}
+
+const struct cacheq_command pops_commands[] = {
+    {COMMAND_QUEUE_POP, pops_pop},
+    {COMMAND_QUEUE_TAKE, pops_take},
+    {COMMAND_QUEUE_TAKE_IDEMPOTENT, pops_take},
+    {0, NULL},
+};

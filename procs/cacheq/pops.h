@@ -1,0 +1,10 @@
+/* pops.h - what the worker needs of pops besides their commands. */
+#ifndef INSI_PROCS_CACHEQ_POPS_H
+#define INSI_PROCS_CACHEQ_POPS_H
+
+#include "procs/cacheq/state.h"
+
+/* Implements the hook recall: the leases of a QUEUE_TAKE that last, with their items. */
+int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_result *result);
+
+#endif

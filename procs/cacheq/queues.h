@@ -1,0 +1,28 @@
+/* queues.h - the record of a queue: its id, its numbers and its settings. */
+#ifndef INSI_PROCS_CACHEQ_QUEUES_H
+#define INSI_PROCS_CACHEQ_QUEUES_H
+
+#include "procs/cacheq/state.h"
+
+int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn);
+/* Reads the queue of a command. If there is none, that becomes the result, and *found is false. */
+int queues_open(const struct cacheq *cacheq, const struct worker_turn *turn,
+                const struct command *command, struct queue_view *queue,
+                struct worker_result *result, bool *found);
+/* Writes the queue's record, and the one that says when it needs a QUEUE_WAKE. */
+int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice key,
+               const struct queue_view *queue);
+/* The same for the queue of a command. */
+int queues_save(struct cacheq *cacheq, const struct worker_turn *turn,
+                const struct command *command, const struct queue_view *queue);
+
+/* Gives a new queue its id, and counts its bytes. The caller stores it. */
+int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
+                  size_t key_len, struct queue_view *queue);
+/* Deletes the queue with this database key. Its items and waiters are removed in steps. */
+int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key);
+
+uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* as a part of used_bytes */
+uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* of queue_bytes */
+
+#endif

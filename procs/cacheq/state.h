@@ -1,0 +1,94 @@
+/* state.h - the state of the cacheq worker: cache entries and queues (layout: shm/volatile.h).
+ *
+ * Commands come from the log, decoded and checked against base/limits.h. The result of a command
+ * depends only on the command and the map: the time is the entry's stamp, and the command contains
+ * the limit of the cache. Everything in memory is also in the map or follows from it. A client's
+ * mistake is a result of the command; functions return an error only if the map fails: E_IO or
+ * E_CORRUPT.
+
+ *
+ * The files form layers, and each calls only those before it:
+ *
+ *   records    entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c, acked.c
+ *   movement   handout.c, waiters.c, delivery.c
+ *   commands   cache.c; queue_commands.c, pops.c, leases.c; cacheq.c
+ *
+ * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
+ */
+#ifndef INSI_PROCS_CACHEQ_STATE_H
+#define INSI_PROCS_CACHEQ_STATE_H
+
+#include "base/buf.h"
+#include "base/error.h"
+#include "ipc/popped.h"
+#include "procs/worker/deleted_scopes.h"
+#include "procs/worker/usage.h"
+#include "procs/worker/waiting.h"
+#include "shm/eras.h"
+#include "shm/volatile.h"
+
+#define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
+#define QUEUE_BYTES 128             /* size of a queue in addition to its key */
+#define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */
+#define CACHE_WRITE_EXPIRES 4       /* expired entries that each write removes */
+#define CACHE_FULL_EXPIRES 4096     /* the same for a write that exceeds the limit, until it fits */
+#define EXPIRE_STEP_ENTRIES 512     /* per CACHE_EXPIRE */
+#define EXPIRE_STEP_WAITERS 256     /* per CACHE_EXPIRE */
+#define PURGE_STEP_PARTS 1024       /* items and waiters per QUEUE_PURGE */
+#define PURGE_STEP_BYTES (1u << 20) /* of items per QUEUE_PURGE; the last item may exceed it */
+#define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
+#define QUEUE_TAKEN_BYTES 128       /* the same if it was popped with an idempotency key */
+#define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
+#define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, at least */
+#define QUEUE_TAKE_BYTES (4u << 20) /* of items per pop; the last item may exceed it */
+#define QUEUE_MOVED_BYTES 1024     /* of a transaction that moving an item takes, besides its own */
+#define QUEUE_DUE_PARTS 16         /* what is due in a queue and each push or pop does first */
+#define WAKE_STEP_PARTS 256        /* the same per QUEUE_WAKE, of all queues ... */
+#define WAKE_STEP_BYTES (1u << 20) /* ... unless it moved items of this size ... */
+#define WAKE_TURN_PARTS 64         /* ... and of one queue before it is the next one's turn */
+#define QUEUE_WAITERS 8192         /* per queue; further pops do not wait: E_QUEUE_EMPTY */
+
+struct cacheq {
+    const struct map *map;
+    MDB_dbi cache, deadlines, queues, items, deleted;
+    MDB_dbi leased, timers, wakes, acked, taken;
+    struct deleted_scopes deleted_scopes;
+    struct eras eras;
+    uint64_t used_bytes;  /* size of entries, queues and items; "used_bytes" in "meta" */
+    uint64_t earliest_ms; /* no deadline is earlier; UINT64_MAX: there is none */
+    uint64_t latest_due;  /* no entry has a later due (shm/volatile.h) */
+    uint64_t leased_count, stored_leased_count; /* items of all queues; "leased" in "meta" */
+    uint64_t newest_queue;                      /* with items */
+    uint64_t last_queue; /* the highest id, if an entry created several queues */
+    uint64_t wake_ms;    /* no queue has something to do earlier; UINT64_MAX: there is none */
+    uint64_t deleted_count;
+    struct waiting waiting; /* pops */
+    uint64_t sweeps;        /* how many commands of the sweeper (cacheq_main.c) were applied */
+    uint64_t wakings;       /* the same for QUEUE_WAKE */
+    uint64_t dead_items;    /* since the last commit, which counts them */
+
+    struct buf item;               /* an item or a value on its way from one record to another */
+    struct worker_result deferred; /* for the waiter that gets an item */
+};
+
+typedef int cacheq_apply_fn(struct cacheq *cacheq, const struct worker_turn *turn,
+                            struct command *command, struct worker_result *result);
+
+/* The commands that each file applies. A list ends with apply NULL. */
+struct cacheq_command {
+    enum command_operation operation;
+    cacheq_apply_fn *apply;
+};
+extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
+    leases_commands[], waiters_commands[], delivery_commands[];
+
+/* Subtracts bytes from used_bytes. Returns E_CORRUPT if that is smaller. */
+static inline int cacheq_give_back(struct cacheq *cacheq, uint64_t bytes)
+{
+    if (bytes > cacheq->used_bytes)
+        return E_CORRUPT;
+    cacheq->used_bytes -= bytes;
+    return 0;
+}
+
+#endif

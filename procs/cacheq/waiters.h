@@ -1,0 +1,21 @@
+/* waiters.h - pops that wait for an item, in the line of their queue (procs/worker/waiting.h). */
+#ifndef INSI_PROCS_CACHEQ_WAITERS_H
+#define INSI_PROCS_CACHEQ_WAITERS_H
+
+#include "procs/cacheq/items.h"
+
+/* Makes the pop of this turn wait. */
+int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
+                const struct command *command, struct queue_view *queue);
+/* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the
+ * waiters before it. If item is NULL, it only drops those. */
+int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                 const struct queue_item *item, bool *is_fed);
+/* Ends waiters of a deleted queue with E_QUEUE_NOT_FOUND, until *removed reaches limit. */
+int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
+                      unsigned limit, unsigned *removed);
+/* Ends waiters of sessions whose lease is over with E_QUEUE_EMPTY, until *removed reaches limit. */
+int waiters_drop_dead(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
+                      unsigned *removed);
+
+#endif

@@ -1,0 +1,294 @@
+/* run.c - a state worker's start, timers, end of each turn, and stop. */
+#include "procs/worker/run.h"
+
+#include <errno.h>
+#include <linux/magic.h>
+#include <poll.h>
+#include <sys/vfs.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/failpoint.h"
+#include "base/log.h"
+#include "base/room.h"
+#include "procs/worker/applier.h"
+#include "procs/worker/commit.h"
+#include "procs/worker/gateways.h"
+#include "procs/worker/map_room.h"
+#include "procs/worker/results.h"
+#include "procs/worker/siblings.h"
+#include "procs/worker/store.h"
+#include "procs/worker/stream.h"
+#include "procs/worker/sweeper.h"
+#include "procs/worker/worker.h"
+#include "procs/worker/worker_compaction.h"
+#include "procs/worker/worker_snapshots.h"
+#include "procs/worker/worker_state.h"
+
+#define WORKER_ROOM_WAIT_MS 1000              /* between two looks for space to make a map */
+#define WORKER_STOP_LOOK_NS NS_PER_MS         /* between two looks at the links */
+#define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
+
+/* ---- stop ------------------------------------------------------------------------------------ */
+
+static void worker_settle(struct worker *worker)
+{
+    int error = worker_may_write(worker, 0) ? applier_settle(&worker->applier) : 0;
+    if (error != 0)
+        worker_fail(worker, "settle", error);
+}
+
+/* The next run of the node serves stale reads from a clean map at once. So a map that is still
+ * being rebuilt is not marked clean: only this run continues with it. */
+static void worker_finish(struct worker *worker)
+{
+    const enum proc proc = worker->kind->proc;
+    bool is_whole =
+        board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
+
+    worker_settle(worker);
+    if (map_sync(worker->map) != 0)
+        worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
+    /* A copy that is being made reads the map until the process ends. */
+    if (!worker->making.is_running)
+        map_close(&worker->map);
+    store_forget_crashes(worker->folder);
+    if (is_whole && store_mark_clean(worker->folder) != 0)
+        process_exit(&worker->process, 1);
+    LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
+    process_exit(&worker->process, 0);
+}
+
+/* Results are remembered, so those that do not leave in time are only late. */
+static void worker_on_stop_timer(void *arg)
+{
+    struct worker *worker = arg;
+    uint64_t now_ns = loop_now_ns(worker->loop);
+    bool is_idle = results_are_idle(worker) && link_is_idle(worker->raft);
+
+    if (is_idle || now_ns >= worker->stop_deadline_ns)
+        worker_finish(worker);
+    loop_timer_set(worker->loop, &worker->stop_timer, now_ns + WORKER_STOP_LOOK_NS);
+}
+
+static void worker_on_stop(void *arg)
+{
+    struct worker *worker = arg;
+    uint64_t now_ns = clock_boot_ns();
+
+    worker_commit(worker);
+    worker_compaction_give_up(worker);
+    worker->stream = STREAM_ENDED;
+    worker->stop_deadline_ns = now_ns + WORKER_STOP_WAIT_NS;
+    loop_timer_clear(worker->loop, &worker->hold_timer);
+    loop_timer_set(worker->loop, &worker->stop_timer, now_ns);
+}
+
+/* ---- timers and turns ------------------------------------------------------------------------ */
+
+/* Runs a second after the first commit since its last run. It also stores an applied index that
+ * only moved past entries of other workers, so that a worker that is killed later does not ask for
+ * them again. */
+static void worker_on_sweep_timer(void *arg)
+{
+    struct worker *worker = arg;
+
+    worker_release_readers(worker);
+    worker_check_written(worker);
+    if (!worker->kind->is_volatile)
+        map_room_refill();
+    worker_commit(worker);
+    worker_settle(worker);
+    worker_compaction_consider(worker);
+}
+
+/* Long after the last commit: by now the kernel has tried to write everything from before the last
+ * sweep. */
+static void worker_on_written_timer(void *arg)
+{
+    worker_check_written(arg);
+}
+
+/* The gateway that sent these pieces may have died. A command through the log releases their room.
+ * Pieces that are not idle stay, so it does no harm to propose it too often. */
+static void worker_on_pieces_timer(void *arg)
+{
+    struct worker *worker = arg;
+
+    worker_watch_pieces(worker);
+    if (worker->applier.pieces.count > 0 &&
+        worker->is_leader) /* if it is lost, the next run repeats it */
+        (void)worker_propose(worker, &(struct command){.operation = COMMAND_PIECE_DROP}, false);
+}
+
+static void worker_on_turn_end(void *arg)
+{
+    struct worker *worker = arg;
+
+    stream_run_backlog(worker);
+    worker_commit(worker);
+    siblings_send(worker);
+    worker->applier.effects.copying_bytes = 0; /* raft is about to learn what is applied */
+    if (worker->kind->turn_ended != NULL)
+        worker->kind->turn_ended(worker->kind->arg, worker);
+}
+
+/* The map has lasted long enough not to be the reason if this process crashes (store.h). */
+static void worker_on_lasted_timer(void *arg)
+{
+    struct worker *worker = arg;
+
+    store_forget_crashes(worker->folder);
+}
+
+/* ---- start ----------------------------------------------------------------------------------- */
+
+static void worker_check_tmpfs(const struct worker *worker)
+{
+    struct statfs status;
+
+    if (worker->kind->is_volatile && statfs(worker->folder, &status) == 0 &&
+        status.f_type != TMPFS_MAGIC)
+        LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
+}
+
+/* The board must not describe the old map when there is a new one (shm/board.h). */
+static void worker_on_losing(void *arg)
+{
+    struct worker *worker = arg;
+
+    board_lose_map(worker->board, worker->kind->proc);
+}
+
+/* Until the board shows a generation, nobody has a map open. */
+static void worker_on_replaced(void *arg)
+{
+    struct worker *worker = arg;
+
+    if (board_read_generation(worker->board, worker->kind->proc) != 0)
+        board_raise_generation(worker->board, worker->kind->proc);
+}
+
+/* Continues the run of the worker's earlier processes, or begins a new one (store.h). */
+static uint64_t worker_take_token(struct worker *worker)
+{
+    uint64_t token = board_read_map_token(worker->board, worker->kind->proc);
+
+    while (token == 0)
+        token_random(&token, sizeof(token));
+    board_write_map_token(worker->board, worker->kind->proc, token);
+    return token;
+}
+
+/* To make a map, the worker waits for room. In the meantime it answers only the supervisor. */
+static void worker_open_map(struct worker *worker)
+{
+    struct store_options options = {.folder = worker->folder,
+                                    .kind = worker->kind->map_kind,
+                                    .token = worker_take_token(worker),
+                                    .losing = worker_on_losing,
+                                    .replaced = worker_on_replaced,
+                                    .arg = worker};
+    int error;
+
+    for (unsigned tries = 0;; tries++) {
+        options.room_bytes = worker_room_for_map(worker);
+        error = store_open(&worker->map, &options);
+        if (error != E_STORAGE_FULL)
+            break;
+        board_write_lack(worker->board, worker->kind->proc, BOARD_LACKS_ALL);
+        if (tries == 0)
+            LOG_ERROR("map_has_no_room", LOG_STR("folder", worker->folder),
+                      LOG_U64("needed_bytes", options.room_bytes));
+        struct pollfd control = {.fd = worker->process.control_fd, .events = POLLIN};
+        (void)poll(&control, 1, WORKER_ROOM_WAIT_MS);
+        process_drain_signals(&worker->process);
+        process_drain_control(&worker->process);
+    }
+    if (error != 0)
+        process_exit(&worker->process, 1);
+}
+
+static void worker_open_state(struct worker *worker)
+{
+    const struct worker_kind *kind = worker->kind;
+
+    int error = board_open(&worker->board, worker->process.paths.board, true);
+    if (error != 0) {
+        LOG_ERROR("board_open_failed", LOG_STR("path", worker->process.paths.board),
+                  LOG_CAUSE(error, errno));
+        process_exit(&worker->process, 1);
+    }
+    if (!kind->is_volatile)
+        map_room_open(worker->process.paths.disk_reserve);
+    worker_open_map(worker);
+    worker_check_tmpfs(worker);
+    FAILPOINT("map_made");
+    worker_open_applier(worker);
+    if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0)
+        board_raise_generation(worker->board, kind->proc);
+    if (map_is_fresh(worker->map) &&
+        store_accept(worker->folder, board_read_map_token(worker->board, kind->proc)) != 0)
+        process_exit(&worker->process, 1);
+}
+
+static void worker_open_links(struct worker *worker)
+{
+    worker->loop = loop_new();
+    sweepers_open(worker);
+    worker->sweep_timer = (struct loop_timer){.fire = worker_on_sweep_timer, .arg = worker};
+    worker->written_timer = (struct loop_timer){.fire = worker_on_written_timer, .arg = worker};
+    worker->pieces_timer = (struct loop_timer){.fire = worker_on_pieces_timer, .arg = worker};
+    worker->stop_timer = (struct loop_timer){.fire = worker_on_stop_timer, .arg = worker};
+    worker->lasted_timer = (struct loop_timer){.fire = worker_on_lasted_timer, .arg = worker};
+    loop_timer_set(worker->loop, &worker->lasted_timer, clock_boot_ns() + STORE_CRASH_S * NS_PER_S);
+    worker_snapshots_init(worker);
+    worker_compaction_init(worker);
+    /* Before the links' own runners, so that results leave in the turn of their commit. */
+    CHECK(loop_add_runner(worker->loop, worker_on_turn_end, worker) == 0);
+    worker_check_pieces(worker); /* of an earlier life of this process */
+    int error = siblings_open(worker);
+    if (error == 0)
+        error = gateways_open(worker);
+    if (error == 0)
+        error = stream_open(worker);
+    if (error != 0) {
+        LOG_ERROR("worker_start_failed", LOG_STR("path", worker->process.paths.run),
+                  LOG_CAUSE(error, errno));
+        process_exit(&worker->process, 1);
+    }
+}
+
+static void worker_configure(void *arg)
+{
+    struct worker *worker = arg;
+    const struct config *config = &worker->process.config;
+    uint64_t retention_bytes = config->watch.retention_bytes;
+
+    worker_set_retention(worker, worker->kind->is_volatile ? retention_bytes / ROOM_CHANGES_PART
+                                                           : retention_bytes);
+    if (worker->kind->configured != NULL)
+        worker->kind->configured(worker->kind->arg, config);
+}
+
+void worker_run(const struct worker_kind *kind, int argc, char **argv)
+{
+    struct worker *worker = mem_alloc(sizeof(*worker));
+
+    worker->kind = kind;
+    process_start(&worker->process, kind->proc, argc, argv);
+    worker->folder = (const char *)&worker->process.paths + kind->folder;
+    process_set_hooks(&worker->process,
+                      &(struct process_hooks){.on_reload = worker_configure, .arg = worker});
+    worker_configure(worker);
+    worker_open_state(worker);
+    worker_open_links(worker);
+    process_set_hooks(&worker->process, &(struct process_hooks){.on_stop = worker_on_stop,
+                                                                .on_reload = worker_configure,
+                                                                .arg = worker});
+    process_attach(&worker->process, worker->loop);
+    process_ready(&worker->process);
+    loop_run(worker->loop);
+    CHECK(false); /* the loop never returns */
+}

@@ -1,0 +1,209 @@
+/* turn.c - results, what commands report, and the check of their rows. */
+#include "procs/worker/turn.h"
+
+#include <stdlib.h>
+
+#include "base/bytes.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "base/log.h"
+#include "procs/worker/number.h"
+#include "shm/board.h"
+#include "shm/map/map_ahead.h"
+
+#define TURN_KEEP_BYTES (64u << 10) /* of a buffer, for reuse */
+#define TURN_DEFERRED_FIRST 16
+#define TURN_MISSING_LEVEL 3 /* from which E_KEY_MISSING exists */
+
+static void turn_empty(struct buf *buf)
+{
+    buf_clear(buf);
+    buf_shrink(buf, TURN_KEEP_BYTES);
+}
+
+/* ---- results --------------------------------------------------------------------------------- */
+
+void worker_result_init(struct worker_result *result)
+{
+    result->error = 0;
+    buf_init(&result->detail, LIMIT_MESSAGE_BYTES);
+    buf_init(&result->brief, LIMIT_MESSAGE_BYTES);
+}
+
+void worker_result_clear(struct worker_result *result)
+{
+    result->error = 0;
+    buf_clear(&result->brief);
+    turn_empty(&result->detail);
+}
+
+void worker_result_free(struct worker_result *result)
+{
+    buf_fini(&result->detail);
+    buf_fini(&result->brief);
+}
+
+void worker_result_add(struct worker_result *result, struct slice bytes)
+{
+    CHECK(buf_append(&result->detail, bytes.data, bytes.len) == 0);
+}
+
+void worker_result_add_u64(struct worker_result *result, uint64_t number)
+{
+    uint8_t bytes[sizeof(number)];
+
+    bytes_put_u64(bytes, number);
+    worker_result_add(result, slice_of(bytes, sizeof(bytes)));
+}
+
+void worker_result_add_text(struct worker_result *result, int64_t number)
+{
+    char text[NUMBER_TEXT_BYTES];
+
+    worker_result_add(result, number_format(number, text));
+}
+
+struct session_result worker_result_shorten(const struct session_result *result, struct slice brief)
+{
+    return brief.len == 0 ? *result : (struct session_result){result->index, E_BRIEF, brief};
+}
+
+/* ---- effects --------------------------------------------------------------------------------- */
+
+void turn_effects_init(struct turn_effects *effects)
+{
+    *effects = (struct turn_effects){0};
+    buf_init(&effects->deferred_details, SESSIONS_RESULTS_BYTES);
+}
+
+void turn_effects_clear(struct turn_effects *effects)
+{
+    effects->deferred_count = 0;
+    effects->kept_bytes = effects->change_bytes = 0;
+    turn_empty(&effects->deferred_details);
+}
+
+void turn_effects_free(struct turn_effects *effects)
+{
+    free(effects->deferred);
+    effects->deferred = NULL;
+    buf_fini(&effects->deferred_details);
+}
+
+int worker_turn_changed(const struct worker_turn *turn, struct change *change)
+{
+    change->index = turn->index;
+    turn->effects->tally.changes++;
+    turn->effects->change_bytes += change->key.len;
+    if (change->value.len <= CHANGE_VALUE_BYTES)
+        turn->effects->change_bytes += change->value.len;
+    return changes_add(turn->changes, turn->txn, change);
+}
+
+void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes)
+{
+    struct turn_effects *effects = turn->effects;
+
+    effects->tally.has_copied = true;
+    effects->copying_bytes += bytes;
+    if (turn->board != NULL)
+        board_write_copying(turn->board, turn->proc, turn->index, effects->copying_bytes);
+}
+
+void worker_turn_keeps(const struct worker_turn *turn, size_t bytes)
+{
+    turn->effects->tally.has_copied = true;
+    turn->effects->kept_bytes += bytes;
+}
+
+void worker_turn_move(const struct worker_turn *turn, struct buf *to, struct slice *data)
+{
+    worker_turn_copies(turn, data->len);
+    worker_turn_keeps(turn, data->len);
+    map_ahead_value(data->data, data->len);
+    CHECK(buf_append(to, data->data, data->len) == 0);
+    *data = slice_of(data->len > 0 ? to->data + to->len - data->len : NULL, data->len);
+}
+
+int worker_turn_missing(const struct worker_turn *turn)
+{
+    return turn->level >= TURN_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
+}
+
+/* ---- deferred results ------------------------------------------------------------------------ */
+
+bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence)
+{
+    return sessions_wait(turn->sessions, session, sequence);
+}
+
+static int turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+                       int error, struct slice detail, struct slice brief)
+{
+    const struct session_result result = {.index = turn->index, .error = error, .detail = detail};
+    const struct session_result kept = worker_result_shorten(&result, brief);
+    struct turn_effects *effects = turn->effects;
+
+    int failed = sessions_finish(turn->sessions, session, sequence, &kept);
+    if (failed != 0)
+        return failed;
+    if (effects->deferred_count == effects->deferred_capacity)
+        effects->deferred = mem_grow(effects->deferred, &effects->deferred_capacity,
+                                     sizeof(effects->deferred[0]), TURN_DEFERRED_FIRST);
+    effects->deferred[effects->deferred_count++] =
+        (struct turn_deferred){session, sequence, error, effects->deferred_details.len, detail.len};
+    CHECK(buf_append(&effects->deferred_details, detail.data, detail.len) == 0);
+    return 0;
+}
+
+int worker_turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+                       int error, struct slice detail)
+{
+    return turn_finish(turn, session, sequence, error, detail, slice_of(NULL, 0));
+}
+
+int worker_turn_finish_with(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+                            const struct worker_result *result)
+{
+    return turn_finish(turn, session, sequence, result->error, buf_slice(&result->detail),
+                       buf_slice(&result->brief));
+}
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* Returns the column that the command has not kept to, or NULL. A command that is refused may have
+ * served waiters before it came to ask the quota. */
+static const char *turn_find_breach(const struct command_row *row, const struct turn_tally *tally,
+                                    bool is_refused)
+{
+    const bool may_add =
+        row->quota == COMMAND_QUOTA_FREE ||
+        (row->quota == COMMAND_QUOTA_ASKS && (tally->has_asked_quota || is_refused));
+
+    if (tally->has_added_usage && !may_add)
+        return "quota";
+    if (tally->watched_writes > 0 && row->watch == COMMAND_WATCH_NO)
+        return "watch";
+    if (tally->watched_writes != tally->changes && row->watch != COMMAND_WATCH_MUTE)
+        return "watch";
+    return tally->has_copied && row->copies == COMMAND_COPIES_NO ? "copies" : NULL;
+}
+
+int worker_turn_apply(const struct worker_turn *turn, worker_apply_fn *apply, void *arg,
+                      struct command *command, struct worker_result *result)
+{
+    const struct command_row *row = command_row((int)command->operation);
+    struct turn_effects *effects = turn->effects;
+
+    worker_result_clear(result);
+    effects->tally = (struct turn_tally){0};
+    int error = apply(arg, turn, command, result);
+    if (error != 0)
+        return error;
+    CHECK(result->error >= 0 && result->error <= UINT8_MAX);
+    const char *column = turn_find_breach(row, &effects->tally, result->error != 0);
+    if (column != NULL && effects->breaches++ == 0)
+        LOG_ERROR("command_misdeclared", LOG_STR("command", row->name), LOG_STR("column", column),
+                  LOG_U64("index", turn->index));
+    return 0;
+}

@@ -1,0 +1,132 @@
+/* turn.h - the entry that is being applied: what a command gets, and what it owes.
+ *
+ * A command writes to the map in the turn's transaction, and builds its result. What it writes may
+ * depend only on the turn, the command and the map (I2).
+ *
+ * worker_turn_apply holds each command against its row (ipc/command_list.h): it has asked the quota
+ * before it added to a scope's usage, reported each write that watchers must see, and copies stored
+ * data only if its row says so. A breach is logged, and every test that meets one fails. It does
+ * not end the process, because the same entry would end it on all nodes, again and again.
+ */
+#ifndef INSI_PROCS_WORKER_TURN_H
+#define INSI_PROCS_WORKER_TURN_H
+
+#include "base/proc.h"
+#include "ipc/command.h"
+#include "procs/worker/sessions.h"
+#include "shm/changes.h"
+
+struct board;
+struct usage;
+
+/* ---- results ---- */
+
+/* The caller of a command owns its result, and passes it in empty. */
+struct worker_result {
+    int error; /* 0, or a code of base/error.h that may be stored */
+    struct buf detail;
+    /* What sessions remember instead of a detail whose bytes are in the map anyway. Only with error
+     * 0. Empty: the detail itself. */
+    struct buf brief;
+};
+
+void worker_result_init(struct worker_result *result);
+void worker_result_clear(struct worker_result *result);
+void worker_result_free(struct worker_result *result);
+/* These append to the detail. */
+void worker_result_add(struct worker_result *result, struct slice bytes);
+void worker_result_add_u64(struct worker_result *result, uint64_t number); /* little-endian */
+void worker_result_add_text(struct worker_result *result, int64_t number); /* as in number.h */
+
+/* What sessions have to remember of a result that has this brief. */
+struct session_result worker_result_shorten(const struct session_result *result,
+                                            struct slice brief);
+
+/* ---- turns ---- */
+
+/* The result that an entry gives to an earlier command, which has waited for it. */
+struct turn_deferred {
+    uint64_t session, sequence;
+    int error;
+    size_t detail_at, detail_len; /* in deferred_details */
+};
+
+struct turn_tally { /* what one command has done, to be held against its row */
+    unsigned watched_writes, changes;
+    bool has_asked_quota, has_added_usage, has_copied;
+};
+
+/* What commands cause besides their writes and results. The applier owns it. */
+struct turn_effects {
+    /* of the current entry */
+    struct turn_deferred *deferred;
+    unsigned deferred_count, deferred_capacity;
+    struct buf deferred_details;
+    size_t kept_bytes;   /* that were stored before, and are written again */
+    size_t change_bytes; /* reported for watchers */
+
+    struct turn_tally tally;
+    uint64_t copying_bytes; /* as on the board */
+    unsigned breaches;      /* of rows, since the map was opened */
+};
+
+void turn_effects_init(struct turn_effects *effects);
+void turn_effects_clear(struct turn_effects *effects); /* before each entry */
+void turn_effects_free(struct turn_effects *effects);
+
+struct worker_turn {
+    MDB_txn *txn;
+    uint64_t index;             /* log index */
+    uint64_t stamp_ms;          /* cluster time, stamped by the leader */
+    uint32_t level;             /* the cluster's at this index; the outcome may depend on it */
+    uint64_t session, sequence; /* of the command; session 0: none */
+    bool is_transaction;        /* the command is one call of several (ipc/transaction.h) */
+
+    /* for the functions below, and those of usage.h */
+    struct sessions *sessions;
+    struct changes *changes;
+    struct usage *usage;
+    struct turn_effects *effects;
+    struct board *board; /* NULL: nobody waits for this worker */
+    enum proc proc;
+};
+
+/* Applies a decoded command. A client's mistake is its result, and so is E_BAD_COMMAND if the
+ * worker does not know it. Returns only E_IO or E_CORRUPT. */
+typedef int worker_apply_fn(void *arg, const struct worker_turn *turn, struct command *command,
+                            struct worker_result *result);
+
+/* Empties the result, calls apply, and holds what it did against the command's row. */
+int worker_turn_apply(const struct worker_turn *turn, worker_apply_fn *apply, void *arg,
+                      struct command *command, struct worker_result *result);
+
+/* ---- for commands ---- */
+
+/* Call after each write of a value, a counter or a cache entry, for watchers (shm/changes.h). Fills
+ * in the index. Borrows nothing. E_IO, E_CORRUPT. */
+int worker_turn_changed(const struct worker_turn *turn, struct change *change);
+
+/* Replaces data that are borrowed from the map by a copy at the end of the buffer, so that they can
+ * be written again. It calls the next two functions. */
+void worker_turn_move(const struct worker_turn *turn, struct buf *to, struct slice *data);
+/* Call before copying stored bytes. Raft does not expect that time from the size of the command,
+ * and would take the worker for stalled (shm/board.h). */
+void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes);
+/* Counts work beyond the size of the command. It bounds LMDB's transactions and those of clients,
+ * so the numbers are a part of the log's format. */
+void worker_turn_keeps(const struct worker_turn *turn, size_t bytes);
+
+/* The result of a condition that needs a key which does not exist, at the turn's level. */
+int worker_turn_missing(const struct worker_turn *turn);
+
+/* A command with the result E_QUEUE_WAITING waits until another command gives it its deferred
+ * result, which is sent to its gateway too (sessions.h, rule 7). E_NOT_FOUND: its session or
+ * sequence is forgotten, and nobody waits. E_EXISTS: it no longer waits. */
+bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence);
+int worker_turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+                       int error, struct slice detail);
+/* The same for a result that may have a brief. */
+int worker_turn_finish_with(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+                            const struct worker_result *result);
+
+#endif

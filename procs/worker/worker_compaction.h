@@ -1,0 +1,16 @@
+/* worker_compaction.h - replaces a map that has grown far beyond its data by one without free
+ * pages, while the worker continues to apply. */
+#ifndef INSI_PROCS_WORKER_WORKER_COMPACTION_H
+#define INSI_PROCS_WORKER_WORKER_COMPACTION_H
+
+#include "procs/worker/worker_state.h"
+
+void worker_compaction_init(struct worker *worker);
+/* Begins a compaction if the map has grown far beyond its data, and if nothing else is going on. */
+void worker_compaction_consider(struct worker *worker);
+/* A copy of the map was made. */
+void worker_compaction_on_copied(struct worker *worker);
+/* Abandons the compaction, if there is one. */
+void worker_compaction_give_up(struct worker *worker);
+
+#endif
