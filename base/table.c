@@ -1,4 +1,4 @@
-/* table.c - see table.h. */
+/* table.c - chains of entries, and their growth. */
 #include "base/table.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* certificates.c - see certificates.h. */
+/* certificates.c - checks the node's certificates, and when they expire. */
 #include "insid-supervisor/certificates.h"
 
 #include <openssl/x509_vfy.h>

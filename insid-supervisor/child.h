@@ -1,5 +1,5 @@
 /* child.h - one worker process: start it, exchange control messages with it, close its channel. The
- * table in children.h decides when; supervise_child.c connects the two. */
+ * table in children.h decides when; workers.c connects the two. */
 #ifndef INSI_SUPERVISOR_CHILD_H
 #define INSI_SUPERVISOR_CHILD_H
 

@@ -1,6 +1,6 @@
 /* children.h - the life of one worker as a table: state x event -> action and next state.
  *
- * The table is pure: it uses no process, clock or descriptor. supervise_child.c feeds it events
+ * The table is pure: it uses no process, clock or descriptor. workers.c feeds it events
  * and carries out the actions.
  *
  *   IDLE ──START──► STARTING ──READY──► READY

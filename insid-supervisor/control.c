@@ -1,4 +1,4 @@
-/* control.c - see control.h. */
+/* control.c - serves the socket that insid ctl talks to. */
 #include "insid-supervisor/control.h"
 
 #include <errno.h>

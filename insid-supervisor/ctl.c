@@ -1,4 +1,4 @@
-/* ctl.c - see ctl.h. */
+/* ctl.c - the client of a running node's control socket. */
 #include "insid-supervisor/ctl.h"
 
 #include <ctype.h>

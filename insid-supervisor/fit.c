@@ -1,4 +1,4 @@
-/* fit.c - see fit.h. */
+/* fit.c - compares the configuration with what the machine has. */
 #include "insid-supervisor/fit.h"
 
 #include <stdio.h>

@@ -255,8 +255,8 @@ static bool node_try_pid(const char *path)
     return fclose(file) == 0 && is_written;
 }
 
-/* On a full disk the ballast makes room for the file. If even that fails, the node runs without
- * one. */
+/* On a full disk the disk reserve makes room for the file. If even that fails, the node runs
+ * without one. */
 static int node_write_pid(const struct node *node)
 {
     char path[PATH_BYTES + 16];

@@ -1,4 +1,4 @@
-/* restore.c - see restore.h. */
+/* restore.c - the steps before a start with --restore or --found-anew. */
 #include "insid-supervisor/restore.h"
 
 #include <dirent.h>

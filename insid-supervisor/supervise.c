@@ -10,7 +10,6 @@
 #include "insid-supervisor/supervise.h"
 
 #include <signal.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/epoll.h>
 #include <sys/signalfd.h>
@@ -22,31 +21,9 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "insid-supervisor/notify.h"
-#include "insid-supervisor/supervise_private.h"
+#include "insid-supervisor/operator.h"
 
 /* ---- time ------------------------------------------------------------------------------------ */
-
-static void supervise_forgive_pause(struct supervisor *supervisor, uint64_t late_ms)
-{
-    LOG_WARN("supervisor_paused", LOG_U64("pause_ms", late_ms));
-    for (unsigned i = 0; i < supervisor->child_count; i++)
-        if (supervisor->children[i].deadline_ms)
-            supervisor->children[i].deadline_ms += late_ms;
-    if (supervisor->yield_until_ms)
-        supervisor->yield_until_ms += late_ms;
-    if (supervisor->stopping)
-        supervisor->stop_began_ms += late_ms;
-}
-
-uint64_t supervise_now_ms(struct supervisor *supervisor)
-{
-    uint64_t now = clock_boot_ms(), expected = supervisor->expected_ms;
-    /* A busy machine delays the supervisor by less than a beat. */
-    if (now >= expected + supervisor->options.limits->beat_ms)
-        supervise_forgive_pause(supervisor, now - expected);
-    supervisor->expected_ms = now;
-    return now;
-}
 
 /* ---- events of the loop -------------------------------------------------------------------------
  */

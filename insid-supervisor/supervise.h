@@ -4,9 +4,7 @@
 
 #include <signal.h>
 
-#include "insid-supervisor/children.h"
-#include "insid-supervisor/config_file.h"
-#include "insid-supervisor/node.h"
+#include "insid-supervisor/workers.h"
 
 /* The signals that insid handles, and waits for. */
 sigset_t supervise_signals(void);
@@ -14,13 +12,6 @@ sigset_t supervise_signals(void);
 /* Blocks them until supervise_node handles them. Call it before node_prepare, so that an early
  * stop still removes what node_prepare has created. */
 void supervise_hold_signals(void);
-
-struct supervise_options {
-    struct node *node;
-    struct config_file *file; /* reloaded on SIGHUP */
-    const char *workers;      /* the folder of the worker programs */
-    const struct child_limits *limits;
-};
 
 #define SUPERVISE_AGAIN (-1)
 

@@ -1,4 +1,4 @@
-/* entry.c - see entry.h. */
+/* entry.c - encodes and decodes the entries of the log. */
 #include "ipc/entry.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* events_gateway.c - see events_gateway.h. */
+/* events_gateway.c - the fields of the messages between the events worker and gateways. */
 #include "ipc/events_gateway.h"
 
 #include "ipc/link_fields.h"

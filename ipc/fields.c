@@ -1,4 +1,4 @@
-/* fields.c - see fields.h. */
+/* fields.c - packs or unpacks a message from one list of its fields. */
 #include "ipc/fields.h"
 
 #include <string.h>

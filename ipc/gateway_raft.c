@@ -1,4 +1,4 @@
-/* gateway_raft.c - see gateway_raft.h. */
+/* gateway_raft.c - the fields of the messages between gateways and raft. */
 #include "ipc/gateway_raft.h"
 
 #include "base/limits.h"

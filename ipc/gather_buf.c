@@ -1,4 +1,4 @@
-/* gather_buf.c - see gather_buf.h. */
+/* gather_buf.c - notes the borrowed strings, and reads them between the own bytes. */
 #include "ipc/gather_buf.h"
 
 #include <stdlib.h>
@@ -27,7 +27,7 @@ void gather_buf_clear(struct gather_buf *gather_buf, size_t keep)
     buf_clear(&gather_buf->own);
     buf_shrink(&gather_buf->own, keep);
     gather_buf->count = 0;
-    gather_buf->lent_bytes = 0;
+    gather_buf->borrowed_bytes = 0;
 }
 
 void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes)
@@ -35,8 +35,8 @@ void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes)
     if (gather_buf->count == gather_buf->room)
         gather_buf->list = mem_grow(gather_buf->list, &gather_buf->room,
                                     sizeof(gather_buf->list[0]), GATHER_BUF_ROOM_MIN);
-    gather_buf->list[gather_buf->count++] = (struct loan){gather_buf->own.len, bytes};
-    gather_buf->lent_bytes += bytes.len;
+    gather_buf->list[gather_buf->count++] = (struct gather_part){gather_buf->own.len, bytes};
+    gather_buf->borrowed_bytes += bytes.len;
 }
 
 int gather_buf_append(struct gather_buf *gather_buf, const struct gather_buf *more)
@@ -52,7 +52,7 @@ int gather_buf_append(struct gather_buf *gather_buf, const struct gather_buf *mo
 
 size_t gather_buf_len(const struct gather_buf *gather_buf)
 {
-    return gather_buf->own.len + gather_buf->lent_bytes;
+    return gather_buf->own.len + gather_buf->borrowed_bytes;
 }
 
 struct gather_buf_reader {
@@ -81,10 +81,10 @@ void gather_buf_read(const struct gather_buf *gather_buf, size_t offset, void *o
     struct gather_buf_reader reader = {offset, out, len};
     size_t at = 0;
     for (unsigned i = 0; i < gather_buf->count && reader.len > 0; i++) {
-        const struct loan *loan = &gather_buf->list[i];
-        gather_buf_take(&reader, gather_buf->own.data + at, loan->at - at);
-        gather_buf_take(&reader, loan->bytes.data, loan->bytes.len);
-        at = loan->at;
+        const struct gather_part *part = &gather_buf->list[i];
+        gather_buf_take(&reader, gather_buf->own.data + at, part->at - at);
+        gather_buf_take(&reader, part->bytes.data, part->bytes.len);
+        at = part->at;
     }
     gather_buf_take(&reader, gather_buf->own.data + at, gather_buf->own.len - at);
     CHECK(reader.len == 0);
@@ -104,6 +104,6 @@ int gather_buf_settle(struct gather_buf *gather_buf)
     buf_fini(&gather_buf->own);
     gather_buf->own = all;
     gather_buf->count = 0;
-    gather_buf->lent_bytes = 0;
+    gather_buf->borrowed_bytes = 0;
     return 0;
 }

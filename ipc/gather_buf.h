@@ -1,8 +1,8 @@
 /* gather_buf.h - bytes that are packed without copying the long strings among them.
  *
  * A command with a value of 60 MB is some 50 bytes around a string that lies in memory already. A
- * pack (pack.h) with loans writes those bytes, and notes where the strings belong, which have to
- * stay where they are. Whoever needs the bytes reads them piece by piece.
+ * pack (pack.h) over a gather_buf writes those bytes, and notes where the strings belong, which
+ * have to stay where they are. Whoever needs the bytes reads them piece by piece.
  */
 #ifndef INSI_IPC_GATHER_BUF_H
 #define INSI_IPC_GATHER_BUF_H
@@ -11,16 +11,16 @@
 
 #define GATHER_BUF_FROM_BYTES (16ul << 10) /* shorter strings are copied */
 
-struct loan {
+struct gather_part {
     size_t at; /* it comes before this byte of `own` */
     struct slice bytes;
 };
 
 struct gather_buf {
     struct buf own;
-    struct loan *list; /* ascending */
+    struct gather_part *list; /* ascending */
     unsigned count, room;
-    size_t lent_bytes;
+    size_t borrowed_bytes;
 };
 
 void gather_buf_init(struct gather_buf *gather_buf, size_t max);   /* of own bytes */

@@ -1,10 +1,9 @@
-/* hello.c - see hello.h. */
+/* hello.c - encodes, decodes and compares hellos. */
 #include "ipc/hello.h"
 
 #include "base/error.h"
 #include "base/limits.h"
 #include "ipc/fields.h"
-#include "ipc/link.h"
 #include "ipc/msg.h"
 
 static void hello_fields(const struct fields *fields, struct hello *hello)

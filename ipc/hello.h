@@ -12,6 +12,8 @@
 #include "base/slice.h"
 #include "ipc/pack.h"
 
+#define LINK_PROTOCOL_VERSION 14
+
 struct hello {
     uint64_t version;
     uint64_t proc, index;

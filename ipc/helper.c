@@ -1,4 +1,4 @@
-/* helper.c - see helper.h. */
+/* helper.c - a thread that runs blocking jobs for a loop. */
 #include "ipc/helper.h"
 
 #include <errno.h>

@@ -24,11 +24,11 @@
 #include <stdint.h>
 
 #include "base/proc.h"
+#include "ipc/hello.h"
 #include "ipc/loop.h"
 #include "ipc/msg.h"
 #include "ipc/pack.h"
 
-#define LINK_PROTOCOL_VERSION 14
 #define LINK_QUEUE_BYTES (128u << 20)
 
 struct link;

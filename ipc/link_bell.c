@@ -1,4 +1,4 @@
-/* link_bell.c - see link_bell.h. */
+/* link_bell.c - the doorbell of a link. */
 #include "ipc/link_bell.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* link_private.h - the state that link.c (connecting, receiving) and link_send.c share. */
+/* link_private.h - the state of a link, for link.c and for tests. */
 #ifndef INSI_IPC_LINK_PRIVATE_H
 #define INSI_IPC_LINK_PRIVATE_H
 
@@ -45,8 +45,5 @@ struct link {
     size_t ready_bytes;   /* of them, not yet written */
     size_t first_written; /* bytes of the first one */
 };
-
-/* Throws away what was queued for a peer that is gone. The stream must have ended. */
-void link_forget_unsent(struct link *link);
 
 #endif

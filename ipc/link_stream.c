@@ -1,4 +1,4 @@
-/* link_stream.c - see link_stream.h. */
+/* link_stream.c - the NNG connection of a link. */
 #include "ipc/link_stream.h"
 
 #include <string.h>

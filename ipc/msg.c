@@ -1,4 +1,4 @@
-/* msg.c - see msg.h. */
+/* msg.c - the types of messages, and which links carry them. */
 #include "ipc/msg.h"
 
 enum msg_party {

@@ -1,4 +1,4 @@
-/* popped.c - see popped.h. */
+/* popped.c - encodes and decodes popped items and the ids of their leases. */
 #include "ipc/popped.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,4 @@
-/* raft_worker.c - see raft_worker.h. */
+/* raft_worker.c - the fields of the messages between raft and state workers. */
 #include "ipc/raft_worker.h"
 
 #include "base/hash.h"

@@ -1,4 +1,4 @@
-/* worker_gateway.c - see worker_gateway.h. */
+/* worker_gateway.c - the fields of the messages between state workers and gateways. */
 #include "ipc/worker_gateway.h"
 
 #include "base/limits.h"

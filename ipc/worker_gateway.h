@@ -13,7 +13,7 @@
  * when it is applied. RECALL makes a session known, as SESSION does.
  *
  * Waiting pops. A QUEUE_POP that waits has two results: E_QUEUE_WAITING when it was applied, and
- * later the final one, at a higher index. The worker then remembers only the final one.
+ * later the deferred one, at a higher index. The worker then remembers only the deferred one.
  *
  * Waiting for the worker. With WAIT_APPLIED, the gateway asks the worker to report when its applied
  * index has reached an index. The worker answers with APPLIED_AT and its applied index: at once if

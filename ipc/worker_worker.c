@@ -1,4 +1,4 @@
-/* worker_worker.c - see worker_worker.h. */
+/* worker_worker.c - the fields of the message between state workers. */
 #include "ipc/worker_worker.h"
 
 #include "ipc/link_fields.h"

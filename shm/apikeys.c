@@ -1,4 +1,4 @@
-/* apikeys.c - see apikeys.h. */
+/* apikeys.c - encodes, finds and scans the records of API keys and their indexes. */
 #include "shm/apikeys.h"
 
 #include <string.h>
@@ -6,6 +6,7 @@
 #include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "shm/keys.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -143,7 +144,7 @@ int apikey_check_scope(const struct map *map, MDB_txn *txn, const struct scope *
 {
     MDB_val key = {SCOPE_BYTES, (void *)scope}, stored;
 
-    int error = map_error_of(mdb_get(txn, map_database(map, MAP_DOOMED), &key, &stored));
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_DELETED_SCOPES), &key, &stored));
     if (error == E_NOT_FOUND)
         return 0;
     return error != 0 ? error : E_NOT_FOUND;
@@ -188,13 +189,13 @@ int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after, apikey_visi
 
 /* ---- indexes --------------------------------------------------------------------------------- */
 
-int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_keys, bool *out)
+int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_apikeys, bool *out)
 {
     MDB_stat all = {0}, indexed = {0};
 
     int error = map_error_of(mdb_stat(txn, apikeys, &all));
     if (error == 0)
-        error = map_error_of(mdb_stat(txn, scope_keys, &indexed));
+        error = map_error_of(mdb_stat(txn, scope_apikeys, &indexed));
     *out = all.ms_entries == indexed.ms_entries;
     return error;
 }
@@ -213,7 +214,7 @@ int apikey_next_place(const struct map *map, MDB_txn *txn, struct apikey_place *
     MDB_val key = {sizeof(after), after}, stored;
 
     apikey_order_key(after, place);
-    int error = key_seek(txn, map_database(map, MAP_KEY_ORDER), MDB_SET_RANGE, &key, &stored);
+    int error = key_seek(txn, map_database(map, MAP_APIKEY_ORDER), MDB_SET_RANGE, &key, &stored);
     if (error != 0)
         return error;
     if (key.mv_size != APIKEY_ORDER_BYTES)
@@ -254,13 +255,13 @@ static int apikey_visit_scope(struct slice ids, const MDB_val *stored, void *arg
     return search->has_found ? E_CLOSED : 0;
 }
 
-int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_keys, const struct scope *scope,
+int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
                          const struct token_id *except, struct token_id *out)
 {
     const struct slice none = slice_of(NULL, 0);
     struct apikey_search search = {.except = except, .out = out};
 
-    int error = key_scan(txn, scope_keys, scope, none, none, apikey_visit_scope, &search);
+    int error = key_scan(txn, scope_apikeys, scope, none, none, apikey_visit_scope, &search);
     return error == 0 && !search.has_found ? E_NOT_FOUND : error;
 }
 
@@ -275,11 +276,11 @@ static int apikey_visit_alias(struct slice ids, const MDB_val *stored, void *arg
     return 0;
 }
 
-int apikey_aliases(MDB_txn *txn, MDB_dbi scope_keys, const struct scope *scope,
+int apikey_aliases(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
                    const struct token_id *parent, struct apikey_aliases *out)
 {
     const struct slice id = slice_of(parent, TOKEN_ID_BYTES);
 
     out->count = 0;
-    return key_scan(txn, scope_keys, scope, id, id, apikey_visit_alias, out);
+    return key_scan(txn, scope_apikeys, scope, id, id, apikey_visit_alias, out);
 }

@@ -2,7 +2,7 @@
  *
  *   apikeys      sha256(32)                      -> scope(16) created_ms(8) index(8) [more] name
  *   key_order    created_ms(8) scope(16) id(12)  -> nothing    the id is 0 for a scope without keys
- *   scope_keys   scope(16) [parent(12)] id(12)   -> nothing    so aliases follow their key
+ *   scope_apikeys   scope(16) [parent(12)] id(12)   -> nothing    so aliases follow their key
  *   key_expiry   deadline_ms(8) id(12)           -> nothing
  *   keyless      scope(16)                       -> as apikeys: the scope's last key
  *
@@ -68,7 +68,7 @@ int apikey_put(MDB_txn *txn, MDB_dbi apikeys, const uint8_t hash[SHA256_BYTES],
 
 /* ---- indexes ---- */
 
-int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_keys, bool *out);
+int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_apikeys, bool *out);
 
 MDB_val apikey_order_key(uint8_t out[APIKEY_ORDER_BYTES], const struct apikey_place *place);
 int apikey_next_place(const struct map *map, MDB_txn *txn, struct apikey_place *place);
@@ -77,14 +77,14 @@ int apikey_find_place(const struct map *map, MDB_txn *txn, const struct apikey_p
                       struct apikey_view *out);
 
 /* Finds a key of the scope that is not an alias, and not `except`, which may be NULL. */
-int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_keys, const struct scope *scope,
+int apikey_find_in_scope(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
                          const struct token_id *except, struct token_id *out);
 
 struct apikey_aliases {
     struct token_id ids[LIMIT_APIKEY_ALIASES];
     unsigned count;
 };
-int apikey_aliases(MDB_txn *txn, MDB_dbi scope_keys, const struct scope *scope,
+int apikey_aliases(MDB_txn *txn, MDB_dbi scope_apikeys, const struct scope *scope,
                    const struct token_id *parent, struct apikey_aliases *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* blobs.c - see blobs.h. */
+/* blobs.c - the records of blobs and their pieces, and the matching of entity tags. */
 #include "shm/blobs.h"
 
 #include <string.h>

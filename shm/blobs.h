@@ -12,6 +12,7 @@
 #ifndef INSI_SHM_BLOBS_H
 #define INSI_SHM_BLOBS_H
 
+#include "shm/keys.h"
 #include "shm/map/map.h"
 
 #define BLOB_CONTENT_KEY_BYTES (SCOPE_BYTES + 8)

@@ -1,4 +1,4 @@
-/* changes.c - see changes.h. */
+/* changes.c - reads, appends and removes the records of changes. */
 #include "shm/changes.h"
 
 #include <string.h>

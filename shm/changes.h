@@ -28,6 +28,7 @@
 #define INSI_SHM_CHANGES_H
 
 #include "base/buf.h"
+#include "shm/keys.h"
 #include "shm/map/map.h"
 
 #define CHANGE_VALUE_BYTES 4096

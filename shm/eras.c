@@ -1,4 +1,4 @@
-/* eras.c - see eras.h. */
+/* eras.c - tells apart the ids of leases from before and after a restore. */
 #include "shm/eras.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,4 @@
-/* event_dates.c - see event_dates.h. */
+/* event_dates.c - keeps the dates of retained events from going back. */
 #include "shm/event_dates.h"
 
 static unsigned event_dates_corrections(const struct event_dates *dates)

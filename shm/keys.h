@@ -33,51 +33,7 @@
 #include "base/hash.h"
 #include "base/limits.h"
 #include "base/token.h"
-
-enum map_database {
-    MAP_META,
-    MAP_SESSIONS,
-    MAP_PIECES,
-    MAP_KEYED,
-    MAP_VALUES_DB,
-    MAP_APIKEYS,
-    MAP_KEY_ORDER,
-    MAP_SCOPE_KEYS,
-    MAP_KEY_EXPIRY,
-    MAP_KEYLESS,
-    MAP_DOOMED,
-    MAP_ATOMICS,
-    MAP_LOCKS,
-    MAP_LOCK_WAKES,
-    MAP_BLOBS,
-    MAP_BLOB_PIECES,
-    MAP_BLOB_LOOSE,
-    MAP_BLOB_DUES,
-    MAP_CACHE,
-    MAP_DEADLINES,
-    MAP_QUEUES,
-    MAP_ITEMS,
-    MAP_WAITERS,
-    MAP_WAITING,
-    MAP_DELETED,
-    MAP_HELD,
-    MAP_LATER,
-    MAP_WAKES,
-    MAP_ACKED,
-    MAP_TAKEN,
-    MAP_RING,
-    MAP_REFUSALS,
-    MAP_QUOTAS,
-    MAP_OWNERS,
-    MAP_CHANGES, /* not part of the state: shm/changes.h */
-    MAP_BEFORE,  /* not part of the state: shm/map/map_copy.h */
-    MAP_DATABASE_COUNT
-};
-
-/* In "meta": see procs/worker/applier.h. */
-#define MAP_META_STATE_HASH "state_hash" /* a number */
-#define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
-#define MAP_META_CHANGES "changes"       /* not part of the state either */
+#include "shm/map/map_databases.h"
 
 #define KEY_SCOPED_BYTES (SCOPE_BYTES + LIMIT_KEY_BYTES)
 

@@ -1,4 +1,4 @@
-/* load.c - see load.h. */
+/* load.c - adds up what the gateways of a node have answered lately. */
 #include "shm/load.h"
 
 #include "base/clock.h"

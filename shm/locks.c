@@ -1,4 +1,4 @@
-/* locks.c - see locks.h. */
+/* locks.c - encodes and decodes the record of a lock and its holders. */
 #include "shm/locks.h"
 
 #include "base/bytes.h"
@@ -33,15 +33,16 @@ bool lock_holder_next(struct slice *holders, struct lock_holder *out)
         return false;
     uint32_t limit = bytes_get_u32(bytes + 16);
     size_t owner_len = bytes_get_u32(bytes + 20);
-    size_t once_len = (limit & LOCK_ONCE_BIT) != 0 ? LOCK_ONCE_BYTES : 0;
-    if (owner_len + once_len > holders->len - LOCK_HOLDER_BYTES)
+    size_t idempotency_len = (limit & LOCK_IDEMPOTENCY_BIT) != 0 ? LOCK_IDEMPOTENCY_BYTES : 0;
+    if (owner_len + idempotency_len > holders->len - LOCK_HOLDER_BYTES)
         return false;
-    *out = (struct lock_holder){.fence = bytes_get_u64(bytes),
-                                .deadline_ms = bytes_get_u64(bytes + 8),
-                                .limit = limit & ~LOCK_ONCE_BIT,
-                                .owner = slice_of(bytes + LOCK_HOLDER_BYTES, owner_len),
-                                .once = slice_of(bytes + LOCK_HOLDER_BYTES + owner_len, once_len)};
-    const size_t len = LOCK_HOLDER_BYTES + owner_len + once_len;
+    *out = (struct lock_holder){
+        .fence = bytes_get_u64(bytes),
+        .deadline_ms = bytes_get_u64(bytes + 8),
+        .limit = limit & ~LOCK_IDEMPOTENCY_BIT,
+        .owner = slice_of(bytes + LOCK_HOLDER_BYTES, owner_len),
+        .idempotency = slice_of(bytes + LOCK_HOLDER_BYTES + owner_len, idempotency_len)};
+    const size_t len = LOCK_HOLDER_BYTES + owner_len + idempotency_len;
     *holders = slice_of(bytes + len, holders->len - len);
     return true;
 }
@@ -59,9 +60,10 @@ void lock_holder_append(struct buf *out, const struct lock_holder *holder)
 
     bytes_put_u64(head, holder->fence);
     bytes_put_u64(head + 8, holder->deadline_ms);
-    bytes_put_u32(head + 16, holder->limit | (holder->once.len > 0 ? LOCK_ONCE_BIT : 0));
+    bytes_put_u32(head + 16,
+                  holder->limit | (holder->idempotency.len > 0 ? LOCK_IDEMPOTENCY_BIT : 0));
     bytes_put_u32(head + 20, (uint32_t)holder->owner.len);
     CHECK(buf_append(out, head, sizeof(head)) == 0);
     CHECK(buf_append(out, holder->owner.data, holder->owner.len) == 0);
-    CHECK(buf_append(out, holder->once.data, holder->once.len) == 0);
+    CHECK(buf_append(out, holder->idempotency.data, holder->idempotency.len) == 0);
 }

@@ -3,11 +3,12 @@
  *
  *     locks       scope(16) key         -> wake_ms(8) line(8) waiters(8), then for each holder
  *                                          fence(8) deadline_ms(8) limit(4) owner_len(4) owner,
- *                                          and once(24) if the highest bit of limit is set
+ *                                          and idempotency(24) if the highest bit of limit is set
  *     lock_wakes  wake_ms(8) scope(16) key -> nothing; the highest bit of wake_ms is set if nobody
  *                                          waits for the lock
  *     waiters, waiting                  -> see procs/worker/waiting.h (only for the writer)
- *     waiters     line(8) once(16)      -> number(8) of a waiter with an idempotency key; the
+ *     waiters     line(8) idempotency(16)      -> number(8) of a waiter with an idempotency key;
+ *     the
  *                                          highest bit of line is set
  *
  * A holder whose deadline is at or before now no longer holds the lock, whether its record was
@@ -20,10 +21,10 @@
 #include "shm/keys.h"
 
 #define LOCK_HEAD_BYTES 24
-#define LOCK_HOLDER_BYTES 24 /* without owner and once */
-#define LOCK_ONCE_BYTES 24
-#define LOCK_ONCE_BIT (1u << 31)
-#define LOCK_ONCE_LINE_BIT (1ull << 63)
+#define LOCK_HOLDER_BYTES 24 /* without owner and idempotency */
+#define LOCK_IDEMPOTENCY_BYTES 24
+#define LOCK_IDEMPOTENCY_BIT (1u << 31)
+#define LOCK_IDEMPOTENCY_LINE_BIT (1ull << 63)
 #define LOCK_UNWANTED_BIT (1ull << 63) /* in wake_ms: sorts these locks after all others */
 
 struct lock_view {
@@ -38,7 +39,8 @@ struct lock_holder {
     uint64_t deadline_ms;
     uint32_t limit; /* it shares the lock with fewer others than this */
     struct slice owner;
-    struct slice once; /* hashes of an idempotency key and of its body; empty: there was none */
+    struct slice
+        idempotency; /* hashes of an idempotency key and of its body; empty: there was none */
 };
 
 /* Returns E_NOT_FOUND (nobody holds the lock), E_IO or E_CORRUPT. */

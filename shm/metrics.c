@@ -1,4 +1,4 @@
-/* metrics.c - see metrics.h. */
+/* metrics.c - the shared file of metrics, with a part for each process. */
 #include "shm/metrics.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* page.c - see page.h. */
+/* page.c - maps a small file that processes share. */
 #include "shm/page.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* quota.c - see quota.h. */
+/* quota.c - reads and writes the limits and the usage of scopes. */
 #include "shm/quota.h"
 
 #include <string.h>

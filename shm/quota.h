@@ -10,6 +10,7 @@
 #ifndef INSI_SHM_QUOTA_H
 #define INSI_SHM_QUOTA_H
 
+#include "shm/keys.h"
 #include "shm/map/map.h"
 
 enum quota_kind {               /* the order is that of maps and of the log */

@@ -1,4 +1,4 @@
-/* rate.c - see rate.h. */
+/* rate.c - rate limiters in memory that all gateways share. */
 #include "shm/rate.h"
 
 #include <errno.h>

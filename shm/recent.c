@@ -1,4 +1,4 @@
-/* recent.c - see recent.h. */
+/* recent.c - counts the answers of the last seconds, and their latency. */
 #include "shm/recent.h"
 
 #include "base/clock.h"

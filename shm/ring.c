@@ -1,4 +1,4 @@
-/* ring.c - see ring.h. */
+/* ring.c - appends, scans and drops retained events. */
 #include "shm/ring.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* standing.c - see standing.h. */
+/* standing.c - describes the nodes that are missing, from the board. */
 #include "shm/standing.h"
 
 bool standing_describe(char out[MISSING_TEXT_BYTES], const struct config *config, const char *node,

@@ -1,4 +1,4 @@
-/* subscriber_count.c - see subscriber_count.h. */
+/* subscriber_count.c - the counter of each gateway, and the lock that shows that it lives. */
 #include "shm/subscriber_count.h"
 
 #include <errno.h>
@@ -39,39 +39,39 @@ static struct flock subscriber_count_lock_of(unsigned index)
                           .l_len = 1};
 }
 
-static int subscriber_count_lock(const struct subscriber_count *seats)
+static int subscriber_count_lock(const struct subscriber_count *counts)
 {
-    struct flock lock = subscriber_count_lock_of(seats->index);
-    if (fcntl(seats->fd, F_OFD_SETLK, &lock) == 0)
+    struct flock lock = subscriber_count_lock_of(counts->index);
+    if (fcntl(counts->fd, F_OFD_SETLK, &lock) == 0)
         return 0;
     return errno == EAGAIN || errno == EACCES ? E_BUSY : E_IO;
 }
 
-static bool subscriber_count_is_alive(const struct subscriber_count *seats, unsigned index)
+static bool subscriber_count_is_alive(const struct subscriber_count *counts, unsigned index)
 {
     struct flock lock = subscriber_count_lock_of(index);
-    return index == seats->index || fcntl(seats->fd, F_OFD_GETLK, &lock) != 0 ||
+    return index == counts->index || fcntl(counts->fd, F_OFD_GETLK, &lock) != 0 ||
            lock.l_type != F_UNLCK;
 }
 
-static int subscriber_count_map(struct subscriber_count *seats)
+static int subscriber_count_map(struct subscriber_count *counts)
 {
     struct stat status;
-    if (fstat(seats->fd, &status) != 0)
+    if (fstat(counts->fd, &status) != 0)
         return E_IO;
     if (!S_ISREG(status.st_mode) || (uint64_t)status.st_size > SUBSCRIBER_COUNT_FILE_BYTES)
         return E_INVALID;
     /* Allocate the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
-    int error = posix_fallocate(seats->fd, 0, SUBSCRIBER_COUNT_FILE_BYTES);
+    int error = posix_fallocate(counts->fd, 0, SUBSCRIBER_COUNT_FILE_BYTES);
     if (error != 0) {
         errno = error;
         return E_IO;
     }
     void *page =
-        mmap(NULL, SUBSCRIBER_COUNT_FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, seats->fd, 0);
+        mmap(NULL, SUBSCRIBER_COUNT_FILE_BYTES, PROT_READ | PROT_WRITE, MAP_SHARED, counts->fd, 0);
     if (page == MAP_FAILED)
         return E_IO;
-    seats->cells = page;
+    counts->cells = page;
     return 0;
 }
 
@@ -79,66 +79,66 @@ int subscriber_count_open(struct subscriber_count **out, const char *path, unsig
 {
     CHECK(index < LIMIT_GATEWAYS);
     *out = NULL;
-    struct subscriber_count *seats = mem_alloc(sizeof(*seats));
-    seats->index = index;
-    seats->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    int error = seats->fd < 0 ? E_IO : subscriber_count_map(seats);
-    error = error != 0 ? error : subscriber_count_lock(seats);
+    struct subscriber_count *counts = mem_alloc(sizeof(*counts));
+    counts->index = index;
+    counts->fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    int error = counts->fd < 0 ? E_IO : subscriber_count_map(counts);
+    error = error != 0 ? error : subscriber_count_lock(counts);
     if (error != 0) {
         int saved = errno;
-        subscriber_count_close(&seats);
+        subscriber_count_close(&counts);
         errno = saved;
         return error;
     }
-    atomic_store(&seats->cells[index].count, 0);
-    *out = seats;
+    atomic_store(&counts->cells[index].count, 0);
+    *out = counts;
     return 0;
 }
 
-void subscriber_count_close(struct subscriber_count **seats)
+void subscriber_count_close(struct subscriber_count **counts)
 {
-    if (*seats == NULL)
+    if (*counts == NULL)
         return;
-    if ((*seats)->cells != NULL)
-        munmap((*seats)->cells, SUBSCRIBER_COUNT_FILE_BYTES);
-    if ((*seats)->fd >= 0)
-        close((*seats)->fd); /* also releases the lock, so nobody counts this cell any more */
-    free(*seats);
-    *seats = NULL;
+    if ((*counts)->cells != NULL)
+        munmap((*counts)->cells, SUBSCRIBER_COUNT_FILE_BYTES);
+    if ((*counts)->fd >= 0)
+        close((*counts)->fd); /* also releases the lock, so nobody counts this cell any more */
+    free(*counts);
+    *counts = NULL;
 }
 
 /* Sums up all counters, or only those of living processes. */
-static uint64_t subscriber_count_sum(const struct subscriber_count *seats, bool of_living)
+static uint64_t subscriber_count_sum(const struct subscriber_count *counts, bool of_living)
 {
     uint64_t sum = 0;
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        uint64_t count = atomic_load(&seats->cells[i].count);
-        if (count > 0 && (!of_living || subscriber_count_is_alive(seats, i)))
+        uint64_t count = atomic_load(&counts->cells[i].count);
+        if (count > 0 && (!of_living || subscriber_count_is_alive(counts, i)))
             sum += count;
     }
     return sum;
 }
 
-bool subscriber_count_take(struct subscriber_count *seats, uint64_t max)
+bool subscriber_count_take(struct subscriber_count *counts, uint64_t max)
 {
-    atomic_fetch_add(&seats->cells[seats->index].count, 1);
-    if (subscriber_count_sum(seats, false) <= max || subscriber_count_sum(seats, true) <= max)
+    atomic_fetch_add(&counts->cells[counts->index].count, 1);
+    if (subscriber_count_sum(counts, false) <= max || subscriber_count_sum(counts, true) <= max)
         return true;
-    subscriber_count_give_back(seats);
+    subscriber_count_give_back(counts);
     return false;
 }
 
-void subscriber_count_give_back(struct subscriber_count *seats)
+void subscriber_count_give_back(struct subscriber_count *counts)
 {
-    CHECK(atomic_fetch_sub(&seats->cells[seats->index].count, 1) > 0);
+    CHECK(atomic_fetch_sub(&counts->cells[counts->index].count, 1) > 0);
 }
 
-bool subscriber_count_are_in_use(const struct subscriber_count *seats, unsigned index)
+bool subscriber_count_are_in_use(const struct subscriber_count *counts, unsigned index)
 {
-    return atomic_load(&seats->cells[index].count) > 0 && subscriber_count_is_alive(seats, index);
+    return atomic_load(&counts->cells[index].count) > 0 && subscriber_count_is_alive(counts, index);
 }
 
-uint64_t subscriber_count_taken(const struct subscriber_count *seats)
+uint64_t subscriber_count_taken(const struct subscriber_count *counts)
 {
-    return subscriber_count_sum(seats, true);
+    return subscriber_count_sum(counts, true);
 }

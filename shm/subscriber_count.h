@@ -2,8 +2,9 @@
  *
  * A small file in the node's folder on tmpfs has one counter per gateway process. Each process
  * writes only its own counter, starting at 0, and holds a lock on it. The lock ends with the
- * process, so the counter of a killed process no longer counts. That frees its seats however the
- * process ends. The file does not contain the limit: each process uses that of its configuration.
+ * process, so the counter of a killed process no longer counts. So its subscribers stop counting
+ * however the process ends. The file does not contain the limit: each process uses that of its
+ * configuration.
  */
 #ifndef INSI_SHM_SUBSCRIBER_COUNT_H
 #define INSI_SHM_SUBSCRIBER_COUNT_H
@@ -18,15 +19,15 @@ struct subscriber_count;
  * another process holds this counter. */
 int subscriber_count_open(struct subscriber_count **out, const char *path, unsigned index);
 void subscriber_count_close(
-    struct subscriber_count **seats); /* gives back all seats of this process */
+    struct subscriber_count **counts); /* this process's subscribers no longer count */
 
-/* Returns false if the node already has max subscribers. If several processes ask for the last seat
- * at the same time, all of them may be refused. */
-bool subscriber_count_take(struct subscriber_count *seats, uint64_t max);
-void subscriber_count_give_back(struct subscriber_count *seats);
+/* Returns false if the node already has max subscribers. If several processes ask for the last
+ * place at the same time, all of them may be refused. */
+bool subscriber_count_take(struct subscriber_count *counts, uint64_t max);
+void subscriber_count_give_back(struct subscriber_count *counts);
 
-uint64_t subscriber_count_taken(const struct subscriber_count *seats); /* by living processes */
-bool subscriber_count_are_in_use(const struct subscriber_count *seats,
+uint64_t subscriber_count_taken(const struct subscriber_count *counts); /* by living processes */
+bool subscriber_count_are_in_use(const struct subscriber_count *counts,
                                  unsigned index); /* that process lives, and has any */
 
 #endif

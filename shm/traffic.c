@@ -1,4 +1,4 @@
-/* traffic.c - see traffic.h. */
+/* traffic.c - the tables of requests and subscribers by scope. */
 #include "shm/traffic.h"
 
 #include <errno.h>
@@ -15,25 +15,25 @@
 #include "shm/rate.h"
 
 #define TRAFFIC_LIMITERS 8192
-#define TRAFFIC_SEATS 16384
+#define TRAFFIC_COUNTS 16384
 #define TRAFFIC_COUNT_MASK 0xffffffull
 
 struct traffic_limiter {
     _Atomic uint64_t tag, arrival_ns;
 };
 
-struct traffic_seat {
+struct traffic_count {
     _Atomic uint64_t word; /* the high bits of a tag, and a count; free if that is 0 */
 };
 
 struct traffic_file { /* sparse: each gateway allocates its own table */
     struct traffic_limiter limiters[TRAFFIC_LIMITERS];
-    struct traffic_seat seats[LIMIT_GATEWAYS][TRAFFIC_SEATS];
+    struct traffic_count counts[LIMIT_GATEWAYS][TRAFFIC_COUNTS];
 };
 
 struct traffic {
     struct traffic_file *file;
-    const struct subscriber_count *seats;
+    const struct subscriber_count *counts;
     unsigned index;
 };
 
@@ -53,8 +53,8 @@ static uint64_t traffic_tag(const struct scope *scope)
 /* Allocates the memory now: a full tmpfs is then an error here instead of a SIGBUS later. */
 static struct traffic_file *traffic_map(int fd, unsigned index)
 {
-    const off_t shared_bytes = offsetof(struct traffic_file, seats);
-    const off_t own_bytes = TRAFFIC_SEATS * sizeof(struct traffic_seat);
+    const off_t shared_bytes = offsetof(struct traffic_file, counts);
+    const off_t own_bytes = TRAFFIC_COUNTS * sizeof(struct traffic_count);
 
     int error = posix_fallocate(fd, 0, shared_bytes);
     if (error == 0)
@@ -69,7 +69,7 @@ static struct traffic_file *traffic_map(int fd, unsigned index)
     return file != MAP_FAILED ? file : NULL;
 }
 
-int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *seats,
+int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *counts,
                  unsigned index)
 {
     CHECK(index < LIMIT_GATEWAYS);
@@ -83,10 +83,10 @@ int traffic_open(struct traffic **out, const char *path, const struct subscriber
     errno = saved;
     if (file == NULL)
         return E_IO;
-    for (unsigned i = 0; i < TRAFFIC_SEATS; i++)
-        atomic_store(&file->seats[index][i].word, 0);
+    for (unsigned i = 0; i < TRAFFIC_COUNTS; i++)
+        atomic_store(&file->counts[index][i].word, 0);
     *out = mem_alloc(sizeof(**out));
-    **out = (struct traffic){file, seats, index};
+    **out = (struct traffic){file, counts, index};
     return 0;
 }
 
@@ -134,21 +134,22 @@ bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t 
 /* ---- subscribers ---- */
 
 /* The scope's cell in a gateway's table, or NULL. */
-static struct traffic_seat *traffic_find_seat(struct traffic_seat *all, const struct scope *scope)
+static struct traffic_count *traffic_find_count(struct traffic_count *all,
+                                                const struct scope *scope)
 {
     for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
-        struct traffic_seat *seat = &all[traffic_cell(scope, i, TRAFFIC_SEATS)];
-        if ((atomic_load(&seat->word) & ~TRAFFIC_COUNT_MASK) == traffic_tag(scope))
-            return seat;
+        struct traffic_count *cell = &all[traffic_cell(scope, i, TRAFFIC_COUNTS)];
+        if ((atomic_load(&cell->word) & ~TRAFFIC_COUNT_MASK) == traffic_tag(scope))
+            return cell;
     }
     return NULL;
 }
 
-static struct traffic_seat *traffic_claim_seat(struct traffic_seat *all, const struct scope *scope,
-                                               bool has_limit)
+static struct traffic_count *traffic_claim_count(struct traffic_count *all,
+                                                 const struct scope *scope, bool has_limit)
 {
     for (unsigned i = 0; i < TRAFFIC_PROBES; i++) {
-        const size_t cell = traffic_cell(scope, i, TRAFFIC_SEATS);
+        const size_t cell = traffic_cell(scope, i, TRAFFIC_COUNTS);
         if ((has_limit || cell % 2 == 0) &&
             (atomic_load(&all[cell].word) & TRAFFIC_COUNT_MASK) == 0) {
             atomic_store(&all[cell].word, traffic_tag(scope));
@@ -158,40 +159,40 @@ static struct traffic_seat *traffic_claim_seat(struct traffic_seat *all, const s
     return NULL;
 }
 
-uint64_t traffic_seats_taken(const struct traffic *traffic, const struct scope *scope)
+uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *scope)
 {
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (!subscriber_count_are_in_use(traffic->seats, i))
+        if (!subscriber_count_are_in_use(traffic->counts, i))
             continue;
-        struct traffic_seat *seat = traffic_find_seat(traffic->file->seats[i], scope);
-        sum += seat != NULL ? atomic_load(&seat->word) & TRAFFIC_COUNT_MASK : 0;
+        struct traffic_count *cell = traffic_find_count(traffic->file->counts[i], scope);
+        sum += cell != NULL ? atomic_load(&cell->word) & TRAFFIC_COUNT_MASK : 0;
     }
     return sum;
 }
 
-bool traffic_take_seat(struct traffic *traffic, const struct scope *scope, uint64_t most,
-                       struct traffic_seat **out)
+bool traffic_add_subscriber(struct traffic *traffic, const struct scope *scope, uint64_t most,
+                            struct traffic_count **out)
 {
-    struct traffic_seat *own = traffic->file->seats[traffic->index];
+    struct traffic_count *own = traffic->file->counts[traffic->index];
     const bool has_limit = most != UINT64_MAX;
 
-    *out = traffic_find_seat(own, scope);
+    *out = traffic_find_count(own, scope);
     if (*out == NULL)
-        *out = traffic_claim_seat(own, scope, has_limit);
+        *out = traffic_claim_count(own, scope, has_limit);
     if (*out == NULL)
         return !has_limit;
     atomic_fetch_add(&(*out)->word, 1);
-    if (!has_limit || traffic_seats_taken(traffic, scope) <= most)
+    if (!has_limit || traffic_subscribers(traffic, scope) <= most)
         return true;
-    traffic_give_back(*out);
+    traffic_remove_subscriber(*out);
     *out = NULL;
     return false;
 }
 
-void traffic_give_back(struct traffic_seat *seat)
+void traffic_remove_subscriber(struct traffic_count *cell)
 {
-    if (seat != NULL)
-        CHECK((atomic_fetch_sub(&seat->word, 1) & TRAFFIC_COUNT_MASK) > 0);
+    if (cell != NULL)
+        CHECK((atomic_fetch_sub(&cell->word, 1) & TRAFFIC_COUNT_MASK) > 0);
 }

@@ -6,7 +6,7 @@
  * Requests: all gateways share one table of rate limiters (rate.h). A cell is free again when its
  * scope has been quiet for a second. A scope that finds no free cell shares one.
  *
- * Subscribers: each gateway writes a table of its own, which counts as long as its seats do
+ * Subscribers: each gateway writes a table of its own, which counts as long as its counter does
  * (subscriber_count.h). Scopes without a limit count, too, because they may get one. They take only
  * every second cell, so that they cannot keep the others out, and go uncounted if those are taken.
  */
@@ -19,11 +19,11 @@
 #define TRAFFIC_PROBES 64
 
 struct traffic;
-struct traffic_seat;
+struct traffic_count;
 
-/* Creates the file (mode 0600) if it does not exist. seats: those of the gateway with this index,
+/* Creates the file (mode 0600) if it does not exist. counts: those of the gateway with this index,
  * borrowed, and none of them taken yet. Returns E_IO with errno. */
-int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *seats,
+int traffic_open(struct traffic **out, const char *path, const struct subscriber_count *counts,
                  unsigned index);
 void traffic_close(struct traffic **traffic);
 
@@ -33,9 +33,9 @@ bool traffic_allow(struct traffic *traffic, const struct scope *scope, uint64_t 
 
 /* As subscriber_count_take, which must come first. most: UINT64_MAX for no limit; then *out may be
  * NULL. */
-bool traffic_take_seat(struct traffic *traffic, const struct scope *scope, uint64_t most,
-                       struct traffic_seat **out);
-void traffic_give_back(struct traffic_seat *seat); /* accepts NULL */
-uint64_t traffic_seats_taken(const struct traffic *traffic, const struct scope *scope);
+bool traffic_add_subscriber(struct traffic *traffic, const struct scope *scope, uint64_t most,
+                            struct traffic_count **out);
+void traffic_remove_subscriber(struct traffic_count *cell); /* accepts NULL */
+uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *scope);
 
 #endif

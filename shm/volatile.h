@@ -17,7 +17,7 @@
  *              hash(16) id(8) ~0(8)         -> session(8) sequence(8) number(8) body_hash(8)
  *                                              such a pop that waits
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
- *                                              0                 the held item comes back
+ *                                              0                 the leased item comes back
  *                                              1 index(8) bytes  a delayed item can be popped
  *                                              2                 acks are forgotten
  *                                              The highest bits of time_ms name the kind: 00, 01

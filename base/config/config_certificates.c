@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/config/config.h"
 #include "base/config/config_table.h"
 #include "base/error.h"
 #include "base/file.h"

@@ -1,13 +1,13 @@
 /* config_check.c - checks that involve several settings: relations, duplicate bindings and
  * duplicate secrets. */
+#include "base/config/config_check.h"
+
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/check.h"
-#include "base/config/config_table.h"
-#include "base/limits.h"
 
 /* limits.maxBody by default: JSON may write each byte of a value as \u0041, in six, and something
  * has to stand around it. */
@@ -73,14 +73,6 @@ static void config_check_bindings(struct config_reader *reader, const struct con
                 config_report_same(reader, config, &bindings[i], &bindings[j]);
                 break;
             }
-}
-
-bool config_is_any_host(const char *host)
-{
-    struct in_addr v4;
-    struct in6_addr v6;
-    return host && ((inet_pton(AF_INET, host, &v4) == 1 && v4.s_addr == htonl(INADDR_ANY)) ||
-                    (inet_pton(AF_INET6, host, &v6) == 1 && IN6_IS_ADDR_UNSPECIFIED(&v6)));
 }
 
 /* Two addresses that others shall connect to, or one that nobody can connect to. */

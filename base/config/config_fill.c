@@ -1,8 +1,9 @@
 /* config_fill.c - placeholders, files of secrets, and texts that cannot be meant. */
+#include "base/config/config_fill.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <pwd.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,8 +11,7 @@
 
 #include "base/buf.h"
 #include "base/check.h"
-#include "base/config/config_table.h"
-#include "base/error.h"
+#include "base/config/config_yaml.h"
 #include "base/file.h"
 
 #define FILL_BYTES_MAX 65536 /* of one setting */
@@ -22,74 +22,7 @@
 
 /* ---- objections ------------------------------------------------------------------------------ */
 
-void config_note(struct config_reader *reader, unsigned line, const char *path, const char *what,
-                 const char *outcome)
-{
-    struct config *config = reader->config;
-    config->notes = mem_resize(config->notes, (config->note_count + 1) * sizeof(config->notes[0]));
-    char **note = &config->notes[config->note_count++];
-    CHECK(asprintf(note, "%s:%u: %s: %s%s", reader->name, line, path, what, outcome) > 0);
-    config_make_printable(*note);
-}
-
-bool config_object(struct config_reader *reader, unsigned line, const char *path,
-                   const char *format, ...)
-{
-    enum config_role role = reader->reading->role;
-    const bool is_folder = strstr(path, "Dir") != NULL; /* dataDir, runDir, shmDir */
-    char what[512];
-    va_list args;
-    if (role == CONFIG_FOR_WORKER || (reader->config->keeps_text && role != CONFIG_FOR_NODE))
-        return false;
-    va_start(args, format);
-    vsnprintf(what, sizeof(what), format, args);
-    va_end(args);
-    if (reader->config->keeps_text) {
-        reader->has_kept = true;
-        config_note(reader, line, path, what,
-                    "; this node was set up with it, so the text is used as it stands");
-        return false;
-    }
-    if (role == CONFIG_FOR_NODE || (role == CONFIG_FOR_CTL && is_folder)) {
-        config_report(reader, line, path, "%s", what);
-        return true;
-    }
-    if (strncmp(path, "instanceSecret", strlen("instanceSecret")) == 0)
-        config_note(reader, line, path, what, "");
-    return false;
-}
-
 /* ---- characters that look like others -------------------------------------------------------- */
-
-const char *config_odd_character(const char *text)
-{
-    static const struct {
-        const char *bytes, *name;
-        bool is_quote; /* a text may contain it, but quotes around a text are meant as quotes */
-    } odd[] = {{"\u00a0", "a no-break space (U+00A0)", false},
-               {"\u202f", "a narrow no-break space (U+202F)", false},
-               {"\u200b", "a zero-width space (U+200B)", false},
-               {"\u2060", "a word joiner (U+2060)", false},
-               {"\ufeff", "a byte order mark (U+FEFF)", false},
-               {"\r", "a carriage return", false},
-               {"\u201c", "a typographic quote (\u201c)", true},
-               {"\u201d", "a typographic quote (\u201d)", true},
-               {"\u201e", "a typographic quote (\u201e)", true},
-               {"\u2018", "a typographic quote (\u2018)", true},
-               {"\u2019", "a typographic quote (\u2019)", true},
-               {"\u201a", "a typographic quote (\u201a)", true},
-               {"\u00ab", "a typographic quote (\u00ab)", true},
-               {"\u00bb", "a typographic quote (\u00bb)", true}};
-    size_t len = strlen(text);
-    for (size_t i = 0; i < sizeof(odd) / sizeof(odd[0]); i++) {
-        size_t bytes = strlen(odd[i].bytes);
-        bool is_around = len >= bytes && (memcmp(text, odd[i].bytes, bytes) == 0 ||
-                                          memcmp(text + len - bytes, odd[i].bytes, bytes) == 0);
-        if (odd[i].is_quote ? is_around : strstr(text, odd[i].bytes) != NULL)
-            return odd[i].name;
-    }
-    return NULL;
-}
 
 /* ---- placeholders ---------------------------------------------------------------------------- */
 

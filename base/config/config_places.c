@@ -3,7 +3,11 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/config/config.h"
+#include "base/config/config_fill.h"
+#include "base/config/config_reader.h"
 #include "base/config/config_table.h"
+#include "base/config/config_yaml.h"
 
 #define PLACES_ERRORS_MAX 100 /* then the rest of the text is given up */
 

@@ -1,12 +1,13 @@
 /* config_print.c - a configuration as YAML again, for the workers of a node. */
+#include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+#include <yaml.h>
 
 #include "base/buf.h"
 #include "base/check.h"
+#include "base/config/config.h"
 #include "base/config/config_table.h"
-#include "base/error.h"
 
 #define PRINT_BYTES_MAX (32 << 20) /* six certificates, each character as two, and the file */
 
@@ -58,13 +59,6 @@ static void print_origins(struct printer *printer, const struct config_origins *
     for (unsigned i = 0; i < origins->count; i++)
         print_text(printer, origins->texts[i]);
     print_event(printer, &event, yaml_sequence_end_event_initialize(&event));
-}
-
-int config_print_address(char *out, size_t size, const char *host, unsigned port)
-{
-    bool v6 = strchr(host, ':') != NULL;
-    int len = snprintf(out, size, "%s%s%s:%u", v6 ? "[" : "", host, v6 ? "]" : "", port);
-    return len > 0 && (size_t)len < size ? 0 : E_TOO_LARGE;
 }
 
 /* The value as it would stand in a file. */

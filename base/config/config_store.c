@@ -1,64 +1,17 @@
 /* config_store.c - converts the text of one setting to its value, or reports what would be
  * valid. */
+#include "base/config/config_store.h"
+
 #include <arpa/inet.h>
 #include <ctype.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "base/check.h"
-#include "base/config/config_table.h"
+#include "base/config/config_fill.h"
 #include "base/error.h"
-
-#define CONFIG_ERRORS_MAX 100 /* reported per file */
-
-bool config_gave_up(const struct config_reader *reader)
-{
-    return reader->errors > CONFIG_ERRORS_MAX;
-}
-
-void config_make_printable(char *text)
-{
-    for (; *text; text++)
-        if (iscntrl((unsigned char)*text))
-            *text = '?';
-}
-
-void config_report(struct config_reader *reader, unsigned line, const char *path,
-                   const char *format, ...)
-{
-    char what[512], message[2048], where[16] = "";
-    va_list args;
-    if (++reader->errors > CONFIG_ERRORS_MAX + 1)
-        return;
-    if (line > 0)
-        snprintf(where, sizeof(where), ":%u", line);
-    if (config_gave_up(reader)) {
-        snprintf(message, sizeof(message), "%s%s: too many errors; the rest are not shown",
-                 reader->name, where);
-    } else {
-        va_start(args, format);
-        vsnprintf(what, sizeof(what), format, args);
-        va_end(args);
-        snprintf(message, sizeof(message), "%s%s: %s%s%s", reader->name, where, path,
-                 path[0] ? ": " : "", what);
-    }
-    config_make_printable(message);
-    reader->report(message, reader->arg);
-}
-
-bool config_is_null(const yaml_node_t *node)
-{
-    static const char *const nulls[] = {"", "~", "null", "Null", "NULL"};
-    if (node->type != YAML_SCALAR_NODE || node->data.scalar.style != YAML_PLAIN_SCALAR_STYLE)
-        return false;
-    for (size_t i = 0; i < sizeof(nulls) / sizeof(nulls[0]); i++)
-        if (strcmp((const char *)node->data.scalar.value, nulls[i]) == 0)
-            return true;
-    return false;
-}
 
 /* Reads at least one digit and moves *at after the last one. Returns false if there is none or the
  * number overflows. */
@@ -279,6 +232,60 @@ static bool config_store_amount(struct config_reader *reader, const struct setti
     else
         *(uint64_t *)out = value;
     return true;
+}
+
+#define ORIGIN_EXAMPLE "https://app.example.org"
+
+static bool origin_begins_with(const char *text, const char *const *beginnings)
+{
+    for (; *beginnings; beginnings++)
+        if (strncasecmp(text, *beginnings, strlen(*beginnings)) == 0)
+            return true;
+    return false;
+}
+
+/* "app.example.org:81", or with a first part that is any name: "*.example.org". */
+static bool origin_host_is_good(const char *host)
+{
+    if (strncmp(host, "*.", 2) == 0)
+        host += 2;
+    return *host && *host != ':' && !strpbrk(host, "/?#@,;*\\ \t");
+}
+
+static bool origin_is_good(const char *text)
+{
+    static const char *const web[] = {"http://", "https://", NULL};
+    static const char *const sockets[] = {"ws://", "wss://", NULL};
+    const char *mark = strstr(text, "://");
+    if (strcmp(text, "*") == 0 || strcasecmp(text, "null") == 0)
+        return true;
+    if (!mark || mark == text || origin_begins_with(text, sockets))
+        return false;
+    return origin_host_is_good(mark + 3) || (!mark[3] && !origin_begins_with(text, web));
+}
+
+/* The suggested origin consists of the scheme and the host alone. */
+static void origin_correct(char *out, size_t size, const char *text)
+{
+    static const char *const plain[] = {"http://", "ws://", "localhost", "127.", "[::1]", NULL};
+    const char *mark = strstr(text, "://"), *host = mark ? mark + 3 : text;
+    int len = (int)strcspn(host, "/?#,; \t");
+    snprintf(out, size, "%s://%.*s", origin_begins_with(text, plain) ? "http" : "https", len, host);
+    if (!origin_is_good(out))
+        snprintf(out, size, ORIGIN_EXAMPLE);
+}
+
+/* Returns false after reporting an origin that no browser sends. */
+static bool config_check_origin(struct config_reader *reader, unsigned line, const char *path,
+                                const char *text)
+{
+    char correct[256];
+    if (origin_is_good(text))
+        return true;
+    origin_correct(correct, sizeof(correct), text);
+    return !config_object(reader, line, path,
+                          "'%.200s' matches no page: write scheme and host, such as %s%s", text,
+                          correct, strchr(text, ',') ? ", and one item for each origin" : "");
 }
 
 static bool config_store_origin(struct config_reader *reader, const struct setting *setting,

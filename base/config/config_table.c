@@ -3,6 +3,7 @@
 #include "base/config/config_table.h"
 
 #include <stddef.h>
+#include <stdlib.h>
 
 #define MS_DAY 86400000ull
 #define GIB (1ull << 30)
@@ -108,3 +109,44 @@ const struct setting config_node_settings[] = {
     {"nodeSecretFile", SETTING_PATH, NODE_AT(node_secret_file), false, 1, 1023, NULL, NULL},
     {NULL, SETTING_TEXT, 0, false, 0, 0, NULL, NULL},
 };
+
+bool config_is_text(const struct setting *setting)
+{
+    return setting->kind == SETTING_TEXT || setting->kind == SETTING_NAME ||
+           setting->kind == SETTING_SECRET || setting->kind == SETTING_PATH ||
+           setting->kind == SETTING_LOADED;
+}
+
+static void config_free_settings(const struct setting *settings, void *base)
+{
+    for (; settings->path; settings++) {
+        char *at = (char *)base + settings->offset;
+        if (config_is_text(settings))
+            free(*(char **)at);
+        else if (settings->kind == SETTING_ADDRESS)
+            free(((struct config_address *)at)->host);
+    }
+}
+
+static void config_free_origins(struct config_origins *origins)
+{
+    for (unsigned i = 0; i < origins->count; i++)
+        free(origins->texts[i]);
+    free(origins->texts);
+}
+
+void config_fini(struct config *config)
+{
+    config_free_settings(config_settings, config);
+    config_free_origins(&config->sessions.allowed_origins);
+    config_free_origins(&config->cors.allowed_origins);
+    for (unsigned i = 0; i < config->node_count; i++) {
+        config_free_settings(config_node_settings, &config->nodes[i]);
+        free(config->nodes[i].id);
+    }
+    free(config->nodes);
+    for (unsigned i = 0; i < config->note_count; i++)
+        free(config->notes[i]);
+    free(config->notes);
+    *config = (struct config){0};
+}

@@ -4,13 +4,13 @@
  * grows with the square of the nesting depth. So this module first reads the file as a stream of
  * events. It refuses anchors, aliases and tags, so that every value means what it says.
  */
+#include "base/config/config_yaml.h"
+
 #include <iconv.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/check.h"
-#include "base/config/config_table.h"
 
 #define CONFIG_DEPTH_MAX 16 /* the table needs 4 */
 
@@ -100,17 +100,6 @@ void config_report_yaml(struct config_reader *reader, const yaml_parser_t *parse
         reason = "save the file as UTF-8";
     config_report(reader, line, "", "not valid YAML: %s%s%s%s", problem, reason ? " (" : "",
                   reason ? reason : "", reason ? ")" : "");
-}
-
-bool config_is_utf8(const char *text)
-{
-    yaml_event_t event;
-    bool is_good =
-        yaml_scalar_event_initialize(&event, NULL, NULL, (const yaml_char_t *)text,
-                                     (int)strlen(text), 1, 1, YAML_DOUBLE_QUOTED_SCALAR_STYLE) == 1;
-    if (is_good)
-        yaml_event_delete(&event);
-    return is_good;
 }
 
 /* Windows programs save "Unicode" in UTF-16, with or without a byte order mark. A text of ours

@@ -133,8 +133,8 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->queues = map_database(map, MAP_QUEUES);
     cacheq->items = map_database(map, MAP_ITEMS);
     cacheq->deleted = map_database(map, MAP_DELETED);
-    cacheq->leased = map_database(map, MAP_HELD);
-    cacheq->timers = map_database(map, MAP_LATER);
+    cacheq->leased = map_database(map, MAP_LEASED);
+    cacheq->timers = map_database(map, MAP_QUEUE_TIMERS);
     cacheq->wakes = map_database(map, MAP_WAKES);
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);

@@ -18,7 +18,7 @@ typedef int lease_fn(struct cacheq *cacheq, const struct worker_turn *turn,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index);
 
-/* Returns E_NOT_FOUND if the item is not held since this lease. Then it may have come back. */
+/* Returns E_NOT_FOUND if the item is not leased since this lease. Then it may have come back. */
 static int leases_find_leased(const struct cacheq *cacheq, const struct worker_turn *turn,
                               const struct queue_view *queue, const struct lease_id *lease,
                               struct leased_item *leased)

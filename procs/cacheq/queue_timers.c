@@ -137,5 +137,6 @@ uint64_t queue_timers_cost(const MDB_val *stored)
 
 uint64_t queue_timers_quota_cost(size_t item_len)
 {
-    return usage_cost(MAP_LATER, QUEUE_TIMER_KEY_BYTES, QUEUE_TIMER_ITEM_HEAD_BYTES + item_len);
+    return usage_cost(MAP_QUEUE_TIMERS, QUEUE_TIMER_KEY_BYTES,
+                      QUEUE_TIMER_ITEM_HEAD_BYTES + item_len);
 }

@@ -56,7 +56,7 @@ int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
                        waiters_write_params(params, command));
 }
 
-/* Sets the final result of a waiter. Returns false if nobody waits for it any more. */
+/* Sets the deferred result of a waiter. Returns false if nobody waits for it any more. */
 static bool waiters_finish(const struct worker_turn *turn, const struct waiter *waiter, int error,
                            struct slice detail)
 {

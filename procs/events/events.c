@@ -1,23 +1,24 @@
-/* events.c - see events.h. */
+/* events.c - applies publishes, drops and purges events, and passes messages to the fanouts. */
 #include "procs/events/events.h"
 
+#include <string.h>
+
 #include "base/error.h"
-#include "procs/events/fanout.h"
 #include "procs/worker/usage.h"
 
 void events_init(struct events *events)
 {
     *events = (struct events){0};
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        feed_init(&events->feeds[i]);
+        fanout_init(&events->fanouts[i]);
 }
 
 void events_free(struct events *events)
 {
-    event_quota_free(&events->shares);
+    event_quota_free(&events->quotas);
     deleted_scopes_free(&events->deleted_scopes);
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        feed_end(&events->feeds[i]);
+        fanout_end(&events->fanouts[i]);
 }
 
 void events_configured(void *arg, const struct config *config)
@@ -26,6 +27,53 @@ void events_configured(void *arg, const struct config *config)
 
     events->retention_bytes = config->events.retention_bytes;
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
+}
+
+/* ---- deleted scopes -------------------------------------------------------------------------- */
+
+/* Their events are found by scanning the whole ring, in steps. */
+struct purge_walk {
+    struct event_quota *quotas;
+    const struct scope *scope;
+    struct scope_purge *step;
+    struct position reached;                 /* after the last event that was read */
+    struct position found[SCOPE_PURGE_KEYS]; /* before each event to remove */
+    unsigned count, looked_at;
+    bool is_cut; /* more events may follow */
+};
+
+static int purge_visit(const struct ring_event *event, void *arg)
+{
+    struct purge_walk *walk = arg;
+
+    walk->is_cut = walk->looked_at == EVENTS_PURGE_STEP || scope_purge_is_over(walk->step);
+    if (walk->is_cut)
+        return E_CLOSED;
+    walk->looked_at++;
+    walk->reached = ring_after(event);
+    if (memcmp(&event->scope, walk->scope, sizeof(event->scope)) != 0)
+        return 0;
+    event_quota_on_remove(walk->quotas, event);
+    walk->found[walk->count++] = ring_before(event);
+    walk->step->removed++;
+    walk->step->bytes += event->topic.len + event->data.len;
+    return 0;
+}
+
+/* Implements deleted_scopes_remove_fn. */
+static int purge_remove(void *arg, MDB_txn *txn, const struct scope *scope,
+                        struct scope_purge *step, bool *is_empty)
+{
+    struct events *events = arg;
+    struct purge_walk walk = {
+        .quotas = &events->quotas, .scope = scope, .step = step, .reached = events->purge_after};
+
+    int error = ring_scan(&events->ring, txn, events->purge_after, purge_visit, &walk);
+    for (unsigned i = 0; error == 0 && i < walk.count; i++)
+        error = ring_remove(&events->ring, txn, walk.found[i]);
+    events->purge_after = walk.reached;
+    *is_empty = !walk.is_cut;
+    return error;
 }
 
 /* ---- loading and storing ---- */
@@ -40,10 +88,10 @@ int events_load(void *arg, const struct map *map, MDB_txn *txn)
     if (error == 0)
         error = ring_load(&events->ring, map, txn);
     if (error == 0)
-        error = event_quota_load(&events->shares, map, txn, &events->ring);
+        error = event_quota_load(&events->quotas, map, txn, &events->ring);
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
     for (unsigned i = 0; error == 0 && i < LIMIT_GATEWAYS; i++)
-        feed_on_other_ring(&events->feeds[i], &events->shares);
+        fanout_on_other_ring(&events->fanouts[i], &events->quotas);
     return error;
 }
 
@@ -54,12 +102,12 @@ int events_rewind(void *arg, const struct map *map, MDB_txn *txn)
     return ring_load(&events->ring, map, txn);
 }
 
-static int events_tell_feeds(const struct ring_event *event, void *arg)
+static int events_tell_fanouts(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        feed_on_drop(&events->feeds[i], event);
+        fanout_on_drop(&events->fanouts[i], event);
     return 0;
 }
 
@@ -67,8 +115,8 @@ static int events_on_drop(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;
 
-    event_quota_on_remove(&events->shares, event);
-    return events_tell_feeds(event, events);
+    event_quota_on_remove(&events->quotas, event);
+    return events_tell_fanouts(event, events);
 }
 
 /* Keeps the events of this transaction, because live subscribers must get them first. */
@@ -100,27 +148,27 @@ static int events_purge(struct events *events, MDB_txn *txn)
     if (error != 0 || !is_done)
         return error;
     events->purge_after = position_at(0);
-    return event_quota_forget(&events->shares, txn, &first.scope);
+    return event_quota_forget(&events->quotas, txn, &first.scope);
 }
 
 int events_store(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct events *events = arg;
 
-    int error = event_quota_trim(&events->shares, txn, events_tell_feeds, events);
+    int error = event_quota_trim(&events->quotas, txn, events_tell_fanouts, events);
     if (error == 0)
         error = events_drop(events, map, txn);
     if (error == 0)
         error = events_purge(events, txn);
     if (error == 0)
-        error = event_quota_store(&events->shares, txn);
+        error = event_quota_store(&events->quotas, txn);
     return error != 0 ? error : ring_store(&events->ring, map, txn);
 }
 
 bool events_have_housework(const struct events *events)
 {
     return events->deleted_scopes.pending_count > 0 || events->is_shrinking ||
-           event_quota_have_work(&events->shares);
+           event_quota_have_work(&events->quotas);
 }
 
 /* ---- applying ---- */
@@ -152,7 +200,7 @@ int events_apply(void *arg, const struct worker_turn *turn, struct command *comm
     case COMMAND_EVENT_PUBLISH_AT:
         return events_publish(events, turn, command, result);
     case COMMAND_QUOTA_SET: /* storage refuses the transaction if the scope is deleted */
-        event_quota_on_limit(&events->shares, &command->scope);
+        event_quota_on_limit(&events->quotas, &command->scope);
         return usage_set_limits(turn, command, result);
     case COMMAND_SCOPE_PURGE: /* the first step marks the scope as deleted */
         return deleted_scopes_add(&events->deleted_scopes, turn->txn, &command->scope, turn->index,
@@ -165,17 +213,17 @@ int events_apply(void *arg, const struct worker_turn *turn, struct command *comm
 
 /* ---- gateways ---- */
 
-static void events_on_subscribe(struct events *events, struct feed *feed, struct unpack *body,
+static void events_on_subscribe(struct events *events, struct fanout *fanout, struct unpack *body,
                                 uint64_t applied_index)
 {
     struct msg_subscribe msg;
 
     if (msg_subscribe_decode(&msg, body) == 0 &&
-        feed_subscribe(feed, &events->shares, &msg, applied_index) != 0)
+        fanout_subscribe(fanout, &events->quotas, &msg, applied_index) != 0)
         unpack_refuse(body);
 }
 
-static void events_on_dismiss(struct events *events, struct feed *feed, struct unpack *body)
+static void events_on_dismiss(struct events *events, struct fanout *fanout, struct unpack *body)
 {
     struct msg_dismiss msg;
 
@@ -183,35 +231,35 @@ static void events_on_dismiss(struct events *events, struct feed *feed, struct u
         return;
     struct msg_dismiss_answer answer = {.id = msg.id};
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        answer.count += feed_dismiss(&events->feeds[i], msg.owner);
-    fanout_note(feed, msg_dismiss_answer_send(feed->link, &answer));
+        answer.count += fanout_dismiss(&events->fanouts[i], msg.owner);
+    fanout_note(fanout, msg_dismiss_answer_send(fanout->link, &answer));
 }
 
 void events_on_message(struct events *events, unsigned gateway, enum msg type, struct unpack *body,
                        uint64_t applied_index)
 {
-    struct feed *feed = &events->feeds[gateway];
+    struct fanout *fanout = &events->fanouts[gateway];
     struct msg_unsubscribe unsubscribe;
     struct msg_event_credit credit;
 
-    if (feed->is_broken) {
+    if (fanout->is_broken) {
         unpack_refuse(body);
         return;
     }
     switch (type) {
     case MSG_SUBSCRIBE:
-        events_on_subscribe(events, feed, body, applied_index);
+        events_on_subscribe(events, fanout, body, applied_index);
         break;
     case MSG_UNSUBSCRIBE:
         if (msg_unsubscribe_decode(&unsubscribe, body) == 0)
-            feed_unsubscribe(feed, unsubscribe.subscriber);
+            fanout_unsubscribe(fanout, unsubscribe.subscriber);
         break;
     case MSG_DISMISS:
-        events_on_dismiss(events, feed, body);
+        events_on_dismiss(events, fanout, body);
         break;
     case MSG_EVENT_CREDIT:
         if (msg_event_credit_decode(&credit, body) == 0)
-            feed_credit(feed, credit.subscriber, credit.bytes);
+            fanout_credit(fanout, credit.subscriber, credit.bytes);
         break;
     default:
         unpack_refuse(body);
@@ -221,7 +269,7 @@ void events_on_message(struct events *events, unsigned gateway, enum msg type, s
 bool events_have_news(const struct events *events, uint64_t applied_index)
 {
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (feed_has_news(&events->feeds[i], applied_index))
+        if (fanout_has_news(&events->fanouts[i], applied_index))
             return true;
     }
     return false;
@@ -230,7 +278,7 @@ bool events_have_news(const struct events *events, uint64_t applied_index)
 bool events_have_sweeps(const struct events *events)
 {
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (feed_has_sweep(&events->feeds[i]))
+        if (fanout_has_sweep(&events->fanouts[i]))
             return true;
     }
     return false;
@@ -241,7 +289,7 @@ int events_run_live(struct events *events, MDB_txn *txn, uint64_t applied_index)
     int error = 0;
 
     for (unsigned i = 0; error == 0 && i < LIMIT_GATEWAYS; i++)
-        error = feed_run_live(&events->feeds[i], &events->ring, txn, applied_index);
+        error = fanout_run_live(&events->fanouts[i], &events->ring, txn, applied_index);
     return error;
 }
 
@@ -250,6 +298,6 @@ int events_run_sweeps(struct events *events, MDB_txn *txn)
     int error = 0;
 
     for (unsigned i = 0; error == 0 && i < LIMIT_GATEWAYS; i++)
-        error = feed_run_sweep(&events->feeds[i], &events->ring, txn);
+        error = fanout_run_sweep(&events->fanouts[i], &events->ring, txn);
     return error;
 }

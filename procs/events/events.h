@@ -1,5 +1,5 @@
 /* events.h - the state of the events worker: the ring of retained events (shm/ring.h), scopes of
- * deleted API keys, and a feed for each gateway (feed.h).
+ * deleted API keys, and a fanout for each gateway (fanout.h).
  *
  * The result of publishing depends only on the entry and the map. How much the ring retains is a
  * setting of this node, so it also decides what a purge of a deleted scope finds. Neither appears
@@ -11,7 +11,7 @@
 #ifndef INSI_PROCS_EVENTS_H
 #define INSI_PROCS_EVENTS_H
 
-#include "procs/events/feed.h"
+#include "procs/events/fanout.h"
 #include "procs/events/retention.h"
 #include "procs/worker/deleted_scopes.h"
 #include "procs/worker/worker.h"
@@ -21,13 +21,13 @@
 
 struct events {
     struct ring ring;
-    struct event_quota shares;
+    struct event_quota quotas;
     struct deleted_scopes deleted_scopes;
     struct position purge_after; /* up to here, no event of the first pending scope is left */
     uint64_t retention_bytes;    /* as configured */
     struct retention retention;
     bool is_shrinking; /* the ring exceeds a retention that was reduced */
-    struct feed feeds[LIMIT_GATEWAYS];
+    struct fanout fanouts[LIMIT_GATEWAYS];
 };
 
 void events_init(struct events *events);
@@ -55,9 +55,5 @@ int events_run_sweeps(struct events *events, MDB_txn *txn);
 /* Returns whether there is something to purge or drop, even if nothing is published. events_store
  * does one step of it. */
 bool events_have_housework(const struct events *events);
-
-/* purge.c; implements deleted_scopes_remove_fn */
-int purge_remove(void *arg, MDB_txn *txn, const struct scope *scope, struct scope_purge *step,
-                 bool *is_empty);
 
 #endif

@@ -3,7 +3,7 @@
 
 #include "base/clock.h"
 #include "procs/events/events.h"
-#include "procs/events/feed.h"
+#include "procs/events/fanout.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/run.h"
 
@@ -17,7 +17,7 @@ static void events_on_reached_timer(void *arg)
 {
     (void)arg;
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        feed_tell_reached(&events.feeds[i]);
+        fanout_tell_reached(&events.fanouts[i]);
 }
 
 /* Sets the timer only if needed, so that an idle worker does not wake up. */
@@ -26,7 +26,7 @@ static void events_set_reached_timer(struct worker *worker)
     bool is_due = false;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS && !is_due; i++)
-        is_due = feed_has_reached(&events.feeds[i]);
+        is_due = fanout_has_reached(&events.fanouts[i]);
     if (is_due && reached_timer.due_ns == 0)
         loop_timer_set(worker_loop(worker), &reached_timer,
                        loop_now_ns(worker_loop(worker)) + EVENTS_REACHED_NS);
@@ -73,15 +73,15 @@ static void events_on_turn_end(void *arg, struct worker *worker)
 static void events_on_gateway_up(void *arg, struct worker *worker, unsigned gateway)
 {
     (void)arg;
-    feed_begin(&events.feeds[gateway], worker_gateway_link(worker, gateway),
-               worker_applied_index(worker));
+    fanout_begin(&events.fanouts[gateway], worker_gateway_link(worker, gateway),
+                 worker_applied_index(worker));
 }
 
 static void events_on_gateway_down(void *arg, struct worker *worker, unsigned gateway)
 {
     (void)arg;
     (void)worker;
-    feed_end(&events.feeds[gateway]);
+    fanout_end(&events.fanouts[gateway]);
 }
 
 static void events_on_gateway_message(void *arg, struct worker *worker, unsigned gateway,

@@ -1,92 +1,514 @@
-/* fanout.c - see fanout.h. */
+/* fanout.c - moves subscribers between their states, and sends each event once per gateway, with
+ * the list of the subscribers that get it. */
 #include "procs/events/fanout.h"
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "ipc/link_private.h"
 
-void fanout_note(struct feed *feed, int error)
+/* ---- positions and states ---- */
+
+void fanout_note(struct fanout *fanout, int error)
 {
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
-    if (error != E_BUSY || feed->is_broken)
+    if (error != E_BUSY || fanout->is_broken)
         return;
-    feed->is_broken = true;
-    LOG_ERROR("feed_broken", LOG_U64("subscribers", feed->subscribers.count),
-              LOG_U64("queued_bytes", link_queued_bytes(feed->link)));
+    fanout->is_broken = true;
+    LOG_ERROR("feed_broken", LOG_U64("subscribers", fanout->subscribers.count),
+              LOG_U64("queued_bytes", link_queued_bytes(fanout->link)));
 }
 
-void fanout_tell_place(struct feed *feed, enum msg type, uint64_t number, uint64_t index)
+/* Sends EVENT_OUTRUN, EVENT_DISMISSED, EVENT_CAUGHT_UP or EVENT_BEHIND. */
+static void fanout_tell_place(struct fanout *fanout, enum msg type, uint64_t number, uint64_t index)
 {
     const struct msg_event_place place = {.subscriber = number, .index = index};
 
     if (type == MSG_EVENT_OUTRUN)
-        fanout_note(feed, msg_event_outrun_send(feed->link, &place));
+        fanout_note(fanout, msg_event_outrun_send(fanout->link, &place));
     else if (type == MSG_EVENT_DISMISSED)
-        fanout_note(feed, msg_event_dismissed_send(feed->link, &place));
+        fanout_note(fanout, msg_event_dismissed_send(fanout->link, &place));
     else if (type == MSG_EVENT_CAUGHT_UP)
-        fanout_note(feed, msg_event_caught_up_send(feed->link, &place));
+        fanout_note(fanout, msg_event_caught_up_send(fanout->link, &place));
     else
-        fanout_note(feed, msg_event_behind_send(feed->link, &place));
+        fanout_note(fanout, msg_event_behind_send(fanout->link, &place));
 }
 
+/* Returns the position up to which the subscriber has been sent everything. */
+static struct position fanout_place(const struct fanout *fanout,
+                                    const struct fanout_subscriber *subscriber)
+{
+    struct position shared = {0};
+
+    if (subscriber->state == FANOUT_LIVE)
+        shared = fanout->live;
+    else if (subscriber->state == FANOUT_READING)
+        shared = fanout->sweep;
+    return position_max(subscriber->position, shared);
+}
+
+static struct fanout_subscriber_queue *fanout_queue(struct fanout *fanout,
+                                                    enum fanout_subscriber_state state)
+{
+    switch (state) {
+    case FANOUT_READING:
+        return &fanout->reading;
+    case FANOUT_WAITING:
+        return &fanout->waiting;
+    case FANOUT_PARKED:
+        return &fanout->parked;
+    default:
+        return NULL;
+    }
+}
+
+static void fanout_leave_queue(struct fanout *fanout, struct fanout_subscriber *subscriber)
+{
+    struct fanout_subscriber_queue *queue = fanout_queue(fanout, subscriber->state);
+
+    if (queue != NULL)
+        fanout_subscriber_queue_take(queue, subscriber);
+}
+
+static void fanout_set_state(struct fanout *fanout, struct fanout_subscriber *subscriber,
+                             enum fanout_subscriber_state state)
+{
+    fanout_leave_queue(fanout, subscriber);
+    subscriber->state = state;
+    struct fanout_subscriber_queue *queue = fanout_queue(fanout, state);
+    if (queue != NULL)
+        fanout_subscriber_queue_add(queue, subscriber);
+}
+
+static bool fanout_has_window(const struct fanout_subscriber *subscriber)
+{
+    return subscriber->unpaid < subscriber->window;
+}
+
+/* Lets a subscriber that is behind read on. It joins the current sweep if that has not passed its
+ * position, and otherwise waits for the next one. */
+static void fanout_read_on(struct fanout *fanout, struct fanout_subscriber *subscriber)
+{
+    bool may_join =
+        fanout->reading.count > 0 && !position_is_before(subscriber->position, fanout->sweep);
+
+    fanout_set_state(fanout, subscriber, may_join ? FANOUT_READING : FANOUT_WAITING);
+}
+
+static void fanout_go_live(struct fanout *fanout, struct fanout_subscriber *subscriber)
+{
+    subscriber->position = position_max(subscriber->position, fanout->live);
+    fanout_set_state(fanout, subscriber, FANOUT_LIVE);
+    fanout_tell_place(fanout, MSG_EVENT_CAUGHT_UP, subscriber->number, subscriber->position.index);
+}
+
+/* Parks a subscriber that has no window for the next event that it must get. */
+static void fanout_park(struct fanout *fanout, struct fanout_subscriber *subscriber,
+                        const struct ring_event *next)
+{
+    bool was_live = subscriber->state == FANOUT_LIVE;
+
+    CHECK(ring_is_ahead(next, fanout_place(fanout, subscriber)));
+    subscriber->position = ring_before(next);
+    fanout_set_state(fanout, subscriber, FANOUT_PARKED);
+    if (was_live)
+        fanout_tell_place(fanout, MSG_EVENT_BEHIND, subscriber->number, subscriber->position.index);
+}
+
+static void fanout_remove(struct fanout *fanout, struct fanout_subscriber *subscriber)
+{
+    fanout_leave_queue(fanout, subscriber);
+    topics_remove(&fanout->topics, subscriber);
+    fanout_subscribers_remove(&fanout->subscribers, subscriber);
+}
+
+static void fanout_outrun(struct fanout *fanout, struct fanout_subscriber *subscriber)
+{
+    fanout_tell_place(fanout, MSG_EVENT_OUTRUN, subscriber->number,
+                      fanout_place(fanout, subscriber).index);
+    fanout_remove(fanout, subscriber);
+}
+
+/* ---- start and end ---- */
+
+static void fanout_clear(struct fanout *fanout)
+{
+    topics_free(&fanout->topics);
+    fanout_subscribers_free(&fanout->subscribers);
+    fanout_subscriber_list_free(&fanout->found);
+    fanout_subscriber_list_free(&fanout->getting);
+    buf_fini(&fanout->recipients);
+}
+
+void fanout_init(struct fanout *fanout)
+{
+    *fanout = (struct fanout){0};
+    prefix_index_init(&fanout->topics);
+    buf_init(&fanout->recipients, (size_t)EVENT_RECIPIENTS_MAX * EVENT_RECIPIENT_BYTES);
+}
+
+void fanout_begin(struct fanout *fanout, struct link *link, uint64_t applied_index)
+{
+    fanout_clear(fanout);
+    fanout_init(fanout);
+    fanout->link = link;
+    fanout->live = position_at(applied_index);
+    fanout->told_index = applied_index;
+}
+
+void fanout_end(struct fanout *fanout)
+{
+    fanout_clear(fanout);
+    fanout_init(fanout);
+}
+
+/* ---- messages of the gateway ---- */
+
+/* Reports a gap if events after the subscriber's position may have been dropped. */
+static void fanout_report_gap(struct fanout *fanout, const struct event_quota *quotas,
+                              struct fanout_subscriber *subscriber)
+{
+    const uint64_t dropped_index = event_quota_dropped_index(quotas, &subscriber->scope);
+
+    if (subscriber->position.index >= dropped_index)
+        return;
+    const struct msg_event_gap gap = {.subscriber = subscriber->number,
+                                      .from = subscriber->position.index + 1,
+                                      .to = dropped_index};
+    fanout_note(fanout, msg_event_gap_send(fanout->link, &gap));
+    subscriber->position = position_at(dropped_index);
+}
+
+static void fanout_place_after(struct fanout *fanout, const struct event_quota *quotas,
+                               struct fanout_subscriber *subscriber)
+{
+    fanout_report_gap(fanout, quotas, subscriber);
+    if (!position_is_before(subscriber->position, fanout->live))
+        fanout_go_live(fanout, subscriber);
+    else if (fanout_has_window(subscriber))
+        fanout_read_on(fanout, subscriber);
+    else
+        fanout_set_state(fanout, subscriber, FANOUT_PARKED);
+}
+
+int fanout_subscribe(struct fanout *fanout, const struct event_quota *quotas,
+                     const struct msg_subscribe *msg, uint64_t applied_index)
+{
+    struct msg_subscribed answer = {.subscriber = msg->subscriber,
+                                    .index = msg->from_now ? applied_index : msg->after};
+
+    if (fanout_subscribers_find(&fanout->subscribers, msg->subscriber) != NULL)
+        return E_INVALID;
+    if (fanout->subscribers.count >= EVENT_SUBSCRIBERS_MAX)
+        answer.error = E_BUSY;
+    fanout_note(fanout, msg_subscribed_send(fanout->link, &answer));
+    if (answer.error != 0)
+        return 0;
+    struct fanout_subscriber *subscriber =
+        fanout_subscribers_add(&fanout->subscribers, msg->subscriber);
+    subscriber->state = FANOUT_LIVE;
+    subscriber->position = (struct position){answer.index, msg->from_now ? 0 : msg->after_extra};
+    subscriber->owner = msg->owner;
+    subscriber->scope = msg->scope;
+    subscriber->window = msg->window;
+    subscriber->unpaid = msg->unpaid;
+    topics_add(&fanout->topics, subscriber, &msg->scope, msg->topic);
+    if (!msg->from_now)
+        fanout_place_after(fanout, quotas, subscriber);
+    return 0;
+}
+
+void fanout_unsubscribe(struct fanout *fanout, uint64_t number)
+{
+    struct fanout_subscriber *subscriber = fanout_subscribers_find(&fanout->subscribers, number);
+
+    if (subscriber != NULL)
+        fanout_remove(fanout, subscriber);
+}
+
+struct fanout_owned {
+    struct fanout *fanout;
+    uint64_t owner;
+};
+
+static void fanout_look_for_owned(struct table_entry *entry, void *arg)
+{
+    struct fanout_subscriber *subscriber = (struct fanout_subscriber *)entry;
+    const struct fanout_owned *owned = arg;
+
+    if (subscriber->owner == owned->owner)
+        fanout_subscriber_list_push(&owned->fanout->found, subscriber);
+}
+
+unsigned fanout_dismiss(struct fanout *fanout, uint64_t owner)
+{
+    fanout->found.count = 0;
+    table_visit(&fanout->subscribers, fanout_look_for_owned, &(struct fanout_owned){fanout, owner});
+    for (unsigned i = 0; i < fanout->found.count; i++) {
+        struct fanout_subscriber *subscriber = fanout->found.items[i];
+        fanout_tell_place(fanout, MSG_EVENT_DISMISSED, subscriber->number,
+                          fanout_place(fanout, subscriber).index);
+        fanout_remove(fanout, subscriber);
+    }
+    return fanout->found.count;
+}
+
+static void fanout_pay(uint64_t *unpaid, uint64_t bytes)
+{
+    *unpaid -= bytes < *unpaid ? bytes : *unpaid;
+}
+
+void fanout_credit(struct fanout *fanout, uint64_t number, uint64_t bytes)
+{
+    if (number == 0) {
+        fanout_pay(&fanout->unpaid, bytes);
+        return;
+    }
+    struct fanout_subscriber *subscriber = fanout_subscribers_find(&fanout->subscribers, number);
+    if (subscriber == NULL)
+        return;
+    fanout_pay(&subscriber->unpaid, bytes);
+    if (subscriber->state == FANOUT_PARKED && fanout_has_window(subscriber))
+        fanout_read_on(fanout, subscriber);
+}
+
+/* ---- live ---- */
+
 /* Sends the event to the gathered subscribers. */
-static bool fanout_flush(struct feed *feed, const struct ring_event *event, uint64_t window_bytes)
+static bool fanout_flush(struct fanout *fanout, const struct ring_event *event,
+                         uint64_t window_bytes)
 {
     const struct msg_event msg = {.index = event->index,
                                   .extra = ring_after(event).extra,
                                   .emitted_ms = event->emitted_ms,
                                   .topic = event->topic,
                                   .data = event->data,
-                                  .recipients = buf_slice(&feed->recipients)};
+                                  .recipients = buf_slice(&fanout->recipients)};
     uint64_t cost = event_cost(event->topic.len, event->data.len);
 
-    if (feed->getting.count == 0)
+    if (fanout->getting.count == 0)
         return true;
-    if (feed->unpaid >= window_bytes)
+    if (fanout->unpaid >= window_bytes)
         return false;
-    int error = msg_event_send(feed->link, &msg);
-    fanout_note(feed, error);
+    int error = msg_event_send(fanout->link, &msg);
+    fanout_note(fanout, error);
     if (error != 0)
         return false;
-    for (unsigned i = 0; i < feed->getting.count; i++) {
-        feed->getting.items[i]->position = ring_after(event);
-        feed->getting.items[i]->unpaid += cost;
+    for (unsigned i = 0; i < fanout->getting.count; i++) {
+        fanout->getting.items[i]->position = ring_after(event);
+        fanout->getting.items[i]->unpaid += cost;
     }
-    feed->unpaid += event_message_cost(&msg);
-    feed->getting.count = 0;
-    buf_clear(&feed->recipients);
+    fanout->unpaid += event_message_cost(&msg);
+    fanout->getting.count = 0;
+    buf_clear(&fanout->recipients);
     return true;
 }
 
-static void fanout_gather(struct feed *feed, struct feed_subscriber *subscriber)
+static void fanout_gather(struct fanout *fanout, struct fanout_subscriber *subscriber)
 {
     uint8_t number[EVENT_RECIPIENT_BYTES];
 
     bytes_put_u64(number, subscriber->number);
-    CHECK(buf_append(&feed->recipients, number, sizeof(number)) == 0);
-    feed_subscriber_list_push(&feed->getting, subscriber);
+    CHECK(buf_append(&fanout->recipients, number, sizeof(number)) == 0);
+    fanout_subscriber_list_push(&fanout->getting, subscriber);
 }
 
-bool fanout_send(struct feed *feed, const struct ring_event *event,
-                 enum feed_subscriber_state state, uint64_t window_bytes)
+/* Sends the event to all matching subscribers in this state that have not received it yet, and
+ * parks those without window. Returns false if the link has no window (window_bytes are unpaid) or
+ * accepts no more; call it again with the same event for the rest. */
+static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
+                        enum fanout_subscriber_state state, uint64_t window_bytes)
 {
     bool may_go_on = true;
 
-    feed->found.count = 0;
-    feed->getting.count = 0;
-    buf_clear(&feed->recipients);
-    topics_match(&feed->topics, &event->scope, event->topic, &feed->found);
-    for (unsigned i = 0; i < feed->found.count && may_go_on; i++) {
-        struct feed_subscriber *subscriber = feed->found.items[i];
+    fanout->found.count = 0;
+    fanout->getting.count = 0;
+    buf_clear(&fanout->recipients);
+    topics_match(&fanout->topics, &event->scope, event->topic, &fanout->found);
+    for (unsigned i = 0; i < fanout->found.count && may_go_on; i++) {
+        struct fanout_subscriber *subscriber = fanout->found.items[i];
         if (subscriber->state != state || !ring_is_ahead(event, subscriber->position))
             continue;
         if (subscriber->unpaid >= subscriber->window) {
-            feed_park(feed, subscriber, event);
+            fanout_park(fanout, subscriber, event);
             continue;
         }
-        fanout_gather(feed, subscriber);
-        if (feed->getting.count == EVENT_RECIPIENTS_MAX)
-            may_go_on = fanout_flush(feed, event, window_bytes);
+        fanout_gather(fanout, subscriber);
+        if (fanout->getting.count == EVENT_RECIPIENTS_MAX)
+            may_go_on = fanout_flush(fanout, event, window_bytes);
     }
-    return may_go_on && fanout_flush(feed, event, window_bytes);
+    return may_go_on && fanout_flush(fanout, event, window_bytes);
+}
+
+struct fanout_run {
+    struct fanout *fanout;
+    struct position end; /* later events are not committed yet, or not for a sweep */
+    unsigned events;     /* events that may still be read */
+    bool is_done;        /* everything up to the end was sent */
+};
+
+static unsigned fanout_live_count(const struct fanout *fanout)
+{
+    return fanout->subscribers.count - fanout->reading.count - fanout->waiting.count -
+           fanout->parked.count;
+}
+
+static bool fanout_may_send_live(const struct fanout *fanout)
+{
+    return fanout->unpaid < EVENT_LINK_WINDOW_BYTES - FANOUT_SWEEP_BYTES;
+}
+
+bool fanout_has_news(const struct fanout *fanout, uint64_t applied_index)
+{
+    return fanout->link != NULL && !fanout->is_broken && fanout->live.index < applied_index &&
+           fanout_may_send_live(fanout);
+}
+
+static int fanout_on_live_event(const struct ring_event *event, void *arg)
+{
+    struct fanout_run *run = arg;
+    struct fanout *fanout = run->fanout;
+
+    if (ring_is_ahead(event, run->end))
+        return E_CLOSED;
+    run->is_done =
+        fanout_send(fanout, event, FANOUT_LIVE, EVENT_LINK_WINDOW_BYTES - FANOUT_SWEEP_BYTES);
+    if (!run->is_done)
+        return E_CLOSED;
+    fanout->live = ring_after(event);
+    return 0;
+}
+
+int fanout_run_live(struct fanout *fanout, const struct ring *ring, MDB_txn *txn,
+                    uint64_t applied_index)
+{
+    struct fanout_run run = {.fanout = fanout, .end = position_at(applied_index), .is_done = true};
+    int error = 0;
+
+    if (!fanout_has_news(fanout, applied_index))
+        return 0;
+    if (fanout_live_count(fanout) > 0)
+        error = ring_scan(ring, txn, fanout->live, fanout_on_live_event, &run);
+    if (error == 0 && run.is_done)
+        fanout->live = position_at(applied_index);
+    return error;
+}
+
+/* ---- sweeps ---- */
+
+bool fanout_has_sweep(const struct fanout *fanout)
+{
+    return fanout->link != NULL && !fanout->is_broken &&
+           fanout->reading.count + fanout->waiting.count > 0 &&
+           fanout->unpaid < EVENT_LINK_WINDOW_BYTES;
+}
+
+static void fanout_begin_sweep(struct fanout *fanout)
+{
+    fanout->sweep = position_at(UINT64_MAX);
+    while (fanout->waiting.count > 0) {
+        struct fanout_subscriber *subscriber = LIST_FIRST(&fanout->waiting.list);
+        if (position_is_before(subscriber->position, fanout->sweep))
+            fanout->sweep = subscriber->position;
+        fanout_set_state(fanout, subscriber, FANOUT_READING);
+    }
+}
+
+static int fanout_on_sweep_event(const struct ring_event *event, void *arg)
+{
+    struct fanout_run *run = arg;
+    struct fanout *fanout = run->fanout;
+
+    if (ring_is_ahead(event, run->end))
+        return E_CLOSED;
+    run->is_done = run->events > 0 && fanout->reading.count > 0 &&
+                   fanout_send(fanout, event, FANOUT_READING, EVENT_LINK_WINDOW_BYTES);
+    if (!run->is_done)
+        return E_CLOSED;
+    fanout->sweep = ring_after(event);
+    run->events--;
+    return 0;
+}
+
+int fanout_run_sweep(struct fanout *fanout, const struct ring *ring, MDB_txn *txn)
+{
+    struct fanout_run run = {
+        .fanout = fanout, .end = fanout->live, .events = FANOUT_SWEEP_EVENTS, .is_done = true};
+
+    if (!fanout_has_sweep(fanout))
+        return 0;
+    if (fanout->reading.count == 0)
+        fanout_begin_sweep(fanout);
+    int error = ring_scan(ring, txn, fanout->sweep, fanout_on_sweep_event, &run);
+    if (error != 0 || !run.is_done)
+        return error;
+    while (fanout->reading.count > 0)
+        fanout_go_live(fanout, LIST_FIRST(&fanout->reading.list));
+    return 0;
+}
+
+/* ---- reached index ---- */
+
+bool fanout_has_reached(const struct fanout *fanout)
+{
+    return fanout->link != NULL && !fanout->is_broken && fanout->live.index > fanout->told_index &&
+           fanout_live_count(fanout) > 0;
+}
+
+void fanout_tell_reached(struct fanout *fanout)
+{
+    const struct msg_event_reached msg = {.index = fanout->live.index};
+
+    if (!fanout_has_reached(fanout))
+        return;
+    fanout_note(fanout, msg_event_reached_send(fanout->link, &msg));
+    fanout->told_index = fanout->live.index;
+}
+
+/* ---- dropped events ---- */
+
+static bool fanout_may_miss(const struct fanout *fanout, uint64_t index)
+{
+    return fanout->link != NULL && fanout->subscribers.count > 0 &&
+           (index > fanout->live.index || fanout_live_count(fanout) < fanout->subscribers.count);
+}
+
+void fanout_on_drop(struct fanout *fanout, const struct ring_event *event)
+{
+    if (!fanout_may_miss(fanout, event->index))
+        return;
+    fanout->found.count = 0;
+    topics_match(&fanout->topics, &event->scope, event->topic, &fanout->found);
+    for (unsigned i = 0; i < fanout->found.count; i++) {
+        if (ring_is_ahead(event, fanout_place(fanout, fanout->found.items[i])))
+            fanout_outrun(fanout, fanout->found.items[i]);
+    }
+}
+
+struct fanout_lost {
+    struct fanout *fanout;
+    const struct event_quota *quotas;
+};
+
+static void fanout_look_for_lost(struct table_entry *entry, void *arg)
+{
+    struct fanout_subscriber *subscriber = (struct fanout_subscriber *)entry;
+    const struct fanout_lost *lost = arg;
+
+    if (fanout_place(lost->fanout, subscriber).index <
+        event_quota_dropped_index(lost->quotas, &subscriber->scope))
+        fanout_subscriber_list_push(&lost->fanout->found, subscriber);
+}
+
+void fanout_on_other_ring(struct fanout *fanout, const struct event_quota *quotas)
+{
+    struct fanout_lost lost = {fanout, quotas};
+
+    if (fanout->link == NULL)
+        return;
+    fanout->found.count = 0;
+    table_visit(&fanout->subscribers, fanout_look_for_lost, &lost);
+    for (unsigned i = 0; i < fanout->found.count; i++)
+        fanout_outrun(fanout, fanout->found.items[i]);
 }

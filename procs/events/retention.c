@@ -1,4 +1,4 @@
-/* retention.c - see retention.h. */
+/* retention.c - works out how many bytes of events this node can retain. */
 #include "procs/events/retention.h"
 
 #include "base/clock.h"

@@ -9,7 +9,7 @@
 
 struct topic { /* a topic or prefix with subscribers */
     struct prefix_entry entry;
-    struct feed_subscriber **subscribers;
+    struct fanout_subscriber **subscribers;
     unsigned count, capacity;
 };
 
@@ -24,7 +24,7 @@ void topics_free(struct prefix_index *topics)
     prefix_index_fini(topics, topics_end);
 }
 
-void topics_add(struct prefix_index *topics, struct feed_subscriber *subscriber,
+void topics_add(struct prefix_index *topics, struct fanout_subscriber *subscriber,
                 const struct scope *scope, struct slice pattern)
 {
     CHECK(pattern.len > 0);
@@ -40,10 +40,10 @@ void topics_add(struct prefix_index *topics, struct feed_subscriber *subscriber,
     topic->subscribers[topic->count++] = subscriber;
 }
 
-void topics_remove(struct prefix_index *topics, struct feed_subscriber *subscriber)
+void topics_remove(struct prefix_index *topics, struct fanout_subscriber *subscriber)
 {
     struct topic *topic = subscriber->topic;
-    struct feed_subscriber *last = topic->subscribers[--topic->count];
+    struct fanout_subscriber *last = topic->subscribers[--topic->count];
 
     topic->subscribers[subscriber->topic_slot] = last;
     last->topic_slot = subscriber->topic_slot;
@@ -59,11 +59,11 @@ static void topics_collect(struct prefix_entry *entry, void *found)
     const struct topic *topic = (const struct topic *)entry;
 
     for (unsigned i = 0; i < topic->count; i++)
-        feed_subscriber_list_push(found, topic->subscribers[i]);
+        fanout_subscriber_list_push(found, topic->subscribers[i]);
 }
 
 void topics_match(const struct prefix_index *topics, const struct scope *scope, struct slice topic,
-                  struct feed_subscriber_list *found)
+                  struct fanout_subscriber_list *found)
 {
     prefix_index_match(topics, scope, topic, topics_collect, found);
 }

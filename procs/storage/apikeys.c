@@ -59,12 +59,12 @@ static int apikeys_check_scope(struct storage *storage, const struct worker_turn
     struct apikey_view found;
     bool is_indexed;
 
-    int error = apikey_find_in_scope(turn->txn, ring->scope_keys, scope, NULL, &found.id);
+    int error = apikey_find_in_scope(turn->txn, ring->scope_apikeys, scope, NULL, &found.id);
     if (error == E_NOT_FOUND)
         error = apikey_find_keyless(turn->txn, ring->keyless, scope, &found);
     if (error != E_NOT_FOUND)
         return error != 0 ? error : apikeys_check_alive(storage, turn, scope);
-    error = apikey_all_are_indexed(turn->txn, ring->apikeys, ring->scope_keys, &is_indexed);
+    error = apikey_all_are_indexed(turn->txn, ring->apikeys, ring->scope_apikeys, &is_indexed);
     if (error != 0)
         return error;
     return is_indexed ? E_NOT_FOUND : E_NOT_INDEXED;
@@ -130,8 +130,8 @@ static int apikeys_store_alias(struct storage *storage, const struct worker_turn
     struct apikey_view alias = *parent;
     struct apikey_aliases others;
 
-    int error = apikey_aliases(turn->txn, storage->keyring.scope_keys, &parent->scope, &parent->id,
-                               &others);
+    int error = apikey_aliases(turn->txn, storage->keyring.scope_apikeys, &parent->scope,
+                               &parent->id, &others);
     if (error != 0)
         return error;
     if (others.count == LIMIT_APIKEY_ALIASES || token_id_is_set(&parent->parent))
@@ -177,7 +177,8 @@ static int apikeys_delete_scope(struct storage *storage, const struct worker_tur
 {
     struct token_id other;
 
-    int error = apikey_find_in_scope(turn->txn, storage->keyring.scope_keys, scope, named, &other);
+    int error =
+        apikey_find_in_scope(turn->txn, storage->keyring.scope_apikeys, scope, named, &other);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     if (error == 0 && !command->is_forced)

@@ -1,4 +1,4 @@
-/* blobs_loose.c - see blobs_loose.h. */
+/* blobs_loose.c - the records of loose contents, and the sweep that removes their pieces. */
 #include "procs/storage/blobs_loose.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* keyring.c - see keyring.h. */
+/* keyring.c - writes and removes API keys together with their indexes. */
 #include "procs/storage/keyring.h"
 
 #include "base/bytes.h"
@@ -38,7 +38,7 @@ static int keyring_change_rows(const struct keyring *ring, MDB_txn *txn,
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val row = {key_scoped(bytes, &key->scope, ids), bytes};
 
-    int error = change(txn, ring->scope_keys, &row);
+    int error = change(txn, ring->scope_apikeys, &row);
     if (error == 0)
         error = keyring_change_order(ring, txn, key, change);
     if (error != 0 || key->deadline_ms == 0)
@@ -139,11 +139,11 @@ int keyring_remove(const struct keyring *ring, MDB_txn *txn, const struct apikey
     struct apikey_aliases aliases = {0};
     struct token_id other;
 
-    int error = apikey_find_in_scope(txn, ring->scope_keys, &key->scope, &key->id, &other);
+    int error = apikey_find_in_scope(txn, ring->scope_apikeys, &key->scope, &key->id, &other);
     if (error == E_NOT_FOUND)
         error = keyring_add_keyless(ring, txn, key);
     if (error == 0)
-        error = apikey_aliases(txn, ring->scope_keys, &key->scope, &key->id, &aliases);
+        error = apikey_aliases(txn, ring->scope_apikeys, &key->scope, &key->id, &aliases);
     for (unsigned i = 0; error == 0 && i < aliases.count; i++)
         error = keyring_remove_one(ring, txn, aliases.ids[i]);
     *removed += 1 + aliases.count;
@@ -156,7 +156,7 @@ int keyring_remove_some(const struct keyring *ring, MDB_txn *txn, const struct s
     for (;;) {
         struct apikey_view key;
         struct token_id id;
-        int error = apikey_find_in_scope(txn, ring->scope_keys, scope, NULL, &id);
+        int error = apikey_find_in_scope(txn, ring->scope_apikeys, scope, NULL, &id);
         *is_empty = error == E_NOT_FOUND;
         if (*is_empty)
             return keyring_remove_keyless(ring, txn, scope);
@@ -180,15 +180,15 @@ int keyring_plan(struct keyring *ring, MDB_txn *txn)
     ring->deadline_ms = error == 0 ? first.deadline_ms : UINT64_MAX;
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    return apikey_all_are_indexed(txn, ring->apikeys, ring->scope_keys, &ring->is_indexed);
+    return apikey_all_are_indexed(txn, ring->apikeys, ring->scope_apikeys, &ring->is_indexed);
 }
 
 int keyring_load(struct keyring *ring, const struct map *map, MDB_txn *txn)
 {
     *ring = (struct keyring){.apikeys = map_database(map, MAP_APIKEYS),
-                             .order = map_database(map, MAP_KEY_ORDER),
-                             .scope_keys = map_database(map, MAP_SCOPE_KEYS),
-                             .expiry = map_database(map, MAP_KEY_EXPIRY),
+                             .order = map_database(map, MAP_APIKEY_ORDER),
+                             .scope_apikeys = map_database(map, MAP_SCOPE_APIKEYS),
+                             .expiry = map_database(map, MAP_APIKEY_EXPIRY),
                              .keyless = map_database(map, MAP_KEYLESS)};
     return keyring_plan(ring, txn);
 }

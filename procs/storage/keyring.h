@@ -11,7 +11,7 @@
 #include "shm/apikeys.h"
 
 struct keyring {
-    MDB_dbi apikeys, order, scope_keys, expiry, keyless;
+    MDB_dbi apikeys, order, scope_apikeys, expiry, keyless;
     /* What the leader has to propose. No outcome depends on these. */
     bool is_indexed;                    /* every key is */
     uint8_t indexed_hash[SHA256_BYTES]; /* otherwise the next step begins after this one */

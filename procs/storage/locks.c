@@ -4,8 +4,9 @@
  * index of the entry that gave somebody the lock. So an entry gives a lock to one waiter at most;
  * if there is room for another one, the lock is due at once, and a LOCK_WAKE follows.
  *
- * Waiters are served in order (procs/worker/waiting.h). Their wish is ttl_ms(8) limit(4), once(24)
- * as in the record of a holder, and owner. An acquisition that does not wait comes after them, too.
+ * Waiters are served in order (procs/worker/waiting.h). Their parameters are ttl_ms(8) limit(4),
+ * idempotency(24) as in the record of a holder, and owner. An acquisition that does not wait comes
+ * after them, too.
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
  * waits or holds the lock. A repeated one takes its place, or gets the same fence. */
@@ -22,21 +23,22 @@
 #define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
-#define LOCKS_PARAMS_BYTES 12           /* without once and owner */
+#define LOCKS_PARAMS_BYTES 12           /* without idempotency and owner */
 #define LOCKS_OWN_TTL_LEVEL 3           /* from which a renewal always answers with its own ttl */
-#define LOCKS_ONCE_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
+#define LOCKS_IDEMPOTENCY_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
-    (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_ONCE_BYTES))
+    (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_IDEMPOTENCY_BYTES))
 
-_Static_assert(LOCKS_PARAMS_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES <= WAITING_PARAMS_BYTES,
-               "a wish fits");
+_Static_assert(LOCKS_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <=
+                   WAITING_PARAMS_BYTES,
+               "the parameters of a waiter fit");
 
 /* What an acquisition asks for. */
 struct lock_params {
     uint64_t ttl_ms, limit;
-    struct slice owner; /* borrowed */
-    size_t once_len;    /* 0: it has no idempotency key */
-    uint8_t once[LOCK_ONCE_BYTES];
+    struct slice owner;     /* borrowed */
+    size_t idempotency_len; /* 0: it has no idempotency key */
+    uint8_t idempotency[LOCK_IDEMPOTENCY_BYTES];
 };
 
 /* The detail of a result: milliseconds (8 bytes), and perhaps an owner. */
@@ -72,45 +74,47 @@ static struct lock_params locks_params(const struct command *command)
 
     if (command->operation != COMMAND_LOCK_ACQUIRE_IDEMPOTENT)
         return params;
-    params.once_len = LOCK_ONCE_BYTES;
-    memcpy(params.once, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
-    bytes_put_u64(params.once + IDEMPOTENCY_HASH_BYTES, command->body_hash);
+    params.idempotency_len = LOCK_IDEMPOTENCY_BYTES;
+    memcpy(params.idempotency, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
+    bytes_put_u64(params.idempotency + IDEMPOTENCY_HASH_BYTES, command->body_hash);
     return params;
 }
 
-/* wish, len: of a waiter. */
+/* Reads the parameters of a waiter. */
 static int locks_read_params(const uint8_t *params, size_t len, struct lock_params *out)
 {
     const uint8_t *bytes = params + LOCKS_PARAMS_BYTES;
     uint32_t limit = bytes_get_u32(params + 8);
 
-    *out = (struct lock_params){.ttl_ms = bytes_get_u64(params),
-                                .limit = limit & ~LOCK_ONCE_BIT,
-                                .once_len = (limit & LOCK_ONCE_BIT) != 0 ? LOCK_ONCE_BYTES : 0};
-    if (len < LOCKS_PARAMS_BYTES + out->once_len)
+    *out = (struct lock_params){
+        .ttl_ms = bytes_get_u64(params),
+        .limit = limit & ~LOCK_IDEMPOTENCY_BIT,
+        .idempotency_len = (limit & LOCK_IDEMPOTENCY_BIT) != 0 ? LOCK_IDEMPOTENCY_BYTES : 0};
+    if (len < LOCKS_PARAMS_BYTES + out->idempotency_len)
         return E_CORRUPT;
-    memcpy(out->once, bytes, out->once_len);
-    out->owner = slice_of(bytes + out->once_len, len - LOCKS_PARAMS_BYTES - out->once_len);
+    memcpy(out->idempotency, bytes, out->idempotency_len);
+    out->owner =
+        slice_of(bytes + out->idempotency_len, len - LOCKS_PARAMS_BYTES - out->idempotency_len);
     return 0;
 }
 
 /* The record that finds a waiter by its idempotency key. It comes after all lines. */
-static MDB_val locks_once_key(uint8_t bytes[LOCKS_ONCE_KEY_BYTES], uint64_t line,
-                              const struct lock_params *params)
+static MDB_val locks_idempotency_key(uint8_t bytes[LOCKS_IDEMPOTENCY_KEY_BYTES], uint64_t line,
+                                     const struct lock_params *params)
 {
-    bytes_put_key_u64(bytes, line | LOCK_ONCE_LINE_BIT);
-    memcpy(bytes + sizeof(line), params->once, IDEMPOTENCY_HASH_BYTES);
-    return (MDB_val){LOCKS_ONCE_KEY_BYTES, bytes};
+    bytes_put_key_u64(bytes, line | LOCK_IDEMPOTENCY_LINE_BIT);
+    memcpy(bytes + sizeof(line), params->idempotency, IDEMPOTENCY_HASH_BYTES);
+    return (MDB_val){LOCKS_IDEMPOTENCY_KEY_BYTES, bytes};
 }
 
 /* Call after a waiter has left its line. */
-static int locks_forget_once(struct storage *storage, MDB_txn *txn, uint64_t line,
-                             const struct lock_params *params)
+static int locks_forget_idempotency(struct storage *storage, MDB_txn *txn, uint64_t line,
+                                    const struct lock_params *params)
 {
-    uint8_t bytes[LOCKS_ONCE_KEY_BYTES];
-    MDB_val key = locks_once_key(bytes, line, params);
+    uint8_t bytes[LOCKS_IDEMPOTENCY_KEY_BYTES];
+    MDB_val key = locks_idempotency_key(bytes, line, params);
 
-    return params->once_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
+    return params->idempotency_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
 }
 
 static void locks_give(struct storage *storage, const struct worker_turn *turn, struct lock *lock,
@@ -120,7 +124,8 @@ static void locks_give(struct storage *storage, const struct worker_turn *turn, 
                                        .deadline_ms = turn->stamp_ms + params->ttl_ms,
                                        .limit = (uint32_t)params->limit,
                                        .owner = params->owner,
-                                       .once = slice_of(params->once, params->once_len)};
+                                       .idempotency =
+                                           slice_of(params->idempotency, params->idempotency_len)};
 
     lock_holder_append(&storage->record, &holder);
     lock->is_given = true;
@@ -146,7 +151,7 @@ static int locks_serve(struct storage *storage, const struct worker_turn *turn, 
         }
         error = waiting_remove(&storage->waiting, turn->txn, &waiter);
         if (error == 0)
-            error = locks_forget_once(storage, turn->txn, waiter.line, &params);
+            error = locks_forget_idempotency(storage, turn->txn, waiter.line, &params);
         if (error != 0)
             return error;
         lock->view.waiters--;
@@ -167,22 +172,23 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
                       const struct command *command, const struct lock *lock, uint64_t number)
 {
     const struct lock_params params = locks_params(command);
-    uint8_t bytes[LOCKS_PARAMS_BYTES + LOCK_ONCE_BYTES + LOCK_OWNER_BYTES];
+    uint8_t bytes[LOCKS_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES];
     uint8_t *at = bytes + LOCKS_PARAMS_BYTES;
 
     bytes_put_u64(bytes, params.ttl_ms);
-    bytes_put_u32(bytes + 8, (uint32_t)params.limit | (params.once_len > 0 ? LOCK_ONCE_BIT : 0));
-    memcpy(at, params.once, params.once_len);
-    at += params.once_len;
+    bytes_put_u32(bytes + 8,
+                  (uint32_t)params.limit | (params.idempotency_len > 0 ? LOCK_IDEMPOTENCY_BIT : 0));
+    memcpy(at, params.idempotency, params.idempotency_len);
+    at += params.idempotency_len;
     if (params.owner.len > 0)
         memcpy(at, params.owner.data, params.owner.len);
     at += params.owner.len;
     int error = waiting_add(&storage->waiting, turn, command, lock->view.line, number,
                             slice_of(bytes, (size_t)(at - bytes)));
-    if (error != 0 || params.once_len == 0)
+    if (error != 0 || params.idempotency_len == 0)
         return error;
-    uint8_t key_bytes[LOCKS_ONCE_KEY_BYTES], number_bytes[sizeof(number)];
-    MDB_val key = locks_once_key(key_bytes, lock->view.line, &params);
+    uint8_t key_bytes[LOCKS_IDEMPOTENCY_KEY_BYTES], number_bytes[sizeof(number)];
+    MDB_val key = locks_idempotency_key(key_bytes, lock->view.line, &params);
     MDB_val stored = {sizeof(number_bytes), number_bytes};
     bytes_put_u64(number_bytes, number);
     return map_put(turn->txn, storage->waiting.waiters, &key, &stored, 0);
@@ -199,7 +205,7 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
 
     int error = locks_read_params(place->params, place->params_len, &params);
     if (error == 0)
-        error = locks_forget_once(storage, turn->txn, place->line, &params);
+        error = locks_forget_idempotency(storage, turn->txn, place->line, &params);
     if (error == 0)
         error =
             locks_open(storage, turn, &place->scope, slice_of(place->key, place->key_len), &lock);
@@ -221,12 +227,14 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
 /* ---- repeated acquisitions ------------------------------------------------------------------- */
 
 /* Whether this is the same idempotency key. Sets *error if it came with another body. */
-static bool locks_is_same(const struct lock_params *params, struct slice once, int *error)
+static bool locks_is_same(const struct lock_params *params, struct slice idempotency, int *error)
 {
-    if (params->once_len == 0 || once.len == 0 ||
-        memcmp(params->once, once.data, IDEMPOTENCY_HASH_BYTES) != 0)
+    if (params->idempotency_len == 0 || idempotency.len == 0 ||
+        memcmp(params->idempotency, idempotency.data, IDEMPOTENCY_HASH_BYTES) != 0)
         return false;
-    *error = memcmp(params->once, once.data, LOCK_ONCE_BYTES) == 0 ? 0 : E_KEY_REUSED;
+    *error = memcmp(params->idempotency, idempotency.data, LOCK_IDEMPOTENCY_BYTES) == 0
+                 ? 0
+                 : E_KEY_REUSED;
     return true;
 }
 
@@ -239,7 +247,7 @@ static bool locks_repeat_holder(struct storage *storage, const struct worker_tur
     struct lock_detail bytes;
 
     while (lock_holder_next(&holders, &holder)) {
-        if (!locks_is_same(params, holder.once, &result->error))
+        if (!locks_is_same(params, holder.idempotency, &result->error))
             continue;
         if (result->error != 0)
             return true;
@@ -259,13 +267,13 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
                                struct worker_result *result, bool *is_done)
 {
     const struct lock_params params = locks_params(command);
-    uint8_t bytes[LOCKS_ONCE_KEY_BYTES];
-    MDB_val key = locks_once_key(bytes, lock->view.line, &params), stored;
+    uint8_t bytes[LOCKS_IDEMPOTENCY_KEY_BYTES];
+    MDB_val key = locks_idempotency_key(bytes, lock->view.line, &params), stored;
     struct waiter waiter;
     struct lock_params other;
 
     *is_done = false;
-    if (params.once_len == 0 || command->wait_ms == 0 || turn->session == 0 ||
+    if (params.idempotency_len == 0 || command->wait_ms == 0 || turn->session == 0 ||
         lock->view.waiters == 0)
         return 0;
     int found = mdb_get(turn->txn, storage->waiting.waiters, &key, &stored);
@@ -277,7 +285,8 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
         error = locks_read_params(waiter.params, waiter.params_len, &other);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    *is_done = locks_is_same(&params, slice_of(other.once, other.once_len), &result->error);
+    *is_done =
+        locks_is_same(&params, slice_of(other.idempotency, other.idempotency_len), &result->error);
     if (!*is_done || result->error != 0)
         return *is_done ? 0 : E_CORRUPT;
     error = waiting_remove(&storage->waiting, turn->txn, &waiter);
@@ -296,7 +305,8 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
                        struct worker_result *result)
 {
     const struct lock_params params = locks_params(command);
-    const size_t len = storage->record.len + LOCK_HOLDER_BYTES + params.owner.len + params.once_len;
+    const size_t len =
+        storage->record.len + LOCK_HOLDER_BYTES + params.owner.len + params.idempotency_len;
     bool is_free =
         !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, params.limit);
     bool may_wait =
@@ -379,7 +389,7 @@ static int locks_release(struct storage *storage, const struct worker_turn *turn
         result->error = E_LOCK_LOST;
         return 0;
     }
-    size_t end = at + LOCK_HOLDER_BYTES + holder.owner.len + holder.once.len;
+    size_t end = at + LOCK_HOLDER_BYTES + holder.owner.len + holder.idempotency.len;
     memmove(storage->record.data + at, storage->record.data + end, storage->record.len - end);
     storage->record.len -= end - at;
     error = locks_serve(storage, turn, &lock);
@@ -500,7 +510,7 @@ static int locks_remove(struct storage *storage, struct lock *lock, struct scope
         if (error == 0)
             error = locks_read_params(waiter.params, waiter.params_len, &params);
         if (error == 0)
-            error = locks_forget_once(storage, turn->txn, waiter.line, &params);
+            error = locks_forget_idempotency(storage, turn->txn, waiter.line, &params);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         (void)worker_turn_finish(turn, waiter.session, waiter.sequence, E_SCOPE_GONE,

@@ -52,7 +52,7 @@ int main(int argc, char **argv)
         .proc = PROC_STORAGE,
         .map_kind = MAP_VALUES,
         .folder = offsetof(struct node_paths, values),
-        .reserve_bytes = MAP_ROOM_LEAST_BYTES, /* of the ballast */
+        .reserve_bytes = MAP_ROOM_LEAST_BYTES, /* of the disk reserve */
         .load = storage_load,
         .rewind = storage_rewind,
         .apply = storage_apply,

@@ -4,12 +4,12 @@
  *
  * A transaction takes entries until the caller commits: at the end of the loop's turn, or at any
  * other index, because no entry depends on where transactions end. The same transaction stores the
- * applied index, what sessions and keyed writes need, the changes for watchers, the log's lineage,
- * the cluster's level and the state hash.
+ * applied index, what sessions and idempotent writes need, the changes for watchers, the log's
+ * lineage, the cluster's level and the state hash.
  *
  * State hash: a CRC-64/XZ over every entry of this worker and its outcome, on top of the hash
  * before it. It covers index, error and the lengths of command and detail (8 bytes each,
- * little-endian), the command and the detail. Then, for each command that the entry gave a final
+ * little-endian), the command and the detail. Then, for each command that the entry gave a deferred
  * result, it covers session, sequence, error and the length of the detail (8 bytes each), and the
  * detail. At the same applied index it is equal on all nodes, however the entries were batched. If
  * it differs, the states differ too.
@@ -57,7 +57,7 @@ struct applier {
     const struct worker_kind *kind;
     struct sessions *sessions;
     struct pieces pieces;           /* of commands that are not complete yet */
-    struct idempotency idempotency; /* results of keyed writes */
+    struct idempotency idempotency; /* results of idempotent writes */
     struct changes changes;         /* for watchers; the maps of events have none */
     struct outcomes outcomes;       /* of shared entries */
     struct usage usage;             /* use and limits of scopes */
@@ -109,7 +109,7 @@ int applier_roll_back(struct applier *applier);
 /* Writes to the board which shared entries the map shows. Commits do that themselves. */
 void applier_show_shared(const struct applier *applier);
 
-/* A final result that the last entry gave; they count from 0. Borrowed until the next entry. */
+/* A deferred result that the last entry gave; they count from 0. Borrowed until the next entry. */
 void applier_deferred(const struct applier *applier, unsigned number, uint64_t *session,
                       uint64_t *sequence, struct session_result *result);
 

@@ -1,4 +1,4 @@
-/* backlog.c - see backlog.h. */
+/* backlog.c - a queue of copied messages. */
 #include "procs/worker/backlog.h"
 
 #include <stdlib.h>

@@ -115,7 +115,7 @@ int deleted_scopes_load(struct deleted_scopes *scopes, const struct map *map, MD
     MDB_cursor *cursor;
 
     *scopes = (struct deleted_scopes){
-        .database = map_database(map, MAP_DOOMED), .remove = remove, .arg = arg};
+        .database = map_database(map, MAP_DELETED_SCOPES), .remove = remove, .arg = arg};
     int error = map_error_unless_done("cursor", mdb_cursor_open(txn, scopes->database, &cursor));
     if (error != 0)
         return error;

@@ -18,7 +18,7 @@ struct idempotency_result {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t body_hash;
     uint64_t stamp_ms;       /* never lower than that of an older result (I8) */
-    uint64_t details_before; /* keyed->detail_bytes when it was added */
+    uint64_t details_before; /* idempotency->detail_bytes when it was added */
     uint64_t index : 55;
     uint64_t has_detail : 1;
     uint64_t error : 8;
@@ -279,7 +279,7 @@ int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB
 {
     MDB_cursor *cursor;
     MDB_val key, stored;
-    *idempotency = (struct idempotency){.database = map_database(map, MAP_KEYED)};
+    *idempotency = (struct idempotency){.database = map_database(map, MAP_IDEMPOTENCY)};
     buf_init(&idempotency->pending, LIMIT_MESSAGE_BYTES);
     buf_init(&idempotency->replay, LIMIT_MESSAGE_BYTES);
     int error =

@@ -1,8 +1,9 @@
-/* idempotency.h - remembers the results of keyed writes, so that a repeated request is not applied
- * again.
+/* idempotency.h - remembers the results of idempotent writes, so that a repeated request is not
+ * applied again.
  *
- * A keyed write (IDEMPOTENT in ipc/command.h) is a write whose client has sent an idempotency key.
- * The key names the write for IDEMPOTENCY_MS, whichever session or node a repetition comes through:
+ * An idempotent write (IDEMPOTENT in ipc/command.h) is a write whose client has sent an idempotency
+ * key. The key names the write for IDEMPOTENCY_MS, whichever session or node a repetition comes
+ * through:
  *
  *   1. An unknown key is applied, and its result is remembered: refusals too, but not
  *      E_STORAGE_FULL, E_QUOTA_EXCEEDED and E_QUEUE_EMPTY, which the client wants to try again, nor

@@ -1,4 +1,4 @@
-/* map_room.c - see map_room.h. */
+/* map_room.c - gives the map blocks from the disk reserve when the disk is full. */
 #include "procs/worker/map_room.h"
 
 #include <errno.h>

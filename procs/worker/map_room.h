@@ -1,10 +1,10 @@
 /* map_room.h - ensures that the disk has a block for each page that a worker writes.
  *
  * A map is written through memory. If the file system has no block for a page, the write ends in a
- * SIGBUS. So the worker begins no transaction unless the node's ballast (base/disk_reserve.h) has
- * room for it. Other free space does not count: others may take it at the same time, and it does
- * not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one from the
- * ballast, and the transaction continues.
+ * SIGBUS. So the worker begins no transaction unless the node's disk reserve (base/disk_reserve.h)
+ * has room for it. Other free space does not count: others may take it at the same time, and it
+ * does not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one
+ * from the disk reserve, and the transaction continues.
  *
  * Only storage has a map on a disk, so there is one per process.
  */
@@ -13,15 +13,15 @@
 
 #include <stdbool.h>
 
-#define MAP_ROOM_LEAST_BYTES (8u << 20) /* the ballast that a transaction needs to begin */
+#define MAP_ROOM_LEAST_BYTES (8u << 20) /* the disk reserve that a transaction needs to begin */
 
-void map_room_open(const char *path); /* of the ballast; the string must outlive the process */
+void map_room_open(const char *path); /* of the disk reserve; the string must outlive the process */
 
-/* Whether there is room to begin a transaction. Tries to refill the ballast. */
+/* Whether there is room to begin a transaction. Tries to refill the disk reserve. */
 bool map_room_is_there(void);
-/* The open transaction took blocks from the ballast, so it should end soon. */
+/* The open transaction took blocks from the disk reserve, so it should end soon. */
 bool map_room_is_short(void);
-/* Now and then: refills the ballast if there is room again. */
+/* Now and then: refills the disk reserve if there is room again. */
 void map_room_refill(void);
 
 /* In the handler of SIGBUS. True: the page can be written now. */

@@ -1,4 +1,4 @@
-/* number.c - see number.h. */
+/* number.c - parses, formats and adds integers that are stored as text. */
 #include "procs/worker/number.h"
 
 #include <inttypes.h>

@@ -1,8 +1,9 @@
-/* outcomes.c - see outcomes.h. */
+/* outcomes.c - the outcomes of shared entries, in memory and in the map. */
 #include "procs/worker/outcomes.h"
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "shm/keys.h"
 #include "shm/map/map_write.h"
 
 #define OUTCOMES_BLOCK 64 /* indexes in one record */

@@ -12,6 +12,7 @@
 #include "base/error.h"
 #include "base/table.h"
 #include "ipc/pack.h"
+#include "shm/keys.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -271,7 +272,7 @@ static const struct session_group *session_group_of(const struct session *sessio
     return low > session->group_start ? &session->groups[low - 1] : NULL;
 }
 
-/* A sequence may appear twice: while it waits, and at a higher index with its final result. */
+/* A sequence may appear twice: while it waits, and at a higher index with its deferred result. */
 static int session_copy_detail(struct sessions *sessions, struct slice bytes, uint64_t first_index,
                                uint64_t sequence, uint64_t index)
 {

@@ -16,8 +16,8 @@
  *   5. There is room for LIMIT_SESSIONS. Opening one more forgets the session whose last entry is
  *      the oldest in the log.
  *   6. Opening a session that exists only counts as its use.
- *   7. The result E_QUEUE_WAITING is not final: a later entry replaces it by the final result,
- *      once. A sequence that was not applied yet can get a final result too, and is then not
+ *   7. The result E_QUEUE_WAITING is provisional: a later entry replaces it by the deferred result,
+ *      once. A sequence that was not applied yet can get a deferred result too, and is then not
  *      applied any more.
  *
  * In the map (database "sessions"; numbers as in shm/keys.h):
@@ -72,9 +72,9 @@ int sessions_judge(struct sessions *sessions, MDB_txn *txn, const struct session
 void sessions_remember(struct sessions *sessions, const struct session_origin *origin,
                        const struct session_result *result);
 
-/* Rule 7. The first function returns whether the sequence waits for its final result. The second
- * one gives it the final result, applied by the entry at result->index. E_NOT_FOUND: its session is
- * unknown, or it is outside the window. E_EXISTS: it has a final result. */
+/* Rule 7. The first function returns whether the sequence waits for its deferred result. The second
+ * one gives it the deferred result, applied by the entry at result->index. E_NOT_FOUND: its session
+ * is unknown, or it is outside the window. E_EXISTS: it has a deferred result. */
 bool sessions_wait(const struct sessions *sessions, uint64_t session, uint64_t sequence);
 int sessions_finish(struct sessions *sessions, uint64_t session, uint64_t sequence,
                     const struct session_result *result);

@@ -1,4 +1,4 @@
-/* snapshot_copy.c - see snapshot_copy.h. */
+/* snapshot_copy.c - writes a worker's part of a snapshot, in a helper thread. */
 #include "procs/worker/snapshot_copy.h"
 
 #include <errno.h>

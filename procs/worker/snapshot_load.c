@@ -1,4 +1,4 @@
-/* snapshot_load.c - see snapshot_load.h. */
+/* snapshot_load.c - copies and verifies a worker's part of a snapshot, in a helper thread. */
 #include "procs/worker/snapshot_load.h"
 
 #include <errno.h>

@@ -17,8 +17,8 @@
 
 _Static_assert(COMMAND_LIMITS_BYTES == QUOTA_KINDS * sizeof(uint64_t), "one for each kind");
 
-/* The databases that count, in the order of the census. It finds the owners of queues before their
- * items. Order and costs are part of the replicated state: a change needs a new level. */
+/* The databases that count, in the order of the backfill. It finds the owners of queues before
+ * their items. Order and costs are part of the replicated state: a change needs a new level. */
 static const struct usage_source {
     enum map_database database;
     enum map_kind map_kind;
@@ -33,8 +33,8 @@ static const struct usage_source {
     {MAP_CACHE, MAP_VOLATILE, QUOTA_CACHE, .has_index = true, .is_watched = true},
     {MAP_QUEUES, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true},
     {MAP_ITEMS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
-    {MAP_HELD, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true},
-    {MAP_LATER, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
+    {MAP_LEASED, MAP_VOLATILE, QUOTA_QUEUES, .has_index = true, .is_by_queue = true},
+    {MAP_QUEUE_TIMERS, MAP_VOLATILE, QUOTA_QUEUES, .is_by_queue = true},
 };
 #define USAGE_SOURCES (sizeof(usage_sources) / sizeof(usage_sources[0]))
 
@@ -153,7 +153,7 @@ int usage_remove_queue(const struct worker_turn *turn, uint64_t id)
     return map_delete_any(turn->txn, map_database(turn->usage->map, MAP_OWNERS), &key);
 }
 
-/* E_NOT_FOUND: the record belongs to a queue that was deleted before the census found it. */
+/* E_NOT_FOUND: the record belongs to a queue that was deleted before the backfill found it. */
 static int usage_find_owner(const struct usage *usage, MDB_txn *txn,
                             const struct usage_source *source, const MDB_val *key,
                             struct scope *out)
@@ -171,7 +171,7 @@ static int usage_find_owner(const struct usage *usage, MDB_txn *txn,
     return 0;
 }
 
-/* ---- the census ---- */
+/* ---- the backfill ---- */
 
 static MDB_val usage_backfill_key(struct usage *usage)
 {
@@ -297,7 +297,7 @@ int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_t
     return quota_backfill_get(map, txn, &usage->backfill);
 }
 
-/* A step of the census is never rolled back (applier_can_rehearse). */
+/* A step of the backfill is never rolled back (applier_can_rehearse). */
 void usage_rewind(struct usage *usage)
 {
     usage->loaded = usage->changed = 0;

@@ -5,11 +5,11 @@
  * so no command can forget to count. Only bytes outside the map need usage_charge and
  * usage_refund. A command that may add bytes asks usage_admit before it writes anything.
  *
- * The census. Releases below level 2 count nothing, so their records are counted later, in the
+ * The backfill. Releases below level 2 count nothing, so their records are counted later, in the
  * order of databases and keys. The raise of the level does the first step, and each QUOTA_COUNT
- * another one. A change counts only if the census has passed its key. So the numbers depend on the
- * log alone (I2), and nothing is stored while an older release could still open the map. Limits can
- * be set once the census is done.
+ * another one. A change counts only if the backfill has passed its key. So the numbers depend on
+ * the log alone (I2), and nothing is stored while an older release could still open the map. Limits
+ * can be set once the backfill is done.
  *
  * The applier owns the accounts, and stores them or rolls them back with the transaction. Functions
  * return 0, E_IO or E_CORRUPT.
@@ -21,7 +21,7 @@
 #include "shm/quota.h"
 
 #define USAGE_ACCOUNTS 64       /* in memory; each has a bit in `loaded` and `changed` */
-#define USAGE_STEP_RECORDS 4096 /* per step of the census */
+#define USAGE_STEP_RECORDS 4096 /* per step of the backfill */
 
 struct usage_account {
     struct scope scope;
@@ -32,7 +32,7 @@ struct usage {
     const struct map *map;
     struct turn_tally *tally; /* of the command that is being applied */
     struct quota_backfill backfill;
-    uint64_t steps; /* of the census, since the map was opened */
+    uint64_t steps; /* of the backfill, since the map was opened */
     uint64_t loaded, changed;
     struct usage_account accounts[USAGE_ACCOUNTS]; /* of the open transaction */
 };
@@ -64,7 +64,7 @@ int usage_refund(const struct worker_turn *turn, const struct scope *scope, enum
 int usage_add_queue(const struct worker_turn *turn, uint64_t id, const struct scope *scope);
 int usage_remove_queue(const struct worker_turn *turn, uint64_t id);
 
-/* Applies a QUOTA_SET. During the census, the result is E_QUOTA_COUNTING. */
+/* Applies a QUOTA_SET. During the backfill, the result is E_QUOTA_COUNTING. */
 int usage_set_limits(const struct worker_turn *turn, const struct command *command,
                      struct worker_result *result);
 int usage_remove_limits(const struct worker_turn *turn, const struct scope *scope);
@@ -75,6 +75,6 @@ int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_t
 void usage_rewind(struct usage *usage);
 int usage_store(struct usage *usage, MDB_txn *txn);
 
-int usage_count(struct usage *usage, MDB_txn *txn); /* does a step of the census */
+int usage_count(struct usage *usage, MDB_txn *txn); /* does a step of the backfill */
 
 #endif

@@ -1,4 +1,4 @@
-/* waiting.c - see waiting.h. */
+/* waiting.c - the lines of waiters, and the leases of their sessions. */
 #include "procs/worker/waiting.h"
 
 #include <stdlib.h>
@@ -12,7 +12,7 @@
 
 #define WAITING_HEAD_BYTES 8
 #define WAITING_KEY_BYTES 16
-#define WAITING_RECORD_BYTES 24 /* of a waiter, before its wish */
+#define WAITING_RECORD_BYTES 24 /* of a waiter, before its parameters */
 #define WAITING_SESSIONS_FIRST 16
 
 /* The key of both databases: line and number, or session and sequence. */

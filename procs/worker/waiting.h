@@ -1,18 +1,18 @@
 /* waiting.h - commands that wait in line for something: pops for an item, acquisitions for a lock.
  *
  * A command that has to wait results in E_QUEUE_WAITING, and is added to a line. A command that
- * brings what the line waits for takes the first live waiter out of it, and gives it its final
+ * brings what the line waits for takes the first live waiter out of it, and gives it its deferred
  * result (worker_turn_finish). So waiters are served in the order of the log, whichever gateway
  * they came through.
  *
  * A waiter is live while its deadline is after the stamp, its session's lease has not ended and its
- * result is not final. The lease of a session ends QUEUE_WAIT_LEASE_MS after its last command that
- * began to wait or its last renewal, whichever is later. So the commands of a dead gateway soon
- * stop taking anything.
+ * deferred result has not come. The lease of a session ends QUEUE_WAIT_LEASE_MS after its last
+ * command that began to wait or its last renewal, whichever is later. So the commands of a dead
+ * gateway soon stop taking anything.
  *
  * In the map (numbers as in shm/keys.h):
  *
- *     waiters   line(8) number(8)      -> session(8) sequence(8) deadline_ms(8) wish
+ *     waiters   line(8) number(8)      -> session(8) sequence(8) deadline_ms(8) params
  *     waiting   session(8)             -> renewed_ms(8)
  *               session(8) sequence(8) -> line(8) number(8) scope(16) key
  *
@@ -72,12 +72,12 @@ int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uin
                  struct waiter *out);
 bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *turn,
                      const struct waiter *waiter);
-/* Takes a waiter out of its line. The caller gives it its final result. */
+/* Takes a waiter out of its line. The caller gives it its deferred result. */
 int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *waiter);
 
 /* A command of the same session cancels another one, by command->sequence. If that one waited, it
- * is taken out of its line, and *has_left is true: the caller gives it its final result. If it was
- * not applied yet, it will not be. If it has a final result, that becomes E_NOT_FOUND. */
+ * is taken out of its line, and *has_left is true: the caller gives it its deferred result. If it
+ * was not applied yet, it will not be. If it has a deferred result, that becomes E_NOT_FOUND. */
 int waiting_cancel(struct waiting *waiting, const struct worker_turn *turn,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left);
@@ -88,8 +88,8 @@ int waiting_renew(struct waiting *waiting, const struct worker_turn *turn,
 
 /* When the first lease ends; UINT64_MAX if nobody waits. */
 uint64_t waiting_lease_end_ms(const struct waiting *waiting);
-/* Takes a waiter whose session has no lease out of its line. The caller gives it its final result.
- * E_NOT_FOUND: there is none. */
+/* Takes a waiter whose session has no lease out of its line. The caller gives it its deferred
+ * result. E_NOT_FOUND: there is none. */
 int waiting_remove_dead(struct waiting *waiting, const struct worker_turn *turn,
                         struct waiting_place *place);
 

@@ -25,9 +25,11 @@
 
 #include <lmdb.h>
 
+#include "base/hash.h"
 #include "base/limits.h"
 #include "base/slice.h"
-#include "shm/keys.h"
+#include "base/token.h"
+#include "shm/map/map_databases.h"
 
 #define MAP_READERS 4096
 

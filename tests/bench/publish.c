@@ -64,7 +64,7 @@ static void throw_away(void)
     gateway.ready_count = 0;
     gateway.ready_bytes = 0;
     buf_clear(&gateway.batch);
-    feed_credit(&events.feeds[0], 0, UINT64_MAX);
+    fanout_credit(&events.fanouts[0], 0, UINT64_MAX);
 }
 
 static void turn(void)
@@ -88,7 +88,7 @@ static void subscribe(const char *topic, bool from_now, uint64_t after)
                                       .after = after,
                                       .window = UINT64_MAX};
 
-    CHECK(feed_subscribe(&events.feeds[0], &events.shares, &msg, applier.last_index) == 0);
+    CHECK(fanout_subscribe(&events.fanouts[0], &events.quotas, &msg, applier.last_index) == 0);
 }
 
 static void tell(const char *what, uint64_t count, uint64_t start_ns)
@@ -117,13 +117,13 @@ static void publish_all(const char *what, const char *topic, unsigned count, uns
 
 static void match_only(const char *what, unsigned count)
 {
-    struct feed_subscriber_list found = {0};
+    struct fanout_subscriber_list found = {0};
     uint64_t start_ns = clock_boot_ns();
 
     for (unsigned i = 0; i < count; i++) {
         char topic[32];
         int len = snprintf(topic, sizeof(topic), "elsewhere/%u/x", i);
-        topics_match(&events.feeds[0].topics, &scope, slice_of(topic, (size_t)len), &found);
+        topics_match(&events.fanouts[0].topics, &scope, slice_of(topic, (size_t)len), &found);
     }
     CHECK(found.count == 0);
     tell(what, count, start_ns);
@@ -184,7 +184,7 @@ int main(int argc, char **argv)
     CHECK(map_open_writer(&map, argv[1], MAP_EVENTS) == 0);
     CHECK(applier_open(&applier, map, &kind) == 0);
     apply(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = INSI_LEVEL});
-    feed_begin(&events.feeds[0], &gateway, 0);
+    fanout_begin(&events.fanouts[0], &gateway, 0);
 
     publish_all("publish, nobody listens", "one", count, 0);
     match_only("match, nobody listens", count);

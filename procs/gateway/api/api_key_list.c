@@ -219,7 +219,7 @@ static int admin_advance(struct admin_list *list, const struct map *map, MDB_txn
     int error;
     switch (list->stage) {
     case ADMIN_BEGINS:
-        error = apikey_all_are_indexed(txn, apikeys, map_database(map, MAP_SCOPE_KEYS),
+        error = apikey_all_are_indexed(txn, apikeys, map_database(map, MAP_SCOPE_APIKEYS),
                                        &list->is_indexed);
         list->stage = list->is_indexed ? ADMIN_WRITES : ADMIN_SCANS;
         return error;

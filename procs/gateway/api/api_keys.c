@@ -129,8 +129,8 @@ int call_alias_list(struct request *request, struct map *map, MDB_txn *txn)
 {
     const struct token_id own = token_id_of(request->token_hash);
     struct apikey_aliases aliases;
-    int error =
-        apikey_aliases(txn, map_database(map, MAP_SCOPE_KEYS), &request->who.scope, &own, &aliases);
+    int error = apikey_aliases(txn, map_database(map, MAP_SCOPE_APIKEYS), &request->who.scope, &own,
+                               &aliases);
     if (error != 0)
         return error;
     struct buf *out = request_answer(request);

@@ -27,7 +27,7 @@ static int go_entity_fill(struct go_entity *entity, const struct apikey_view *ke
 {
     entity->id = token_id_is_set(&key->parent) ? key->parent : key->id;
     entity->account = (struct limits_account){.scope = key->scope};
-    return apikey_aliases(txn, map_database(map, MAP_SCOPE_KEYS), &key->scope, &entity->id,
+    return apikey_aliases(txn, map_database(map, MAP_SCOPE_APIKEYS), &key->scope, &entity->id,
                           &entity->aliases);
 }
 
@@ -225,7 +225,7 @@ static int go_list_gather(struct request *request, const struct map *map, MDB_tx
     list->after = list->before;
     list->count = 0;
     int error = apikey_all_are_indexed(txn, map_database(map, MAP_APIKEYS),
-                                       map_database(map, MAP_SCOPE_KEYS), &are_indexed);
+                                       map_database(map, MAP_SCOPE_APIKEYS), &are_indexed);
     if (error == 0 && !are_indexed) {
         request_refuse(request, REPLY_UPGRADE_PENDING,
                        "the API keys are not indexed yet; finish the upgrade, and try again");

@@ -33,16 +33,17 @@ static struct limits_call *limits_begin(struct request *request)
 /* E_NOT_FOUND: it does not exist. E_QUOTA_COUNTING: nobody can tell yet. */
 static int limits_check_scope(const struct map *map, MDB_txn *txn, const struct scope *scope)
 {
-    const MDB_dbi scope_keys = map_database(map, MAP_SCOPE_KEYS);
+    const MDB_dbi scope_apikeys = map_database(map, MAP_SCOPE_APIKEYS);
     struct apikey_view key;
     bool are_indexed;
 
-    int error = apikey_find_in_scope(txn, scope_keys, scope, NULL, &key.id);
+    int error = apikey_find_in_scope(txn, scope_apikeys, scope, NULL, &key.id);
     if (error == E_NOT_FOUND)
         error = apikey_find_keyless(txn, map_database(map, MAP_KEYLESS), scope, &key);
     if (error != E_NOT_FOUND)
         return error;
-    error = apikey_all_are_indexed(txn, map_database(map, MAP_APIKEYS), scope_keys, &are_indexed);
+    error =
+        apikey_all_are_indexed(txn, map_database(map, MAP_APIKEYS), scope_apikeys, &are_indexed);
     if (error != 0)
         return error;
     return are_indexed ? E_NOT_FOUND : E_QUOTA_COUNTING;
@@ -179,7 +180,7 @@ void limits_put_account(struct buf *out, const struct request *request,
 {
     struct quota *quota = &account->quota;
 
-    quota->used[QUOTA_SUBSCRIBERS] = traffic_seats_taken(request->shared->traffic, &account->scope);
+    quota->used[QUOTA_SUBSCRIBERS] = traffic_subscribers(request->shared->traffic, &account->scope);
     json_put_hex(out, "scope", account->scope.id, SCOPE_BYTES);
     json_open_object(out, "limits");
     for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++) {

@@ -103,7 +103,7 @@ void subscriber_free(struct subscriber *subscriber)
     frame_unref(&subscriber->urgent_written);
     subscriber_forget_key(subscriber);
     subscribers_free_place(subscribers, subscriber);
-    traffic_give_back(subscriber->seat);
+    traffic_remove_subscriber(subscriber->seat);
     subscriber_count_give_back(subscribers->seats);
     subscribers_set_count(subscribers, subscribers->count - 1);
     free(subscriber->topic);
@@ -332,9 +332,9 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_pa
         return E_CLOSED;
     if (!subscriber_count_take(subscribers->seats, subscribers->config->sessions.max_connections))
         return E_BUSY;
-    struct traffic_seat *seat = NULL;
+    struct traffic_count *seat = NULL;
     if (params->traffic != NULL &&
-        !traffic_take_seat(params->traffic, &params->scope, params->most_in_scope, &seat)) {
+        !traffic_add_subscriber(params->traffic, &params->scope, params->most_in_scope, &seat)) {
         subscriber_count_give_back(subscribers->seats);
         return E_QUOTA_EXCEEDED;
     }

@@ -138,7 +138,7 @@ struct subscriber {
     unsigned place;  /* in the table */
     uint64_t number; /* on the link; 0: none */
     struct scope scope;
-    struct traffic_seat *seat;  /* of its scope */
+    struct traffic_count *seat; /* of its scope */
     struct subscriber_key *key; /* NULL: root's, or CLOSING */
     TAILQ_ENTRY(subscriber) same_key;
     uint8_t *topic;

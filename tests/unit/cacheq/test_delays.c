@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "leasing.h"
+#include "shm/keys.h"
 #include "shm/map/map_write.h"
 
 TestSuite(delays, .init = leasing_init, .fini = caching_fini, .timeout = 60);

@@ -56,8 +56,8 @@ static bool recount_items(struct slice key, const struct queue_view *queue, void
     uint8_t id[8];
     (void)key;
     bytes_put_key_u64(id, queue->id);
-    sum->bytes += recount(sum->txn, MAP_ITEMS, id, 8) + recount(sum->txn, MAP_HELD, id, 8) +
-                  recount(sum->txn, MAP_LATER, id, 8);
+    sum->bytes += recount(sum->txn, MAP_ITEMS, id, 8) + recount(sum->txn, MAP_LEASED, id, 8) +
+                  recount(sum->txn, MAP_QUEUE_TIMERS, id, 8);
     return true;
 }
 

@@ -97,7 +97,7 @@ Test(released, the_same_log_leaves_the_same_results_and_records)
 {
     static const enum map_database databases[] = {
         MAP_CACHE,   MAP_DEADLINES, MAP_QUEUES,  MAP_ITEMS,
-        MAP_DELETED, MAP_WAITERS,   MAP_WAITING, MAP_DOOMED,
+        MAP_DELETED, MAP_WAITERS,   MAP_WAITING, MAP_DELETED_SCOPES,
     };
     rng_init(&rng, 41567);
     for (unsigned i = 0; i < COMMANDS; i++) {

@@ -73,14 +73,14 @@ static void open_links(void)
         buf_init(&links[i].batch, LIMIT_MESSAGE_BYTES);
         gateways[i].clients = calloc(CLIENTS, sizeof(gateways[i].clients[0]));
         gateways[i].pays = true;
-        feed_begin(&events.feeds[i], &links[i], applier.last_index);
+        fanout_begin(&events.fanouts[i], &links[i], applier.last_index);
     }
 }
 
 static void close_links(void)
 {
     for (unsigned i = 0; i < GATEWAYS; i++) {
-        feed_end(&events.feeds[i]);
+        fanout_end(&events.fanouts[i]);
         for (unsigned j = 0; j < links[i].ready_count; j++)
             buf_fini(&links[i].ready[j]);
         buf_fini(&links[i].batch);
@@ -124,9 +124,9 @@ void feeding_restart(void)
 
 void feeding_reconnect(unsigned gateway)
 {
-    feed_end(&events.feeds[gateway]);
+    fanout_end(&events.fanouts[gateway]);
     buf_clear(&links[gateway].batch);
-    feed_begin(&events.feeds[gateway], &links[gateway], applier.last_index);
+    fanout_begin(&events.fanouts[gateway], &links[gateway], applier.last_index);
 }
 
 void feeding_move(void)
@@ -498,7 +498,7 @@ void turns(void)
 void tell_reached(void)
 {
     for (unsigned i = 0; i < GATEWAYS; i++) {
-        feed_tell_reached(&events.feeds[i]);
+        fanout_tell_reached(&events.fanouts[i]);
         take_all(i);
     }
 }

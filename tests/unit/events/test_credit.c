@@ -133,7 +133,7 @@ Test(credit, who_is_behind_is_outrun_when_the_ring_drops_what_it_needs)
     unsubscribe(1);
     turns();
     cr_assert_str_eq(heard(1), "");
-    cr_assert_eq(events.feeds[0].subscribers.count, 0);
+    cr_assert_eq(events.fanouts[0].subscribers.count, 0);
 }
 
 Test(credit, what_others_publish_outruns_nobody)
@@ -200,7 +200,7 @@ Test(credit, a_gateway_that_pays_too_late_has_lost_only_those_who_missed_somethi
     events.retention_bytes = 4 * EACH;
     subscribe_with(1, WINDOW, 0);
     subscribe(2, "quiet");
-    events.feeds[0].unpaid = EVENT_LINK_WINDOW_BYTES;
+    events.fanouts[0].unpaid = EVENT_LINK_WINDOW_BYTES;
     gateways[0].owed = EVENT_LINK_WINDOW_BYTES;
     for (unsigned i = 0; i < 20; i++)
         publish_many(1);
@@ -217,7 +217,7 @@ Test(credit, sweeps_have_a_share_of_the_link)
 {
     gateways[0].pays = false;
     publish_many(10);
-    events.feeds[0].unpaid = gateways[0].owed = EVENT_LINK_WINDOW_BYTES - FEED_SWEEP_BYTES;
+    events.fanouts[0].unpaid = gateways[0].owed = EVENT_LINK_WINDOW_BYTES - FANOUT_SWEEP_BYTES;
     subscribe_after(1, "t", 5);
     turns();
     cr_assert_str_eq(heard(1), "+5 e6 e7 e8 e9 e10 l10");
@@ -229,11 +229,11 @@ Test(credit, sweeps_have_a_share_of_the_link)
 Test(credit, a_broken_gateway_is_refused_until_its_link_is_new)
 {
     subscribe_with(1, WINDOW, 0);
-    events.feeds[0].link->ready_bytes = LINK_QUEUE_BYTES;
+    events.fanouts[0].link->ready_bytes = LINK_QUEUE_BYTES;
     publish_many(1);
     turn();
-    cr_assert(events.feeds[0].is_broken);
-    events.feeds[0].link->ready_bytes = 0;
+    cr_assert(events.fanouts[0].is_broken);
+    events.fanouts[0].link->ready_bytes = 0;
     cr_assert_eq(subscribe_as(0, &(struct msg_subscribe){.subscriber = 2,
                                                          .scope = scope,
                                                          .topic = slice_text("t"),

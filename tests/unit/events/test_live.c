@@ -160,8 +160,8 @@ Test(live, who_unsubscribed_hears_no_more)
     publish("t", "1");
     turns();
     cr_assert_str_eq(heard(2), "");
-    cr_assert_eq(events.feeds[0].topics.entries.count, 0);
-    cr_assert_eq(events.feeds[0].topics.scopes.count, 0);
+    cr_assert_eq(events.fanouts[0].topics.entries.count, 0);
+    cr_assert_eq(events.fanouts[0].topics.scopes.count, 0);
 }
 
 Test(live, a_number_in_use_is_refused)
@@ -182,11 +182,11 @@ Test(live, the_gateway_is_told_how_far_live_subscribers_are)
     for (unsigned i = 0; i < 5; i++)
         other_entry();
     turns();
-    cr_assert(feed_has_reached(&events.feeds[0]));
-    cr_assert(!feed_has_reached(&events.feeds[1]), "nobody listens there");
+    cr_assert(fanout_has_reached(&events.fanouts[0]));
+    cr_assert(!fanout_has_reached(&events.fanouts[1]), "nobody listens there");
     tell_reached();
     cr_assert_eq(gateways[0].reached, 5);
-    cr_assert(!feed_has_reached(&events.feeds[0]));
+    cr_assert(!fanout_has_reached(&events.fanouts[0]));
 }
 
 Test(live, a_subscription_ahead_of_the_log_gets_nothing_up_to_there)

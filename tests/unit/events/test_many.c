@@ -58,9 +58,9 @@ Test(many, each_gets_what_is_its_own_and_the_others_cost_nothing)
     timing_expect_below(many_ns, 20 * alone_ns + NS_PER_S);
     for (unsigned i = 1; i <= MANY; i++)
         unsubscribe(i);
-    cr_assert_eq(events.feeds[0].topics.entries.count, 0);
-    cr_assert_eq(events.feeds[0].topics.scopes.count, 0);
-    cr_assert_eq(events.feeds[0].subscribers.count, 0);
+    cr_assert_eq(events.fanouts[0].topics.entries.count, 0);
+    cr_assert_eq(events.fanouts[0].topics.scopes.count, 0);
+    cr_assert_eq(events.fanouts[0].subscribers.count, 0);
 }
 
 Test(many, of_one_topic_all_get_it_in_lists_that_are_bounded)
@@ -111,9 +111,9 @@ Test(many, all_resume_at_once)
 
 Test(many, there_is_an_end_to_it)
 {
-    events.feeds[0].subscribers.count = EVENT_SUBSCRIBERS_MAX;
+    events.fanouts[0].subscribers.count = EVENT_SUBSCRIBERS_MAX;
     subscribe(1, "t");
-    events.feeds[0].subscribers.count = 0;
+    events.fanouts[0].subscribers.count = 0;
     char expected[16];
     snprintf(expected, sizeof(expected), "!%d", E_BUSY);
     cr_assert_str_eq(heard(1), expected);

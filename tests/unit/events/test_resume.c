@@ -140,7 +140,7 @@ Test(resume, live_subscribers_get_what_a_small_ring_drops_at_once)
 
 Test(resume, a_long_way_is_gone_in_steps_while_new_events_come)
 {
-    for (unsigned i = 0; i < 3 * FEED_SWEEP_EVENTS; i++)
+    for (unsigned i = 0; i < 3 * FANOUT_SWEEP_EVENTS; i++)
         publish("t", "1");
     commit();
     subscribe(2, "t");
@@ -175,7 +175,7 @@ Test(resume, many_that_are_behind_read_the_ring_together)
 
 Test(resume, who_comes_behind_a_sweep_waits_for_the_next_one)
 {
-    for (unsigned i = 0; i < 2 * FEED_SWEEP_EVENTS; i++)
+    for (unsigned i = 0; i < 2 * FANOUT_SWEEP_EVENTS; i++)
         publish("t", "1");
     commit();
     const struct msg_subscribe first = {
@@ -230,10 +230,10 @@ Test(resume, a_snapshot_takes_the_ring_along)
 /* As if another node had applied them: nobody here is told, not even of what is dropped. */
 static void publish_elsewhere(unsigned count)
 {
-    struct link *link = events.feeds[0].link;
-    events.feeds[0].link = NULL;
+    struct link *link = events.fanouts[0].link;
+    events.fanouts[0].link = NULL;
     publish_many(count);
-    events.feeds[0].link = link;
+    events.fanouts[0].link = link;
 }
 
 Test(resume, a_snapshot_that_leaps_ahead_is_caught_up_with)

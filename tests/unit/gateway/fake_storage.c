@@ -7,6 +7,7 @@
 #include "base/error.h"
 #include "ipc/command.h"
 #include "shm/apikeys.h"
+#include "shm/keys.h"
 
 static void fake_put(struct fake *fake, MDB_txn *txn, const struct scope *scope, struct slice key,
                      struct slice value)

@@ -59,13 +59,15 @@ static const struct {
     enum map_database all[DATABASES_MAX];
 } databases[] = {
     [MAP_VALUES] = {8,
-                    {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_KEYED, MAP_VALUES_DB, MAP_APIKEYS,
-                     MAP_DOOMED, MAP_ATOMICS}},
+                    {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_VALUES_DB,
+                     MAP_APIKEYS, MAP_DELETED_SCOPES, MAP_ATOMICS}},
     [MAP_VOLATILE] = {17,
-                      {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_KEYED, MAP_DOOMED, MAP_CACHE,
-                       MAP_DEADLINES, MAP_QUEUES, MAP_ITEMS, MAP_WAITERS, MAP_WAITING, MAP_DELETED,
-                       MAP_HELD, MAP_LATER, MAP_WAKES, MAP_ACKED, MAP_TAKEN}},
-    [MAP_EVENTS] = {6, {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_KEYED, MAP_DOOMED, MAP_RING}},
+                      {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_DELETED_SCOPES,
+                       MAP_CACHE, MAP_DEADLINES, MAP_QUEUES, MAP_ITEMS, MAP_WAITERS, MAP_WAITING,
+                       MAP_DELETED, MAP_LEASED, MAP_QUEUE_TIMERS, MAP_WAKES, MAP_ACKED, MAP_TAKEN}},
+    [MAP_EVENTS] = {6,
+                    {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_DELETED_SCOPES,
+                     MAP_RING}},
 };
 
 unsigned random_below(unsigned limit)

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "shm/apikeys.h"
+#include "shm/keys.h"
 #include "shm/map/map.h"
 
 static char folder[64];

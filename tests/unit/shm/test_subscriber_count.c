@@ -26,9 +26,9 @@ static void stop(void)
     rmdir(folder);
 }
 
-TestSuite(seats, .init = start, .fini = stop);
+TestSuite(counts, .init = start, .fini = stop);
 
-Test(seats, the_limit_is_the_nodes)
+Test(counts, the_limit_is_the_nodes)
 {
     struct subscriber_count *one, *other;
     cr_assert_eq(subscriber_count_open(&one, path, 0), 0);
@@ -54,11 +54,11 @@ static pid_t take_elsewhere(unsigned index, unsigned count)
     cr_assert_eq(pipe(ready), 0);
     pid_t pid = fork();
     if (pid == 0) {
-        struct subscriber_count *seats;
-        if (subscriber_count_open(&seats, path, index) != 0)
+        struct subscriber_count *counts;
+        if (subscriber_count_open(&counts, path, index) != 0)
             _exit(1);
         for (unsigned i = 0; i < count; i++)
-            subscriber_count_take(seats, 1000);
+            subscriber_count_take(counts, 1000);
         if (write(ready[1], "r", 1) == 1)
             pause();
         _exit(0);
@@ -69,38 +69,38 @@ static pid_t take_elsewhere(unsigned index, unsigned count)
     return pid;
 }
 
-Test(seats, a_process_that_was_killed_gives_back_what_it_had)
+Test(counts, a_process_that_was_killed_gives_back_what_it_had)
 {
-    struct subscriber_count *seats, *again;
-    cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);
+    struct subscriber_count *counts, *again;
+    cr_assert_eq(subscriber_count_open(&counts, path, 0), 0);
     pid_t pid = take_elsewhere(1, 7);
-    cr_assert_eq(subscriber_count_taken(seats), 7);
-    cr_assert(!subscriber_count_take(seats, 7));
+    cr_assert_eq(subscriber_count_taken(counts), 7);
+    cr_assert(!subscriber_count_take(counts, 7));
     cr_assert_eq(subscriber_count_open(&again, path, 1), E_BUSY); /* it is alive */
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
-    cr_assert_eq(subscriber_count_taken(seats), 0);
-    cr_assert(subscriber_count_take(seats, 1)); /* also before it was started anew */
+    cr_assert_eq(subscriber_count_taken(counts), 0);
+    cr_assert(subscriber_count_take(counts, 1)); /* also before it was started anew */
     cr_assert_eq(subscriber_count_open(&again, path, 1), 0);
     cr_assert_eq(subscriber_count_taken(again), 1);
-    subscriber_count_close(&seats);
+    subscriber_count_close(&counts);
     cr_assert_eq(subscriber_count_taken(again), 0);
     subscriber_count_close(&again);
 }
 
-Test(seats, something_else_of_that_name_is_refused)
+Test(counts, something_else_of_that_name_is_refused)
 {
-    struct subscriber_count *seats;
+    struct subscriber_count *counts;
     FILE *file = fopen(path, "w");
     cr_assert_not_null(file);
     for (unsigned i = 0; i < 10000; i++)
         fputc('x', file);
     fclose(file);
-    cr_assert_eq(subscriber_count_open(&seats, path, 0), E_INVALID);
-    cr_assert_null(seats);
+    cr_assert_eq(subscriber_count_open(&counts, path, 0), E_INVALID);
+    cr_assert_null(counts);
     unlink(path);
     cr_assert_eq(mkdir(path, 0700), 0);
-    cr_assert_eq(subscriber_count_open(&seats, path, 0), E_IO);
+    cr_assert_eq(subscriber_count_open(&counts, path, 0), E_IO);
     cr_assert_eq(errno, EISDIR);
     rmdir(path);
 }

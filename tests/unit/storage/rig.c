@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "shm/keys.h"
 
 #define NODE "node0"
 

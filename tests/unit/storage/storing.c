@@ -6,6 +6,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "base/version.h"
+#include "shm/keys.h"
 #include "tests/unit/worker/rewriting.h"
 
 struct storage storage;

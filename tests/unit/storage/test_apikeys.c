@@ -313,7 +313,7 @@ Test(apikeys, keys_of_an_earlier_level_are_indexed_in_steps_whatever_restarts)
         memcpy(&own, hash, SCOPE_BYTES);
         cr_assert_eq(create(hash, i == 0 ? &scope : &own, "old"), 0);
     }
-    cr_assert_eq(records(MAP_KEY_ORDER) + records(MAP_SCOPE_KEYS), 0);
+    cr_assert_eq(records(MAP_APIKEY_ORDER) + records(MAP_SCOPE_APIKEYS), 0);
     applier.level = 2;
     cr_assert_eq(add_to_scope(1000), E_NOT_INDEXED);
     while (apikeys_next_sweep(&storage.keyring, &command) == 0) {
@@ -323,7 +323,7 @@ Test(apikeys, keys_of_an_earlier_level_are_indexed_in_steps_whatever_restarts)
             storing_restart();
     }
     cr_assert_eq(steps, 2 + 4, "after the restart it begins again");
-    cr_assert_eq(records(MAP_KEY_ORDER), 1000);
+    cr_assert_eq(records(MAP_APIKEY_ORDER), 1000);
     cr_assert_eq(add_to_scope(1000), 0);
 }
 

@@ -473,7 +473,7 @@ static void check_first_waiter(const char *key)
     cr_assert(error == 0 || error == E_NOT_FOUND);
     if (lock.waiters > 0) {
         cr_assert_eq(waiting_first(&storage.waiting, turn.txn, lock.line, &waiter), 0);
-        uint64_t limit = bytes_get_u32(waiter.params + 8) & ~LOCK_ONCE_BIT;
+        uint64_t limit = bytes_get_u32(waiter.params + 8) & ~LOCK_IDEMPOTENCY_BIT;
         while (lock_holder_next(&lock.holders, &holder)) {
             holders += holder.deadline_ms > now_ms;
             if (holder.deadline_ms > now_ms && holder.limit < limit)

@@ -1,20 +1,46 @@
-/* supervise_child.c - what happens to one worker: looks up the rule for an event in the table of
- * children.h, and carries out its action. Logs each state change of a worker once. */
+/* workers.c - carries out the action of each rule, and logs each state change of a worker once. */
+#include "insid-supervisor/workers.h"
+
 #include <errno.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/wait.h>
+#include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/log.h"
 #include "insid-supervisor/notify.h"
-#include "insid-supervisor/supervise_private.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
 
 #define SUPERVISE_BROKEN_STARTS 3 /* failed starts in a row before clients are told */
 #define SUPERVISE_WORDS_MAX 16    /* control messages per worker and turn */
+
+static void supervise_forgive_pause(struct supervisor *supervisor, uint64_t late_ms)
+{
+    LOG_WARN("supervisor_paused", LOG_U64("pause_ms", late_ms));
+    for (unsigned i = 0; i < supervisor->child_count; i++)
+        if (supervisor->children[i].deadline_ms)
+            supervisor->children[i].deadline_ms += late_ms;
+    if (supervisor->yield_until_ms)
+        supervisor->yield_until_ms += late_ms;
+    if (supervisor->stopping)
+        supervisor->stop_began_ms += late_ms;
+}
+
+uint64_t supervise_now_ms(struct supervisor *supervisor)
+{
+    uint64_t now = clock_boot_ms(), expected = supervisor->expected_ms;
+    /* A busy machine delays the supervisor by less than a beat. */
+    if (now >= expected + supervisor->options.limits->beat_ms)
+        supervise_forgive_pause(supervisor, now - expected);
+    supervisor->expected_ms = now;
+    return now;
+}
+
+/* ---- events ---------------------------------------------------------------------------------- */
 
 /* Gateways tell clients which worker of this node cannot start. */
 static void supervise_show_broken(struct supervisor *supervisor)
@@ -226,6 +252,105 @@ void supervise_event(struct supervisor *supervisor, struct child *child, enum ch
 
 /* ---- what workers report ----------------------------------------------------------------------
  */
+
+/* ---- the planned stop ------------------------------------------------------------------------ */
+
+/* Raft first hands over leadership while all workers still serve. Then they stop in rounds. */
+
+static struct child *supervise_raft(struct supervisor *supervisor)
+{
+    struct child *raft = &supervisor->children[0];
+    CHECK(raft->proc == PROC_RAFT);
+    return raft;
+}
+
+/* The time that raft took to yield counts towards the gateways' time limit. */
+static void supervise_begin_rounds(struct supervisor *supervisor)
+{
+    const struct child_limits *limits = supervisor->options.limits;
+    uint64_t now = supervise_now_ms(supervisor);
+    uint64_t until = supervisor->stop_began_ms + limits->stop_gateway_ms;
+    supervisor->yield_until_ms = 0;
+    supervisor->in_rounds = true;
+    for (unsigned i = 0; i < supervisor->child_count; i++) {
+        struct child *child = &supervisor->children[i];
+        if (children_stop_round(child->proc) != 0)
+            continue;
+        supervise_event(supervisor, child, CHILD_EVENT_STOP);
+        if (child->state == CHILD_STATE_STOPPING)
+            child->deadline_ms = until > now ? until : now + 1;
+    }
+}
+
+/* While raft hands over leadership, all workers continue to serve, and raft forwards new requests
+ * to the new leader. If raft is not running, it cannot be the leader. */
+void supervise_stop(struct supervisor *supervisor)
+{
+    struct child *raft = supervise_raft(supervisor);
+    if (supervisor->stopping)
+        return;
+    LOG_INFO("node_stopping");
+    supervisor->stopping = true;
+    supervisor->stop_began_ms = supervise_now_ms(supervisor);
+    if (raft->state == CHILD_STATE_READY && child_tell(raft, PROC_CONTROL_YIELD, -1) == 0)
+        supervisor->yield_until_ms =
+            supervisor->stop_began_ms + supervisor->options.limits->yield_ms;
+    else
+        supervise_begin_rounds(supervisor);
+}
+
+static void supervise_on_yielded(struct supervisor *supervisor, const struct child *child)
+{
+    if (child->proc == PROC_RAFT && supervisor->yield_until_ms != 0)
+        supervise_begin_rounds(supervisor);
+}
+
+static void supervise_wait_for_yield(struct supervisor *supervisor)
+{
+    uint64_t now = supervise_now_ms(supervisor);
+    bool is_over = now >= supervisor->yield_until_ms;
+    if (is_over)
+        LOG_WARN("yield_not_answered");
+    if (is_over || supervise_raft(supervisor)->state != CHILD_STATE_READY)
+        supervise_begin_rounds(supervisor);
+}
+
+/* The last round also waits for workers that earlier rounds did not wait for. */
+static bool supervise_waits_for(const struct supervisor *supervisor, const struct child *child)
+{
+    if (supervisor->round == CHILDREN_STOP_ROUNDS - 1)
+        return child->state != CHILD_STATE_STOPPED;
+    return children_stop_round(child->proc) == supervisor->round &&
+           child->state != CHILD_STATE_STOPPED && child->state != CHILD_STATE_OVERDUE;
+}
+
+/* Gateways stop first, because they need the other workers to finish their requests. State workers
+ * follow, because they still apply what raft has sent. */
+static void supervise_next_round(struct supervisor *supervisor)
+{
+    for (; supervisor->round < CHILDREN_STOP_ROUNDS; supervisor->round++) {
+        bool waiting = false;
+        for (unsigned i = 0; i < supervisor->child_count; i++)
+            waiting |= supervise_waits_for(supervisor, &supervisor->children[i]);
+        if (waiting)
+            return;
+        for (unsigned i = 0; i < supervisor->child_count; i++) {
+            struct child *child = &supervisor->children[i];
+            if (children_stop_round(child->proc) == supervisor->round + 1)
+                supervise_event(supervisor, child, CHILD_EVENT_STOP);
+        }
+    }
+}
+
+void supervise_continue_stop(struct supervisor *supervisor)
+{
+    if (supervisor->yield_until_ms != 0)
+        supervise_wait_for_yield(supervisor);
+    if (supervisor->in_rounds)
+        supervise_next_round(supervisor);
+}
+
+/* ---- messages and ends of workers ------------------------------------------------------------ */
 
 void supervise_hear(struct supervisor *supervisor, struct child *child)
 {

@@ -1,4 +1,6 @@
-/* supervise_operator.c - what operators ask of a node: by signals, and by insid ctl (control.h). */
+/* operator.c - restarts, stops, reloads, and the status with the load of each process. */
+#include "insid-supervisor/operator.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -9,9 +11,11 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/missing.h"
 #include "insid-supervisor/reload.h"
-#include "insid-supervisor/supervise_private.h"
+#include "shm/board.h"
 #include "shm/load.h"
+#include "shm/metrics.h"
 #include "shm/standing.h"
 
 #define SUPERVISE_REMIND_NS (24ull * 3600 * NS_PER_S)

@@ -1,19 +1,22 @@
-/* supervise_private.h - the supervisor of one node, and what the files of supervise.h share.
- *
- *   supervise.c           the event loop: signals, control channels, deadlines
- *   supervise_child.c     what happens to one worker
- *   supervise_stop.c      the planned stop of the node
- *   supervise_operator.c  what operators ask for
- */
-#ifndef INSI_SUPERVISOR_SUPERVISE_PRIVATE_H
-#define INSI_SUPERVISOR_SUPERVISE_PRIVATE_H
+/* workers.h - the workers of a node, as its supervisor sees them: what happens to each on an event
+ * (children.h has the rules), and how all of them stop. */
+#ifndef INSI_INSID_SUPERVISOR_WORKERS_H
+#define INSI_INSID_SUPERVISOR_WORKERS_H
 
 #include "base/log_limit.h"
 #include "insid-supervisor/child.h"
+#include "insid-supervisor/config_file.h"
 #include "insid-supervisor/control.h"
-#include "insid-supervisor/supervise.h"
+#include "insid-supervisor/node.h"
 
 #define SUPERVISE_CHILDREN_MAX (LIMIT_GATEWAYS + PROC_COUNT)
+
+struct supervise_options {
+    struct node *node;
+    struct config_file *file; /* reloaded on SIGHUP */
+    const char *workers;      /* the folder of the worker programs */
+    const struct child_limits *limits;
+};
 
 struct supervisor {
     struct supervise_options options;
@@ -34,28 +37,16 @@ struct supervisor {
     unsigned round;
 };
 
-/* supervise.c */
 /* Reads the clock for a deadline. After a pause it first moves all deadlines, so call it before you
  * read one. */
 uint64_t supervise_now_ms(struct supervisor *supervisor);
 
-/* supervise_child.c */
 void supervise_event(struct supervisor *supervisor, struct child *child, enum child_event event);
 void supervise_hear(struct supervisor *supervisor, struct child *child); /* reads its messages */
 /* The process ended with this status of waitpid. */
 void supervise_ended(struct supervisor *supervisor, struct child *child, int status);
 
-/* supervise_stop.c */
-void supervise_stop(struct supervisor *supervisor); /* begins the stop, once */
-void supervise_on_yielded(struct supervisor *supervisor, const struct child *child);
+void supervise_stop(struct supervisor *supervisor);          /* begins the stop, once */
 void supervise_continue_stop(struct supervisor *supervisor); /* in every turn, after all events */
-
-/* supervise_operator.c */
-void supervise_open_control(struct supervisor *supervisor); /* failing that, logs the error */
-void supervise_stop_as_asked(struct supervisor *supervisor);
-/* Returns the errors of reload_file, and appends their text to errors, if that is not NULL. */
-int supervise_reload(struct supervisor *supervisor, struct buf *errors);
-/* Reminds the operator once a day of a certificate that expires soon. */
-void supervise_check_certificates(struct supervisor *supervisor);
 
 #endif

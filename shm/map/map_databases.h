@@ -1,0 +1,51 @@
+/* map_databases.h - the databases that maps have. map.c has their names in the files, and
+ * shm/keys.h their layouts. */
+#ifndef INSI_SHM_MAP_MAP_DATABASES_H
+#define INSI_SHM_MAP_MAP_DATABASES_H
+
+enum map_database {
+    MAP_META,
+    MAP_SESSIONS,
+    MAP_PIECES,
+    MAP_IDEMPOTENCY,
+    MAP_VALUES_DB,
+    MAP_APIKEYS,
+    MAP_APIKEY_ORDER,
+    MAP_SCOPE_APIKEYS,
+    MAP_APIKEY_EXPIRY,
+    MAP_KEYLESS,
+    MAP_DELETED_SCOPES,
+    MAP_ATOMICS,
+    MAP_LOCKS,
+    MAP_LOCK_WAKES,
+    MAP_BLOBS,
+    MAP_BLOB_PIECES,
+    MAP_BLOB_LOOSE,
+    MAP_BLOB_DUES,
+    MAP_CACHE,
+    MAP_DEADLINES,
+    MAP_QUEUES,
+    MAP_ITEMS,
+    MAP_WAITERS,
+    MAP_WAITING,
+    MAP_DELETED,
+    MAP_LEASED,
+    MAP_QUEUE_TIMERS,
+    MAP_WAKES,
+    MAP_ACKED,
+    MAP_TAKEN,
+    MAP_RING,
+    MAP_REFUSALS,
+    MAP_QUOTAS,
+    MAP_OWNERS,
+    MAP_CHANGES, /* not part of the state: shm/changes.h */
+    MAP_BEFORE,  /* not part of the state: shm/map/map_copy.h */
+    MAP_DATABASE_COUNT
+};
+
+/* In "meta": see procs/worker/applier.h. */
+#define MAP_META_STATE_HASH "state_hash" /* a number */
+#define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
+#define MAP_META_CHANGES "changes"       /* not part of the state either */
+
+#endif
