@@ -1,4 +1,4 @@
-/* routes.c - see routes.h. */
+/* routes.c - the table of all calls, and how a request finds its row. */
 #include "procs/gateway/api/routes.h"
 
 #include <string.h>

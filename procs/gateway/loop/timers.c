@@ -7,7 +7,7 @@
 void timers_init(struct timers *timers, uint64_t (*now_ns)(void))
 {
     *timers = (struct timers){.now_ns = now_ns};
-    TAILQ_INIT(&timers->ripe);
+    TAILQ_INIT(&timers->firing);
 }
 
 void timers_fini(struct timers *timers)
@@ -28,9 +28,9 @@ void timers_run(struct timers *timers)
     while (timers_next_ns(timers) <= now_ns) {
         timer = heap_first(&timers->heap)->item;
         heap_remove(&timers->heap, &timer->slot);
-        TAILQ_INSERT_TAIL(&timers->ripe, timer, ripe);
+        TAILQ_INSERT_TAIL(&timers->firing, timer, firing);
     }
-    while ((timer = TAILQ_FIRST(&timers->ripe)) != NULL) {
+    while ((timer = TAILQ_FIRST(&timers->firing)) != NULL) {
         timer_clear(timer);
         timer->fire(timer->arg);
     }
@@ -46,7 +46,7 @@ void timer_clear(struct timer *timer)
     if (timer->slot != 0)
         heap_remove(&timer->timers->heap, &timer->slot);
     else if (timer_is_set(timer))
-        TAILQ_REMOVE(&timer->timers->ripe, timer, ripe);
+        TAILQ_REMOVE(&timer->timers->firing, timer, firing);
     timer->due_ns = TIMER_NEVER;
 }
 

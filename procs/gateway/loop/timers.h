@@ -24,15 +24,15 @@ struct timer { /* embedded by its owner, which clears it before it moves or free
     struct timers *timers;
     timer_fn *fire;
     void *arg;
-    uint64_t due_ns;         /* TIMER_NEVER: it is not set */
-    unsigned slot;           /* in the heap; 0: it is not set, or ... */
-    TAILQ_ENTRY(timer) ripe; /* ... it fires in the run that is under way */
+    uint64_t due_ns;           /* TIMER_NEVER: it is not set */
+    unsigned slot;             /* in the heap; 0: it is not set, or ... */
+    TAILQ_ENTRY(timer) firing; /* ... it fires in the run that is under way */
 };
 
 struct timers {
     uint64_t (*now_ns)(void);
     struct heap heap;
-    TAILQ_HEAD(, timer) ripe;
+    TAILQ_HEAD(, timer) firing;
 };
 
 void timers_init(struct timers *timers, uint64_t (*now_ns)(void));

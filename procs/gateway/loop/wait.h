@@ -2,7 +2,7 @@
  *
  * Whatever can keep a client waiting embeds a struct wait: a read without a lease, a proposal, a
  * pop, a long poll, the next step of long work. Its module begins the wait, and ends it before it
- * calls back with the result. The request only *holds* the wait (request_await). So it can cancel
+ * calls back with the result. The request only *holds* the wait (request/hold.h). So it can cancel
  * the wait when its client leaves, and needs to know nothing about the kind.
  */
 #ifndef INSI_GATEWAY_WAIT_H

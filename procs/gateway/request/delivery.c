@@ -38,14 +38,14 @@ static void delivery_block(struct request *request, const struct command *comman
  * the worker can tell. */
 void delivery_take(struct request *request, const struct command *wanted)
 {
-    uint8_t once[IDEMPOTENCY_HASH_BYTES];
+    uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     struct command command = *wanted;
     bool is_pop = command.operation == COMMAND_QUEUE_POP || command.operation == COMMAND_QUEUE_TAKE;
     if (request->idempotency_key != NULL) {
-        idempotency_key_hash(request, once);
+        idempotency_key_hash(request, hash);
         command.operation =
             is_pop ? COMMAND_QUEUE_TAKE_IDEMPOTENT : COMMAND_LOCK_ACQUIRE_IDEMPOTENT;
-        command.idempotency_hash = slice_of(once, sizeof(once));
+        command.idempotency_hash = slice_of(hash, sizeof(hash));
         command.body_hash = request->idempotency_key->body_hash;
         request->idempotency_key = NULL; /* this command has it, and needs none around it */
     }

@@ -57,8 +57,8 @@ bool params_checks_dead(const struct request *request);
 bool params_string(struct request *request, const struct body_value *object, const char *name,
                    struct slice *out);
 
-/* A value: such a string, or as many bytes in base64. They may take several steps, as
- * in params_body. */
+/* A value: such a string, or as many bytes in base64. They may take several steps, as in
+ * params_body. */
 bool params_value(struct request *request, const struct body_value *object, const char *name,
                   struct slice *out);
 bool params_check_value(struct request *request, const char *name, struct slice value);

@@ -2,8 +2,7 @@
  *
  *   1. CHECK    refuses what is wrong whoever sends it, and takes the token and the query.
  *   2. READ     looks up the token, admits the request, and lets the row's look() read the data.
- *               If token and data are in one map, that is one transaction. A GET has its answer
- *               now.
+ *               If token and data are in one map, that is one transaction. A GET ends here.
  *   3. HANDLE   runs the row's handler, if there is no answer yet. A write proposes its command.
  *   4. WAIT     for a map that cannot be read now, or for the next step of long work. The request
  *               then starts again at READ, so nothing that was read before a wait is used after it.

@@ -73,6 +73,18 @@ Test(blocking, one_renewal_every_half_second_serves_all_that_wait)
     }
 }
 
+Test(blocking, a_renewal_that_took_too_long_is_followed_by_the_next_at_once)
+{
+    struct client client;
+    begin_waiting(&client, 60000);
+    pass_ms(BLOCKING_RENEW_MS);
+    pass_ms(2 * BLOCKING_RENEW_MS);
+    cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), 1);
+    result(find_last(COMMAND_QUEUE_WAIT_RENEW), 0, "");
+    pass_ms(0);
+    cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), 2);
+}
+
 Test(blocking, nothing_is_renewed_when_nobody_waits)
 {
     struct client client;

@@ -199,6 +199,24 @@ Test(blocking_bounds, one_that_waits_in_each_session_does_not_use_up_all_windows
         cr_assert_eq(patient[i].told, 0);
 }
 
+Test(blocking_bounds, a_session_goes_when_a_cancel_that_came_too_late_has_its_result)
+{
+    struct client patient, other;
+    uint64_t sessions[BLOCKING_SESSIONS];
+    const struct sent sent = begin_waiting(&patient, 400);
+    while (rig.session_count < 2) {
+        cr_assert_eq(begin(&other, 1000), 0);
+        result(find_last(COMMAND_QUEUE_POP), 0, "");
+    }
+    pass_ms(400);
+    result(&sent, 0, "");
+    pass_ms(0);
+    cr_assert_eq(blocking_sessions(rig.blocking, sessions), 2);
+    result(find_last(COMMAND_QUEUE_POP_CANCEL), E_NOT_FOUND, "");
+    pass_ms(0);
+    cr_assert_eq(blocking_sessions(rig.blocking, sessions), 1);
+}
+
 Test(blocking_bounds, the_last_word_of_a_session_lets_the_worker_forget_all_of_it)
 {
     struct client patient;
