@@ -1,5 +1,6 @@
 """The interface for threads: arguments, signals, closing, fork and memory."""
 
+import http.server
 import inspect
 import io
 import multiprocessing
@@ -8,6 +9,7 @@ import pickle
 import signal
 import sys
 import threading
+import time
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 
@@ -205,3 +207,19 @@ def test_a_source_that_fails_raises_its_own_error_and_stores_nothing(db):
     with pytest.raises(TypeError, match="bytes, not str"):
         db.blobs.put("b", io.StringIO("text"))
     assert db.blobs.stat("b") is None
+
+
+def test_slow_refusals_stay_a_known_outcome():
+    class NoLeader(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            time.sleep(1.1)  # a node waits for a leader, too
+            self.send_response(503)
+            self.end_headers()
+            self.wfile.write(b'{"error_type":"NO_LEADER","message":"no leader"}')
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), NoLeader) as server:
+        threading.Thread(target=server.handle_request).start()
+        db = insi.connect(f"http://127.0.0.1:{server.server_port}", timeout=2.2)
+        with db, pytest.raises(insi.NoLeader):
+            db.set("k", "v")

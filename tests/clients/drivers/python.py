@@ -238,10 +238,8 @@ async def serve(message):
         objects[request] = await perform(request, on, message["op"], arguments)
         write(id=request, result=show(objects[request]))
     except Exception as error:  # noqa: BLE001
-        # Giving up raises a subclass of Unavailable, which names the last answer.
-        kind = insi.Unavailable if isinstance(error, insi.Unavailable) else type(error)
         details = {name: getattr(error, name, None) for name in ("reason", "call")}
-        write(id=request, error={"type": kind.__name__, "message": str(error)} | details)
+        write(id=request, error={"type": type(error).__name__, "message": str(error)} | details)
     finally:
         stop(request)
 

@@ -130,7 +130,6 @@ class AsyncioRuntime:
             connector=aiohttp.TCPConnector(limit=0, ssl=self._tls or True),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
-            skip_auto_headers=["Accept-Encoding"],
             middlewares=[_send_once],
         )
         limit, is_sending = asyncio.timeout(timeout), True

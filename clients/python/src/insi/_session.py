@@ -9,7 +9,7 @@ import ssl
 from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
-from urllib.parse import urlencode, urlsplit
+from urllib.parse import quote, urlsplit
 
 from . import errors
 from ._runtime import Flag, NetworkError, Response, Runtime, now
@@ -69,7 +69,8 @@ class Request:
 
 
 def read_request(path: str, **query: Any) -> Request:
-    path = f"{path}?{urlencode(fields)}" if (fields := present(**query)) else path
+    fields = [f"{name}={quote(str(value))}" for name, value in query.items() if value is not None]
+    path = f"{path}?{'&'.join(fields)}" if fields else path
     return Request("GET", path, headers={"Prefer": "handling=strict"})
 
 
@@ -109,7 +110,10 @@ class Session:
             raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")
         self.timeout = timeout
         self.endpoints = _parse_endpoints(endpoints)
-        self._headers = {"Authorization": f"Bearer {_parse_token(token)}"}
+        self._headers = {
+            "Authorization": f"Bearer {_parse_token(token)}",
+            "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
+        }
         self._current = self.endpoints[:1]  # a list, so that siblings share it
         tls = ca if isinstance(ca, ssl.SSLContext) else None
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
@@ -203,11 +207,10 @@ class Session:
         extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
         error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
         failures, untrusted = 0, set()
-        while not self.closed.is_set() and (left := deadline - now()) > 0:
+        while not self.closed.is_set() and (began := now()) < deadline:
             endpoint = self._current[0]
-            failures += 1
-            pause = backoff(failures)
-            timeout = min(attempt_timeout, left) + extra
+            pause = reserve = 0.0
+            timeout = min(attempt_timeout, deadline - began) + extra
             try:
                 outcome = await self._attempt(runtime, request, endpoint, timeout)
             except NetworkError as failure:
@@ -223,22 +226,27 @@ class Session:
                 error, response = outcome
                 if _leaves_outcome_open(error, response):
                     request.may_be_written |= request.writes
+                elif request.writes and not request.may_be_written:
+                    # Breaking off the next attempt would make a known outcome unknown.
+                    reserve = now() - began
                 if isinstance(error, final):
                     break
                 if response.status == 429:
                     after = response.headers.get("Retry-After", "")
-                    pause += int(after) if after.isdecimal() else 1
+                    pause = int(after) if after.isdecimal() else 1
                 elif response.status in (502, 503, 504):
                     self.leave(endpoint)
                 elif request.is_idempotent and _is_verdict(error, response):
                     raise error
                 else:
                     break
+            failures += 1
+            pause += backoff(failures)
             if (
                 (request.source and not request.source.can_repeat())
                 or (request.may_be_written and not request.is_idempotent)
                 or len(untrusted) == len(self.endpoints)
-                or now() + pause >= deadline
+                or now() + pause + reserve >= deadline
                 or await (stop or self.closed).wait(pause)
             ):
                 break
@@ -259,7 +267,7 @@ class Session:
         if succeeded and request.streams:
             return Reply({}, response, endpoint, sent)
         try:
-            answer = json.loads(await response.read_all(timeout))
+            answer = json.loads((await response.read_all(timeout)).decode())
         except ValueError:
             answer = None
         except BaseException:

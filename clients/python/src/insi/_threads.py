@@ -18,6 +18,7 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Coro, NetworkError, T
 
 _IDLE_CONNECTIONS = 100
+_NO_RETRIES = urllib3.Retry(total=False)
 _FAILURES = (urllib3.exceptions.HTTPError, OSError)
 
 
@@ -201,8 +202,9 @@ class ThreadRuntime:
                 base + path,
                 body if body is None or isinstance(body, bytes) else iterate(body),
                 headers,
-                retries=False,
+                retries=_NO_RETRIES,
                 redirect=False,
+                assert_same_host=False,
                 timeout=timeout,
                 preload_content=False,
             )

@@ -37,7 +37,7 @@ async def wait_in_line(
         return await session.send(write_request(path, body))
     runtime, deadline = session.runtime, now() + wait
     outcomes: Mailbox[tuple[Flag, Reply | Exception]] = runtime.mailbox()
-    pending: dict[Flag, Request] = {}  # a request is not repeated once its flag is set
+    pending: set[Flag] = set()  # a request is not repeated once its flag is set
     taken: Json | None = None
 
     async def send(request: Request, replaced: Flag) -> None:
@@ -49,7 +49,7 @@ async def wait_in_line(
 
     async def sweep() -> None:
         while pending and (item := await outcomes.get()):
-            del pending[item[0]]
+            pending.remove(item[0])
             if isinstance(item[1], Reply):
                 with contextlib.suppress(errors.Error):  # it expires by itself
                     await give_back(item[1].json, taken)
@@ -63,12 +63,12 @@ async def wait_in_line(
             is_last = lead < 0.01
             request = dataclasses.replace(request, wait=turn if is_last else lead)
             latest, due = runtime.flag(), now() + lead
-            pending[latest] = request
+            pending.add(latest)
             runtime.spawn(send(request, latest))
             try:
                 while item := await outcomes.get(None if is_last else max(due - now(), 0)):
                     flag, outcome = item
-                    earlier = pending.pop(flag)
+                    pending.remove(flag)
                     if isinstance(outcome, Reply):
                         return outcome
                     if isinstance(outcome, OUTAGE) and now() < deadline:
@@ -76,7 +76,7 @@ async def wait_in_line(
                     if flag is latest:
                         raise outcome
                     if isinstance(outcome, errors.OutcomeUnknown):
-                        request.may_be_written |= earlier.headers is request.headers
+                        request.may_be_written = True
                         break  # it was not replaced, so the latest may be at a frozen node, too
             finally:
                 latest.set()
