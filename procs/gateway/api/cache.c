@@ -1,7 +1,6 @@
 /* cache.c - cache entries: values with a deadline in cluster time. */
 
 #include "base/error.h"
-#include "procs/gateway/api/copying.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
@@ -53,20 +52,6 @@ int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
     int error = cache_scan(txn, map_database(map, MAP_CACHE), &request->who.scope, page.prefix,
                            page.after, now_ms, page_on_key, page_on_gone, &page);
     return page_end(&page, request, error);
-}
-
-/* A transaction counts what all its calls copy. */
-void call_cache_touch(struct request *request)
-{
-    struct command command;
-    struct copying *copying;
-    if (!write_take(request, &command))
-        return;
-    if (request->call != NULL ||
-        copying_begin(request, copying_estimate(request, command.key),
-                      "too many touches of large entries are in progress; nothing was written",
-                      &copying))
-        write_propose(request, &command);
 }
 
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome)

@@ -12,7 +12,6 @@ int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_got(struct request *request, const struct inflight_outcome *outcome);
 int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_bump(struct request *request);
-void call_values_append(struct request *request);
 /* Splits the detail of a result that is a number of 8 bytes and a value. Returns the number. */
 uint64_t values_split_result(struct slice detail, struct slice *value);
 
@@ -26,7 +25,6 @@ void call_deleted_prefix(struct request *request, const struct inflight_outcome 
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
-void call_cache_touch(struct request *request);
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
 
 /* atomics.c */

@@ -144,7 +144,7 @@ const struct route routes_table[] = {
      ANSWER(ITS_INDEX, TEXT("value")), KEEPS, .handle = call_values_bump, BELOW_ZERO,
      IF_KEY(VALUES)},
     {"/append", WRITES, VALUES, COMMAND(VALUE_APPEND, KEY, VALUE),
-     ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, .handle = call_values_append, IF_KEY(VALUES)},
+     ANSWER(ITS_INDEX, NUMBER("length")), KEEPS, IF_KEY(VALUES)},
 
     {"/cache/get", READS, CACHE, .look = call_cache_look, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY), .applied = call_cache_got, ALSO("key")},
@@ -152,7 +152,7 @@ const struct route routes_table[] = {
      .flags = ROUTE_NEEDS_TIME},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL), IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
-    {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL), .handle = call_cache_touch,
+    {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL),
      .not_found = "no such cache entry"},
     {"/cache/setnx", WRITES, CACHE, COMMAND(CACHE_SETNX, KEY, VALUE, TTL), EXISTS},
     {"/cache/cas", WRITES, CACHE, COMMAND(CACHE_CAS, KEY, OLD_VALUE, NEW_VALUE, TTL), DIFFERS,

@@ -168,7 +168,7 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
                                                 .items = call->write.items,
                                                 .is_list = call->write.is_list};
     transactions_append(transaction, command, &call->shared->command);
-    transaction->copied_bytes += copying_estimate(call, call->write.key);
+    transaction->copied_bytes += copying_estimate(call, route->command, call->write.key);
     transaction->rated[route->rate_class]++;
     transaction->writes = transaction->writes || route->right != ROUTE_MAY_READ;
     transaction->calls++;
@@ -309,7 +309,7 @@ bool call_transaction_of_one(struct request *request)
         transaction->is_one_write = true;
     }
     if (transactions_take_calls(request, transaction) &&
-        copying_begin(request, transaction->copied_bytes, COPYING_APPENDS, &transaction->copying))
+        copying_begin(request, transaction->copied_bytes, COPYING_WRITES, &transaction->copying))
         transactions_propose(request, transaction);
     return true;
 }

@@ -10,7 +10,7 @@
 #ifndef INSI_GATEWAY_TRANSACTIONS_H
 #define INSI_GATEWAY_TRANSACTIONS_H
 
-#include "procs/gateway/api/copying.h"
+#include "procs/gateway/request/copying.h"
 
 /* What the answer needs of a call, or of the check for one of its conditions. */
 struct transaction_command {

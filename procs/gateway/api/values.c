@@ -5,7 +5,6 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/command.h"
-#include "procs/gateway/api/copying.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/polls.h"
@@ -90,16 +89,4 @@ void call_values_bump(struct request *request)
                             : command.operation == COMMAND_CACHE_BUMP ? COMMAND_CACHE_BUMP_EXACT
                                                                       : COMMAND_ATOMIC_ADD_EXACT;
     write_propose(request, &command);
-}
-
-/* A transaction counts what all its calls copy. */
-void call_values_append(struct request *request)
-{
-    struct command command;
-    struct copying *copying;
-    if (!write_take(request, &command))
-        return;
-    if (request->call != NULL ||
-        copying_begin(request, copying_estimate(request, command.key), COPYING_APPENDS, &copying))
-        write_propose(request, &command);
 }

@@ -9,6 +9,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
+#include "procs/gateway/request/copying.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/params.h"
@@ -249,6 +250,11 @@ void write_submit(struct request *request, enum proc worker)
 
 void write_propose(struct request *request, const struct command *command)
 {
+    struct copying *copying;
+    if (request->call == NULL && /* a transaction counts what all its calls copy */
+        !copying_begin(request, copying_estimate(request, command->operation, command->key),
+                       COPYING_WRITES, &copying))
+        return;
     request->write.key = command->key;
     request_need_level(request, command_level((int)command->operation));
     if (command_pack(write_pack(request), command) == 0)

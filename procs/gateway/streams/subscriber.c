@@ -103,8 +103,8 @@ void subscriber_free(struct subscriber *subscriber)
     frame_unref(&subscriber->urgent_written);
     subscriber_forget_key(subscriber);
     subscribers_free_place(subscribers, subscriber);
-    traffic_remove_subscriber(subscriber->seat);
-    subscriber_count_give_back(subscribers->seats);
+    traffic_remove_subscriber(subscriber->scope_count);
+    subscriber_count_give_back(subscribers->node_count);
     subscribers_set_count(subscribers, subscribers->count - 1);
     free(subscriber->topic);
     free(subscriber);
@@ -330,16 +330,17 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_pa
     *out = NULL;
     if (subscribers->is_stopping)
         return E_CLOSED;
-    if (!subscriber_count_take(subscribers->seats, subscribers->config->sessions.max_connections))
+    if (!subscriber_count_take(subscribers->node_count,
+                               subscribers->config->sessions.max_connections))
         return E_BUSY;
-    struct traffic_count *seat = NULL;
-    if (params->traffic != NULL &&
-        !traffic_add_subscriber(params->traffic, &params->scope, params->most_in_scope, &seat)) {
-        subscriber_count_give_back(subscribers->seats);
+    struct traffic_count *scope_count = NULL;
+    if (params->traffic != NULL && !traffic_add_subscriber(params->traffic, &params->scope,
+                                                           params->most_in_scope, &scope_count)) {
+        subscriber_count_give_back(subscribers->node_count);
         return E_QUOTA_EXCEEDED;
     }
     struct subscriber *subscriber = subscriber_new(subscribers, params);
-    subscriber->seat = seat;
+    subscriber->scope_count = scope_count;
     subscribers_take_place(subscribers, subscriber);
     TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
     subscribers_set_count(subscribers, subscribers->count + 1);

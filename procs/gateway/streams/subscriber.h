@@ -138,8 +138,8 @@ struct subscriber {
     unsigned place;  /* in the table */
     uint64_t number; /* on the link; 0: none */
     struct scope scope;
-    struct traffic_count *seat; /* of its scope */
-    struct subscriber_key *key; /* NULL: root's, or CLOSING */
+    struct traffic_count *scope_count; /* of its scope */
+    struct subscriber_key *key;        /* NULL: root's, or CLOSING */
     TAILQ_ENTRY(subscriber) same_key;
     uint8_t *topic;
     uint32_t topic_len;
@@ -179,9 +179,9 @@ struct subscriber_place {
     unsigned next_free;
 };
 
-struct subscribers {                /* what the subscribers of one worker's data share */
-    const struct config *config;    /* borrowed */
-    struct subscriber_count *seats; /* borrowed too */
+struct subscribers {                     /* what the subscribers of one worker's data share */
+    const struct config *config;         /* borrowed */
+    struct subscriber_count *node_count; /* borrowed too */
     struct subscribers_wire wire;
     struct timer timer; /* the earliest of all the times below */
     struct subscriber_place *places;

@@ -249,12 +249,13 @@ void subscribers_on_reload(struct subscribers *subscribers)
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-struct subscribers *subscribers_new(const struct config *config, struct subscriber_count *seats,
-                                    struct timers *timers, const struct subscribers_wire *wire)
+struct subscribers *subscribers_new(const struct config *config,
+                                    struct subscriber_count *node_count, struct timers *timers,
+                                    const struct subscribers_wire *wire)
 {
     struct subscribers *subscribers = mem_alloc(sizeof(*subscribers));
     subscribers->config = config;
-    subscribers->seats = seats;
+    subscribers->node_count = node_count;
     subscribers->wire = *wire;
     timer_init(&subscribers->timer, timers, subscribers_on_timer, subscribers);
     subscribers->ping_interval_ms = config->sessions.ping_interval_ms;

@@ -27,8 +27,9 @@
 #define SUBSCRIBERS_TURN_MAX_NS 5000000ull
 
 /* Copies the wire, and borrows the rest. */
-struct subscribers *subscribers_new(const struct config *config, struct subscriber_count *seats,
-                                    struct timers *timers, const struct subscribers_wire *wire);
+struct subscribers *subscribers_new(const struct config *config,
+                                    struct subscriber_count *node_count, struct timers *timers,
+                                    const struct subscribers_wire *wire);
 void subscribers_free(struct subscribers **subscribers); /* aborts all, calls nobody */
 
 void subscribers_on_reload(struct subscribers *subscribers); /* the config has changed */

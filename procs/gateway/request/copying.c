@@ -1,5 +1,6 @@
-/* copying.c - see copying.h. */
-#include "procs/gateway/api/copying.h"
+/* copying.c - estimates from the maps what a command copies, and counts it while it is under
+ * way. */
+#include "procs/gateway/request/copying.h"
 
 #include "procs/gateway/request/answer.h"
 #include "shm/volatile.h"
@@ -61,10 +62,11 @@ static read_look_fn *copying_look_for(enum command_operation operation)
     }
 }
 
-uint64_t copying_estimate(const struct request *request, struct slice key)
+uint64_t copying_estimate(const struct request *request, enum command_operation operation,
+                          struct slice key)
 {
     struct copying_look look = {.scope = &request->who.scope, .key = key};
-    read_look_fn *look_at = copying_look_for(request->route->command);
+    read_look_fn *look_at = copying_look_for(operation);
     if (look_at != NULL)
         (void)read_now(request_reads(request->shared, request->route->worker), READ_STALE, 0,
                        look_at, &look);

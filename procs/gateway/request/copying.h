@@ -13,13 +13,14 @@
 /* A transaction's data counts this many times: it is also rehearsed, hashed and sent back. */
 #define COPYING_TRANSACTION_FACTOR 8
 
-#define COPYING_APPENDS "too many appends to large values are in progress; nothing was written"
+#define COPYING_WRITES "too many writes that copy large values are in progress; nothing was written"
 
 struct copying; /* a request's share of the limit; in its memory, and ends with it */
 
-/* Returns the size of what the request's command would copy of this key: 0 for most commands. It
+/* Returns the size of what a command would copy of this key, as its row says: 0 for most. It
  * may be out of date, so it only serves as an estimate. */
-uint64_t copying_estimate(const struct request *request, struct slice key);
+uint64_t copying_estimate(const struct request *request, enum command_operation operation,
+                          struct slice key);
 
 /* False: it has built a refusal with this message. *out is NULL if the bytes are too few to count.
  * A gateway takes a single request whatever its size. */
