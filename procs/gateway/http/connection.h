@@ -124,7 +124,7 @@ static inline struct http_connection *http_connection_of(const h2o_req_t *reques
     return http_socket_of(request)->on_close.data;
 }
 
-/* How long a request may take to arrive, of which so many bytes have come. */
+/* How long a request may take to arrive, if this many bytes of it have come. */
 static inline uint64_t http_request_ms(uint64_t bytes)
 {
     return HTTP_REQUEST_MS + bytes * 1000 / HTTP_BODY_BYTES_PER_S;

@@ -54,7 +54,7 @@ static inline bool http_has_tags(const h2o_req_t *request)
            h2o_find_header(&request->headers, H2O_TOKEN_IF_NONE_MATCH, -1) != -1;
 }
 
-/* The pieces of one write, for h2o. out has room for max. */
+/* The pieces of one write, for h2o. out has max items. */
 static inline void http_pieces(h2o_iovec_t *out, unsigned max, const struct slice *pieces,
                                unsigned count)
 {

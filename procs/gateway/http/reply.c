@@ -140,9 +140,9 @@ static void reply_add_header(h2o_req_t *http, const h2o_token_t *name, const cha
 static void reply_add_number(h2o_req_t *http, const h2o_token_t *name, uint64_t number,
                              const char *quote)
 {
-    const size_t room = sizeof(H2O_UINT64_LONGEST_STR) + 2 * strlen(quote);
-    char *text = h2o_mem_alloc_pool(&http->pool, room);
-    snprintf(text, room, "%s%llu%s", quote, (unsigned long long)number, quote);
+    const size_t size = sizeof(H2O_UINT64_LONGEST_STR) + 2 * strlen(quote);
+    char *text = h2o_mem_alloc_pool(&http->pool, size);
+    snprintf(text, size, "%s%llu%s", quote, (unsigned long long)number, quote);
     reply_add_header(http, name, text);
 }
 

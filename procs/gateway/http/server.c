@@ -44,8 +44,8 @@ static void http_on_yielded_gone(void *memory)
         h2o_linklist_unlink(&yielded->link);
 }
 
-/* h2o goes on with the next request of a connection at once, before any other connection. Whoever
- * pipelines thousands of them has to let the others in. */
+/* h2o continues with the next request of a connection at once, before any other connection. A
+ * client that pipelines thousands of them has to let the others in. */
 static bool http_must_yield(struct http *http, const h2o_req_t *request)
 {
     if (http->turn_connection != request->conn->id) {

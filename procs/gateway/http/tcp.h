@@ -7,8 +7,8 @@
 /* Bytes that the other machine has acknowledged so far; 0 when the kernel does not tell. */
 uint64_t tcp_acknowledged(int fd);
 
-/* So many bytes at most wait in the kernel for their turn to be sent (what is under way comes on
- * top): the others wait here, where they are counted. */
+/* Limits the bytes that wait in the kernel to be sent, not counting those under way. The others
+ * wait in the gateway, where they are counted. */
 void tcp_limit_unsent(int fd, uint64_t bytes);
 
 /* Limits the bytes that wait in the kernel to be read. net.core.rmem_max may limit them more. */

@@ -275,7 +275,7 @@ void body_begin(struct body *body, h2o_mem_pool_t *pool, char *text, size_t len)
         body_fail(body, "UTF-16 instead of UTF-8");
     body->expected = EXPECT_BODY;
     body->values = body->first;
-    body->room = BODY_VALUES_FIRST;
+    body->capacity = BODY_VALUES_FIRST;
     body->most_marks = BODY_VALUES_MAX;
 }
 
@@ -296,10 +296,10 @@ static bool body_is_raw(const struct body *body)
 
 static struct body_value *body_add(struct body *body, enum body_kind kind)
 {
-    if (body->count == body->room) {
+    if (body->count == body->capacity) {
         struct body_value *old = body->values;
-        body->room *= BODY_GROWTH;
-        body->values = h2o_mem_alloc_pool(body->pool, body->room * sizeof(*old));
+        body->capacity *= BODY_GROWTH;
+        body->values = h2o_mem_alloc_pool(body->pool, body->capacity * sizeof(*old));
         memcpy(body->values, old, body->count * sizeof(*old));
     }
     struct body_value *value = &body->values[body->count++];

@@ -22,7 +22,7 @@
 #include "base/slice.h"
 
 #define BODY_VALUES_MAX 16384                /* brackets, commas and colons of one body */
-#define BODY_VALUES_FIRST 16                 /* there is room for without another allocation */
+#define BODY_VALUES_FIRST 16                 /* that need no allocation */
 #define BODY_DECODE_BYTES ((size_t)48 << 10) /* the result of one piece of base64 */
 #define BODY_REASON_BYTES 160
 
@@ -75,7 +75,7 @@ struct body {
     const char *kept_name;
     unsigned place;            /* of the item that is being read, within the second bracket */
     struct body_value *values; /* in the order of the text: names stand before what they name */
-    uint32_t count, room;
+    uint32_t count, capacity;
     struct body_value first[BODY_VALUES_FIRST];
 };
 

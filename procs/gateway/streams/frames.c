@@ -12,13 +12,13 @@
 #define FRAME_LENGTH_16 126 /* two bytes with the length follow */
 #define FRAME_LENGTH_64 127 /* eight bytes with the length follow */
 #define FRAME_HEADER_BYTES 10
-#define FRAME_HEAD_BYTES 48  /* room for the part of a stream's frame before the JSON */
+#define FRAME_HEAD_BYTES 48  /* more than the part of a stream's frame before the JSON */
 #define FRAME_JSON_BYTES 160 /* of the JSON, without topic and data */
 #define FRAME_MAX_BYTES (2 * (size_t)LIMIT_ENTRY_BYTES) /* escaping can make a topic longer */
 #define FRAME_ESCAPED_GROWTH 3                          /* the two bytes of U+0085 become six */
 
-#define OUTBOX_FIRST_ROOM 8
-#define OUTBOX_KEEP_ROOM 64 /* room that an empty outbox may keep */
+#define OUTBOX_FIRST_CAPACITY 8
+#define OUTBOX_KEEP_CAPACITY 64 /* of the ring that an empty outbox keeps */
 #define OUTBOX_CREDIT_STEPS 4
 
 struct frame {
@@ -58,7 +58,7 @@ static size_t frame_put_header(uint8_t *text, enum frame_opcode opcode, uint64_t
 
 /* ---- building -------------------------------------------------------------------------------- */
 
-/* Writes the part before the JSON, and leaves room for the header. */
+/* Writes the part before the JSON, and leaves a gap for the header. */
 static void frame_begin(struct buf *out, const char *id, size_t expected_len)
 {
     buf_init(out, FRAME_MAX_BYTES);
@@ -250,7 +250,7 @@ void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PI
 
 static struct frame **outbox_at(const struct outbox *outbox, unsigned number)
 {
-    return &outbox->ring[(outbox->first + number) & (outbox->room - 1)];
+    return &outbox->ring[(outbox->first + number) & (outbox->capacity - 1)];
 }
 
 void outbox_fini(struct outbox *outbox)
@@ -263,20 +263,20 @@ void outbox_fini(struct outbox *outbox)
 
 static void outbox_grow(struct outbox *outbox)
 {
-    unsigned room = outbox->room > 0 ? 2 * outbox->room : OUTBOX_FIRST_ROOM;
-    struct frame **ring = mem_alloc(room * sizeof(struct frame *));
-    CHECK(room > outbox->room);
+    unsigned capacity = outbox->capacity > 0 ? 2 * outbox->capacity : OUTBOX_FIRST_CAPACITY;
+    struct frame **ring = mem_alloc(capacity * sizeof(struct frame *));
+    CHECK(capacity > outbox->capacity);
     for (unsigned i = 0; i < outbox->count; i++)
         ring[i] = *outbox_at(outbox, i);
     free(outbox->ring);
     outbox->ring = ring;
-    outbox->room = room;
+    outbox->capacity = capacity;
     outbox->first = 0;
 }
 
 void outbox_add(struct outbox *outbox, struct frame *frame)
 {
-    if (outbox->count == outbox->room)
+    if (outbox->count == outbox->capacity)
         outbox_grow(outbox);
     *outbox_at(outbox, outbox->count++) = frame_ref(frame);
     outbox->queued += frame_cost(frame);
@@ -301,11 +301,11 @@ unsigned outbox_gather(struct outbox *outbox, struct frame **out, unsigned max, 
 /* Frees the memory that a burst has taken. */
 static void outbox_shrink(struct outbox *outbox)
 {
-    if (outbox->count > 0 || outbox->room <= OUTBOX_KEEP_ROOM)
+    if (outbox->count > 0 || outbox->capacity <= OUTBOX_KEEP_CAPACITY)
         return;
     free(outbox->ring);
     outbox->ring = NULL;
-    outbox->first = outbox->room = 0;
+    outbox->first = outbox->capacity = 0;
 }
 
 void outbox_written(struct outbox *outbox)

@@ -60,8 +60,8 @@ void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PI
  * is due.
  */
 struct outbox {          /* embedded by its owner, zeroed before first use */
-    struct frame **ring; /* room for `room`, a power of two */
-    unsigned first, count, room;
+    struct frame **ring; /* its capacity is a power of two */
+    unsigned first, count, capacity;
     unsigned gathered; /* how many of the first ones the socket has */
     uint64_t queued;   /* the cost of all frames here */
     uint64_t due;      /* the cost of written frames that was not returned as credit yet */

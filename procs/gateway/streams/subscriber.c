@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "shm/metrics.h"
 
-#define SUBSCRIBERS_FIRST_ROOM 16
+#define SUBSCRIBERS_FIRST_CAPACITY 16
 #define SUBSCRIBER_SLOW_TELL_S 60
 
 static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
@@ -41,13 +41,13 @@ static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
 
 static void subscribers_take_place(struct subscribers *subscribers, struct subscriber *subscriber)
 {
-    if (subscribers->first_free == subscribers->place_room) {
-        unsigned old_room = subscribers->place_room;
-        subscribers->places = mem_grow(subscribers->places, &subscribers->place_room,
-                                       sizeof(*subscribers->places), SUBSCRIBERS_FIRST_ROOM);
-        for (unsigned i = old_room; i < subscribers->place_room; i++)
+    if (subscribers->first_free == subscribers->place_capacity) {
+        unsigned old_capacity = subscribers->place_capacity;
+        subscribers->places = mem_grow(subscribers->places, &subscribers->place_capacity,
+                                       sizeof(*subscribers->places), SUBSCRIBERS_FIRST_CAPACITY);
+        for (unsigned i = old_capacity; i < subscribers->place_capacity; i++)
             subscribers->places[i] = (struct subscriber_place){.next_free = i + 1};
-        subscribers->first_free = old_room;
+        subscribers->first_free = old_capacity;
     }
     subscriber->place = subscribers->first_free;
     struct subscriber_place *place = &subscribers->places[subscriber->place];

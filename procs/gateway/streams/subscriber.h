@@ -181,11 +181,11 @@ struct subscriber_place {
 
 struct subscribers {                     /* what the subscribers of one worker's data share */
     const struct config *config;         /* borrowed */
-    struct subscriber_count *node_count; /* borrowed too */
+    struct subscriber_count *node_count; /* of the node's subscribers; borrowed */
     struct subscribers_wire wire;
     struct timer timer; /* the earliest of all the times below */
     struct subscriber_place *places;
-    unsigned place_room, first_free; /* first_free: place_room if none is free */
+    unsigned place_capacity, first_free; /* first_free: place_capacity if none is free */
     unsigned count;
     struct subscriber_list open;    /* OPEN */
     struct subscriber_list passing; /* all others; they have deadlines */
@@ -194,7 +194,7 @@ struct subscribers {                     /* what the subscribers of one worker's
     uint64_t ping_interval_ms; /* the setting by which those times were planned */
     bool is_unfinished;        /* the last turn had no time for some touched subscribers */
     uint64_t until_ns;         /* when this turn's time ends */
-    uint64_t rested_ns;        /* since when the loop does other work */
+    uint64_t paused_ns;        /* since when the loop does other work */
     unsigned done;             /* subscribers served in this turn */
     struct subscriber_keys keys;
     uint64_t late_ns;                     /* no deadline is earlier */

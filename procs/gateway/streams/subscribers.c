@@ -16,11 +16,11 @@
 
 static void subscribers_begin_turn(struct subscribers *subscribers)
 {
-    uint64_t now_ns = subscribers_now(subscribers), room_ns = SUBSCRIBERS_TURN_NS;
-    if (subscribers->is_unfinished && now_ns - subscribers->rested_ns > room_ns)
-        room_ns = now_ns - subscribers->rested_ns;
+    uint64_t now_ns = subscribers_now(subscribers), budget_ns = SUBSCRIBERS_TURN_NS;
+    if (subscribers->is_unfinished && now_ns - subscribers->paused_ns > budget_ns)
+        budget_ns = now_ns - subscribers->paused_ns;
     subscribers->until_ns =
-        now_ns + (room_ns < SUBSCRIBERS_TURN_MAX_NS ? room_ns : SUBSCRIBERS_TURN_MAX_NS);
+        now_ns + (budget_ns < SUBSCRIBERS_TURN_MAX_NS ? budget_ns : SUBSCRIBERS_TURN_MAX_NS);
     subscribers->done = 0;
 }
 
@@ -39,7 +39,7 @@ static void subscribers_pump(struct subscribers *subscribers)
         subscriber_pump(subscriber);
     subscribers->is_unfinished = subscriber != NULL;
     if (subscribers->is_unfinished) {
-        subscribers->rested_ns = subscribers_now(subscribers);
+        subscribers->paused_ns = subscribers_now(subscribers);
         timer_set_by(&subscribers->timer, 0);
     }
     if (!subscribers_are_behind(subscribers) && subscribers->link_due >= EVENT_LINK_CREDIT_BYTES &&
@@ -338,7 +338,7 @@ void subscribers_on_down(struct subscribers *subscribers)
 static struct subscriber *subscribers_find(const struct subscribers *subscribers, uint64_t number)
 {
     uint64_t place = number & UINT32_MAX;
-    if (place >= subscribers->place_room)
+    if (place >= subscribers->place_capacity)
         return NULL;
     struct subscriber *subscriber = subscribers->places[place].subscriber;
     return subscriber != NULL && subscriber->number == number ? subscriber : NULL;

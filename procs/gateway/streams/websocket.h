@@ -1,8 +1,7 @@
 /* websocket.h - a subscriber with a WebSocket (RFC 6455), after an Upgrade of HTTP/1.1.
  *
  * h2o makes the handshake, hands over the socket, and frees its own memory of the connection.
- * This module writes whole frames, in the order in which
- * the subscriber passes them on.
+ * This module writes whole frames, in the order in which the subscriber passes them on.
  *
  * The end. Both sides send a close, whoever begins. The server ends the connection when the
  * client's close has arrived, when the client has closed its side, or after a time limit.
@@ -17,7 +16,7 @@
 enum websocket_offer {
     WEBSOCKET_OFFERED,
     WEBSOCKET_NOT_OFFERED, /* no Upgrade to WebSocket, or another version: 426 */
-    WEBSOCKET_MALFORMED    /* its key is none: 400 */
+    WEBSOCKET_MALFORMED    /* its Sec-WebSocket-Key is not valid: 400 */
 };
 
 #define WEBSOCKET_VERSION "13"

@@ -219,7 +219,7 @@ static bool feed_has_steps(const struct feed *feed, uint64_t now_ns)
 }
 
 /* An error other than E_BUSY is one of the map. It was logged, and its worker has to act on it. */
-static void feed_rest(struct feed *feed, int error)
+static void feed_retry_later(struct feed *feed, int error)
 {
     const uint64_t ms = error == E_BUSY ? READ_RETRY_MS : FEED_RETRY_MS;
     feed->retry_ns = feed_now(feed) + ms * NS_PER_MS;
@@ -234,27 +234,29 @@ static void feed_await(struct feed *feed)
     if (feed->wait_applied(feed->arg, next_index) == 0)
         feed->awaited = next_index;
     else
-        feed_rest(feed, E_BUSY);
+        feed_retry_later(feed, E_BUSY);
 }
 
 /* Returns what is left of the list, which is empty. */
-static void *feed_shrink_list(void *list, unsigned *room, size_t item_bytes)
+static void *feed_shrink_list(void *list, unsigned *capacity, size_t item_bytes)
 {
-    if (*room * item_bytes <= FEED_KEEP_BYTES)
+    if (*capacity * item_bytes <= FEED_KEEP_BYTES)
         return list;
     free(list);
-    *room = 0;
+    *capacity = 0;
     return NULL;
 }
 
 /* One entry of the log can change a million keys. */
 static void feed_shrink(struct feed *feed)
 {
-    feed->changes = feed_shrink_list(feed->changes, &feed->change_room, sizeof(feed->changes[0]));
-    feed->matches = feed_shrink_list(feed->matches, &feed->match_room, sizeof(feed->matches[0]));
-    feed->merged = feed_shrink_list(feed->merged, &feed->merged_room, sizeof(feed->merged[0]));
+    feed->changes =
+        feed_shrink_list(feed->changes, &feed->change_capacity, sizeof(feed->changes[0]));
+    feed->matches =
+        feed_shrink_list(feed->matches, &feed->match_capacity, sizeof(feed->matches[0]));
+    feed->merged = feed_shrink_list(feed->merged, &feed->merged_capacity, sizeof(feed->merged[0]));
     feed->deliveries =
-        feed_shrink_list(feed->deliveries, &feed->delivery_room, sizeof(feed->deliveries[0]));
+        feed_shrink_list(feed->deliveries, &feed->delivery_capacity, sizeof(feed->deliveries[0]));
     feed_look_at_first_step(feed);
     buf_clear(&feed->items);
     buf_shrink(&feed->items, FEED_KEEP_BYTES);
@@ -286,7 +288,7 @@ static void feed_on_timer(void *arg)
     if (feed_has_steps(feed, now_ns) && !subscribers_are_behind(feed->subscribers)) {
         int error = feed_do_steps(feed, now_ns);
         if (error != 0)
-            feed_rest(feed, error);
+            feed_retry_later(feed, error);
         feed_shrink(feed);
         subscribers_on_batch_end(feed->subscribers);
     }

@@ -41,9 +41,9 @@ struct reading { /* a step of a reader */
 static void merge_add(struct reading *reading, struct group_part *part, struct slice key)
 {
     struct feed *feed = reading->feed;
-    if (feed->merged_count == feed->merged_room)
+    if (feed->merged_count == feed->merged_capacity)
         feed->merged =
-            mem_grow(feed->merged, &feed->merged_room, sizeof(feed->merged[0]), MERGE_FIRST);
+            mem_grow(feed->merged, &feed->merged_capacity, sizeof(feed->merged[0]), MERGE_FIRST);
     feed->merged[feed->merged_count++] = (struct feed_merged){part, reading->index, key};
 }
 
@@ -57,9 +57,9 @@ static void reading_on_group(struct prefix_entry *keys, void *arg)
         merge_add(reading, part, reading->key);
     if (part->is_merging || reading->is_done || TAILQ_EMPTY(&part->members))
         return;
-    if (feed->match_count == feed->match_room)
+    if (feed->match_count == feed->match_capacity)
         feed->matches =
-            mem_grow(feed->matches, &feed->match_room, sizeof(feed->matches[0]), READING_FIRST);
+            mem_grow(feed->matches, &feed->match_capacity, sizeof(feed->matches[0]), READING_FIRST);
     feed->matches[feed->match_count++] =
         (struct feed_match){.group = group, .change = feed->change_count};
 }
@@ -73,9 +73,9 @@ static void reading_add(struct reading *reading, const struct change *change)
     groups_match(&feed->groups, change->of, &change->scope, change->key, reading_on_group, reading);
     if (feed->match_count == old_count)
         return;
-    if (feed->change_count == feed->change_room)
-        feed->changes =
-            mem_grow(feed->changes, &feed->change_room, sizeof(feed->changes[0]), READING_FIRST);
+    if (feed->change_count == feed->change_capacity)
+        feed->changes = mem_grow(feed->changes, &feed->change_capacity, sizeof(feed->changes[0]),
+                                 READING_FIRST);
     feed->changes[feed->change_count++] = *change;
 }
 
@@ -95,8 +95,8 @@ static struct frame *reading_make_frame(struct feed *feed, enum change_json_head
 
 static struct delivery *reading_add_delivery(struct feed *feed)
 {
-    if (feed->delivery_count == feed->delivery_room)
-        feed->deliveries = mem_grow(feed->deliveries, &feed->delivery_room,
+    if (feed->delivery_count == feed->delivery_capacity)
+        feed->deliveries = mem_grow(feed->deliveries, &feed->delivery_capacity,
                                     sizeof(feed->deliveries[0]), READING_FIRST);
     return &feed->deliveries[feed->delivery_count++];
 }

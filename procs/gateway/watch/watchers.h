@@ -127,8 +127,9 @@ struct feed {
     struct feed_match *matches;
     struct feed_merged *merged;
     struct delivery *deliveries;
-    unsigned change_count, change_room, match_count, match_room, merged_count, merged_room;
-    unsigned delivery_count, delivery_room;
+    unsigned change_count, change_capacity, match_count, match_capacity, merged_count,
+        merged_capacity;
+    unsigned delivery_count, delivery_capacity;
     struct buf items, json;
 };
 

@@ -153,7 +153,7 @@ Test(feed, keeps_little_memory_after_a_large_step)
         feeding_log(&(struct feeding_write){.key = i % 4}, 1);
     feeding_apply(feeding.last_index);
     settle();
-    cr_assert_leq(feed->delivery_room * sizeof(feed->deliveries[0]), 64u << 10);
+    cr_assert_leq(feed->delivery_capacity * sizeof(feed->deliveries[0]), 64u << 10);
 }
 
 static void set_large(unsigned key)

@@ -294,7 +294,7 @@ struct http_errors_stream {
     h2o_iovec_t body;
 };
 
-/* The answer that passes is thrown away, ours goes on. h2o sends its errors in one piece. */
+/* Sends our body in place of h2o's. h2o sends its errors in one piece. */
 static void http_errors_send(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *bufs,
                              size_t count, h2o_send_state_t state)
 {
@@ -368,7 +368,7 @@ static uint64_t http1_age_ms(struct http *http, struct timeval since)
     return age_ms > 0 ? (uint64_t)age_ms : 0;
 }
 
-/* A request of which so many bytes have come has not arrived in time. */
+/* bytes: what has arrived of the request. */
 static bool http1_is_late(struct http *http, const h2o_req_t *request, uint64_t bytes)
 {
     return http1_age_ms(http, request->timestamps.request_begin_at) > http_request_ms(bytes);
@@ -389,8 +389,8 @@ static void http1_shut(const h2o_req_t *request, int how)
     shutdown(h2o_socket_get_fd(http_socket_of(request)), how);
 }
 
-/* Since the last answer, or for too long without any request. h2o's own timeout goes on while the
- * next request arrives. */
+/* Since the last answer, or for too long without any request. h2o's own timeout would run on while
+ * the next request arrives. */
 static bool http1_is_idle_too_long(struct http *http, const h2o_req_t *request)
 {
     const h2o_socket_t *socket = http_socket_of(request);
