@@ -161,7 +161,7 @@ static int subscriber_source_wait_applied(void *arg, uint64_t index)
 
 /* ---- both ------------------------------------------------------------------------------------ */
 
-static bool subscriber_source_check_apikeys(void *arg, struct subscriber_keys *keys)
+static bool subscriber_source_check_apikeys(void *arg, struct apikey_refs *keys)
 {
     struct subscriber_source *source = arg;
     return apikeys_check(source->shared, &source->apikeys_check, keys);
@@ -190,7 +190,7 @@ void subscriber_source_open(struct subscriber_source *source, struct links *link
     const unsigned slot = PROC_WORKER_SLOT(worker);
     struct request_shared *shared = links->shared;
     struct subscribers_wire wire = worker == PROC_EVENTS ? of_events : of_watchers;
-    wire.look_at_keys = subscriber_source_check_apikeys;
+    wire.check_apikeys = subscriber_source_check_apikeys;
     wire.on_turn = subscriber_source_on_turn;
     wire.arg = source;
 

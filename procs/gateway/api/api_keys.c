@@ -1,25 +1,183 @@
-/* api_keys.c - creates and ends API keys and their aliases. A key is shown once, in the answer that
- * made it; what travels further and what is stored is its hash. */
+/* api_keys.c - creates, lists and ends API keys and their aliases. A key is shown once, in the
+ * answer that made it; what travels further and what is stored is its hash. */
+#include "procs/gateway/api/api_keys.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
 #include "ipc/command.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/key_fields.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/params.h"
+#include "procs/gateway/request/unknown_fields.h"
 #include "shm/apikeys.h"
 
-struct admin_new_key { /* between the request and its result */
-    struct slice name; /* in the body */
+#define APIKEY_SORT_FIRST 16
+#define APIKEY_SORT_ROWS 64   /* rows that one call of apikey_sort_continue puts in their place */
+#define API_KEYS_LOOK_KEYS 64 /* between two looks at the clock */
+#define API_KEYS_ROW_BYTES 8192u /* more than a row and the end of the answer take */
+
+/* ---- fields of requests ---------------------------------------------------------------------- */
+
+/* These functions return false after a refusal. What they take is in the request's memory. */
+
+static bool api_keys_refuse(struct request *request, const char *message)
+{
+    request_refuse(request, REPLY_BAD_REQUEST, message);
+    return false;
+}
+
+static bool api_keys_parse_id(struct request *request, const struct body_value *value,
+                              struct slice *out)
+{
+    struct token_id *id = h2o_mem_alloc_pool(&request->http->pool, sizeof(*id));
+    struct slice text;
+    *out = slice_of(id, sizeof(*id));
+    return body_text(value, &text) && token_id_parse(text, id);
+}
+
+static bool api_keys_parse_scope(struct request *request, const struct body_value *value,
+                                 struct slice *out)
+{
+    struct scope *scope = h2o_mem_alloc_pool(&request->http->pool, sizeof(*scope));
+    struct slice text;
+    *out = slice_of(scope, sizeof(*scope));
+    return body_text(value, &text) && hash_parse_hex(text, scope, sizeof(*scope));
+}
+
+static bool api_keys_take_key(struct request *request, const struct body_value *value,
+                              struct command *command)
+{
+    uint8_t *hash = h2o_mem_alloc_pool(&request->http->pool, SHA256_BYTES);
+    struct slice text;
+    if (!body_text(value, &text) || text.len == 0)
+        return api_keys_refuse(request, "'key' must be the API key, or 'id' its id");
+    token_apikey_hash(text, hash);
+    command->apikey_hash = slice_of(hash, SHA256_BYTES);
+    command->target = slice_of(hash, TOKEN_ID_BYTES);
+    return true;
+}
+
+/* A client may send back the whole answer that created the key, so "key" and "id" may agree.
+ * Takes "key", "id" or, if it may be one, "scope" as the command's target. With "key", the
+ * command has the whole hash, too. */
+static bool api_keys_take_target(struct request *request, const struct body_value *body,
+                                 bool may_be_scope, struct command *command)
+{
+    const struct body_value *key = body_find(body, "key"), *id = body_find(body, "id");
+    const struct body_value *scope = may_be_scope ? body_find(body, "scope") : NULL;
+    if (key == NULL && id == NULL && scope != NULL)
+        return api_keys_parse_scope(request, scope, &command->target) ||
+               api_keys_refuse(request, "'scope' must be 32 hex digits, as in /admin/api/list");
+    if (id == NULL)
+        return api_keys_take_key(request, key, command);
+    if (!api_keys_parse_id(request, id, &command->target))
+        return api_keys_refuse(request, "'id' must be 'key_' and 24 hex digits");
+    const struct slice named = command->target;
+    if (key != NULL && !api_keys_take_key(request, key, command))
+        return false;
+    return slice_equal(named, command->target) ||
+           api_keys_refuse(request, "'key' and 'id' name different API keys");
+}
+
+static bool api_keys_take_name(struct request *request, const struct body_value *value,
+                               struct slice *name)
+{
+    if (!body_text(value, name) || name->len == 0)
+        return api_keys_refuse(request, "'key_name' must be a string and not empty");
+    if (name->len > LIMIT_APIKEY_NAME_BYTES)
+        return api_keys_refuse(request, "'key_name' is longer than 128 bytes");
+    if (memchr(name->data, '\0', name->len) != NULL)
+        return api_keys_refuse(request, "'key_name' contains a NUL byte");
+    return true;
+}
+
+bool api_keys_take_scope(struct request *request, const struct body_value *value,
+                         struct slice *target)
+{
+    return value == NULL || api_keys_parse_id(request, value, target) ||
+           api_keys_parse_scope(request, value, target) ||
+           api_keys_refuse(request,
+                           "'scope' must be an 'id' or a 'scope' that /admin/api/list shows");
+}
+
+/* 0: the item is not the name of a right. */
+static unsigned api_keys_parse_right(const struct body_value *item)
+{
+    struct slice text;
+    if (!body_text(item, &text))
+        return 0;
+    for (unsigned right = 1; right <= TOKEN_ALL_RIGHTS; right <<= 1) {
+        if (slice_equal(text, slice_text(token_right_name(right))))
+            return right;
+    }
+    return 0;
+}
+
+static bool api_keys_take_rights(struct request *request, const struct body_value *body,
+                                 uint64_t *withheld)
+{
+    if (body_find(body, "rights") == NULL)
+        return true;
+    const struct body_value *array = params_array(request, body, "rights");
+    if (array == NULL)
+        return false;
+    *withheld = TOKEN_ALL_RIGHTS;
+    const struct body_value *end = body_next(array);
+    for (const struct body_value *item = body_first(array); item < end; item = body_next(item)) {
+        unsigned right = api_keys_parse_right(item);
+        if (right == 0)
+            return api_keys_refuse(
+                request, "'rights' may contain only 'read', 'write', 'publish' and 'subscribe'");
+        *withheld &= ~right;
+    }
+    return true;
+}
+
+static bool api_keys_take_prefix(struct request *request, const struct body_value *body,
+                                 struct slice *prefix)
+{
+    if (body_find(body, "prefix") == NULL)
+        return true;
+    if (!params_key(request, body, "prefix", prefix))
+        return false;
+    return ((const char *)prefix->data)[prefix->len - 1] != '*' ||
+           api_keys_refuse(request, "'prefix' is not a pattern: leave out the '*' at its end");
+}
+
+/* Takes "key_name", "scope", "rights", "prefix" and "expires_in". It refuses whatever looks like a
+ * restriction and would have no effect: a misspelt field, null, or an empty prefix. */
+static bool api_keys_take_new(struct request *request, const struct body_value *body,
+                              struct command *command)
+{
+    const struct params_seconds life = {"expires_in", "the limit", 1, LIMIT_APIKEY_LIFE_MS,
+                                        REPLY_BAD_REQUEST};
+    return api_keys_take_name(request, body_find(body, "key_name"), &command->name) &&
+           unknown_fields_check_new_key(request, body) &&
+           api_keys_take_scope(request, body_find(body, "scope"), &command->target) &&
+           api_keys_take_rights(request, body, &command->withheld) &&
+           api_keys_take_prefix(request, body, &command->prefix) &&
+           (body_find(body, life.name) == NULL ||
+            params_seconds(request, body, &life, &command->lifetime_ms));
+}
+
+/* ---- new keys -------------------------------------------------------------------------------- */
+
+struct api_keys_new_key { /* between the request and its result */
+    struct slice name;    /* in the body */
     char key[TOKEN_APIKEY_BYTES];
     uint8_t hash[SHA256_BYTES];
 };
 
-/* ---- new keys -------------------------------------------------------------------------------- */
-
-static void admin_propose_key(struct request *request, struct command *command)
+static void api_keys_propose_key(struct request *request, struct command *command)
 {
-    struct admin_new_key *fresh = h2o_mem_alloc_pool(&request->http->pool, sizeof(*fresh));
+    struct api_keys_new_key *fresh = h2o_mem_alloc_pool(&request->http->pool, sizeof(*fresh));
     token_apikey_new(fresh->key);
     token_apikey_hash(slice_text(fresh->key), fresh->hash);
     command->apikey_hash = slice_of(fresh->hash, SHA256_BYTES);
@@ -30,10 +188,10 @@ static void admin_propose_key(struct request *request, struct command *command)
 }
 
 /* Ends an answer that has begun in out. name: of the member that shows the key. */
-static void admin_show_key(struct request *request, struct buf *out, const char *name,
-                           uint64_t index)
+static void api_keys_show_key(struct request *request, struct buf *out, const char *name,
+                              uint64_t index)
 {
-    struct admin_new_key *fresh = request->own;
+    struct api_keys_new_key *fresh = request->own;
     char id[TOKEN_ID_TEXT_BYTES];
     token_id_format(token_id_of(fresh->hash), id);
     json_put_text(out, name, fresh->key);
@@ -45,46 +203,46 @@ static void admin_show_key(struct request *request, struct buf *out, const char 
 }
 
 /* A plain key keeps the command of level 0, so it can be created during an upgrade. */
-void call_admin_create(struct request *request)
+void call_api_keys_create(struct request *request)
 {
     struct command command = {0};
     const struct body_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
-        !key_fields_take_new(request, body, &command))
+        !api_keys_take_new(request, body, &command))
         return;
     bool is_plain = command.target.len == 0 && command.withheld == 0 && command.prefix.len == 0 &&
                     command.lifetime_ms == 0;
     command.operation = is_plain ? COMMAND_APIKEY_CREATE : COMMAND_APIKEY_ADD;
     token_random(&command.scope, sizeof(command.scope));
-    admin_propose_key(request, &command);
+    api_keys_propose_key(request, &command);
 }
 
-void call_admin_created(struct request *request, const struct inflight_outcome *outcome)
+void call_api_keys_created(struct request *request, const struct inflight_outcome *outcome)
 {
-    const struct admin_new_key *fresh = request->own;
+    const struct api_keys_new_key *fresh = request->own;
     struct buf *out = request_answer(request);
     json_begin(out);
     json_put_string(out, "key_name", fresh->name);
-    admin_show_key(request, out, "key", outcome->index);
+    api_keys_show_key(request, out, "key", outcome->index);
 }
 
 /* ---- revoke and delete ----------------------------------------------------------------------- */
 
-void call_admin_revoke(struct request *request)
+void call_api_keys_revoke(struct request *request)
 {
     struct command command = {.operation = COMMAND_APIKEY_REVOKE};
     const struct body_value *body;
     if (params_body(request, REPLY_BAD_REQUEST, &body) &&
-        key_fields_take_target(request, body, false, &command))
+        api_keys_take_target(request, body, false, &command))
         write_propose(request, &command);
 }
 
-void call_admin_delete(struct request *request)
+void call_api_keys_delete(struct request *request)
 {
     struct command command = {0};
     const struct body_value *body;
     if (!params_body(request, REPLY_BAD_REQUEST, &body) ||
-        !key_fields_take_target(request, body, true, &command))
+        !api_keys_take_target(request, body, true, &command))
         return;
     if (body_find(body, "data") != NULL && !params_bool(request, body, "data", &command.is_forced))
         return;
@@ -104,14 +262,14 @@ void call_alias_create(struct request *request)
 {
     struct command command = {.operation = COMMAND_APIKEY_ALIAS,
                               .target = slice_of(request->token_hash, TOKEN_ID_BYTES)};
-    admin_propose_key(request, &command);
+    api_keys_propose_key(request, &command);
 }
 
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome)
 {
     struct buf *out = request_answer(request);
     json_begin(out);
-    admin_show_key(request, out, "alias", outcome->index);
+    api_keys_show_key(request, out, "alias", outcome->index);
 }
 
 void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases)
@@ -156,4 +314,338 @@ void call_alias_delete(struct request *request)
                                     .target = slice_of(&id, TOKEN_ID_BYTES),
                                     .parent = slice_of(request->token_hash, TOKEN_ID_BYTES)};
     write_propose(request, &command);
+}
+
+/* ---- sorting without an index: a heap, and heapsort ------------------------------------------ */
+
+static bool apikey_is_before(const struct apikey_place *a, const struct apikey_place *b)
+{
+    if (a->created_ms != b->created_ms)
+        return a->created_ms < b->created_ms;
+    int order = memcmp(&a->scope, &b->scope, SCOPE_BYTES);
+    return (order != 0 ? order : memcmp(&a->id, &b->id, TOKEN_ID_BYTES)) < 0;
+}
+
+void apikey_sort_init(struct apikey_sort *list, const struct apikey_place *after, unsigned limit)
+{
+    *list = (struct apikey_sort){.after = *after, .limit = limit};
+}
+
+void apikey_sort_fini(struct apikey_sort *list)
+{
+    free(list->places);
+    list->places = NULL;
+}
+
+/* Puts a row where it belongs in a heap of `count` rows whose top is free. */
+static void apikey_heap_sink(struct apikey_place *heap, unsigned count, struct apikey_place row)
+{
+    unsigned at = 0;
+    for (;;) {
+        unsigned child = 2 * at + 1;
+        if (child + 1 < count && apikey_is_before(&heap[child], &heap[child + 1]))
+            child++;
+        if (child >= count || !apikey_is_before(&row, &heap[child]))
+            break;
+        heap[at] = heap[child];
+        at = child;
+    }
+    heap[at] = row;
+}
+
+static void apikey_heap_rise(struct apikey_place *heap, unsigned at, struct apikey_place row)
+{
+    while (at > 0 && apikey_is_before(&heap[(at - 1) / 2], &row)) {
+        heap[at] = heap[(at - 1) / 2];
+        at = (at - 1) / 2;
+    }
+    heap[at] = row;
+}
+
+void apikey_sort_add(struct apikey_sort *list, const struct apikey_place *place)
+{
+    if (!apikey_is_before(&list->after, place))
+        return;
+    bool is_full = list->limit > 0 && list->count == list->limit;
+    list->is_cut = list->is_cut || is_full;
+    if (is_full && !apikey_is_before(place, &list->places[0]))
+        return;
+    if (is_full) {
+        apikey_heap_sink(list->places, list->count, *place);
+        return;
+    }
+    if (list->count == list->capacity)
+        list->places =
+            mem_grow(list->places, &list->capacity, sizeof(*list->places), APIKEY_SORT_FIRST);
+    apikey_heap_rise(list->places, list->count++, *place);
+    list->unsorted = list->count;
+}
+
+bool apikey_sort_continue(struct apikey_sort *list)
+{
+    for (unsigned i = 0; i < APIKEY_SORT_ROWS && list->unsorted > 1; i++) {
+        struct apikey_place last = list->places[0];
+        list->unsorted--;
+        apikey_heap_sink(list->places, list->unsorted, list->places[list->unsorted]);
+        list->places[list->unsorted] = last;
+    }
+    return list->unsorted <= 1;
+}
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+/* The list is made in steps. So keys that come or go meanwhile may be in the list or not; a key
+ * that exists all the time is.
+ *
+ * The list follows the map's index. Until that is complete, which it is soon after the cluster has
+ * reached level 2, the first steps scan and sort the keys (api_keys.h). */
+
+enum api_keys_stage {
+    API_KEYS_BEGINS,
+    API_KEYS_SCANS,
+    API_KEYS_SORTS,
+    API_KEYS_WRITES,
+    API_KEYS_HAS_ENDED
+};
+
+struct api_keys_list {
+    unsigned steps; /* of the request: what is here was found in them, and counts */
+    enum api_keys_stage stage;
+    bool is_indexed, has_more;
+    struct apikey_place place; /* the last one that was passed */
+    unsigned limit, written;
+    struct buf out;
+    /* without the index */
+    struct apikey_sort keys;
+    uint8_t last[SHA256_BYTES]; /* scanned */
+    unsigned scanned, taken;
+};
+
+/* ---- the list: what is asked for ------------------------------------------------------------- */
+
+/* "1795508130123-0d41...", as api_keys_put_next writes it. */
+static bool api_keys_parse_place(struct slice text, struct apikey_place *out)
+{
+    const size_t digits = 2 * (size_t)SCOPE_BYTES;
+    const char *at = text.data, *dash = memchr(at, '-', text.len);
+    if (dash == NULL || !params_parse_number(slice_of(at, (size_t)(dash - at)), &out->created_ms))
+        return false;
+    size_t left = text.len - (size_t)(dash + 1 - at);
+    if (left < digits || !hash_parse_hex(slice_of(dash + 1, digits), &out->scope, SCOPE_BYTES))
+        return false;
+    memset(&out->id, UINT8_MAX, TOKEN_ID_BYTES);
+    return left == digits ||
+           hash_parse_hex(slice_of(dash + 1 + digits, left - digits), &out->id, TOKEN_ID_BYTES);
+}
+
+static bool api_keys_take_query(struct request *request, struct apikey_place *after,
+                                uint64_t *limit)
+{
+    struct slice text;
+    if (!params_limit(request, 0, limit))
+        return false;
+    if (!query_find(&request->query, "after", &text) || text.len == 0 ||
+        api_keys_parse_place(text, after))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'after' must be the 'next' of an earlier page");
+    return false;
+}
+
+static void api_keys_list_fini(void *memory)
+{
+    struct api_keys_list *list = memory;
+    apikey_sort_fini(&list->keys);
+    buf_fini(&list->out);
+}
+
+static void api_keys_list_begin(struct api_keys_list *list, const struct request *request,
+                                const struct apikey_place *after, unsigned limit)
+{
+    *list = (struct api_keys_list){.steps = request->steps, .place = *after, .limit = limit};
+    apikey_sort_init(&list->keys, after, limit);
+    buf_init(&list->out, request->shared->answer.max);
+    json_begin(&list->out);
+    json_open_array(&list->out, "data");
+}
+
+/* NULL after a refusal. What a step has found that does not count is forgotten, and with it all
+ * that was found before: that is rare. */
+static struct api_keys_list *api_keys_list_of(struct request *request)
+{
+    struct api_keys_list *list = request->own;
+    struct apikey_place after = {0};
+    uint64_t limit;
+    if (list != NULL && list->steps == request->steps)
+        return list;
+    if (!api_keys_take_query(request, &after, &limit))
+        return NULL;
+    if (list != NULL)
+        api_keys_list_fini(list);
+    else
+        list = h2o_mem_alloc_shared(&request->http->pool, sizeof(*list), api_keys_list_fini);
+    api_keys_list_begin(list, request, &after, (unsigned)limit);
+    request->own = list;
+    return list;
+}
+
+/* ---- the list: the answer -------------------------------------------------------------------- */
+
+static void api_keys_put_date(struct buf *out, const char *name, uint64_t date_ms)
+{
+    char text[CLOCK_RFC3339_BYTES];
+    clock_format_rfc3339(date_ms, text);
+    json_put_text(out, name, date_ms != 0 ? text : NULL);
+}
+
+static void api_keys_put_id(struct buf *out, const char *name, struct token_id id)
+{
+    char text[TOKEN_ID_TEXT_BYTES];
+    token_id_format(id, text);
+    json_put_text(out, name, token_id_is_set(&id) ? text : NULL);
+}
+
+static void api_keys_put_rights(struct buf *out, unsigned rights)
+{
+    json_open_array(out, "rights");
+    for (unsigned left = rights; left != 0; left &= left - 1)
+        json_put_text(out, NULL, token_right_name(left));
+    json_close_array(out);
+}
+
+static void api_keys_put_row(struct buf *out, const struct apikey_view *key)
+{
+    const bool has_key = token_id_is_set(&key->id);
+    json_open_object(out, NULL);
+    json_put_string(out, "key_name", has_key ? key->name : slice_text(""));
+    if (!has_key)
+        json_put_string(out, "last_key_name", key->name);
+    json_put_hex(out, "scope", key->scope.id, SCOPE_BYTES);
+    api_keys_put_date(out, "created_at", key->created_ms);
+    api_keys_put_id(out, "id", key->id);
+    api_keys_put_rights(out, TOKEN_ALL_RIGHTS & ~key->withheld);
+    json_put_string(out, "prefix", key->prefix);
+    api_keys_put_date(out, "expires_at", key->expires_ms);
+    api_keys_put_date(out, "last_used_at", key->used_ms);
+    if (token_id_is_set(&key->parent))
+        api_keys_put_id(out, "alias_of", key->parent);
+    json_close_object(out);
+}
+
+/* Nodes below level 2 take no id here, and need none, because each scope has one key. */
+static void api_keys_put_next(struct buf *out, const struct apikey_place *last,
+                              const struct board *board)
+{
+    char scope[2 * SCOPE_BYTES + 1], id[2 * TOKEN_ID_BYTES + 1] = "";
+    char text[sizeof(H2O_UINT64_LONGEST_STR "-") + sizeof(scope) + sizeof(id)];
+    hash_hex(&last->scope, SCOPE_BYTES, scope);
+    if (!board_knows_level(board) || board_level(board) >= command_level(COMMAND_APIKEY_ADD))
+        hash_hex(&last->id, TOKEN_ID_BYTES, id);
+    snprintf(text, sizeof(text), "%llu-%s%s", (unsigned long long)last->created_ms, scope, id);
+    json_put_text(out, "next", text);
+}
+
+/* ---- the list: the steps --------------------------------------------------------------------- */
+
+static bool api_keys_on_key(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
+                            void *arg)
+{
+    struct api_keys_list *list = arg;
+    apikey_sort_add(&list->keys, &(struct apikey_place){key->created_ms, key->scope, key->id});
+    if (++list->scanned % API_KEYS_LOOK_KEYS != 0)
+        return true;
+    memcpy(list->last, hash, SHA256_BYTES);
+    list->stage = API_KEYS_SCANS;
+    return false;
+}
+
+/* E_NOT_FOUND: the list ends. */
+static int api_keys_next_place(struct api_keys_list *list, const struct map *map, MDB_txn *txn,
+                               struct apikey_place *out)
+{
+    *out = list->place;
+    if (list->is_indexed)
+        return apikey_next_place(map, txn, out);
+    if (list->taken == list->keys.count)
+        return E_NOT_FOUND;
+    *out = list->keys.places[list->taken++];
+    return 0;
+}
+
+static bool api_keys_is_full(const struct api_keys_list *list)
+{
+    return list->written > 0 &&
+           (list->written == list->limit || list->out.len + API_KEYS_ROW_BYTES > list->out.max);
+}
+
+static int api_keys_write_next(struct api_keys_list *list, const struct map *map, MDB_txn *txn)
+{
+    struct apikey_place place;
+    struct apikey_view key;
+    int error = api_keys_next_place(list, map, txn, &place);
+    if (error != 0) {
+        list->stage = API_KEYS_HAS_ENDED;
+        list->has_more = list->keys.is_cut;
+        return error == E_NOT_FOUND ? 0 : error;
+    }
+    error = apikey_find_place(map, txn, &place, &key);
+    if (error == 0 && api_keys_is_full(list)) {
+        list->stage = API_KEYS_HAS_ENDED;
+        list->has_more = true;
+        return 0;
+    }
+    list->place = place;
+    if (error != 0)
+        return error == E_NOT_FOUND ? 0 : error;
+    list->written++;
+    api_keys_put_row(&list->out, &key);
+    return 0;
+}
+
+/* Does a small part of the work. */
+static int api_keys_advance(struct api_keys_list *list, const struct map *map, MDB_txn *txn)
+{
+    const MDB_dbi apikeys = map_database(map, MAP_APIKEYS);
+    int error;
+    switch (list->stage) {
+    case API_KEYS_BEGINS:
+        error = apikey_all_are_indexed(txn, apikeys, map_database(map, MAP_SCOPE_APIKEYS),
+                                       &list->is_indexed);
+        list->stage = list->is_indexed ? API_KEYS_WRITES : API_KEYS_SCANS;
+        return error;
+    case API_KEYS_SCANS:
+        list->stage = API_KEYS_SORTS; /* unless the visitor stops early */
+        return apikey_scan(txn, apikeys, list->scanned > 0 ? list->last : NULL, api_keys_on_key,
+                           list);
+    case API_KEYS_SORTS:
+        if (apikey_sort_continue(&list->keys))
+            list->stage = API_KEYS_WRITES;
+        return 0;
+    default:
+        return api_keys_write_next(list, map, txn);
+    }
+}
+
+int call_api_keys_list(struct request *request, struct map *map, MDB_txn *txn)
+{
+    const uint64_t until_ns = clock_boot_ns() + STEP_NS;
+    struct api_keys_list *list = api_keys_list_of(request);
+    if (list == NULL)
+        return 0;
+    list->steps = UINT_MAX; /* an answer that is not sent is built again */
+    do {
+        int error = api_keys_advance(list, map, txn);
+        if (error != 0)
+            return error;
+    } while (list->stage != API_KEYS_HAS_ENDED && clock_boot_ns() < until_ns);
+    if (list->stage != API_KEYS_HAS_ENDED) {
+        list->steps = request->steps + 1;
+        request_again(request);
+        return 0;
+    }
+    json_close_array(&list->out);
+    if (list->has_more)
+        api_keys_put_next(&list->out, &list->place, request->shared->board);
+    json_end(&list->out);
+    request_reply_with(request, &list->out);
+    return 0;
 }

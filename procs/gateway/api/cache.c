@@ -32,7 +32,7 @@ int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
     if (error == 0)
         cache_answer(request, &entry, now_ms);
     else if (error == E_NOT_FOUND)
-        request_refuse_absent(request, key, slice_of(NULL, 0));
+        request_refuse_absent(request, key);
     return error == E_NOT_FOUND ? 0 : error;
 }
 

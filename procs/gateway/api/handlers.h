@@ -1,11 +1,10 @@
-/* handlers.h - who answers the rows of routes.c. */
+/* handlers.h - the functions that the rows of routes.c name, by file. Each file is one section of
+ * the reference. request/route.h says when each kind of function is called. */
 #ifndef INSI_GATEWAY_HANDLERS_H
 #define INSI_GATEWAY_HANDLERS_H
 
-#include "ipc/popped.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/write.h"
-#include "shm/apikeys.h"
 
 /* values.c */
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn);
@@ -14,8 +13,6 @@ int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_values_bump(struct request *request);
 /* Splits the detail of a result that is a number of 8 bytes and a value. Returns the number. */
 uint64_t values_split_result(struct slice detail, struct slice *value);
-
-/* batches.c */
 void call_values_batchset(struct request *request);
 void call_values_batchdelete(struct request *request);
 void call_delete_prefix(struct request *request); /* also of counters and the cache */
@@ -27,13 +24,13 @@ void call_cache_got(struct request *request, const struct inflight_outcome *outc
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
 
-/* atomics.c */
-int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn);
-void call_atomics_got(struct request *request, const struct inflight_outcome *outcome);
-int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn);
-void call_atomics_new(struct request *request);
+/* counters.c */
+int call_counters_get(struct request *request, struct map *map, MDB_txn *txn);
+void call_counters_got(struct request *request, const struct inflight_outcome *outcome);
+int call_counters_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_counters_new(struct request *request);
 
-/* blobs.c, blob_download.c, blob_put.c */
+/* blobs.c */
 int call_blobs_get(struct request *request, struct map *map, MDB_txn *txn);
 int call_blobs_list(struct request *request, struct map *map, MDB_txn *txn);
 int call_blobs_iterate(struct request *request, struct map *map, MDB_txn *txn);
@@ -59,20 +56,16 @@ void call_queues_new(struct request *request);
 void call_queues_push(struct request *request);
 void call_queues_pop(struct request *request);
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome);
-
-/* leases.c */
 void call_queues_settle(struct request *request); /* ack, extend */
 void call_queues_nack(struct request *request);
 void call_queues_settled(struct request *request, const struct inflight_outcome *outcome);
-/* As JSON, "18-42-1": the queue, the number of the item, and how often it was handed out. */
-void leases_put_id(struct buf *out, const char *name, const struct lease_id *id);
 
 /* events.c */
 void call_events_publish(struct request *request);
 void call_events_subscribe(struct request *request);
 void call_events_stream(struct request *request);
 
-/* transactions.c, transactions_answer.c */
+/* transactions.c */
 void call_transaction(struct request *request);
 bool call_transaction_of_one(struct request *request); /* a write with conditions */
 
@@ -86,23 +79,20 @@ enum proc call_watch_worker(const struct request *request);
 void call_watch(struct request *request);
 
 /* api_keys.c */
-void call_admin_create(struct request *request);
-void call_admin_created(struct request *request, const struct inflight_outcome *outcome);
-void call_admin_revoke(struct request *request);
-void call_admin_delete(struct request *request);
+void call_api_keys_create(struct request *request);
+void call_api_keys_created(struct request *request, const struct inflight_outcome *outcome);
+void call_api_keys_revoke(struct request *request);
+void call_api_keys_delete(struct request *request);
+int call_api_keys_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_alias_create(struct request *request);
 void call_alias_created(struct request *request, const struct inflight_outcome *outcome);
 int call_alias_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_alias_delete(struct request *request);
-void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases);
 
 /* limits.c */
 int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *txn);
 void call_limits_set(struct request *request);
 int call_limits_get(struct request *request, struct map *map, MDB_txn *txn);
-
-/* api_key_list.c */
-int call_admin_list(struct request *request, struct map *map, MDB_txn *txn);
 
 /* cluster.c */
 void call_cluster_show(struct request *request);
@@ -121,7 +111,7 @@ void call_console(struct request *request);
 /* metrics.c */
 void call_metrics(struct request *request);
 
-/* go_entities.c */
+/* go/entities.c */
 int call_go_find(struct request *request, struct map *map, MDB_txn *txn);
 void call_go_limits_set(struct request *request);
 void call_go_limits_get(struct request *request);
@@ -130,13 +120,13 @@ void call_go_entity_by_alias(struct request *request);
 int call_go_find_entities(struct request *request, struct map *map, MDB_txn *txn);
 void call_go_entities(struct request *request);
 
-/* go_node.c */
+/* go/node.c */
 void call_go_ops(struct request *request);
 void call_go_purge(struct request *request);
 
-/* system.c */
-void call_system_ping(struct request *request);
-void call_system_healthz(struct request *request);
-int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn);
+/* health.c */
+void call_health_ping(struct request *request);
+void call_health_healthz(struct request *request);
+int call_health_readyz(struct request *request, struct map *map, MDB_txn *txn);
 
 #endif

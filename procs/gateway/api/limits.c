@@ -5,9 +5,8 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "ipc/transaction.h"
-#include "procs/gateway/api/go_limits.h"
+#include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/key_fields.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 #include "shm/apikeys.h"
@@ -26,6 +25,104 @@ static struct limits_call *limits_begin(struct request *request)
     struct limits_call *call = request->own;
     *call = (struct limits_call){.account.scope = request->who.scope};
     return call;
+}
+
+/* ---- the limits of the Go INSI (docs/reference/go.md) ---------------------------------------- */
+
+/* The Go INSI always has a limit, and its clients would crash on null. */
+#define GO_LIMITS_NONE INT64_MAX
+#define GO_LIMITS_COUNT (sizeof(go_limits) / sizeof(go_limits[0]))
+
+static const struct go_limit {
+    const char *name;
+    int64_t least;
+    unsigned count;
+    enum quota_kind kinds[2]; /* it sets each of these, and shows the first one */
+} go_limits[] = {
+    {"bytes_on_disk", 0, 2, {QUOTA_VALUES, QUOTA_BLOBS}},
+    {"bytes_in_memory", 0, 2, {QUOTA_CACHE, QUOTA_QUEUES}},
+    {.name = "events_emitted"},
+    {"subscribers", 0, 1, {QUOTA_SUBSCRIBERS}},
+    {"rate_per_second_data_limit", 1, 1, {QUOTA_REQUESTS}},
+    {.name = "rate_per_second_event_limit"},
+};
+
+static const struct go_limit *go_limits_find(struct slice name)
+{
+    for (size_t i = 0; i < GO_LIMITS_COUNT; i++) {
+        if (slice_equal(name, slice_text(go_limits[i].name)))
+            return &go_limits[i];
+    }
+    return NULL;
+}
+
+static bool go_limits_take_one(struct request *request, const struct body_value *name,
+                               uint8_t wanted[COMMAND_LIMITS_BYTES])
+{
+    const struct go_limit *limit = go_limits_find(name->text);
+    const struct body_value *value = body_next(name);
+    if (limit == NULL) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "'limits' has an unknown name; GET /limits shows them in 'max_limits'");
+        return false;
+    }
+    if (body_is(value, BODY_NULL))
+        return true;
+    if (!body_is(value, BODY_INTEGER) || value->integer < limit->least) {
+        request_refuse_about(request, REPLY_BAD_REQUEST, "'", name->text,
+                             limit->least > 0 ? "' must be a whole number from 1"
+                                              : "' must be a whole number from 0");
+        return false;
+    }
+    for (unsigned i = 0; i < limit->count; i++)
+        bytes_put_u64(wanted + limit->kinds[i] * sizeof(uint64_t),
+                      value->integer == GO_LIMITS_NONE ? QUOTA_NONE : (uint64_t)value->integer);
+    return true;
+}
+
+bool go_limits_take(struct request *request, const struct body_value *body,
+                    uint8_t wanted[COMMAND_LIMITS_BYTES])
+{
+    const struct body_value *limits = body_find(body, "limits");
+    if (!body_is(limits, BODY_OBJECT)) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'limits' must be an object");
+        return false;
+    }
+    for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+        bytes_put_u64(wanted + kind * sizeof(uint64_t), QUOTA_KEPT);
+    for (const struct body_value *name = body_first(limits); name < body_next(limits);
+         name = body_next(body_next(name))) {
+        if (!go_limits_take_one(request, name, wanted))
+            return false;
+    }
+    return true;
+}
+
+static uint64_t go_limits_used(const struct go_limit *limit, const struct quota *quota)
+{
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < limit->count; i++)
+        sum += quota->used[limit->kinds[i]];
+    return sum;
+}
+
+static uint64_t go_limits_allowed(const struct go_limit *limit, const struct quota *quota)
+{
+    uint64_t allowed = limit->count > 0 ? quota->limit[limit->kinds[0]] : QUOTA_NONE;
+    return allowed == QUOTA_NONE ? GO_LIMITS_NONE : allowed;
+}
+
+/* Writes the members "usage" and "max_limits". */
+static void go_limits_put(struct buf *out, const struct quota *quota)
+{
+    json_open_object(out, "usage");
+    for (size_t i = 0; i < GO_LIMITS_COUNT; i++)
+        json_put_uint(out, go_limits[i].name, go_limits_used(&go_limits[i], quota));
+    json_close_object(out);
+    json_open_object(out, "max_limits");
+    for (size_t i = 0; i < GO_LIMITS_COUNT; i++)
+        json_put_uint(out, go_limits[i].name, go_limits_allowed(&go_limits[i], quota));
+    json_close_object(out);
 }
 
 /* ---- the scope ------------------------------------------------------------------------------- */
@@ -126,7 +223,7 @@ static bool limits_take_body(struct request *request)
         bytes_put_u64(call->wanted + kind * sizeof(limit), limit);
     }
     const struct body_value *scope = body_find(body, "scope");
-    return key_fields_take_scope(request, scope != NULL ? scope : &missing, &call->target);
+    return api_keys_take_scope(request, scope != NULL ? scope : &missing, &call->target);
 }
 
 static void limits_on_outcome(struct request *request, const struct inflight_outcome *outcome)
@@ -220,7 +317,7 @@ static int limits_take_query(struct request *request, struct map *map, MDB_txn *
         return 0;
     if (!request->who.is_root)
         request_refuse(request, REPLY_FORBIDDEN, "'scope' needs the root token");
-    else if (key_fields_take_scope(request, &scope, &call->target))
+    else if (api_keys_take_scope(request, &scope, &call->target))
         return call_limits_find_scope(request, map, txn);
     return 0;
 }

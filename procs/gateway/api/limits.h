@@ -21,7 +21,12 @@ void limits_put_account(struct buf *out, const struct request *request,
 /* Builds an answer of those members alone. */
 void limits_answer(struct request *request, struct limits_account *account);
 
-/* The route needs call_limits_ended. wanted stays as long as the request. */
+/* Reads the member "limits" of a Go client's body, as a QUOTA_SET needs it. False: it has built a
+ * refusal. */
+bool go_limits_take(struct request *request, const struct body_value *body,
+                    uint8_t wanted[COMMAND_LIMITS_BYTES]);
+
+/* Proposes the limits, and answers. wanted must stay as long as the request. */
 void limits_propose(struct request *request, const struct scope *scope,
                     const uint8_t wanted[COMMAND_LIMITS_BYTES]);
 

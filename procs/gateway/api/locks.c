@@ -98,7 +98,6 @@ void call_locks_acquired(struct request *request, const struct inflight_outcome 
 void call_locks_refused(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint8_t *detail = outcome->detail.data;
-    struct buf fields;
     if (outcome->detail.len == 0 && outcome->error == E_CONFLICT) {
         request_refuse_outcome(request, E_CONFLICT);
         return;
@@ -109,12 +108,11 @@ void call_locks_refused(struct request *request, const struct inflight_outcome *
     }
     uint64_t ttl_ms = bytes_get_u64(detail);
     ttl_ms -= request->write.age_ms < ttl_ms ? request->write.age_ms : ttl_ms;
-    buf_init(&fields, LIMIT_MESSAGE_BYTES);
-    json_put_string(&fields, "owner", slice_of(detail + 8, outcome->detail.len - 8));
-    json_put_seconds(&fields, "ttl", ttl_ms);
-    request_refuse_with(request, REPLY_CONFLICT_HELD, "somebody else holds the lock",
-                        buf_slice(&fields));
-    buf_fini(&fields);
+    request_refuse(request, REPLY_CONFLICT_HELD, "somebody else holds the lock");
+    struct buf *out = request_reopen_refusal(request);
+    json_put_string(out, "owner", slice_of(detail + 8, outcome->detail.len - 8));
+    json_put_seconds(out, "ttl", ttl_ms);
+    request_close_refusal(request);
 }
 
 void call_locks_renewed(struct request *request, const struct inflight_outcome *outcome)

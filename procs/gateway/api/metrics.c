@@ -1,15 +1,469 @@
 /* metrics.c - GET /metrics: what all processes of the node have counted (shm/metrics.h), what the
  * board shows, and sizes that are known without a walk. It asks no other process, so it works
  * without a leader, and never waits. */
+#include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
 
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/memory.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/api/metrics_print.h"
-#include "procs/gateway/api/metrics_text.h"
+#include "procs/gateway/api/routes.h"
+#include "procs/gateway/request/write.h"
+#include "shm/metrics.h"
 
-/* ---- the board --------------------------------------------------------------------------------
- */
+#define METRICS_DIGITS 20         /* of the largest value */
+#define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
+#define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
+#define METRICS_LABELS_BYTES 192
+#define METRICS_WORDS (METRICS_BUCKETS + 1) /* of a histogram */
+
+/* ---- Prometheus' text format, version 0.0.4 -------------------------------------------------- */
+
+/* A family is a metric with all its lines. labels: "" or `worker="storage"`, without the braces.
+ * The answer's buffer is large enough for all metrics, so no function returns an error. */
+
+/* name: without "insi_". type: "counter", "gauge" or "histogram". */
+static void metrics_text_family(struct buf *out, const char *name, const char *type,
+                                const char *help)
+{
+    CHECK(buf_printf(out, "# HELP insi_%s %s\n# TYPE insi_%s %s\n", name, help, name, type) == 0);
+}
+
+/* There may be thousands of lines, so this does without printf. */
+static void metrics_text_line(struct buf *out, const char *name, const char *labels, uint64_t value)
+{
+    char digits[METRICS_DIGITS + 1] = "", *digit = digits + METRICS_DIGITS;
+    uint8_t *line =
+        buf_reserve(out, strlen(name) + strlen(labels) + sizeof("insi_{} \n") + METRICS_DIGITS);
+    CHECK(line != NULL);
+    do
+        *--digit = (char)('0' + value % 10);
+    while ((value /= 10) > 0);
+    char *at = stpcpy(stpcpy((char *)line, "insi_"), name);
+    if (*labels)
+        at = stpcpy(stpcpy(stpcpy(at, "{"), labels), "}");
+    at = stpcpy(stpcpy(stpcpy(at, " "), digit), "\n");
+    out->len += (size_t)(at - (char *)line);
+}
+
+/* A family of one line without labels. */
+static void metrics_text_gauge(struct buf *out, const char *name, const char *help, uint64_t value)
+{
+    metrics_text_family(out, name, "gauge", help);
+    metrics_text_line(out, name, "", value);
+}
+
+/* ---- histograms ------------------------------------------------------------------------------ */
+
+/* Prometheus wants each bucket to contain the ones before it. scale: what one unit is divided
+ * by. */
+static void metrics_text_histogram(struct buf *out, const char *name, const char *labels,
+                                   const uint64_t *words, const uint64_t *bounds, double scale)
+{
+    const char *comma = *labels ? "," : "";
+    const char *open = *labels ? "{" : "", *close = *labels ? "}" : "";
+    uint64_t count = 0;
+    for (unsigned i = 0; i < METRICS_BUCKETS - 1; i++) {
+        count += words[i];
+        CHECK(buf_printf(out, "insi_%s_bucket{%s%sle=\"%g\"} %" PRIu64 "\n", name, labels, comma,
+                         (double)bounds[i] / scale, count) == 0);
+    }
+    count += words[METRICS_BUCKETS - 1];
+    CHECK(buf_printf(out, "insi_%s_bucket{%s%sle=\"+Inf\"} %" PRIu64 "\n", name, labels, comma,
+                     count) == 0);
+    CHECK(buf_printf(out, "insi_%s_sum%s%s%s %.15g\ninsi_%s_count%s%s%s %" PRIu64 "\n", name, open,
+                     labels, close, (double)words[METRICS_BUCKETS] / scale, name, open, labels,
+                     close, count) == 0);
+}
+
+/* words: as metrics_sum adds them up. */
+static void metrics_text_seconds(struct buf *out, const char *name, const char *labels,
+                                 const uint64_t words[METRICS_WORDS])
+{
+    metrics_text_histogram(out, name, labels, words, metric_seconds_bounds, (double)NS_PER_S);
+}
+
+static void metrics_text_sizes(struct buf *out, const char *name, const char *labels,
+                               const uint64_t words[METRICS_WORDS])
+{
+    metrics_text_histogram(out, name, labels, words, metric_sizes_bounds, 1);
+}
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+enum metric_kind { METRIC_COUNTER, METRIC_GAUGE, METRIC_SECONDS, METRIC_SIZES };
+enum metric_of { METRIC_OF_NODE, METRIC_OF_LATEST, METRIC_OF_WORKER, METRIC_OF_PROCESS };
+
+struct metric_row {
+    enum metric_kind kind;
+    enum metric_of of;
+    const char *name, *help;
+    size_t offset; /* in struct metrics */
+};
+
+static const struct metric_row metrics_rows[] = {
+#define X(kind, of, name, help)                                                                    \
+    {METRIC_##kind, METRIC_OF_##of, #name, help, offsetof(struct metrics, name)},
+    METRICS_LIST(X)
+#undef X
+};
+
+static unsigned metrics_words(const struct metric_row *row)
+{
+    return row->kind == METRIC_SECONDS || row->kind == METRIC_SIZES ? METRICS_WORDS : 1;
+}
+
+static void metrics_text_value(struct buf *out, const struct metric_row *row, const char *labels,
+                               const uint64_t *words)
+{
+    if (row->kind == METRIC_SECONDS)
+        metrics_text_seconds(out, row->name, labels, words);
+    else if (row->kind == METRIC_SIZES)
+        metrics_text_sizes(out, row->name, labels, words);
+    else
+        metrics_text_line(out, row->name, labels, words[0]);
+}
+
+/* The label of a process: `process="gateway0"`. */
+static void metrics_text_process(char labels[METRICS_LABELS_BYTES], enum proc proc, unsigned index)
+{
+    if (proc == PROC_GATEWAY)
+        snprintf(labels, METRICS_LABELS_BYTES, "process=\"%s%u\"", proc_name(proc), index);
+    else
+        snprintf(labels, METRICS_LABELS_BYTES, "process=\"%s\"", proc_name(proc));
+}
+
+static void metrics_text_part(struct buf *out, const struct metric_row *row,
+                              struct metrics_page *page, enum proc proc, unsigned index)
+{
+    char labels[METRICS_LABELS_BYTES];
+    uint64_t words[METRICS_WORDS] = {0};
+    const char *part = (const char *)metrics_of(page, proc, index) + row->offset;
+    for (unsigned i = 0; i < metrics_words(row); i++)
+        words[i] = metric_get((const metric_word *)part + i);
+    if (row->of == METRIC_OF_WORKER)
+        snprintf(labels, sizeof(labels), "worker=\"%s\"", proc_name(proc));
+    else
+        metrics_text_process(labels, proc, index);
+    metrics_text_value(out, row, labels, words);
+}
+
+static void metrics_text_row(struct buf *out, const struct metric_row *row,
+                             struct metrics_page *page)
+{
+    static const char *const types[] = {"counter", "gauge", "histogram", "histogram"};
+    uint64_t words[METRICS_WORDS] = {0};
+    if (row->of == METRIC_OF_LATEST) {
+        words[0] = metrics_latest(page, row->offset);
+        if (words[0] == 0)
+            return;
+    }
+    metrics_text_family(out, row->name, types[row->kind], row->help);
+    if (row->of == METRIC_OF_NODE)
+        metrics_sum(page, row->offset, metrics_words(row), words);
+    if (row->of == METRIC_OF_NODE || row->of == METRIC_OF_LATEST) {
+        metrics_text_value(out, row, "", words);
+        return;
+    }
+    if (row->of == METRIC_OF_PROCESS)
+        metrics_text_part(out, row, page, PROC_RAFT, 0);
+    for (enum proc proc = PROC_FIRST_WORKER; proc <= PROC_LAST_WORKER; proc++)
+        metrics_text_part(out, row, page, proc, 0);
+    for (unsigned i = 0; row->of == METRIC_OF_PROCESS && i < metrics_gateways(page); i++)
+        metrics_text_part(out, row, page, PROC_GATEWAY, i);
+}
+
+/* Prints all lines of METRICS_LIST. */
+static void metrics_text_list(struct buf *out, struct metrics_page *page)
+{
+    for (unsigned i = 0; i < sizeof(metrics_rows) / sizeof(metrics_rows[0]); i++)
+        metrics_text_row(out, &metrics_rows[i], page);
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static void metrics_route_labels(char out[METRICS_LABELS_BYTES], unsigned route)
+{
+    if (route == METRICS_NO_ROUTE)
+        snprintf(out, METRICS_LABELS_BYTES, "route=\"other\"");
+    else
+        snprintf(out, METRICS_LABELS_BYTES, "method=\"%s\",route=\"%s\"",
+                 routes_table[route].method, routes_table[route].path);
+}
+
+static void metrics_print_statuses(struct buf *out, const struct metrics_page *page, unsigned route)
+{
+    char labels[METRICS_LABELS_BYTES], status[16];
+    uint64_t counts[METRICS_STATUSES];
+    metrics_route_labels(labels, route);
+    size_t len = strlen(labels);
+    metrics_sum_gateways(page, offsetof(struct metrics_gateway, routes[route].requests),
+                         METRICS_STATUSES, counts);
+    for (unsigned i = 0; i < METRICS_STATUSES; i++) {
+        if (counts[i] == 0)
+            continue;
+        snprintf(status, sizeof(status), metric_statuses[i] != 0 ? "%u" : "other",
+                 metric_statuses[i]);
+        snprintf(labels + len, sizeof(labels) - len, ",status=\"%s\"", status);
+        metrics_text_line(out, "http_requests_total", labels, counts[i]);
+    }
+}
+
+static void metrics_print_duration(struct buf *out, const struct metrics_page *page, unsigned route)
+{
+    char labels[METRICS_LABELS_BYTES];
+    uint64_t words[METRICS_WORDS], sum = 0;
+    metrics_sum_gateways(page, offsetof(struct metrics_gateway, routes[route].duration),
+                         METRICS_WORDS, words);
+    for (unsigned i = 0; i < METRICS_WORDS; i++)
+        sum += words[i];
+    if (sum == 0)
+        return;
+    metrics_route_labels(labels, route);
+    metrics_text_seconds(out, "http_request_duration_seconds", labels, words);
+}
+
+/* Calls that nobody has used have no lines. */
+static void metrics_print_requests(struct buf *out, const struct metrics_page *page)
+{
+    metrics_text_family(out, "http_requests_total", "counter",
+                        "Requests by call and status of the response.");
+    for (unsigned i = 0; i < routes_count; i++)
+        metrics_print_statuses(out, page, i);
+    metrics_print_statuses(out, page, METRICS_NO_ROUTE);
+    metrics_text_family(out, "http_request_duration_seconds", "histogram",
+                        "Time from a complete request to the beginning of its response.");
+    for (unsigned i = 0; i < routes_count; i++)
+        metrics_print_duration(out, page, i);
+    metrics_print_duration(out, page, METRICS_NO_ROUTE);
+}
+
+/* ---- scopes ---------------------------------------------------------------------------------- */
+
+static void metrics_scope_label(char out[METRICS_LABELS_BYTES], const struct metrics_page *page,
+                                const struct auth *auth, unsigned slot)
+{
+    char hex[2 * SCOPE_BYTES + 1];
+    const uint64_t words[] = {metric_get(&page->scope_ids[slot].first),
+                              metric_get(&page->scope_ids[slot].second)};
+    const char *name = hex;
+    hash_hex(words, SCOPE_BYTES, hex);
+    if (memcmp(words, auth->root_scope.id, SCOPE_BYTES) == 0)
+        name = "root";
+    else if (slot == METRICS_SCOPE_SLOTS - 1)
+        name = "other";
+    snprintf(out, METRICS_LABELS_BYTES, "scope=\"%s\"", name);
+}
+
+static void metrics_print_scopes(struct buf *out, const struct metrics_page *page,
+                                 const struct auth *auth)
+{
+    static const struct {
+        const char *name, *help;
+        size_t offset;
+    } rows[] = {
+        {"scope_requests_total", "Requests by scope of the token.",
+         offsetof(struct metrics_scope, requests)},
+        {"scope_request_bytes_total", "Bytes of request bodies by scope.",
+         offsetof(struct metrics_scope, request_bytes)},
+        {"scope_response_bytes_total", "Bytes of response bodies by scope.",
+         offsetof(struct metrics_scope, response_bytes)},
+    };
+    char labels[METRICS_LABELS_BYTES];
+    for (unsigned i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        metrics_text_family(out, rows[i].name, "counter", rows[i].help);
+        for (unsigned slot = 0; slot < METRICS_SCOPE_SLOTS; slot++) {
+            uint64_t value;
+            if (slot < METRICS_SCOPE_SLOTS - 1 && metric_get(&page->scope_ids[slot].second) == 0)
+                continue;
+            metrics_sum_gateways(
+                page, offsetof(struct metrics_gateway, scopes[slot]) + rows[i].offset, 1, &value);
+            metrics_scope_label(labels, page, auth, slot);
+            metrics_text_line(out, rows[i].name, labels, value);
+        }
+    }
+}
+
+/* ---- stored items ---------------------------------------------------------------------------- */
+
+/* All sizes are read in bounded time: LMDB counts the entries of each database, and file systems
+ * know their free space. */
+
+/* The kinds of items, and the databases that have one entry for each. */
+static const struct metrics_items {
+    enum proc worker;
+    enum map_database database;
+    const char *kind;
+} metrics_items[] = {
+    /* clang-format off */
+    {PROC_STORAGE, MAP_VALUES_DB, "values"},
+    {PROC_STORAGE, MAP_ATOMICS, "counters"},
+    {PROC_STORAGE, MAP_APIKEYS, "api_keys"},
+    {PROC_STORAGE, MAP_LOCKS, "locks"},
+    {PROC_STORAGE, MAP_WAITERS, "lock_waiters"},
+    {PROC_STORAGE, MAP_BLOBS, "blobs"},
+    {PROC_STORAGE, MAP_BLOB_PIECES, "blob_pieces"},
+    {PROC_STORAGE, MAP_BLOB_LOOSE, "loose_blobs"},
+    {PROC_CACHEQ, MAP_CACHE, "cache_entries"},
+    {PROC_CACHEQ, MAP_QUEUES, "queues"},
+    {PROC_CACHEQ, MAP_ITEMS, "queue_items"},
+    {PROC_CACHEQ, MAP_WAITERS, "waiting_pops"},
+    {PROC_EVENTS, MAP_RING, "events"},
+    /* clang-format on */
+};
+
+struct metrics_look {
+    struct buf *out;
+    enum proc worker;
+};
+
+static int metrics_print_items(struct map *map, MDB_txn *txn, void *arg)
+{
+    const struct metrics_look *look = arg;
+    for (unsigned i = 0; i < sizeof(metrics_items) / sizeof(metrics_items[0]); i++) {
+        const struct metrics_items *items = &metrics_items[i];
+        char labels[METRICS_LABELS_BYTES];
+        MDB_stat stat;
+        if (items->worker != look->worker ||
+            mdb_stat(txn, map_database(map, items->database), &stat) != 0)
+            continue;
+        snprintf(labels, sizeof(labels), "kind=\"%s\"", items->kind);
+        metrics_text_line(look->out, "stored_items", labels, stat.ms_entries);
+    }
+    return 0;
+}
+
+/* ---- scopes with limits ---------------------------------------------------------------------- */
+
+struct metrics_quotas {
+    struct buf *out;
+    const char *name;
+    bool shows_use;
+    enum map_kind map_kind;
+    unsigned read, shown; /* scopes of this map */
+};
+
+static bool metrics_print_quota(const struct scope *scope, const struct quota *quota, void *arg)
+{
+    static const enum map_kind homes[] = {[QUOTA_VALUES] = MAP_VALUES,
+                                          [QUOTA_CACHE] = MAP_VOLATILE,
+                                          [QUOTA_QUEUES] = MAP_VOLATILE,
+                                          [QUOTA_BLOBS] = MAP_VALUES,
+                                          [QUOTA_EVENTS] = MAP_EVENTS};
+    struct metrics_quotas *walk = arg;
+    const size_t before = walk->out->len;
+    for (enum quota_kind kind = 0; kind <= QUOTA_EVENTS; kind++) {
+        char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES];
+        if (homes[kind] != walk->map_kind || quota->limit[kind] == QUOTA_NONE)
+            continue;
+        hash_hex(scope->id, SCOPE_BYTES, hex);
+        snprintf(labels, sizeof(labels), "scope=\"%s\",limit=\"%s\"", hex, quota_name(kind));
+        metrics_text_line(walk->out, walk->name, labels,
+                          walk->shows_use ? quota->used[kind] : quota->limit[kind]);
+    }
+    walk->shown += walk->out->len > before;
+    return ++walk->read < METRICS_QUOTAS_READ && walk->shown < METRICS_SCOPES;
+}
+
+static int metrics_scan_quotas(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct metrics_quotas *walk = arg;
+    walk->map_kind = map_kind(map);
+    return quota_scan(map, txn, metrics_print_quota, walk);
+}
+
+static void metrics_print_quotas(struct buf *out, const struct request_shared *shared,
+                                 bool shows_use)
+{
+    const char *name = shows_use ? "scope_used_bytes" : "scope_limit_bytes";
+    metrics_text_family(out, name, "gauge",
+                        shows_use ? "How much of a limit a scope uses." : "A limit of a scope.");
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        struct metrics_quotas walk = {.out = out, .name = name, .shows_use = shows_use};
+        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_scan_quotas, &walk);
+    }
+}
+
+/* ---- sizes ----------------------------------------------------------------------------------- */
+
+static void metrics_print_maps(struct buf *out, const struct node_paths *paths)
+{
+    const struct {
+        const char *folder, *labels;
+        enum map_kind kind;
+    } maps[] = {{paths->values, "worker=\"storage\"", MAP_VALUES},
+                {paths->volatile_map, "worker=\"cacheq\"", MAP_VOLATILE},
+                {paths->events_map, "worker=\"events\"", MAP_EVENTS}};
+    uint64_t file_bytes, free_bytes;
+    metrics_text_family(out, "map_bytes", "gauge",
+                        "Size of a worker's map: on the disk for storage, otherwise on tmpfs.");
+    for (unsigned i = 0; i < sizeof(maps) / sizeof(maps[0]); i++)
+        if (map_space_in(maps[i].folder, maps[i].kind, &file_bytes, &free_bytes) == 0)
+            metrics_text_line(out, "map_bytes", maps[i].labels, file_bytes);
+}
+
+static void metrics_print_space(struct buf *out, const struct node_paths *paths)
+{
+    uint64_t free_bytes, total_bytes;
+    if (path_space(paths->data, &free_bytes, &total_bytes) == 0) {
+        metrics_text_gauge(out, "disk_free_bytes", "Free room on the disk of dataDir.", free_bytes);
+        metrics_text_gauge(out, "disk_size_bytes", "Size of the disk of dataDir.", total_bytes);
+    }
+    if (path_space(paths->shm, &free_bytes, &total_bytes) == 0) {
+        metrics_text_gauge(out, "tmpfs_free_bytes", "Free room on the tmpfs of shmDir.",
+                           free_bytes);
+        metrics_text_gauge(out, "tmpfs_size_bytes", "Size of the tmpfs of shmDir.", total_bytes);
+    }
+}
+
+static void metrics_print_memory(struct buf *out, struct metrics_page *page)
+{
+    const unsigned count = METRICS_WORKERS + metrics_gateways(page);
+    char labels[METRICS_LABELS_BYTES];
+    metrics_text_family(out, "process_memory_bytes", "gauge",
+                        "Memory of a process, without the files that it maps.");
+    for (unsigned i = 0; i < count; i++) {
+        enum proc proc = i < METRICS_WORKERS ? (enum proc)(PROC_RAFT + i) : PROC_GATEWAY;
+        unsigned index = i < METRICS_WORKERS ? 0 : i - METRICS_WORKERS;
+        uint64_t pid = metric_get(&metrics_of(page, proc, index)->pid);
+        uint64_t bytes = pid != 0 ? memory_of_process(pid) : 0;
+        metrics_text_process(labels, proc, index);
+        if (bytes > 0)
+            metrics_text_line(out, "process_memory_bytes", labels, bytes);
+    }
+}
+
+static void metrics_print_data(struct buf *out, const struct request_shared *shared)
+{
+    const struct node_paths *paths = &shared->process->paths;
+    struct stat backup;
+    metrics_print_maps(out, paths);
+    metrics_print_space(out, paths);
+    metrics_print_quotas(out, shared, false);
+    metrics_print_quotas(out, shared, true);
+    metrics_print_memory(out, metrics_page());
+    metrics_text_gauge(out, "cache_limit_bytes",
+                       "What cache and queues may take: cache.maxBytes, or less if a member has "
+                       "no room for it.",
+                       write_cache_limit(shared));
+    metrics_text_gauge(out, "subscribers_limit", "sessions.maxConnections.",
+                       shared->process->config.sessions.max_connections);
+    if (stat(paths->backup, &backup) == 0)
+        metrics_text_gauge(out, "backup_timestamp_seconds",
+                           "When this node sent its last complete backup.",
+                           (uint64_t)backup.st_mtime);
+    metrics_text_family(out, "stored_items", "gauge", "Items in this node's data.");
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
+        struct metrics_look look = {out, worker};
+        (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_print_items, &look);
+    }
+}
+
+/* ---- the board ------------------------------------------------------------------------------- */
 
 static void metrics_print_info(struct buf *out, const struct request_shared *shared)
 {
@@ -59,8 +513,7 @@ static void metrics_print_workers(struct buf *out, const struct board *board, ui
     }
 }
 
-/* ---- peers ------------------------------------------------------------------------------------
- */
+/* ---- peers ----------------------------------------------------------------------------------- */
 
 static void metrics_peer_label(char out[METRICS_LABELS_BYTES], const struct metrics_peer *peer)
 {
@@ -86,8 +539,7 @@ static void metrics_print_peers(struct buf *out, const struct metrics_page *page
     }
 }
 
-/* ---- the call ---------------------------------------------------------------------------------
- */
+/* ---- the call -------------------------------------------------------------------------------- */
 
 void call_metrics(struct request *request)
 {

@@ -1,4 +1,4 @@
-/* page.c - see page.h. */
+/* page.c - takes the query of a list, and fills its page. */
 #include "procs/gateway/api/page.h"
 
 #include "base/clock.h"
@@ -16,7 +16,7 @@ static void page_note_last(struct page *page, struct slice key)
     page->place.last_len = key.len;
 }
 
-/* This key was passed over. Whether the walk may go on in this step. */
+/* This key was passed over. Returns whether the walk may continue in this step. */
 static bool page_pass(struct page *page, struct slice key)
 {
     if (++page->seen % PAGE_LOOK_KEYS != 0 || clock_boot_ns() < page->until_ns)

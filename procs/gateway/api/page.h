@@ -1,10 +1,10 @@
-/* page.h - one page of a walk over the keys that begin with a prefix: /iterate/prefix of values and
- * of the cache.
+/* page.h - one page of a list of the keys that begin with a prefix: of values, cache entries,
+ * counters, queues or blobs.
  *
- * The page itself is read in one transaction. An offset may pass over so many keys that this takes
- * several steps (steps.h), each in a transaction of its own that goes on behind the last key of the
- * one before. So what is there all the time counts once, and what comes or goes meanwhile counts if
- * it is there when its place is passed.
+ * The page itself is read in one transaction. Skipping a large offset takes several steps
+ * (steps.h), each in a transaction of its own that continues after the last key of the one before.
+ * So a key that exists all the time counts once. One that comes or goes meanwhile counts if it
+ * exists when its place is passed.
  */
 #ifndef INSI_GATEWAY_PAGE_H
 #define INSI_GATEWAY_PAGE_H
@@ -12,14 +12,14 @@
 #include "base/limits.h"
 #include "procs/gateway/request/request.h"
 
-#define PAGE_OFFSET_MAX 1000000 /* 400 beyond: some 50 ms of work */
-#define PAGE_GONE_MAX 20000     /* keys of a page that are there and count as gone: some 1 ms */
+#define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
+#define PAGE_GONE_MAX 20000     /* expired entries that a page passes over: about 1 ms */
 #define PAGE_LOOK_KEYS 64       /* passed over between two looks at the clock */
 
 struct page_place {  /* how far a walk has come */
     uint64_t passed; /* keys that count for the offset */
     size_t last_len;
-    uint8_t last[LIMIT_KEY_BYTES]; /* the next step or page begins behind it */
+    uint8_t last[LIMIT_KEY_BYTES]; /* the next step or page begins after it */
 };
 
 struct page {
@@ -37,7 +37,7 @@ struct page {
 /* What the query asks for, and the answer's beginning. False after a refusal. */
 bool page_begin(struct page *page, struct request *request);
 
-/* Goes on where a step ended. The place outlives the step that begins now. */
+/* Continues where a step ended. The place outlives the step that begins now. */
 void page_resume(struct page *page, const struct page_place *place);
 
 /* Offers the next key of the walk. If it belongs in the page, its item is the key alone, or an
@@ -50,7 +50,7 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
 /* page_add for values, as a value_visit_fn; arg: the page. */
 bool page_on_key(struct slice key, const struct value_view *value, void *arg);
 
-/* A cache_gone_fn: the page ends after PAGE_GONE_MAX, and the next one goes on behind them. It may
+/* A cache_gone_fn: the page ends after PAGE_GONE_MAX, and the next one continues after them. It may
  * be that nothing more follows: then the next page is empty. */
 bool page_on_gone(struct slice key, void *arg);
 

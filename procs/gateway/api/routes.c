@@ -1,4 +1,4 @@
-/* routes.c - the table of all calls, and how a request finds its row. */
+/* routes.c - the table of all calls, and the search for a request's row. */
 #include "procs/gateway/api/routes.h"
 
 #include <string.h>
@@ -160,16 +160,16 @@ const struct route routes_table[] = {
     {"/cache/bump", WRITES, CACHE, COMMAND(CACHE_BUMP, KEY, CHANGE("value"), TTL, EXACT(ADDED)),
      .applied = call_cache_bumped, .handle = call_values_bump, BELOW_ZERO, IF_KEY(CACHE)},
 
-    {"/atomic/get", READS, ATOMICS, .look = call_atomics_get, COMMAND(ATOMIC_GET, KEY),
-     .applied = call_atomics_got, ALSO("key")},
-    {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_atomics_iterate, PAGES},
+    {"/atomic/get", READS, ATOMICS, .look = call_counters_get, COMMAND(ATOMIC_GET, KEY),
+     .applied = call_counters_got, ALSO("key")},
+    {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_counters_iterate, PAGES},
     {"/atomic/add", WRITES, ATOMICS, COMMAND(ATOMIC_ADD, KEY, CHANGE("delta"), EXACT()),
      ANSWER(ITS_KEY, NUMBER("new_value"), TEXT("text"), ITS_INDEX), KEEPS,
      .handle = call_values_bump, BELOW_ZERO, IF_KEY(ATOMICS)},
     {"/atomic/new", WRITES, ATOMICS,
      COMMAND(ATOMIC_NEW, KEY, OPTIONAL("overwrite", WRITE_FLAG, overwrite, false),
              OPTIONAL("value", WRITE_INTEGER, delta, 0, ADDED)),
-     .handle = call_atomics_new, CONFLICT(EXISTS, "the counter already exists"), KEEPS},
+     .handle = call_counters_new, CONFLICT(EXISTS, "the counter already exists"), KEEPS},
     {"/atomic/delete", WRITES, ATOMICS, COMMAND(ATOMIC_DELETE, KEY), IF_KEY(ATOMICS)},
 
     {"/lock/acquire", WRITES, VALUES,
@@ -230,24 +230,24 @@ const struct route routes_table[] = {
     {"/transaction", "POST", ROUTE_WRITE, ROUTE_BY_CALL, UNLIMITED, .command = COMMAND_TRANSACTION,
      .handle = call_transaction, ALSO("do")},
 
-    {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .handle = call_system_ping},
+    {"/ping", "GET", ROUTE_LOCAL, ROUTE_ANY_TOKEN, SYSTEM, .handle = call_health_ping},
     {"/alias/set", "GET", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_create,
      .applied = call_alias_created, .not_found = "this API key has just ended",
      CONFLICT(EXISTS, "this API key has 100 aliases; delete one first")},
     {"/alias/list", "GET", ROUTE_READ, ROUTE_MAIN_KEY, SYSTEM, .look = call_alias_list},
     {"/alias/delete", "POST", ROUTE_WRITE, ROUTE_MAIN_KEY, SYSTEM, .handle = call_alias_delete,
      .flags = ROUTE_REVOKES, .not_found = "this API key has no such alias", ALSO("alias")},
-    {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_admin_create,
-     .applied = call_admin_created, .not_found = "'scope' names no API key and no scope",
+    {"/admin/api/create", ROOT_WRITES, SYSTEM, .handle = call_api_keys_create,
+     .applied = call_api_keys_created, .not_found = "'scope' names no API key and no scope",
      ALSO("key_name", "scope", "rights", "prefix", "expires_in")},
-    {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .handle = call_admin_revoke, .flags = ROUTE_REVOKES,
-     .not_found = "no such API key", ALSO("id", "key")},
-    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_admin_delete,
+    {"/admin/api/revoke", ROOT_WRITES, SYSTEM, .handle = call_api_keys_revoke,
+     .flags = ROUTE_REVOKES, .not_found = "no such API key", ALSO("id", "key")},
+    {"/admin/api/delete", ROOT_WRITES, SYSTEM, .handle = call_api_keys_delete,
      .not_found = "no such API key or scope",
      CONFLICT(EXISTS, "other API keys use this scope: revoke a key to keep the data, or send "
                       "'data':true to delete the data and all its keys"),
      ALSO("id", "key", "scope", "data")},
-    {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_admin_list, TAKES("limit", "after")},
+    {"/admin/api/list", ROOT_READS, SYSTEM, .look = call_api_keys_list, TAKES("limit", "after")},
     {"/admin/limits", ROOT_WRITES, SYSTEM, .look = call_limits_find_scope,
      .handle = call_limits_set, .not_found = "no such API key or scope", .flags = ROUTE_OWN_FIELDS},
     {"/limits", "GET", ROUTE_READ, ROUTE_ANY_TOKEN, SYSTEM, .flags = ROUTE_ALL_MAPS,
@@ -277,10 +277,10 @@ const struct route routes_table[] = {
     {"/events/purge", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
     {"/events/shake", "POST", ROUTE_LOCAL, ROUTE_MAY_WRITE, EVENTS, .handle = call_go_purge},
 
-    {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_system_healthz,
+    {"/healthz", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_health_healthz,
      .flags = ROUTE_FOR_MACHINES},
     {"/readyz", "GET", ROUTE_READ, ROUTE_ANYBODY, UNLIMITED, 500,
-     .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .look = call_system_readyz},
+     .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .look = call_health_readyz},
     {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .handle = call_metrics,
      .flags = ROUTE_FOR_MACHINES},
     {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_console,

@@ -1,4 +1,4 @@
-/* subscribing.c - see subscribing.h. */
+/* subscribing.c - takes the parameters of a subscription, and passes its request to a transport. */
 #include "procs/gateway/api/subscribing.h"
 
 #include <stdio.h>

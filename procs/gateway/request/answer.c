@@ -60,41 +60,32 @@ void request_refuse(struct request *request, enum reply_error error, const char 
     request_refuse_about(request, error, message, slice_of(NULL, 0), "");
 }
 
-/* To an error body that was built. */
-static void request_add_fields(struct buf *out, struct slice fields)
+void request_refuse_absent(struct request *request, struct slice key)
 {
-    out->len--; /* the closing brace */
-    if (fields.len > 0)
-        json_put_raw(out, NULL, fields);
-    CHECK(json_end(out) == 0);
+    request_refuse_about(request, REPLY_NOT_FOUND_KEY, "key '", key, "' does not exist");
 }
 
-void request_refuse_with(struct request *request, enum reply_error error, const char *message,
-                         struct slice fields)
+struct buf *request_reopen_refusal(struct request *request)
 {
     struct buf *out = request_answer(request);
-    reply_error_body(out, error, message, slice_of(NULL, 0), "");
-    request_add_fields(out, fields);
-    request_seal(request, reply_error_status(error));
+    buf_append(out, request->reply.body.base, request->reply.body.len - 1); /* without the brace */
+    return out;
 }
 
-void request_refuse_absent(struct request *request, struct slice key, struct slice fields)
+void request_close_refusal(struct request *request)
 {
-    struct buf *out = request_answer(request);
-    reply_error_body(out, REPLY_NOT_FOUND_KEY, "key '", key, "' does not exist");
-    request_add_fields(out, fields);
-    request_seal(request, reply_error_status(REPLY_NOT_FOUND));
+    struct reply longer;
+    CHECK(json_end(&request->shared->answer) == 0);
+    reply_seal(&longer, request->http, request->reply.status, &request->shared->answer);
+    request->reply.body = longer.body;
 }
 
 void request_refuse_for_call(struct request *request, const struct request *call, unsigned place)
 {
-    struct buf *out = request_answer(request);
-    buf_append(out, call->reply.body.base, call->reply.body.len - 1); /* up to the closing brace */
-    json_put_uint(out, "call", place);
-    json_end(out);
-    request_seal(request, call->reply.status);
-    request->reply.retry_after_s = call->reply.retry_after_s;
-    request->reply.wants_authorization = call->reply.wants_authorization;
+    request->reply = call->reply;
+    request->verdict = REQUEST_ANSWERED;
+    json_put_uint(request_reopen_refusal(request), "call", place);
+    request_close_refusal(request);
 }
 
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns)

@@ -18,11 +18,7 @@ void request_reply_with(struct request *request, struct buf *built); /* 200; tak
 void request_refuse(struct request *request, enum reply_error error, const char *message);
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
                           struct slice about, const char *after);
-/* fields: more members of the answer, such as "\"ttl\":5". */
-void request_refuse_with(struct request *request, enum reply_error error, const char *message,
-                         struct slice fields);
-void request_refuse_absent(struct request *request, struct slice key,
-                           struct slice fields);                                           /* 404 */
+void request_refuse_absent(struct request *request, struct slice key);                     /* 404 */
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
 void request_refuse_token(struct request *request);              /* 401: it is missing or unknown */
 void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */
@@ -30,6 +26,10 @@ void request_refuse_outcome(struct request *request, int error); /* of a write (
 void request_refuse_no_leader(struct request *request, const char *why, const char *after);
 /* Refuses a transaction with the refusal of the call at this place. call may be request. */
 void request_refuse_for_call(struct request *request, const struct request *call, unsigned place);
+
+/* Write more members of the refusal that was built between these two (json/write.h). */
+struct buf *request_reopen_refusal(struct request *request);
+void request_close_refusal(struct request *request);
 
 /* An outcast is a node that was removed or replaced, or belongs to another cluster. Waiting for a
  * leader or a change is useless there. Returns the cause as a text for people, or NULL. */

@@ -141,20 +141,20 @@ bool apikeys_has_ended(struct request *request)
 
 struct apikeys_look {
     const struct board *board;
-    struct subscriber_keys *keys;
+    struct apikey_refs *keys;
 };
 
 static int apikeys_find_ended(struct map *map, MDB_txn *txn, void *arg)
 {
     const struct apikeys_look *look = arg;
-    struct subscriber_keys *keys = look->keys;
-    struct subscriber_key *key;
+    struct apikey_refs *keys = look->keys;
+    struct apikey_ref *key;
     uint64_t until_ns = clock_boot_ns() + STEP_NS;
-    for (unsigned i = 1; (key = subscriber_keys_next(keys)) != NULL; i++) {
+    for (unsigned i = 1; (key = apikey_refs_next(keys)) != NULL; i++) {
         struct identity who;
         int error = auth_find_apikey(look->board, map, txn, key->hash, &who);
         if (error == E_NOT_FOUND)
-            subscriber_key_set_gone(keys, key);
+            apikey_ref_set_gone(keys, key);
         else if (error != 0 && error != E_BUSY) /* the log will say when such a key expires */
             return error;
         if (i % APIKEYS_PER_CLOCK == 0 && clock_boot_ns() >= until_ns)
@@ -166,7 +166,7 @@ static int apikeys_find_ended(struct map *map, MDB_txn *txn, void *arg)
 /* A map that is being rebuilt lacks keys that were not deleted. So this trusts a map only if it is
  * as far as any map of this node has ever been. */
 bool apikeys_check(const struct request_shared *shared, struct apikeys_check *check,
-                   struct subscriber_keys *keys)
+                   struct apikey_refs *keys)
 {
     uint64_t applied_index = board_read_applied(shared->board, PROC_STORAGE);
     uint64_t shown_index = board_read_shown(shared->board, PROC_STORAGE);
@@ -174,7 +174,7 @@ bool apikeys_check(const struct request_shared *shared, struct apikeys_check *ch
         if (applied_index == check->index || applied_index < shown_index)
             return false;
         check->round_index = applied_index;
-        subscriber_keys_begin_round(keys);
+        apikey_refs_begin_round(keys);
     }
     if (read_now(request_reads(shared, PROC_STORAGE), READ_AT_INDEX, shown_index,
                  apikeys_find_ended, &(struct apikeys_look){shared->board, keys}) != 0)

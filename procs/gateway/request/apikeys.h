@@ -44,6 +44,6 @@ struct apikeys_check {    /* of one set of API keys; zeroed before first use */
 /* Marks the API keys of the set that were deleted or revoked, or have expired, for one step. Costs
  * nothing while storage applies nothing. Returns true if there are more to check. */
 bool apikeys_check(const struct request_shared *shared, struct apikeys_check *check,
-                   struct subscriber_keys *keys);
+                   struct apikey_refs *keys);
 
 #endif

@@ -11,13 +11,13 @@ struct hold {
     struct request *request;
     bool is_long; /* it has had a long wait, and is in the list of those */
     TAILQ_ENTRY(hold) in_long_waits;
-    struct subscriber_key *apikey; /* in long_waits->apikeys; NULL: none */
+    struct apikey_ref *apikey; /* in long_waits->apikeys; NULL: none */
 };
 
 struct long_waits {
     const struct request_shared *shared;
     TAILQ_HEAD(, hold) holds;
-    struct subscriber_keys apikeys;
+    struct apikey_refs apikeys;
     struct apikeys_check check;
     struct timer check_timer;
 };
@@ -53,10 +53,10 @@ static void hold_begin_long_wait(struct hold *hold)
         hold->is_long = true;
         TAILQ_INSERT_TAIL(&waits->holds, hold, in_long_waits);
         if (request_has_apikey(request))
-            hold->apikey = subscriber_key_take(&waits->apikeys, request->token_hash);
+            hold->apikey = apikey_ref_take(&waits->apikeys, request->token_hash);
     }
     if (hold->apikey != NULL && !timer_is_set(&waits->check_timer))
-        timer_set_in(&waits->check_timer, SUBSCRIBER_KEYS_LOOK_MS);
+        timer_set_in(&waits->check_timer, APIKEY_REFS_CHECK_MS);
     http_tell_left(request->http, hold_interrupt, hold);
     hold_interrupt_if_left(hold); /* during an earlier wait */
 }
@@ -77,7 +77,7 @@ static void long_waits_check_apikeys(void *arg)
         timer_set(&waits->check_timer, 0);
         return;
     }
-    timer_set_in(&waits->check_timer, SUBSCRIBER_KEYS_LOOK_MS);
+    timer_set_in(&waits->check_timer, APIKEY_REFS_CHECK_MS);
     if (TAILQ_EMPTY(&waits->apikeys.gone))
         return;
     TAILQ_FOREACH (hold, &waits->holds, in_long_waits) {
@@ -123,7 +123,7 @@ static void hold_on_freed(void *memory)
     if (!hold->is_long)
         return;
     TAILQ_REMOVE(&waits->holds, hold, in_long_waits);
-    subscriber_key_release(&waits->apikeys, &hold->apikey);
+    apikey_ref_release(&waits->apikeys, &hold->apikey);
 }
 
 void request_hold(struct request *request)

@@ -80,12 +80,12 @@ static void subscribers_set_count(struct subscribers *subscribers, unsigned coun
     subscribers->count = count;
 }
 
-static void subscriber_forget_key(struct subscriber *subscriber)
+static void subscriber_forget_apikey(struct subscriber *subscriber)
 {
-    if (subscriber->key == NULL)
+    if (subscriber->apikey == NULL)
         return;
-    TAILQ_REMOVE(&subscriber->key->subscribers, subscriber, same_key);
-    subscriber_key_release(&subscriber->subscribers->keys, &subscriber->key);
+    TAILQ_REMOVE(&subscriber->apikey->subscribers, subscriber, same_apikey);
+    apikey_ref_release(&subscriber->subscribers->apikeys, &subscriber->apikey);
 }
 
 void subscriber_free(struct subscriber *subscriber)
@@ -101,7 +101,7 @@ void subscriber_free(struct subscriber *subscriber)
     outbox_fini(&subscriber->outbox);
     frame_unref(&subscriber->urgent);
     frame_unref(&subscriber->urgent_written);
-    subscriber_forget_key(subscriber);
+    subscriber_forget_apikey(subscriber);
     subscribers_free_place(subscribers, subscriber);
     traffic_remove_subscriber(subscriber->scope_count);
     subscriber_count_give_back(subscribers->node_count);
@@ -116,7 +116,7 @@ void subscriber_subscribe(struct subscriber *subscriber)
 {
     struct subscribers *subscribers = subscriber->subscribers;
     const struct subscribers_wire *wire = &subscribers->wire;
-    const uint8_t *token_hash = subscriber->key != NULL ? subscriber->key->hash : NULL;
+    const uint8_t *token_hash = subscriber->apikey != NULL ? subscriber->apikey->hash : NULL;
     subscribers_number(subscriber);
     subscriber->outbox.due = 0; /* both sides count again from 0: it owes what still waits here */
     const struct msg_subscribe msg = {.subscriber = subscriber->number,
@@ -318,8 +318,8 @@ static struct subscriber *subscriber_new(struct subscribers *subscribers,
     subscriber->placed = params->placed;
     subscriber->arg = params->arg;
     if (params->token_hash != NULL) {
-        subscriber->key = subscriber_key_take(&subscribers->keys, params->token_hash);
-        TAILQ_INSERT_HEAD(&subscriber->key->subscribers, subscriber, same_key);
+        subscriber->apikey = apikey_ref_take(&subscribers->apikeys, params->token_hash);
+        TAILQ_INSERT_HEAD(&subscriber->apikey->subscribers, subscriber, same_apikey);
     }
     return subscriber;
 }
@@ -345,9 +345,9 @@ int subscriber_begin(struct subscribers *subscribers, const struct subscriber_pa
     TAILQ_INSERT_TAIL(&subscribers->passing, subscriber, all);
     subscribers_set_count(subscribers, subscribers->count + 1);
     subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
-    if (subscriber->key != NULL)
-        subscribers_look_by(subscribers, &subscribers->keys_ns,
-                            subscribers_now(subscribers) + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS);
+    if (subscriber->apikey != NULL)
+        subscribers_look_by(subscribers, &subscribers->apikeys_ns,
+                            subscribers_now(subscribers) + APIKEY_REFS_CHECK_MS * NS_PER_MS);
     subscriber_subscribe(subscriber);
     *out = subscriber;
     return 0;
@@ -435,7 +435,7 @@ static bool subscriber_begin_to_close(struct subscriber *subscriber, unsigned co
     if (code == SUBSCRIBER_CODE_SLOW)
         subscriber_tell_slow(subscriber->subscribers);
     subscriber_unsubscribe(subscriber);
-    subscriber_forget_key(subscriber);
+    subscriber_forget_apikey(subscriber);
     subscriber_set_full(subscriber, false);
     subscriber_set_state(subscriber, SUBSCRIBER_CLOSING);
     subscriber_set_deadline(subscriber, subscriber_goodbye_ms(subscriber));

@@ -31,15 +31,14 @@
 #include "base/heap.h"
 #include "base/log_limit.h"
 #include "procs/gateway/loop/timers.h"
+#include "procs/gateway/streams/apikey_refs.h"
 #include "procs/gateway/streams/frames.h"
-#include "procs/gateway/streams/subscriber_keys.h"
 #include "shm/subscriber_count.h"
 #include "shm/traffic.h"
 
 #define SUBSCRIBER_STALL_MS 1000
 #define SUBSCRIBER_STALL_LOOK_MS 250
-#define SUBSCRIBER_KEYS_LOOK_MS 200 /* between two checks for deleted API keys */
-#define SUBSCRIBER_RETRY_MS 25      /* after the link did not accept a subscription */
+#define SUBSCRIBER_RETRY_MS 25 /* after the link did not accept a subscription */
 /* For the socket to take the goodbye. A slow client has to read everything before it first. */
 #define SUBSCRIBER_GOODBYE_MS 5000
 #define SUBSCRIBER_GOODBYE_SLOW_MS 30000
@@ -139,8 +138,8 @@ struct subscriber {
     uint64_t number; /* on the link; 0: none */
     struct scope scope;
     struct traffic_count *scope_count; /* of its scope */
-    struct subscriber_key *key;        /* NULL: root's, or CLOSING */
-    TAILQ_ENTRY(subscriber) same_key;
+    struct apikey_ref *apikey;         /* NULL: root's, or CLOSING */
+    TAILQ_ENTRY(subscriber) same_apikey;
     uint8_t *topic;
     uint32_t topic_len;
     bool from_now, rewinds, is_stale, wants_positions;
@@ -165,7 +164,7 @@ struct subscribers_wire { /* to the worker: 0, E_PEER_DOWN, E_BUSY */
     int (*unsubscribe)(void *arg, uint64_t number);
     int (*credit)(void *arg, uint64_t number, uint64_t bytes);
     /* Marks deleted keys, in one step. Returns true if there are more keys to check. */
-    bool (*look_at_keys)(void *arg, struct subscriber_keys *keys);
+    bool (*check_apikeys)(void *arg, struct apikey_refs *keys);
     void (*on_turn)(void *arg); /* subscribers_are_behind may have become false; may be NULL */
     void *arg;
     bool is_of_watchers; /* it leads to a feed */
@@ -196,12 +195,12 @@ struct subscribers {                     /* what the subscribers of one worker's
     uint64_t until_ns;         /* when this turn's time ends */
     uint64_t paused_ns;        /* since when the loop does other work */
     unsigned done;             /* subscribers served in this turn */
-    struct subscriber_keys keys;
-    uint64_t late_ns;                     /* no deadline is earlier */
-    uint64_t stall_ns, keys_ns, retry_ns; /* when to check next; TIMER_NEVER: no need */
-    uint64_t reached;                     /* EVENT_REACHED of this connection of the link */
-    uint64_t link_due;                    /* of the link's window, not paid back yet */
-    struct log_limit slow_log_limit;      /* of the log lines about slow clients */
+    struct apikey_refs apikeys;
+    uint64_t late_ns;                        /* no deadline is earlier */
+    uint64_t stall_ns, apikeys_ns, retry_ns; /* when to check next; TIMER_NEVER: no need */
+    uint64_t reached;                        /* EVENT_REACHED of this connection of the link */
+    uint64_t link_due;                       /* of the link's window, not paid back yet */
+    struct log_limit slow_log_limit;         /* of the log lines about slow clients */
     uint64_t slow_count; /* slow clients that were closed since the last such line */
     bool link_is_up, is_stopping;
 };

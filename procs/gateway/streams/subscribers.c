@@ -174,21 +174,22 @@ static void subscribers_look_at_stalls(struct subscribers *subscribers, uint64_t
                                 : now_ns + SUBSCRIBER_STALL_LOOK_MS * NS_PER_MS;
 }
 
-static void subscribers_look_at_keys(struct subscribers *subscribers, uint64_t now_ns)
+static void subscribers_check_apikeys(struct subscribers *subscribers, uint64_t now_ns)
 {
     const struct subscribers_wire *wire = &subscribers->wire;
-    if (subscribers->keys.table.count > 0 && wire->look_at_keys(wire->arg, &subscribers->keys))
-        subscribers->keys_ns = now_ns;
+    if (subscribers->apikeys.table.count > 0 &&
+        wire->check_apikeys(wire->arg, &subscribers->apikeys))
+        subscribers->apikeys_ns = now_ns;
     else
-        subscribers->keys_ns = subscribers->keys.table.count > 0
-                                   ? now_ns + SUBSCRIBER_KEYS_LOOK_MS * NS_PER_MS
-                                   : TIMER_NEVER;
+        subscribers->apikeys_ns = subscribers->apikeys.table.count > 0
+                                      ? now_ns + APIKEY_REFS_CHECK_MS * NS_PER_MS
+                                      : TIMER_NEVER;
 }
 
 static void subscribers_close_revoked(struct subscribers *subscribers)
 {
-    struct subscriber_key *key;
-    while ((key = TAILQ_FIRST(&subscribers->keys.gone)) != NULL &&
+    struct apikey_ref *key;
+    while ((key = TAILQ_FIRST(&subscribers->apikeys.gone)) != NULL &&
            subscribers_have_time(subscribers))
         subscriber_close_soon(TAILQ_FIRST(&key->subscribers), SUBSCRIBER_CODE_REVOKED);
 }
@@ -206,8 +207,8 @@ static uint64_t subscribers_due_ns(const struct subscribers *subscribers)
     const uint64_t dues[] = {subscribers->late_ns,
                              subscribers->retry_ns,
                              subscribers->stall_ns,
-                             subscribers->keys_ns,
-                             TAILQ_EMPTY(&subscribers->keys.gone) ? TIMER_NEVER : 0,
+                             subscribers->apikeys_ns,
+                             TAILQ_EMPTY(&subscribers->apikeys.gone) ? TIMER_NEVER : 0,
                              has_work ? 0 : TIMER_NEVER,
                              subscribers_ping_due(subscribers)};
     uint64_t due_ns = TIMER_NEVER;
@@ -231,8 +232,8 @@ static void subscribers_on_timer(void *arg)
     }
     if (subscribers->stall_ns <= now_ns)
         subscribers_look_at_stalls(subscribers, now_ns);
-    if (subscribers->keys_ns <= now_ns)
-        subscribers_look_at_keys(subscribers, now_ns);
+    if (subscribers->apikeys_ns <= now_ns)
+        subscribers_check_apikeys(subscribers, now_ns);
     subscribers_begin_turn(subscribers);
     subscribers_close_revoked(subscribers);
     subscribers_ping(subscribers, now_ns);
@@ -263,7 +264,7 @@ struct subscribers *subscribers_new(const struct config *config,
     TAILQ_INIT(&subscribers->passing);
     TAILQ_INIT(&subscribers->touched);
     TAILQ_INIT(&subscribers->full);
-    subscribers->late_ns = subscribers->stall_ns = subscribers->keys_ns = subscribers->retry_ns =
+    subscribers->late_ns = subscribers->stall_ns = subscribers->apikeys_ns = subscribers->retry_ns =
         TIMER_NEVER;
     return subscribers;
 }
@@ -280,7 +281,7 @@ void subscribers_free(struct subscribers **subscribers)
     if (*subscribers == NULL)
         return;
     subscribers_each(*subscribers, subscriber_end);
-    subscriber_keys_fini(&(*subscribers)->keys);
+    apikey_refs_fini(&(*subscribers)->apikeys);
     timer_clear(&(*subscribers)->timer);
     heap_free(&(*subscribers)->pings);
     free((*subscribers)->places);

@@ -291,7 +291,7 @@ static int on_credit(void *arg, uint64_t number, uint64_t bytes)
     return 0;
 }
 
-static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
+static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
 {
     (void)arg;
     (void)keys;
@@ -308,7 +308,7 @@ void feeding_start(enum map_kind kind)
     static const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                                  .unsubscribe = on_unsubscribe,
                                                  .credit = on_credit,
-                                                 .look_at_keys = on_look_at_keys};
+                                                 .check_apikeys = on_check_apikeys};
     char path[128];
     feeding.kind = kind;
     feeding.worker = kind == MAP_VOLATILE ? PROC_CACHEQ : PROC_STORAGE;

@@ -36,13 +36,13 @@ static int on_credit(void *arg, uint64_t number, uint64_t bytes)
     return 0;
 }
 
-static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
+static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
 {
     (void)arg;
-    subscriber_keys_begin_round(keys);
-    for (struct subscriber_key *key; (key = subscriber_keys_next(keys)) != NULL;) {
+    apikey_refs_begin_round(keys);
+    for (struct apikey_ref *key; (key = apikey_refs_next(keys)) != NULL;) {
         if (subscribing.keys_are_gone)
-            subscriber_key_set_gone(keys, key);
+            apikey_ref_set_gone(keys, key);
     }
     return false;
 }
@@ -97,7 +97,7 @@ void subscribing_start(void)
     static const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                                  .unsubscribe = on_unsubscribe,
                                                  .credit = on_credit,
-                                                 .look_at_keys = on_look_at_keys};
+                                                 .check_apikeys = on_check_apikeys};
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/seats", folder);
     cr_assert_eq(subscriber_count_open(&seats, path, 0), 0);

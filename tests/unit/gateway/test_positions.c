@@ -43,7 +43,7 @@ static int on_credit(void *arg, uint64_t unused, uint64_t bytes)
     return 0;
 }
 
-static bool on_look_at_keys(void *arg, struct subscriber_keys *keys)
+static bool on_check_apikeys(void *arg, struct apikey_refs *keys)
 {
     (void)arg;
     (void)keys;
@@ -93,7 +93,7 @@ static void start(bool is_of_watchers, uint64_t index)
     const struct subscribers_wire wire = {.subscribe = on_subscribe,
                                           .unsubscribe = on_unsubscribe,
                                           .credit = on_credit,
-                                          .look_at_keys = on_look_at_keys,
+                                          .check_apikeys = on_check_apikeys,
                                           .is_of_watchers = is_of_watchers};
     const struct subscriber_params params = {
         .topic = slice_text("t"), .from_now = true, .deadline_ns = UINT64_MAX, .placed = on_placed};

@@ -371,14 +371,14 @@ Test(subscriber, a_deleted_key_ends_those_that_came_with_it)
     subscribing_pass_ms(1000);
     cr_assert_eq(open.code, 0);
     subscribing.keys_are_gone = true;
-    subscribing_pass_ms(SUBSCRIBER_KEYS_LOOK_MS + 10);
+    subscribing_pass_ms(APIKEY_REFS_CHECK_MS + 10);
     cr_assert_eq(open.code, SUBSCRIBER_CODE_REVOKED);
     cr_assert_eq(waiting.placed, E_SCOPE_GONE);
     cr_assert_eq(ours.code, 0);
     subscriber_lost(open.subscriber);
-    subscribing_pass_ms(SUBSCRIBER_KEYS_LOOK_MS + 10);
+    subscribing_pass_ms(APIKEY_REFS_CHECK_MS + 10);
     cr_assert_gt(fake_time_next_ns(),
-                 fake_now_ns + UINT64_C(10) * SUBSCRIBER_KEYS_LOOK_MS * MS); /* no need */
+                 fake_now_ns + UINT64_C(10) * APIKEY_REFS_CHECK_MS * MS); /* no need */
 }
 
 Test(subscriber, a_stop_ends_all_and_lets_nobody_in)

@@ -140,7 +140,7 @@ Test(subscriber_turns, many_of_a_deleted_key_end_in_several_turns)
     static const uint8_t key[SHA256_BYTES] = {1};
     open_many(key);
     subscribing.keys_are_gone = true;
-    fake_now_ns += UINT64_C(2) * SUBSCRIBER_KEYS_LOOK_MS * MS;
+    fake_now_ns += UINT64_C(2) * APIKEY_REFS_CHECK_MS * MS;
     for (unsigned turns = 0; told() < MANY; turns++) {
         unsigned before = told();
         cr_assert_leq(fake_time_next_ns(), fake_now_ns);

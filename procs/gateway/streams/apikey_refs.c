@@ -1,5 +1,5 @@
-/* subscriber_keys.c - API keys in a table by their hash, and in a list by their last check. */
-#include "procs/gateway/streams/subscriber_keys.h"
+/* apikey_refs.c - API keys in a table by their hash, and in a list by their last check. */
+#include "procs/gateway/streams/apikey_refs.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -7,13 +7,12 @@
 #include "base/bytes.h"
 #include "base/check.h"
 
-struct subscriber_key *subscriber_key_take(struct subscriber_keys *keys,
-                                           const uint8_t hash[SHA256_BYTES])
+struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES])
 {
     struct table_entry *at = table_first(&keys->table, bytes_get_u64(hash));
-    while (at != NULL && memcmp(((struct subscriber_key *)at)->hash, hash, SHA256_BYTES) != 0)
+    while (at != NULL && memcmp(((struct apikey_ref *)at)->hash, hash, SHA256_BYTES) != 0)
         at = table_next(at);
-    struct subscriber_key *key = (struct subscriber_key *)at;
+    struct apikey_ref *key = (struct apikey_ref *)at;
     if (keys->table.count == 0) {
         TAILQ_INIT(&keys->in_order);
         TAILQ_INIT(&keys->gone);
@@ -29,9 +28,9 @@ struct subscriber_key *subscriber_key_take(struct subscriber_keys *keys,
     return key;
 }
 
-void subscriber_key_release(struct subscriber_keys *keys, struct subscriber_key **key)
+void apikey_ref_release(struct apikey_refs *keys, struct apikey_ref **key)
 {
-    struct subscriber_key *old = *key;
+    struct apikey_ref *old = *key;
     *key = NULL;
     if (old == NULL || --old->users > 0)
         return;
@@ -42,15 +41,15 @@ void subscriber_key_release(struct subscriber_keys *keys, struct subscriber_key 
     free(old);
 }
 
-void subscriber_keys_begin_round(struct subscriber_keys *keys)
+void apikey_refs_begin_round(struct apikey_refs *keys)
 {
     keys->round++;
     keys->is_looking = true;
 }
 
-struct subscriber_key *subscriber_keys_next(struct subscriber_keys *keys)
+struct apikey_ref *apikey_refs_next(struct apikey_refs *keys)
 {
-    struct subscriber_key *key = TAILQ_FIRST(&keys->in_order);
+    struct apikey_ref *key = TAILQ_FIRST(&keys->in_order);
     keys->is_looking = key != NULL && key->round != keys->round;
     if (!keys->is_looking)
         return NULL;
@@ -60,7 +59,7 @@ struct subscriber_key *subscriber_keys_next(struct subscriber_keys *keys)
     return key;
 }
 
-void subscriber_key_set_gone(struct subscriber_keys *keys, struct subscriber_key *key)
+void apikey_ref_set_gone(struct apikey_refs *keys, struct apikey_ref *key)
 {
     if (key->is_gone)
         return;
@@ -68,7 +67,7 @@ void subscriber_key_set_gone(struct subscriber_keys *keys, struct subscriber_key
     TAILQ_INSERT_HEAD(&keys->gone, key, gone);
 }
 
-void subscriber_keys_fini(struct subscriber_keys *keys)
+void apikey_refs_fini(struct apikey_refs *keys)
 {
     CHECK(keys->table.count == 0);
     table_free(&keys->table);

@@ -1,4 +1,4 @@
-/* atomics.c - counters: durable, apart from values, never below 0. */
+/* counters.c - counters, whose paths say "atomic": durable, apart from values, never below 0. */
 
 #include "base/check.h"
 #include "base/error.h"
@@ -7,7 +7,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
 
-static struct buf *atomics_begin_answer(struct request *request, struct slice key, int64_t value)
+static struct buf *counters_begin_answer(struct request *request, struct slice key, int64_t value)
 {
     struct buf *out = request_answer(request);
     json_begin(out);
@@ -16,7 +16,7 @@ static struct buf *atomics_begin_answer(struct request *request, struct slice ke
     return out;
 }
 
-int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
+int call_counters_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct atomic_view atomic = {0};
@@ -25,48 +25,48 @@ int call_atomics_get(struct request *request, struct map *map, MDB_txn *txn)
     int error = atomic_get(txn, map_database(map, MAP_ATOMICS), &request->who.scope, key, &atomic);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    json_end(atomics_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0));
+    json_end(counters_begin_answer(request, key, error == 0 ? (int64_t)atomic.value : 0));
     request_reply(request);
     return 0;
 }
 
 /* The index is for a check in a later transaction. */
-void call_atomics_got(struct request *request, const struct inflight_outcome *outcome)
+void call_counters_got(struct request *request, const struct inflight_outcome *outcome)
 {
     struct slice text;
     int64_t value;
     uint64_t index = values_split_result(outcome->detail, &text);
     CHECK(body_parse_integer(text, &value));
-    struct buf *out = atomics_begin_answer(request, request->write.key, value);
+    struct buf *out = counters_begin_answer(request, request->write.key, value);
     json_put_uint(out, "index", index);
     json_end(out);
     request_reply(request);
 }
 
-static void atomics_put_members(struct buf *out, const void *item)
+static void counters_put_members(struct buf *out, const void *item)
 {
     const struct atomic_view *atomic = item;
     json_put_counter(out, (int64_t)atomic->value);
 }
 
-static bool atomics_list_one(struct slice key, const struct atomic_view *atomic, void *arg)
+static bool counters_list_one(struct slice key, const struct atomic_view *atomic, void *arg)
 {
     struct page *page = arg;
-    return page_add(page, key, 0, page->with_values ? atomics_put_members : NULL, atomic);
+    return page_add(page, key, 0, page->with_values ? counters_put_members : NULL, atomic);
 }
 
-int call_atomics_iterate(struct request *request, struct map *map, MDB_txn *txn)
+int call_counters_iterate(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct page page;
     if (!page_begin(&page, request))
         return 0;
     int error = atomic_scan(txn, map_database(map, MAP_ATOMICS), &request->who.scope, page.prefix,
-                            page.after, atomics_list_one, &page);
+                            page.after, counters_list_one, &page);
     return page_end(&page, request, error);
 }
 
 /* The number 0 keeps the command of level 0, so it works during an upgrade. */
-void call_atomics_new(struct request *request)
+void call_counters_new(struct request *request)
 {
     struct command command;
     if (!write_take(request, &command))

@@ -1,10 +1,10 @@
-/* go_entities.c - calls of the Go INSI about entities. An entity is an API key with its aliases and
+/* entities.c - calls of the Go INSI about entities. An entity is an API key with its aliases and
  * the limits of its scope.
  *
  * The first step of each call reads the body. Before each later step, the row's look() fills
  * entities from the maps. It may run again if the lease changes, so only write() makes progress. */
 #include "base/error.h"
-#include "procs/gateway/api/go_limits.h"
+#include "procs/gateway/api/api_keys.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/limits.h"
 #include "procs/gateway/json/write.h"

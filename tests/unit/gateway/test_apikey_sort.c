@@ -1,9 +1,9 @@
-/* test_key_list.c - lists of API keys, against qsort. */
+/* test_apikey_sort.c - lists of API keys, against qsort. */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
 #include "base/rng.h"
-#include "procs/gateway/api/key_list.h"
+#include "procs/gateway/api/api_keys.h"
 
 #define KEYS_MAX 500
 
@@ -17,14 +17,15 @@ static int order(const void *left, const void *right)
     return memcmp(a->scope.id, b->scope.id, SCOPE_BYTES);
 }
 
-static void check(const struct key_list *list, const struct apikey_place *expected, unsigned count)
+static void check(const struct apikey_sort *list, const struct apikey_place *expected,
+                  unsigned count)
 {
     cr_assert_eq(list->count, count);
     for (unsigned i = 0; i < count; i++)
         cr_assert_eq(order(&list->places[i], &expected[i]), 0);
 }
 
-Test(key_list, pages_are_the_whole_in_order_whatever_their_size)
+Test(apikey_sort, pages_are_the_whole_in_order_whatever_their_size)
 {
     for (uint64_t seed = 1; seed <= 500; seed++) {
         struct rng rng;
@@ -42,11 +43,11 @@ Test(key_list, pages_are_the_whole_in_order_whatever_their_size)
         memcpy(sorted, places, sizeof(sorted));
         qsort(sorted, count, sizeof(sorted[0]), order);
         for (unsigned at = 0; at <= count;) {
-            struct key_list list;
-            key_list_init(&list, &after, limit);
+            struct apikey_sort list;
+            apikey_sort_init(&list, &after, limit);
             for (unsigned i = 0; i < count; i++)
-                key_list_add(&list, &places[i]);
-            while (!key_list_sort(&list))
+                apikey_sort_add(&list, &places[i]);
+            while (!apikey_sort_continue(&list))
                 continue;
             bool is_cut = limit > 0 && count - at > limit;
             check(&list, sorted + at, is_cut ? limit : count - at);
@@ -54,7 +55,7 @@ Test(key_list, pages_are_the_whole_in_order_whatever_their_size)
             at = is_cut ? at + limit : count + 1;
             if (is_cut)
                 after = list.places[limit - 1];
-            key_list_fini(&list);
+            apikey_sort_fini(&list);
         }
     }
 }

@@ -1,4 +1,4 @@
-/* go_node.c - calls of the Go INSI about this node: its request rates, and its subscribers. */
+/* node.c - calls of the Go INSI about this node: its request rates, and its subscribers. */
 #include <stdio.h>
 
 #include "base/clock.h"

@@ -1,5 +1,4 @@
-/* system.c - how the node is. */
-
+/* health.c - the health of this node: /ping, /healthz and /readyz. */
 #include <string.h>
 
 #include "base/amount.h"
@@ -8,7 +7,7 @@
 #include "procs/gateway/json/write.h"
 
 /* Adds what the token may do. The name does not show that: an API key may be called "root". */
-static void system_say_access(struct buf *out, const struct identity *who)
+static void health_say_access(struct buf *out, const struct identity *who)
 {
     struct slice rights[2 * __builtin_popcount(TOKEN_ALL_RIGHTS)];
     unsigned count = 0;
@@ -23,7 +22,7 @@ static void system_say_access(struct buf *out, const struct identity *who)
 }
 
 /* All fields are strings, because clients may decode the answer as a map of strings. */
-void call_system_ping(struct request *request)
+void call_health_ping(struct request *request)
 {
     const struct request_shared *shared = request->shared;
     char uptime[AMOUNT_BYTES];
@@ -38,14 +37,14 @@ void call_system_ping(struct request *request)
     json_put_text(out, "node", shared->process->node);
     json_put_text(out, "leader", lease.leader);
     json_put_text(out, "uptime", uptime);
-    system_say_access(out, &request->who);
+    health_say_access(out, &request->who);
     json_end(out);
     request_reply(request);
 }
 
 /* Names this node and the voters that it cannot reach, for `insic ready`. These are headers,
  * because health checks may compare the whole body. */
-static void system_reply_with_names(struct request *request)
+static void health_reply_with_names(struct request *request)
 {
     struct {
         struct reply_header list[3];
@@ -61,7 +60,7 @@ static void system_reply_with_names(struct request *request)
 }
 
 /* insic asks for the level before it writes. The answer needs neither a token nor a map. */
-void call_system_healthz(struct request *request)
+void call_health_healthz(struct request *request)
 {
     const struct board *board = request->shared->board;
     struct buf *out = request_answer(request);
@@ -72,12 +71,12 @@ void call_system_healthz(struct request *request)
     else
         json_put_bool(out, "level_known", false);
     json_end(out);
-    system_reply_with_names(request);
+    health_reply_with_names(request);
 }
 
-/* A linearizable read calls this, so the node is ready, unless a worker cannot start or waits for
- * room. Then the node serves what it has, and falls behind. */
-int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn)
+/* A linearizable read calls this, so the node is ready, unless a worker cannot start or lacks
+ * space. Then the node serves what it has, and falls behind. */
+int call_health_readyz(struct request *request, struct map *map, MDB_txn *txn)
 {
     (void)map;
     (void)txn;
@@ -97,6 +96,6 @@ int call_system_readyz(struct request *request, struct map *map, MDB_txn *txn)
     json_begin(out);
     json_put_text(out, "status", "ok");
     json_end(out);
-    system_reply_with_names(request);
+    health_reply_with_names(request);
     return 0;
 }

@@ -1,0 +1,38 @@
+/* api_keys.h - the parts of api_keys.c that other calls use, and the sorting of its list. */
+#ifndef INSI_GATEWAY_API_API_KEYS_H
+#define INSI_GATEWAY_API_API_KEYS_H
+
+#include "procs/gateway/request/request.h"
+#include "shm/apikeys.h"
+
+/* Takes the id of an API key or of a scope, into the request's memory. If value is NULL, the target
+ * stays as it is. False: it has built a refusal. */
+bool api_keys_take_scope(struct request *request, const struct body_value *value,
+                         struct slice *target);
+
+void api_keys_put_aliases(struct buf *out, const struct apikey_aliases *aliases); /* "aliases" */
+
+/* Puts API keys in the order of their creation, while the map has no index for that.
+ *
+ * The map has them by hash, so a list is made in three parts: every key is added, then they are put
+ * in order, then they are taken from the first on. With a limit only that many are kept, the first
+ * ones after the place given. Each part can be done in pieces.
+ */
+struct apikey_sort {
+    struct apikey_place after; /* zero: from the first on */
+    unsigned limit;            /* 0: none */
+    /* its own */
+    struct apikey_place *places; /* a heap, the last one on top; then in order from `unsorted` on */
+    unsigned count, capacity, unsorted;
+    bool is_cut; /* there are more than the limit */
+};
+
+void apikey_sort_init(struct apikey_sort *list, const struct apikey_place *after, unsigned limit);
+void apikey_sort_fini(struct apikey_sort *list);
+
+void apikey_sort_add(struct apikey_sort *list, const struct apikey_place *place);
+
+/* When all are added: puts some of them in their order. False: there are more to do. */
+bool apikey_sort_continue(struct apikey_sort *list);
+
+#endif

@@ -1,0 +1,49 @@
+/* apikey_refs.h - the API keys of clients that stay, such as subscribers, each once. So the gateway
+ * checks each key, and not each client, when it looks for deleted ones. */
+#ifndef INSI_GATEWAY_STREAMS_APIKEY_REFS_H
+#define INSI_GATEWAY_STREAMS_APIKEY_REFS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/queue.h>
+
+#include "base/hash.h"
+#include "base/table.h"
+
+#define APIKEY_REFS_CHECK_MS 200 /* between two checks for deleted API keys */
+
+struct subscriber;
+
+struct apikey_ref { /* shared by the subscribers that came with it */
+    struct table_entry entry;
+    uint8_t hash[SHA256_BYTES];
+    unsigned users;
+    uint64_t round; /* in which it was checked last */
+    TAILQ_ENTRY(apikey_ref) in_order, gone;
+    TAILQ_HEAD(, subscriber) subscribers; /* that end when the key is deleted */
+    bool is_gone;                         /* the key was deleted */
+};
+
+TAILQ_HEAD(apikey_ref_list, apikey_ref);
+
+struct apikey_refs { /* zeroed before first use */
+    struct table table;
+    struct apikey_ref_list in_order; /* those that this round has not checked come first */
+    struct apikey_ref_list gone;     /* deleted, and there are still subscribers */
+    uint64_t round;
+    bool is_looking;
+};
+
+/* Returns the entry of this hash, and counts one more user. */
+struct apikey_ref *apikey_ref_take(struct apikey_refs *keys, const uint8_t hash[SHA256_BYTES]);
+void apikey_ref_release(struct apikey_refs *keys, struct apikey_ref **key); /* NULL is fine */
+void apikey_refs_fini(struct apikey_refs *keys); /* when no key is in use */
+
+/* A round checks every key once, in as many steps as it takes. Keys may be added and removed
+ * meanwhile. next returns a key that this round has not checked yet, and NULL at its end. */
+void apikey_refs_begin_round(struct apikey_refs *keys);
+struct apikey_ref *apikey_refs_next(struct apikey_refs *keys);
+
+void apikey_ref_set_gone(struct apikey_refs *keys, struct apikey_ref *key);
+
+#endif
