@@ -95,18 +95,15 @@ void admin_rpc_on_up(struct admin_rpc *rpc)
     admin_rpc_send_all(rpc);
 }
 
-/* The search starts from the beginning each time, because done may begin and cancel other calls. */
+/* A change that was sent keeps its id, so it is not repeated, and ends in the next turn. */
 void admin_rpc_on_down(struct admin_rpc *rpc)
 {
-    struct admin_open_call *open = TAILQ_FIRST(&rpc->calls);
-    while (open != NULL) {
-        if (admin_rpc_may_have_changed(open)) {
-            admin_rpc_give_up(open);
-            open = TAILQ_FIRST(&rpc->calls);
-        } else {
+    struct admin_open_call *open;
+    TAILQ_FOREACH (open, &rpc->calls, line) {
+        if (admin_rpc_may_have_changed(open))
+            timer_set(&open->wait.deadline, 0);
+        else
             open->id = 0;
-            open = TAILQ_NEXT(open, line);
-        }
     }
     timer_clear(&rpc->retry_timer);
 }

@@ -138,6 +138,7 @@ Test(admin_rpc, with_the_connection_a_change_is_lost_and_a_question_asked_again)
     wire_error = E_PEER_DOWN;
     begin(&unsent, true);
     admin_rpc_on_down(&rpc);
+    fake_time_pass(0);
     cr_assert_eq(change.told, 1);
     cr_assert_eq(change.error, E_OUTCOME_UNKNOWN);
     cr_assert_eq(cluster.told + unsent.told, 0);
