@@ -16,6 +16,9 @@ import { post, type CallOptions, type Transport } from "./transport.js";
 import { encode, Entry, eventFields, type Value } from "./value.js";
 import { Mirror, watch, type MirrorOptions, type Update, type WatchOptions } from "./watch.js";
 
+/** The server refuses a longer `wait`. */
+const LONGEST_WAIT = 60;
+
 /** Creates a client. It opens connections only when calls need them. */
 export function connect(options: ConnectOptions = {}): Client {
   return new Client(new Context(settingsOf(options)));
@@ -132,7 +135,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     const request = body
       ? post(path, body, { keyed: !takesNoKey, strict: false })
       : { method: "GET", path };
-    const patience = this.#transport.patience * (takesNoKey ? 2 : 1) + (Number(wait) || 0);
+    const hold = Number(wait) > 0 ? Math.min(Number(wait), LONGEST_WAIT) : 0;
+    const patience = this.#transport.patience * (takesNoKey ? 2 : 1) + hold;
     const reply = this.#transport.send<Body>(request, {
       effect,
       signal: options?.signal,

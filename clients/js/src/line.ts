@@ -7,7 +7,7 @@ import { post, type Reply, type Transport } from "./transport.js";
 /** The longest wait of one request. The server allows 60 s, but a frozen node costs all of it. */
 export const HOLD = 10;
 
-/** How late the end of a wait may be reported. */
+/** A node that has not answered this long after the end of a wait counts as frozen. */
 const LATE = 1;
 
 /** Waits that end this close to each other count as the same. */

@@ -1,0 +1,28 @@
+// tests/clients/test_js.py runs these tests, and names a node in INSI_ENDPOINT and INSI_API_KEY.
+import { once } from "node:events";
+import { createServer, type RequestListener } from "node:http";
+import type { AddressInfo } from "node:net";
+
+import { connect, type Client, type ConnectOptions } from "insi";
+import { onTestFinished } from "vitest";
+
+/** A client that is closed after the test. */
+export function client(options?: ConnectOptions): Client {
+  const db = connect(options);
+  onTestFinished(() => db.close());
+  return db;
+}
+
+/** The URL of a server that plays a node until the end of the test. */
+export async function serve(listener: RequestListener): Promise<string> {
+  const server = createServer(listener).listen(0, "127.0.0.1");
+  onTestFinished(() => server.close().closeAllConnections());
+  await once(server, "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** A promise, and the function that resolves it. */
+export function latch(): [Promise<void>, () => void] {
+  let open!: () => void;
+  return [new Promise((resolve) => (open = resolve)), open];
+}

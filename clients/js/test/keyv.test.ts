@@ -1,0 +1,45 @@
+import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
+import { connect } from "insi";
+import { KeyvInsi } from "insi/keyv";
+import Keyv from "keyv";
+import * as vitest from "vitest";
+
+const { afterAll, describe, expect, test } = vitest;
+const client = connect();
+const store = () => new KeyvInsi({ client });
+afterAll(() => client.close());
+
+describe("Keyv's suite", () => keyvTestSuite(vitest, Keyv, store));
+describe("Keyv's suite for iterators", () => keyvIteratorTests(vitest, Keyv, store));
+
+test("an entry lasts for its ttl, and at most for maxTtl", async () => {
+  const keyv = new Keyv({ store: new KeyvInsi({ client, maxTtl: 1000 }), namespace: "ttl" });
+  for (const [ttl, seconds] of [
+    [500_000, 500],
+    [undefined, 1000],
+    [Infinity, 1000],
+  ] as const) {
+    expect(await keyv.set("k", 1, ttl)).toBe(true);
+    const entry = await client.cache.get("keyv/ttl/ttl:k");
+    expect(entry?.ttl).toBeGreaterThan(seconds - 100);
+    expect(entry?.ttl).toBeLessThanOrEqual(seconds);
+  }
+});
+
+test("clear removes its own namespace and nothing else, also without Keyv's prefix", async () => {
+  const own = new Keyv({ store: store(), namespace: "a", useKeyPrefix: false });
+  const others = ["a:b", "a/b"].map((namespace) => new Keyv({ store: store(), namespace }));
+  for (const keyv of [own, ...others]) await keyv.set("k", 1);
+  await client.cache.set("foreign", "1");
+  await own.clear();
+  expect(await own.get("k")).toBeUndefined();
+  for (const keyv of others) expect(await keyv.get("k")).toBe(1);
+  expect(await client.cache.get("foreign")).toBeDefined();
+});
+
+test("disconnect closes only a client of the store's own", async () => {
+  const [own, shared] = [new KeyvInsi(), store()];
+  await Promise.all([own.disconnect(), shared.disconnect()]);
+  await expect(own.get("k")).rejects.toThrow("closed");
+  expect(await shared.get("k")).toBeUndefined();
+});

@@ -1,0 +1,53 @@
+// What tests/clients/test_js.py does in a page, whose origin is not that of the node.
+import { connect } from "../dist/index.js";
+
+const nameOf = (failing) => failing.then(String, (error) => error.name);
+
+export async function tour({ endpoints, token }) {
+  const seen = {};
+  const retryAfters = [];
+  let pingInterval;
+  const db = connect({
+    endpoints,
+    token,
+    async fetch(url, init) {
+      const response = await fetch(url, init);
+      pingInterval ??= response.headers.get("ping-interval");
+      if (response.status === 429) retryAfters.push(response.headers.get("retry-after"));
+      return response;
+    },
+  });
+
+  await db.set("bytes", new Uint8Array([255, 0]));
+  seen.bytes = [...(await db.get("bytes")).bytes];
+  seen.missing = (await db.get("missing")) ?? null;
+  seen.refusal = await nameOf(db.create("bytes", "again"));
+  seen.counter = String(await db.counter("n").add(2n ** 60n + 1n));
+
+  const events = await db.subscribe("t").ready();
+  await db.publish("t", "é\u2028");
+  seen.event = (await events.next()).value.value;
+  seen.pingInterval = pingInterval;
+  seen.mirror = [...(await db.mirror("byt")).keys()];
+
+  const lock = await db.lock("l");
+  await db.tx().holds(lock).push("jobs", "9").commit();
+  const stop = new AbortController();
+  await db.queue("jobs").work((job) => stop.abort(job.tx.set("done", job.value)), stop);
+  seen.job = (await db.get("done")).value;
+
+  const file = new Blob(["hello"], { type: "text/plain" });
+  const index = await db.blobs.put("a/../b", file, { ifAbsent: true });
+  const blob = await db.blobs.get("a/../b");
+  const text = await new Response(blob.body).text();
+  seen.blob = [blob.size, blob.contentType, blob.index === index, text];
+  await db.blobs.delete("a/../b", { ifIndex: index });
+
+  // The test limits the rate of the cache.
+  while (retryAfters.length === 0) await db.cache.get("k");
+  seen.retryAfter = retryAfters[0];
+
+  await db.close();
+  seen.stranger = await nameOf(connect({ endpoints, token: "insi_unknown" }).get("k"));
+  return seen;
+}

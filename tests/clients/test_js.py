@@ -1,0 +1,212 @@
+"""The TypeScript library: its own tests, its package, its README, and a page in Chromium."""
+
+import functools
+import http.server
+import json
+import os
+import re
+import shutil
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+
+from harness import binaries
+from harness.certificates import Authority
+from harness.client import expect
+
+LIBRARY = Path(binaries.SOURCE, "clients/js")
+TOOLS = LIBRARY / "node_modules/.bin"
+
+
+def run(*command, folder=LIBRARY, **variables):
+    """The output of a command, which must end by itself, with success."""
+    done = subprocess.run(
+        command,
+        cwd=folder,
+        env=os.environ | variables,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=150,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout
+    return done.stdout
+
+
+def script(source, **variables):
+    return run("node", "--input-type=module", "--eval", source, **variables)
+
+
+@pytest.fixture
+def variables(shared, token):
+    return {"INSI_ENDPOINT": f"http://127.0.0.1:{shared.http_port}", "INSI_API_KEY": token}
+
+
+def test_its_own_tests_and_those_of_keyv(variables):
+    run(TOOLS / "vitest", "run", **variables)
+
+
+def test_a_process_ends_by_itself_after_close(api, variables):
+    """Whatever is left running here would keep it alive for minutes."""
+    expect(api.blob("PUT", "b", bytes(8_000_000)), 200)
+    source = """
+        import { connect } from "insi";
+        const db = connect();
+        await db.queue("jobs", { lease: 900 }).push("x");
+        await db.queue("jobs", { lease: 900 }).pop();
+        await db.lock("l", { ttl: 900 });
+        await db.register("up", "1", { ttl: 900 });
+        await db.mirror("");
+        await db.subscribe("t").ready();
+        await db.blobs.get("b");
+        const lasting = Promise.allSettled([
+          db.queue("jobs").work(() => {}),
+          db.every("report", 86400, () => {}),
+          db.queue("none").pop({ wait: 900 }),
+        ]);
+        await db.get("k");
+        await db.close();
+        console.log((await lasting).map((one) => one.reason?.name ?? "ended").join());
+    """
+    assert script(source, **variables) == "ended,ended,Closed\n"
+    assert api.get_path("/lock/get", key="l").json["holders"] == []
+    expect(api.cache_get("up"), 404)
+
+
+def test_a_private_ca_needs_no_variable(make_cluster, tmp_path):
+    tls = Authority(tmp_path).sign()
+    cluster = make_cluster(tls=tls).start()
+    source = """
+        import { readFileSync } from "node:fs";
+        import { connect } from "insi";
+        const db = connect({ ca: readFileSync(process.env.CA) });
+        await db.blobs.put("b", new Blob(["private"]).stream());
+        console.log(await new Response((await db.blobs.get("b")).body).text());
+        await db.close();
+        await connect().set("k", "1").catch((error) => console.log(String(error)));
+    """
+    printed = script(
+        source,
+        CA=tls["ca"],
+        INSI_ENDPOINT=f"https://localhost:{cluster.nodes[0].http_port}",
+        INSI_API_KEY=cluster.settings.root_token(),
+    )
+    assert re.fullmatch(r"private\nUnavailable: https://.* certificate.*\n", printed)
+
+
+# ---- the package
+
+# What the examples of the README take for granted.
+DECLARATIONS = """
+declare const db: import("insi").Client, body: string, signal: AbortSignal;
+declare function price(job: import("insi").Job): Promise<string>;
+declare let cursor: string | undefined;
+"""
+
+# The first example: its job stops the worker, and its event stops the subscription.
+SURROUNDINGS = """
+const [working, subscribing] = [new AbortController(), new AbortController()];
+Object.assign(globalThis, { body: "2 apples", signal: working.signal });
+globalThis.price = async () => {
+  working.abort();
+  globalThis.signal = subscribing.signal;
+  return "30";
+};
+Object.defineProperty(globalThis, "cursor", {
+  get: () => process.env.CURSOR,
+  set: (cursor) => subscribing.abort(console.log(cursor)),
+});
+"""
+
+# The others end at their first call that lasts.
+STOPPED = """
+import { connect } from "insi";
+Object.assign(globalThis, { db: connect(), signal: AbortSignal.abort() });
+for (const example of process.argv.slice(2)) await import(example);
+await db.close();
+"""
+
+
+def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_path):
+    # Packing builds, which must not happen under the other tests' feet.
+    checkout, project = tmp_path / "checkout", tmp_path / "project"
+    shutil.copytree(LIBRARY, checkout, ignore=shutil.ignore_patterns("node_modules", "dist"))
+    (checkout / "node_modules").symlink_to(LIBRARY / "node_modules")
+    project.mkdir()
+    run("npm", "pack", "--pack-destination", project, folder=checkout)
+    shutil.rmtree(checkout)
+
+    (project / "package.json").write_text('{"type":"module"}')
+    pinned = json.loads((LIBRARY / "package.json").read_text())["devDependencies"]
+    packages = [*project.glob("*.tgz"), *(f"{n}@{pinned[n]}" for n in ("keyv", "@types/node"))]
+    run("npm", "install", "--prefer-offline", "--no-audit", *packages, folder=project)
+
+    examples = re.findall(r"^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text(), re.M | re.S)
+    for number, example in enumerate(examples):
+        (project / f"{number}.ts").write_text(example)
+    (project / "declarations.d.ts").write_text(DECLARATIONS)
+    # As in a project for Node.js alone, without the types of browsers.
+    options = {"strict": True, "module": "nodenext", "target": "es2022", "lib": ["es2022"]}
+    options |= {"types": ["node"], "skipLibCheck": False}
+    (project / "tsconfig.json").write_text(json.dumps({"compilerOptions": options}))
+    run(TOOLS / "tsc", folder=project)
+
+    index = expect(api.publish("orders.new", 9), 200).index
+    (project / "surroundings.js").write_text(SURROUNDINGS)
+    command = "node", "--import", "./surroundings.js", "0.js"
+    assert run(*command, folder=project, CURSOR=str(index - 1), **variables) == f"{index}\n"
+    assert (api.get("order:9").data, api.get("invoice:9").data) == ("2 apples", "30")
+
+    (project / "others.js").write_text(STOPPED)
+    others = [f"./{number}.js" for number in range(1, len(examples))]
+    assert "Hello" in run("node", "others.js", *others, folder=project, **variables)
+    assert api.get("report").data == "done"
+
+
+# ---- a browser
+
+
+class Files(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def origin():
+    """Serves the folder of the library."""
+    handler = functools.partial(Files, directory=LIBRARY)
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.05]).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+def test_a_page_of_another_origin(make_cluster, origin, chromium):
+    limiters = {"cache": {"limit": 1, "burst": 1}}
+    cluster = make_cluster(cors={"allowedOrigins": [origin]}, rateLimiters=limiters).start()
+    options = {
+        "endpoints": f"http://127.0.0.1:{cluster.nodes[0].http_port}",
+        "token": cluster.create_key("page"),
+    }
+    page = chromium.open(f"{origin}/test/")
+    page.run(
+        f"import('./page.js').then((page) => page.tour({json.dumps(options)}))"
+        ".catch((error) => error.stack).then((seen) => { window.seen = seen }); 0"
+    )
+    assert page.wait("window.seen", "the tour has ended", 60) == {
+        "bytes": [255, 0],
+        "missing": None,
+        "refusal": "Conflict",
+        "counter": str(2**60 + 1),
+        "event": "é\u2028",
+        "pingInterval": "2",
+        "mirror": ["bytes"],
+        "job": "9",
+        "blob": [5, "text/plain", True, "hello"],
+        "retryAfter": "1",
+        "stranger": "AuthenticationFailed",
+    }
+    assert not chromium.faults
