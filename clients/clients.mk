@@ -97,7 +97,8 @@ $(JS_DIST): $(JS_DEPS) $(wildcard clients/js/src/*.ts) clients/js/tsconfig.build
 
 # The programs import "insi", so they run in a folder that has it installed.
 programs-clients-js: $(JS_DIST)
-	$(Q)mkdir -p $(CLIENTS)/js/node_modules && ln -sfn $(CURDIR)/clients/js $(CLIENTS)/js/node_modules/insi
+	$(Q)mkdir -p $(CLIENTS)/js/node_modules
+	$(Q)ln -sfn $(CURDIR)/clients/js $(CLIENTS)/js/node_modules/insi
 	$(Q)cp $(JS_DRIVER) $(JS_BENCH) $(CLIENTS)/js && cp $(JS_SHOP) $(CLIENTS)/js/shop.mjs
 	$(call launcher,driver-js,node $(CLIENTS)/js/driver.mjs)
 	$(call launcher,bench-js,node $(CLIENTS)/js/bench.mjs)

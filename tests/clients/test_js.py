@@ -144,7 +144,7 @@ def test_the_tarball_installs_elsewhere_and_runs_the_readme(api, variables, tmp_
     packages = [*project.glob("*.tgz"), *(f"{n}@{pinned[n]}" for n in ("keyv", "@types/node"))]
     run("npm", "install", "--prefer-offline", "--no-audit", *packages, folder=project)
 
-    examples = re.findall(r"^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text(), re.M | re.S)
+    examples = re.findall(r"(?ms)^```ts\n(.*?)^```$", (LIBRARY / "README.md").read_text())
     for number, example in enumerate(examples):
         (project / f"{number}.ts").write_text(example)
     (project / "declarations.d.ts").write_text(DECLARATIONS)

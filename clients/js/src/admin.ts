@@ -65,7 +65,7 @@ function camelCase(json: unknown): unknown {
   return Object.fromEntries(Object.entries(json).map(([k, v]) => [rename(k), camelCase(v)]));
 }
 
-/** The calls of the root token. Its writes have no idempotency key, and are not repeated blindly. */
+/** The calls of the root token. Its writes are not repeated after an unknown outcome. */
 export class Admin {
   readonly #transport: Transport;
 

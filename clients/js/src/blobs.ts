@@ -100,7 +100,7 @@ class Upload {
   }
 }
 
-/** Files of any size. Their writes have no idempotency key, and are not repeated blindly. */
+/** Files of any size. Their writes are not repeated after an unknown outcome. */
 export class Blobs {
   readonly #transport: Transport;
 

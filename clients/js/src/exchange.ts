@@ -1,6 +1,6 @@
-import { OutcomeUnknown } from "./errors.js";
+import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
-import { now, onAbort, Scope } from "./time.js";
+import { now, onAbort } from "./time.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -12,12 +12,17 @@ export interface HttpRequest {
   body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
 }
 
+/** Browsers must neither keep responses nor queue equal requests. Node's fetch has no cache. */
+const CACHE = "location" in globalThis ? "no-store" : undefined;
+
 const UTF8 = new TextDecoder();
 
 /** One request to one node, and its response. Whoever creates it must close it. */
 export class Exchange {
   readonly sentAt = now();
-  readonly #scope: Scope;
+  readonly #controller = new AbortController();
+  readonly #links: (() => void)[] = [];
+  #failure: { error: unknown } | undefined;
   #response!: Response;
   #isClosed = false;
   #isUploading = false;
@@ -28,7 +33,9 @@ export class Exchange {
     readonly node: string,
     ...signals: (AbortSignal | undefined)[]
   ) {
-    this.#scope = new Scope(...signals);
+    for (const signal of signals) {
+      if (signal) this.#links.push(onAbort(signal, () => this.fail(signal.reason)));
+    }
   }
 
   get isClosed(): boolean {
@@ -36,7 +43,11 @@ export class Exchange {
   }
 
   fail(error: unknown): void {
-    this.#scope.abort(error);
+    this.#failure ??= { error };
+    this.#controller.abort(error);
+    // Node's fetch holds the signal weakly, and may miss an abort once it has returned.
+    this.#reader?.cancel().catch(() => undefined);
+    this.#detach();
   }
 
   /** Fails the exchange unless the next thing happens within this time. */
@@ -50,39 +61,36 @@ export class Exchange {
 
   /** Resolves when the head of a successful response has arrived. Throws all others as errors. */
   async send(fetch: Fetch, request: HttpRequest, patience: number): Promise<Response> {
-    const { signal } = this.#scope;
+    const { signal } = this.#controller;
     const { method, headers, body } = request;
     // Where fetch may follow a redirect, it keeps a copy of the whole upload.
-    const init = { method, headers, body, signal, redirect: "error", cache: "no-store" };
+    const init = { method, headers, body, signal, redirect: "error", cache: CACHE };
     this.#isUploading = body instanceof ReadableStream;
     if (this.#isUploading) Object.assign(init, { duplex: "half" });
     this.expect(patience);
     try {
       this.#response = await fetch(this.node + request.path, init as RequestInit);
     } catch (error) {
-      throw signal.aborted ? signal.reason : breakdownOf(this.node, error);
+      throw this.#failure ? this.#failure.error : breakdownOf(this.node, error);
     }
     this.#reader = this.#response.body?.getReader();
-    // Node's fetch holds the signal weakly, and may miss an abort once it has returned.
-    onAbort(signal, () => void this.#reader?.cancel().catch(() => undefined));
     if (this.#response.ok) return this.#response;
     throw refusalOf(this.node, this.#response, await this.#text(patience));
   }
 
   /** The next piece of the body, or undefined at its end. */
   async read(patience: number): Promise<Uint8Array | undefined> {
-    const { signal } = this.#scope;
+    let piece: Uint8Array | undefined;
     this.expect(patience);
     try {
-      const piece = (await this.#reader?.read())?.value;
-      signal.throwIfAborted();
-      if (!piece) this.#reader = undefined;
-      return piece;
+      if (!this.#failure) piece = (await this.#reader?.read())?.value;
     } catch (error) {
-      throw signal.aborted ? signal.reason : breakdownOf(this.node, error);
-    } finally {
-      this.expect(Infinity);
+      this.#failure ??= { error: breakdownOf(this.node, error) };
     }
+    this.expect(Infinity);
+    if (this.#failure) throw this.#failure.error;
+    if (!piece) this.#reader = undefined;
+    return piece;
   }
 
   async json<Body>(patience: number): Promise<Body> {
@@ -98,8 +106,12 @@ export class Exchange {
     this.expect(Infinity);
     this.#isClosed = true;
     // An abort is costly, and needed only while something is under way.
-    if (this.#reader || this.#isUploading) this.#scope.abort();
-    else this.#scope.detach();
+    if (this.#reader || this.#isUploading) this.fail(new Closed("the request was closed"));
+    else this.#detach();
+  }
+
+  #detach(): void {
+    for (const unlink of this.#links.splice(0)) unlink();
   }
 
   async #text(patience: number): Promise<string> {

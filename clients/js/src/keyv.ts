@@ -7,7 +7,7 @@ export interface KeyvInsiOptions extends ConnectOptions {
   client?: Client | undefined;
   /** What the store's keys begin with in the cache. Default: `keyv/`. */
   prefix?: string | undefined;
-  /** The longest life of an entry in seconds, at most the cluster's `cache.maxTTL`. Default: a day. */
+  /** The most seconds that an entry lives, up to the cluster's `cache.maxTTL`. Default: a day. */
   maxTtl?: number | undefined;
 }
 

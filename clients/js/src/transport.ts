@@ -1,4 +1,4 @@
-// Sends calls to a cluster: chooses the node, repeats what is safe to repeat, and gives up honestly.
+// Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
 import { InsiError, NotFound, OutcomeUnknown, RateLimited, Unavailable } from "./errors.js";
 import { Exchange, type HttpRequest } from "./exchange.js";
