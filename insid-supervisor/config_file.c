@@ -101,13 +101,27 @@ static int config_file_parse(struct config_file *file, struct buf *text, int err
     return error;
 }
 
-int config_file_read(struct config_file *file, const char *path,
-                     const struct config_reading *reading, config_error_fn *report, void *arg)
+int config_file_read_as(struct config_file *file, const char *path,
+                        const struct config_reading *reading, config_file_choose_fn *choose,
+                        config_error_fn *report, void *arg)
 {
     struct buf text;
     *file = (struct config_file){.path = path, .reading = *reading};
     buf_init(&text, CONFIG_FILE_BYTES_MAX);
-    return config_file_parse(file, &text, config_file_load(file, &text), report, arg);
+    int error = config_file_load(file, &text);
+    if (!error && choose) {
+        struct config places;
+        config_find_places(&places, buf_slice(&text));
+        file->reading.node = choose(&places);
+        config_fini(&places);
+    }
+    return config_file_parse(file, &text, error, report, arg);
+}
+
+int config_file_read(struct config_file *file, const char *path,
+                     const struct config_reading *reading, config_error_fn *report, void *arg)
+{
+    return config_file_read_as(file, path, reading, NULL, report, arg);
 }
 
 int config_file_read_again(struct config_file *fresh, const struct config_file *file,

@@ -20,6 +20,13 @@ struct config_file {
 int config_file_read(struct config_file *file, const char *path,
                      const struct config_reading *reading, config_error_fn *report, void *arg);
 
+/* The same, as the node that choose returns: an id that outlives the file, or NULL. choose gets the
+ * ids of the file's nodes, as from config_find_places. */
+typedef const char *config_file_choose_fn(const struct config *places);
+int config_file_read_as(struct config_file *file, const char *path,
+                        const struct config_reading *reading, config_file_choose_fn *choose,
+                        config_error_fn *report, void *arg);
+
 /* The same for a file that was read before. A pipe gives the same text as then. */
 int config_file_read_again(struct config_file *fresh, const struct config_file *file,
                            config_error_fn *report, void *arg);

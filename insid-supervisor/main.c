@@ -7,6 +7,7 @@
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -29,6 +30,24 @@
 #define MAIN_FAILED 1
 #define MAIN_MISUSED 2 /* wrong usage or configuration */
 
+static const char *main_host_name(void)
+{
+    static struct utsname machine;
+    CHECK(uname(&machine) == 0);
+    return machine.nodename;
+}
+
+/* The node that has the name of this host, or else that of its first label. */
+static const char *main_node_of_host(const struct config *config)
+{
+    static char label[sizeof(((struct utsname *)0)->nodename)];
+    const char *host = main_host_name();
+    if (config_find_node(config, host))
+        return host;
+    snprintf(label, sizeof(label), "%.*s", (int)strcspn(host, "."), host);
+    return config_find_node(config, label) ? label : NULL;
+}
+
 /* An unreadable file counts as a configuration error. */
 static int main_read_config(struct config_file *file, const struct insid_options *options,
                             enum config_role role)
@@ -38,17 +57,23 @@ static int main_read_config(struct config_file *file, const struct insid_options
         .node = options->node,
         .all_here = options->mode == INSID_HOST || getenv(MEMORY_NODES_ENV), /* --host sets it */
         .is_found = options->config_found};
-    return config_file_read(file, options->config, &reading, config_file_to_stderr, NULL) == 0
-               ? 0
-               : E_INVALID;
+    config_file_choose_fn *choose =
+        options->mode == INSID_AS && !options->node ? main_node_of_host : NULL;
+    int error =
+        config_file_read_as(file, options->config, &reading, choose, config_file_to_stderr, NULL);
+    return error ? E_INVALID : 0;
+}
+
+static bool main_has_no_config(const struct insid_options *options)
+{
+    return !options->config_given && access(options->config, F_OK) != 0;
 }
 
 /* Without --config and without cluster.yaml in the working directory, insid reads the file of the
  * system, if there is one. */
 static void main_find_config(struct insid_options *options)
 {
-    options->config_found = !options->config_given && access(options->config, F_OK) != 0 &&
-                            access(CONFIG_SYSTEM_FILE, F_OK) == 0;
+    options->config_found = main_has_no_config(options) && access(CONFIG_SYSTEM_FILE, F_OK) == 0;
     if (options->config_found)
         options->config = CONFIG_SYSTEM_FILE;
 }
@@ -90,11 +115,12 @@ static void main_guard_memory(void)
 #endif
 }
 
-static void main_check_mode(const char *config)
+static void main_check_mode(const struct config_file *file)
 {
     struct stat info;
-    if (stat(config, &info) == 0 && S_ISREG(info.st_mode) && (info.st_mode & 077) != 0)
-        LOG_WARN("config_open_to_others", LOG_STR("file", config),
+    if (file->config.shows_secrets && stat(file->path, &info) == 0 && S_ISREG(info.st_mode) &&
+        (info.st_mode & 077) != 0)
+        LOG_WARN("config_open_to_others", LOG_STR("file", file->path),
                  LOG_STR("advice", "the file contains secrets; run chmod 600 on it"));
 }
 
@@ -153,12 +179,18 @@ static int main_supervise(struct config_file *file, const struct insid_options *
     return status;
 }
 
-/* Prints an error if the file has no such node. */
+/* Prints an error if the file has no such node. NULL: none has the name of this host. */
 static bool main_check_node(const struct config_file *file, const char *node)
 {
-    if (config_find_node(&file->config, node))
+    if (node && config_find_node(&file->config, node))
         return true;
-    fprintf(stderr, "insid: %s has no node '%s'; its nodes:", file->path, node);
+    if (node)
+        fprintf(stderr, "insid: %s has no node '%s'; its nodes:", file->path, node);
+    else
+        fprintf(stderr,
+                "insid: %s has no node with the name of this host, '%s'; run all nodes with "
+                "--host, or choose one with --as:",
+                file->path, main_host_name());
     for (unsigned i = 0; i < file->config.node_count; i++)
         fprintf(stderr, " %s", file->config.nodes[i].id);
     fprintf(stderr, "\n");
@@ -177,27 +209,26 @@ static int main_run_node(struct insid_options *options)
 {
     struct config_file file;
     main_find_config(options);
+    if (!options->node && main_has_no_config(options)) {
+        fprintf(stderr, "insid: found neither %s nor %s. " OPTIONS_TRY "\n", options->config,
+                CONFIG_SYSTEM_FILE);
+        return MAIN_MISUSED;
+    }
     if (main_read_config(&file, options, CONFIG_FOR_NODE) != 0)
         return MAIN_MISUSED;
     int status = MAIN_MISUSED;
-    main_begin_log("supervisor", options->node, &file.config);
+    options->node = file.reading.node;
+    main_begin_log("supervisor", options->node ? options->node : "", &file.config);
     if (main_check_node(&file, options->node) &&
         node_check_paths(&file.config, options->node, options->config) == 0 &&
         main_load_certificates(&file) == 0) {
         main_guard_memory();
-        main_check_mode(options->config);
+        main_check_mode(&file);
         config_file_log_notes(&file);
         status = main_supervise(&file, options);
     }
     config_file_fini(&file);
     return status;
-}
-
-/* Without --config and without cluster.yaml in the working directory, insid runs the development
- * node. */
-static bool main_is_development(const struct insid_options *options)
-{
-    return !options->config_given && access(options->config, F_OK) != 0;
 }
 
 /* Says whether to ask the running nodes. */
@@ -217,7 +248,7 @@ static bool main_find_nodes(struct config_file *file, const struct insid_options
 static int main_run_ctl(struct insid_options *options)
 {
     struct config_file file;
-    if (main_is_development(options) && access(DEV_CONFIG, F_OK) == 0)
+    if (main_has_no_config(options) && access(DEV_CONFIG, F_OK) == 0)
         options->config = DEV_CONFIG;
     main_find_config(options);
     bool is_found = main_find_nodes(&file, options);
@@ -236,7 +267,7 @@ static int main_run_ctl(struct insid_options *options)
 static int main_run_host(struct insid_options *options)
 {
     struct config_file file;
-    bool development = main_is_development(options);
+    bool development = main_has_no_config(options);
     if (development) {
         options->config = DEV_CONFIG;
         if (dev_make_config() != 0)

@@ -8,8 +8,6 @@
 #include "base/config/config.h"
 #include "base/error.h"
 
-#define OPTIONS_TRY "Try 'insid --help'."
-
 enum {
     OPTION_HOST = 1,
     OPTION_AS,
@@ -74,6 +72,7 @@ void options_print_help(void)
         "  insid ctl reload [--as NODE]            reload the configuration and list its errors\n"
         "  insid ctl stop [--as NODE]              stop a node and wait until it has exited\n"
         "\n"
+        "Without --as, insid runs the node of FILE that has the name of this host.\n"
         "FILE defaults to cluster.yaml in the working directory. If that file does not exist,\n"
         "--host starts a single development node and keeps its data and secrets in ./insi-data;\n"
         "the other commands read " CONFIG_SYSTEM_FILE ".\n"
@@ -96,11 +95,8 @@ static bool options_set_mode(struct insid_options *options, bool *chosen, enum i
     return first;
 }
 
-static int options_finish(const struct insid_options *options, bool chosen)
+static int options_finish(const struct insid_options *options)
 {
-    if (!chosen)
-        return options_refuse(
-            "one of --host, --as NODE, --new-cfg FILE and --check-config is required");
     int ways = options->founds + options->founds_anew + (options->restores != NULL);
     if (ways > 0 && options->mode != INSID_AS)
         return options_refuse("--found, --found-anew and --restore require --as NODE");
@@ -180,7 +176,7 @@ int options_parse(struct insid_options *options, int argc, char **argv)
 {
     bool chosen = false, alone = true;
     int option;
-    *options = (struct insid_options){.config = "cluster.yaml"};
+    *options = (struct insid_options){.mode = INSID_AS, .config = "cluster.yaml"};
     if (argc > 1 && strcmp(argv[1], "ctl") == 0)
         return options_parse_ctl(options, argc, argv);
     optind = 1;
@@ -236,5 +232,5 @@ int options_parse(struct insid_options *options, int argc, char **argv)
     }
     if (!alone)
         return options_refuse("--host, --as, --new-cfg and --check-config cannot be combined");
-    return options_finish(options, chosen);
+    return options_finish(options);
 }

@@ -4,6 +4,8 @@
 
 #include <stdbool.h>
 
+#define OPTIONS_TRY "Try 'insid --help'."
+
 enum insid_mode {
     INSID_HOST,         /* run every node of the file */
     INSID_AS,           /* run one node */
@@ -19,7 +21,7 @@ struct insid_options {
     const char *config;     /* path */
     bool config_found;      /* in the system's folder, set by main.c */
     bool config_given;      /* --config was given */
-    const char *node;       /* --as; with ctl NULL if not given */
+    const char *node;       /* --as; NULL if not given */
     bool founds;            /* --found */
     bool founds_anew;       /* --found-anew */
     char *restores;         /* --restore; NULL if not given */

@@ -2,7 +2,7 @@
  *
  * config_parse reads the whole text and reports all errors in one run, each with file, line and
  * key. It fills the struct only if there are no errors. It refuses unknown keys, duplicate keys,
- * wrong types, values out of range, and two nodes with the same nodeSecret or binding. If
+ * wrong types, values out of range, and two nodes with the same binding. If
  * cache.defaultTTL, limits.maxValue or raft.heartbeat is not given, its default shrinks to fit
  * cache.maxTTL, limits.maxBody or raft.electionTimeout. The run time is linear in the length of the
  * text, whatever it contains. The struct owns its strings; config_fini frees them. Durations are in
@@ -32,7 +32,7 @@ struct config_node {
     struct config_address http_address; /* httpAddress: where clients reach it; else httpBinding */
     struct config_address admin;        /* adminBinding; host is NULL if not set */
     char *client_domain;                /* clientDomain; "" if not set */
-    char *node_secret;      /* NULL if it is in a file, which only the node itself reads */
+    char *node_secret;      /* NULL if not set, or in a file that only the node itself reads */
     char *node_secret_file; /* NULL if not set, or already read */
 };
 
@@ -112,7 +112,8 @@ struct config {
     unsigned node_count;
     char **notes; /* complete messages about a valid file that people should know */
     unsigned note_count;
-    bool keeps_text; /* see config_read */
+    bool keeps_text;    /* see config_read */
+    bool shows_secrets; /* the text contains a secret, and not only names of variables or files */
 };
 
 /* The reader of the file, which decides what must be readable. */

@@ -151,19 +151,6 @@ static void config_check_reach(struct config_reader *reader, const struct config
     }
 }
 
-static void config_check_secrets(struct config_reader *reader, const struct config *config)
-{
-    for (unsigned i = 1; i < config->node_count; i++)
-        for (unsigned j = 0; j < i; j++)
-            if (config->nodes[i].node_secret && config->nodes[j].node_secret &&
-                strcmp(config->nodes[i].node_secret, config->nodes[j].node_secret) == 0) {
-                const struct binding at = {.key = "nodeSecret", .node = i};
-                const struct binding other = {.key = "nodeSecret", .node = j};
-                config_report_same(reader, config, &at, &other);
-                break;
-            }
-}
-
 static unsigned config_index_of(const char *path)
 {
     return config_index_in(config_settings, path);
@@ -273,7 +260,6 @@ void config_check(struct config_reader *reader, const struct config *config)
     if (reader->reading->role != CONFIG_FOR_WORKER) /* its text names all addresses */
         config_check_addresses(reader, config);
     config_check_reach(reader, config);
-    config_check_secrets(reader, config);
     config_check_leader(reader, config);
     config_check_tls(reader, config);
     config_relate(reader, config->cache.default_ttl_ms <= config->cache.max_ttl_ms,

@@ -115,6 +115,8 @@ static bool config_walk_text(struct config_reader *reader, struct section *secti
     *left_out = filled && *text && !*filled && !setting->required;
     bool is_good =
         filled && (*left_out || config_store(reader, setting, section->base, shown, value, filled));
+    if (setting->kind == SETTING_SECRET && filled && *filled && strstr(text, filled))
+        reader->config->shows_secrets = true; /* also as the default of a variable */
     free(filled);
     return is_good;
 }
@@ -244,7 +246,7 @@ static void config_complete_secret(struct config_reader *reader, struct section 
     const ptrdiff_t at = file ? file - section->settings : 0;
     const bool has_file = file && section->seen[at];
     char **name = file ? (char **)((char *)section->base + file->offset) : NULL;
-    if (!has_file && !section->seen[index]) {
+    if (!has_file && !section->seen[index] && secret->required) {
         config_report(reader, line, shown, "is missing");
     } else if (has_file && section->seen[index]) {
         config_report(reader, section->lines[at], shown_file, "cannot be combined with %s",

@@ -105,7 +105,7 @@ const struct setting config_node_settings[] = {
     {"httpAddress", SETTING_ADDRESS, NODE_AT(http_address), false, 0, 0, "", NULL},
     {"adminBinding", SETTING_ADDRESS, NODE_AT(admin), false, 0, 0, "", NULL},
     {"clientDomain", SETTING_NAME, NODE_AT(client_domain), false, 0, 253, "", NULL},
-    {"nodeSecret", SETTING_SECRET, NODE_AT(node_secret), true, 1, 1024, NULL, NULL},
+    {"nodeSecret", SETTING_SECRET, NODE_AT(node_secret), false, 1, 1024, NULL, NULL},
     {"nodeSecretFile", SETTING_PATH, NODE_AT(node_secret_file), false, 1, 1023, NULL, NULL},
     {NULL, SETTING_TEXT, 0, false, 0, 0, NULL, NULL},
 };

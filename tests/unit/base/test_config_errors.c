@@ -144,8 +144,7 @@ Test(config_errors, what_is_missing)
         {REQUIRED "nodes: {n0: 1}\n",
          "f.yaml:5: nodes.n0: must be a section (a mapping of keys)\n"},
         {REQUIRED "nodes:\n  n0:\n", "f.yaml:6: nodes.n0.raftBinding: is missing\n"
-                                     "f.yaml:6: nodes.n0.httpBinding: is missing\n"
-                                     "f.yaml:6: nodes.n0.nodeSecret: is missing\n"},
+                                     "f.yaml:6: nodes.n0.httpBinding: is missing\n"},
         {NODES, "f.yaml:1: instanceSecret: is missing\nf.yaml:1: rootPrefix: is missing\n"
                 "f.yaml:1: defaultLeader: is missing\nf.yaml:1: dataDir: is missing\n"},
         {GOOD "tls: {cert: a}\n",
@@ -195,8 +194,6 @@ Test(config_errors, addresses_and_names)
          "f.yaml:9: nodes.n1.httpBinding: is the same as nodes.n1.raftBinding\n"},
         {NODE1("'h:3'", "'h:4'", "x", "    adminBinding: h:4\n"),
          "f.yaml:11: nodes.n1.adminBinding: is the same as nodes.n1.httpBinding\n"},
-        {NODE1("'h:3'", "'h:4'", "abcdefgh", ""),
-         "f.yaml:10: nodes.n1.nodeSecret: is the same as nodes.n0.nodeSecret\n"},
         {NODE1("'h:3'", "'h:4'", "x", "    clientDomain: https://a\n"),
          "f.yaml:11: nodes.n1.clientDomain: must be a host name such as db.example.org\n"},
         {GOOD "  ../x: {}\n", "f.yaml:7: nodes.../x: a node id must consist of 1 to 63 letters, "
@@ -288,7 +285,6 @@ Test(config_errors, all_errors_of_a_file_are_reported_in_one_run)
          "f.yaml:1: dataDir: is missing\n"
          "f.yaml:11: nodes.n1.httpBinding: is missing\n"
          "f.yaml:10: nodes.n0.httpBinding: is the same as nodes.n0.raftBinding\n"
-         "f.yaml:11: nodes.n1.nodeSecret: is the same as nodes.n0.nodeSecret\n"
          "f.yaml:8: defaultLeader: 'n7' is not one of the nodes\n"
          "f.yaml:5: serverMustUseTLS: is true, but the file has no tls section\n"
          "f.yaml:6: raft.electionTimeout: must be at least twice raft.heartbeat\n"},

@@ -38,6 +38,8 @@ Test(options, each_mode_is_understood)
     cr_assert(!options.founds && options.founds_anew && !options.restores);
     cr_assert_eq(PARSE(&options, name, as, node, restore, file), 0);
     cr_assert_str_eq(options.restores, "x.yaml");
+    cr_assert_eq(PARSE(&options, name, found), 0);
+    cr_assert(options.mode == INSID_AS && !options.node && options.founds);
     cr_assert_eq(PARSE(&options, name, fresh, file), 0);
     cr_assert_eq(options.mode, INSID_NEW_CONFIG);
     cr_assert_eq(PARSE(&options, name, check, config, file), 0);
@@ -52,12 +54,10 @@ Test(options, wrong_usage_is_refused)
     struct insid_options options;
     cr_redirect_stderr();
     cr_assert_eq(PARSE(&options, name, host, found), E_USAGE);
-    cr_assert_eq(PARSE(&options, name, found), E_USAGE);
     cr_assert_eq(PARSE(&options, name, host, recovery), E_USAGE);
     cr_assert_eq(PARSE(&options, name, as, node, found, recovery), E_USAGE);
     cr_assert_eq(PARSE(&options, name, as, node, recovery, restore, file), E_USAGE);
     cr_assert_eq(PARSE(&options, name, host, restore, file), E_USAGE);
-    cr_assert_eq(options_parse(&options, 1, (char *[]){name, NULL}), E_USAGE);
     cr_assert_eq(PARSE(&options, name, host, as, node), E_USAGE);
     cr_assert_eq(PARSE(&options, name, as), E_USAGE);
     cr_assert_eq(PARSE(&options, name, odd), E_USAGE);

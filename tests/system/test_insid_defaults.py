@@ -1,0 +1,77 @@
+"""What a configuration may leave out, so that one public file serves all containers of a cluster:
+the name of the node, nodeSecret, and the other secrets."""
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from harness import binaries
+from harness.client import expect
+
+
+def on_host(name):
+    """The command that runs another one on a host with this name."""
+    return ["unshare", "--uts", "sh", "-ec", 'hostname "$0"; exec "$@"', name]
+
+
+def rewrite(path, change):
+    values = yaml.safe_load(Path(path).read_text())
+    change(values)
+    Path(path).write_text(yaml.safe_dump(values))
+
+
+@pytest.mark.root
+def test_each_node_takes_its_name_from_the_host_unless_it_is_given(make_cluster):
+    cluster = make_cluster(3)
+    hosts = [("node0", []), ("node1.db.example.org", []), ("node0", ["--as", "node2"])]
+    for node, (host, more) in zip(cluster.nodes, hosts, strict=True):
+        node.prefix = on_host(host)
+        node.start(wait=False, arguments=["--config", node.config_path, *more])
+    for node in cluster.nodes:
+        node.wait_ready()
+        assert node.log.find("node_starting", data=node.data)
+    ctl = [binaries.INSID, "ctl", "reload", "--as", "node1", "--config", cluster.config_path]
+    subprocess.run(ctl, check=True, timeout=20)
+
+
+@pytest.mark.root
+def test_a_host_that_is_not_a_node_starts_nothing(make_cluster):
+    node = make_cluster(1).nodes[0]
+    command = [*on_host("node01"), binaries.INSID, "--config", node.config_path]
+    run = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
+    assert run.returncode == 2 and "'node01'" in run.stderr and "--as: node0\n" in run.stderr
+    assert not os.path.exists(node.data)
+
+
+def test_node_secrets_may_be_equal_or_missing(make_cluster):
+    def change(values):
+        nodes = values["nodes"]
+        nodes["node0"]["nodeSecret"] = nodes["node1"]["nodeSecret"]
+        del nodes["node2"]["nodeSecret"]
+
+    cluster = make_cluster(3)
+    rewrite(cluster.config_path, change)
+    for node in cluster.nodes:
+        node.start(wait=False)
+    for node in cluster.nodes:
+        node.wait_ready()
+    expect(cluster.nodes[2].root().set("key", "value"), 200)
+
+
+@pytest.mark.parametrize(
+    ("secret", "warns"), [("${SECRET}", False), ("${UNSET:-public}", True), ("public", True)]
+)
+def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret, warns):
+    def change(values):
+        del values["rootPrefix"], values["nodes"]["node0"]["nodeSecret"]
+        values.update(instanceSecret=secret, rootPrefixFile=str(tmp_path / "prefix"))
+
+    node = make_cluster(1).nodes[0]
+    (tmp_path / "prefix").write_text("prefix")
+    rewrite(node.config_path, change)
+    os.chmod(node.config_path, 0o644)
+    node.start(environment={"SECRET": "from the environment"})
+    assert bool(node.log.find("config_open_to_others")) == warns
