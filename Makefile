@@ -184,6 +184,12 @@ $(BUILD)/sources: FORCE
 # The compiler does not report the files that the assembler includes.
 CONSOLE_FILES := $(wildcard procs/gateway/console/*)
 $(BUILD)/obj/procs/gateway/api/console.o: $(CONSOLE_FILES)
+OPENAPI_JSON := $(BUILD)/openapi/openapi.json
+$(BUILD)/obj/procs/gateway/api/openapi.o: $(OPENAPI_JSON)
+%/api/openapi.o %/api/openapi.ok: private CPPFLAGS_ALL += -DOPENAPI_JSON='"$(OPENAPI_JSON)"'
+$(OPENAPI_JSON): procs/gateway/api/openapi.yaml $(BUILD)/openapi/convert
+	$(call say,JSON,$@)
+	$(Q)$(BUILD)/openapi/convert <$< >$@
 
 $(BUILD)/obj/%.o: %.c $(BUILD)/flags $(H2O_READY)
 	@mkdir -p $(@D)
@@ -242,6 +248,7 @@ $(eval $(call program,$(LIBEXEC)/insi-storage,$(STORAGE_SRC),$(OWN_STATE),$(SYS_
 $(eval $(call program,$(LIBEXEC)/insi-cacheq,$(CACHEQ_SRC),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call program,$(LIBEXEC)/insi-events,$(EVENTS_SRC),$(OWN_STATE),$(SYS_STATE)))
 $(eval $(call program,$(LIBEXEC)/insi-gateway,$(GATEWAY_SRC),$(OWN_GATEWAY),$(SYS_GATEWAY)))
+$(eval $(call program,$(BUILD)/openapi/convert,packaging/openapi_json.c,,$(SYS_JSON) $(SYS_BASE)))
 
 include tests/tests.mk packaging/packaging.mk clients/clients.mk
 -include $(shell find $(BUILD) -name '*.d' -type f 2>/dev/null)

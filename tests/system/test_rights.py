@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from harness import binaries
+from harness import binaries, routes
 from harness.client import expect, query
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.watcher import WatchSocket
@@ -27,19 +27,7 @@ NEEDS = {
     "ROOT_OR_ADMIN": "the root token, or `adminBinding`",
     "ANYBODY": "no token",
 }
-
-
-def routes():
-    """(method, path, what it needs) for each row."""
-    text = (SOURCE / "procs/gateway/api/routes.c").read_text()
-    macros = dict(re.findall(r'^#define (\w+) ("[A-Z]+", .*)', text, re.M))
-    for path, rest in re.findall(r'\{"(/[^"]*)",\s+([^}]*)', text):
-        rest = macros.get(rest.split(",")[0], rest)
-        method, right = re.match(r'"(\w+)",\s+ROUTE_\w+,\s+ROUTE_(\w+)', rest).groups()
-        yield method, path, NEEDS[right]
-
-
-ROUTES = sorted(set(routes()))
+ROUTES = sorted({(row.method, row.path, NEEDS[row.right]) for row in routes.rows()})
 NAMELESS = ("/events/purge", "/events/shake")  # they take no key or topic
 OF_DATA = [route for route in ROUTES if route[2].split()[0] in RIGHTS and route[1] not in NAMELESS]
 

@@ -108,6 +108,9 @@ void call_backup_begin(struct request *request);
 bool call_console_has(struct slice path);
 void call_console(struct request *request);
 
+/* openapi.c */
+void call_openapi(struct request *request);
+
 /* metrics.c */
 void call_metrics(struct request *request);
 

@@ -283,6 +283,8 @@ const struct route routes_table[] = {
      .flags = ROUTE_BOTH_MAPS | ROUTE_FOR_MACHINES | ROUTE_NEEDS_TIME, .look = call_health_readyz},
     {"/metrics", "GET", ROUTE_LOCAL, ROUTE_ROOT_OR_ADMIN, UNLIMITED, .handle = call_metrics,
      .flags = ROUTE_FOR_MACHINES},
+    {"/openapi.json", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_openapi,
+     .flags = ROUTE_ALSO_AT_ROOT},
     {"/console", "GET", ROUTE_LOCAL, ROUTE_ANYBODY, UNLIMITED, .handle = call_console,
      .flags = ROUTE_CONSOLE},
 };
@@ -356,7 +358,8 @@ static bool routes_serves(const struct route *route, struct slice path, bool is_
     if (route_has(route, ROUTE_CONSOLE))
         return !is_below && port == HTTP_PUBLIC && call_console_has(path);
     return routes_path_fits(route, path) &&
-           (route_has(route, ROUTE_FOR_MACHINES) || (is_below && port == HTTP_PUBLIC));
+           (route_has(route, ROUTE_FOR_MACHINES) ||
+            (port == HTTP_PUBLIC && (is_below || route_has(route, ROUTE_ALSO_AT_ROOT))));
 }
 
 const struct route *routes_find(const h2o_req_t *http, enum http_port port, const char **allow)

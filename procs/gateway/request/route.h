@@ -42,20 +42,21 @@ enum route_flag {
     ROUTE_KEY_IN_PATH = 1 << 0,  /* it ends with a slash, and a data key follows */
     ROUTE_FOR_MACHINES = 1 << 1, /* also without /db/api/v1, and on adminBinding */
     ROUTE_CONSOLE = 1 << 2,      /* the row stands for the console's files, outside /db/api/v1 */
+    ROUTE_ALSO_AT_ROOT = 1 << 3, /* also without /db/api/v1 */
     /* The body and the query. */
-    ROUTE_TWO_VALUES = 1 << 3,     /* the body may have twice limits.maxBody */
-    ROUTE_STREAMS_BODY = 1 << 4,   /* the handler runs before the body has arrived */
-    ROUTE_KEEPS_FOR_EVER = 1 << 5, /* the data never expires, so a time to live is refused */
-    ROUTE_OWN_FIELDS = 1 << 6,     /* the handler refuses each field that it does not know */
-    ROUTE_PAGES_AS_GO = 1 << 7,    /* a list ignores a limit of 0, and a '*' after its prefix */
+    ROUTE_TWO_VALUES = 1 << 4,     /* the body may have twice limits.maxBody */
+    ROUTE_STREAMS_BODY = 1 << 5,   /* the handler runs before the body has arrived */
+    ROUTE_KEEPS_FOR_EVER = 1 << 6, /* the data never expires, so a time to live is refused */
+    ROUTE_OWN_FIELDS = 1 << 7,     /* the handler refuses each field that it does not know */
+    ROUTE_PAGES_AS_GO = 1 << 8,    /* a list ignores a limit of 0, and a '*' after its prefix */
     /* What look() reads. */
-    ROUTE_BOTH_MAPS = 1 << 8,   /* storage's and cacheq's, to show that both can be read now */
-    ROUTE_ALL_MAPS = 1 << 9,    /* the map of each worker in turn, until it answers */
-    ROUTE_NEEDS_TIME = 1 << 10, /* it compares deadlines */
+    ROUTE_BOTH_MAPS = 1 << 9,   /* storage's and cacheq's, to show that both can be read now */
+    ROUTE_ALL_MAPS = 1 << 10,   /* the map of each worker in turn, until it answers */
+    ROUTE_NEEDS_TIME = 1 << 11, /* it compares deadlines */
     /* The answer. */
-    ROUTE_EVENT_STREAM = 1 << 11,   /* Server-Sent Events, unless the client wants a WebSocket */
-    ROUTE_REVOKES = 1 << 12,        /* it waits until no gateway trusts the API key any more */
-    ROUTE_CHANGES_CLUSTER = 1 << 13 /* a write that calls raft, and proposes no command */
+    ROUTE_EVENT_STREAM = 1 << 12,   /* Server-Sent Events, unless the client wants a WebSocket */
+    ROUTE_REVOKES = 1 << 13,        /* it waits until no gateway trusts the API key any more */
+    ROUTE_CHANGES_CLUSTER = 1 << 14 /* a write that calls raft, and proposes no command */
 };
 
 /* What the JSON field holds, and the type of its place in struct command. */

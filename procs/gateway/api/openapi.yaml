@@ -1,0 +1,2166 @@
+# The OpenAPI document that /openapi.json serves. A new call needs one block under `paths`, and a
+# line under /transaction if it can be a part of one. tests/system/test_openapi.py compares this
+# file with routes.c and the reference.
+#
+# The build converts it to JSON (packaging/openapi_json.c), and on the way:
+#   - moves each schema that has a `title` to `components`, under that name,
+#   - turns each alias of a component into a `$ref`,
+#   - fills in the release, and the `mapping` of each discriminator,
+#   - removes `x-templates`.
+openapi: 3.1.0
+info:
+  title: INSI
+  version: filled in by the build
+  summary: Values, cache, counters, locks, queues, events and blobs, and transactions over them
+  description: |
+    Every node of a cluster answers every call. The manual (`docs/reference`) has the guarantees.
+
+    - Times are in seconds, with fractions. Limits of text count **bytes** of UTF-8, so a string
+      within its `maxLength` may still be too long. Settings such as `limits.maxValue` are those of
+      the node.
+    - To retry a write safely, send an `Idempotency-Key` with it.
+    - Responses may get more fields in later releases. The server ignores most fields and
+      parameters that it does not know, unless you send `Prefer: handling=strict`.
+    - A GET that only reads also answers HEAD, except for streams and backups.
+    - An unknown path gets 404 NOT_FOUND with the reason `path`, and a wrong method 405
+      METHOD_NOT_ALLOWED.
+servers:
+  - url: /db/api/v1
+tags:
+  - {name: values, description: Durable strings or bytes under a key}
+  - {name: cache, description: Values that expire}
+  - {name: counters, description: Durable 64-bit integers that are never below 0}
+  - {name: locks, description: Locks and semaphores with a time to live and a fence}
+  - {name: queues, description: 'Queues, and jobs with leases'}
+  - {name: events, description: Publishing and subscribing}
+  - {name: watching, description: The changes of keys}
+  - {name: transactions, description: Several calls that happen together or not at all}
+  - {name: blobs, description: Files under a key}
+  - {name: keys, description: 'API keys, their aliases, and the limits of scopes'}
+  - {name: cluster, description: Members and backups}
+  - {name: node, description: 'Health, metrics, and what a node serves to people'}
+  - {name: compatibility, description: Calls for clients of the Go INSI}
+
+components:
+  securitySchemes:
+    token:
+      type: http
+      scheme: bearer
+      description: >-
+        An API key, or the root token. Each call lists what it needs: the rights `read`, `write`,
+        `publish` and `subscribe`, `main_key` (an API key that is not an alias), or `root`.
+    queryToken:
+      type: apiKey
+      in: query
+      name: token
+      description: The same token, for a WebSocket or an EventSource in a browser.
+
+  schemas:
+    Key: &Key
+      description: 1 to 480 bytes of UTF-8 without NUL.
+      type: string
+      minLength: 1
+      maxLength: 480
+      pattern: '^[^\x00]*$'
+    Prefix: &Prefix
+      <<: *Key
+      description: The beginning of keys. An empty one stands for all keys.
+      minLength: 0
+    Value: &Value
+      description: Text or base64, for up to `limits.maxValue` bytes (1 MiB by default).
+      type: string
+    Encoding: &Encoding
+      description: >-
+        `base64` if the values beside it are in padded base64. A response has it exactly if its
+        value is not UTF-8.
+      type: [string, 'null']
+      enum: [base64, null]
+    Kind: &Kind {type: string, enum: [values, atomics, cache], default: values}
+    Count: &Count {type: integer, format: int64, minimum: 0}
+    Index: &Index {<<: *Count, description: A place in the log. It grows with every write.}
+    Fence: &Fence
+      {<<: *Count, minimum: 1, description: Names one acquisition. It grows with each one.}
+    Integer: &Integer
+      description: A 64-bit integer, as a number or as a string of its digits.
+      oneOf:
+        - {type: integer, format: int64}
+        - &digits {type: string, pattern: '^-?(0|[1-9][0-9]{0,18})$'}
+    Seconds: &Seconds {type: number, format: double, minimum: 0}
+    Wait: &Wait {<<: *Seconds, maximum: 60, default: 0, description: 0 in a transaction.}
+    Delay: &Delay {<<: *Seconds, maximum: 2592000, description: Until the item can be popped.}
+    Lease: &Lease {<<: *Seconds, maximum: 86400, description: How long a consumer has an item.}
+    Duration: &Duration {type: number, format: double, exclusiveMinimum: 0}
+    CacheTtl: &CacheTtl
+      <<: *Duration
+      description: Up to `cache.maxTTL`. The default is `cache.defaultTTL`.
+    LockTtl: &LockTtl {<<: *Duration, maximum: 86400, default: 30}
+    Exact: &Exact
+      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
+    LeaseId: &LeaseId
+      {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.}
+    Position: &Position
+      {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
+    ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$'}
+    ApiKeyOrId: &ApiKeyOrId {type: string, minLength: 1}
+    Scope: &Scope {type: string, pattern: '^[0-9a-fA-F]{32}$'}
+    ScopeOrKeyId: &ScopeOrKeyId
+      description: A scope, or the id of one of its API keys.
+      type: string
+      pattern: '^([0-9a-fA-F]{32}|key_[0-9a-fA-F]{24})$'
+    Right: &Right {type: string, enum: [read, write, publish, subscribe]}
+    NodeId: &NodeId {type: string, minLength: 1, maxLength: 63}
+    RaftAddress: &RaftAddress
+      {type: string, minLength: 1, maxLength: 271, description: 'host:port of a `raftBinding`.'}
+
+    Keyed: &Keyed {type: object, required: [key], properties: {key: *Key}}
+    Item: &Item
+      type: object
+      required: [key, value]
+      properties: {key: *Key, value: *Value, encoding: *Encoding}
+    Indexed: &Indexed {type: object, required: [index], properties: {index: *Index}}
+    Page: &Page
+      type: object
+      required: [data]
+      properties:
+        next: {type: string, description: Present exactly if more follows. Send it as `after`.}
+
+    LockCondition: &LockCondition
+      description: The write happens only while this fence holds this lock.
+      type: object
+      properties: {lock: *Key, fence: *Fence}
+      dependentRequired: {lock: [fence], fence: [lock]}
+    CacheConditions: &CacheConditions
+      allOf: [*LockCondition]
+      properties:
+        exists: &if_exists {type: boolean, description: 'The key must exist, or must not.'}
+        old_value: &if_value {type: string, description: The key must have this value.}
+        encoding: *Encoding
+    ValueConditions: &ValueConditions
+      allOf: [*CacheConditions]
+      properties:
+        index: &if_index
+          {<<: *Count, minimum: 1, description: The key must have been last written at this index.}
+    CounterConditions: &CounterConditions
+      allOf: [*LockCondition]
+      properties: {exists: *if_exists, old_value: *Integer, index: *if_index}
+
+    Error: &Error
+      type: object
+      required: [error_type, message]
+      properties:
+        error_type: {type: string, description: For programs. Each response lists its types.}
+        message: {type: string, description: For people. It may change.}
+        reason: {type: string, description: The cause of a CONFLICT or NOT_FOUND.}
+        call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.'}
+        index: {<<: *Count, description: The state in which `/get` found nothing.}
+        owner: {type: string, description: A holder of the lock.}
+        ttl: {<<: *Seconds, description: The time that this holder has left.}
+
+  parameters:
+    Prefer: &Prefer
+      name: Prefer
+      in: header
+      description: '`handling=strict` refuses fields and parameters that the call does not take.'
+      schema: {type: string}
+    IdempotencyKey: &IdempotencyKey
+      name: Idempotency-Key
+      in: header
+      description: >-
+        A new one for each write, such as a UUID. For ten minutes, the same request with the same
+        key gets the first response, at any node.
+      schema: {type: string, minLength: 1, maxLength: 128, pattern: '^[ -~]*$'}
+    IfMatch: &IfMatch
+      name: If-Match
+      in: header
+      description: The key must have one of these ETags, such as `"41"`. `*` matches any.
+      schema: {type: string}
+    IfNoneMatch: &IfNoneMatch
+      name: If-None-Match
+      in: header
+      description: The key must have none of these ETags. With `*` it must not exist.
+      schema: {type: string}
+    Range: &Range
+      name: Range
+      in: header
+      description: '`bytes=100-199`, `bytes=100-` or `bytes=-100`.'
+      schema: {type: string}
+    IfRange: &IfRange
+      name: If-Range
+      in: header
+      description: Send the whole blob instead of the range, unless it has this ETag.
+      schema: {type: string}
+    LastEventId: &LastEventId
+      name: Last-Event-ID
+      in: header
+      description: The last `id:` of a stream. It takes precedence over `after`.
+      schema: {type: string}
+    Consistency: &Consistency
+      name: consistency
+      in: query
+      description: With `stale` the node answers from its own state, also without a leader.
+      schema: {type: string, enum: [linearizable, stale], default: linearizable}
+    KeyInQuery: &KeyInQuery {name: key, in: query, required: true, schema: *Key}
+    PagePrefix: &PagePrefix {name: prefix, in: query, schema: *Prefix}
+    PageLimit: &PageLimit
+      name: limit
+      in: query
+      schema: &page_limit {type: integer, minimum: 1, maximum: 1000, default: 100}
+    PageAfter: &PageAfter
+      name: after
+      in: query
+      schema: {<<: *Prefix, description: Start after this key. It need not exist.}
+    PageOffset: &PageOffset
+      name: offset
+      in: query
+      description: Skip this many keys. Not together with `after`.
+      schema: {type: integer, minimum: 0, maximum: 1000000}
+    PageValues: &PageValues
+      name: values
+      in: query
+      description: List objects with values instead of keys.
+      schema: {type: boolean, default: false}
+    Topics: &Topics
+      name: topic
+      in: query
+      required: true
+      description: A whole topic, or a prefix followed by `*`.
+      schema: {type: string, minLength: 1, maxLength: 481}
+    AfterEvent: &AfterEvent {name: after, in: query, description: Resume here., schema: *Position}
+    Ping: &Ping
+      name: ping
+      in: query
+      description: Seconds between two pings, if less than `sessions.pingInterval`.
+      schema: {<<: *Seconds, minimum: 1}
+    Rewind: &Rewind
+      name: rewind
+      in: query
+      description: If `after` is ahead of the log, send a gap with `rewound` and then new events.
+      schema: {type: boolean, default: false}
+
+  headers:
+    PreferenceApplied: &PreferenceApplied
+      description: The request was handled strictly.
+      schema: {type: string, enum: [handling=strict]}
+    IdempotencyReplayed: &IdempotencyReplayed
+      description: This is the response to an earlier request with the same `Idempotency-Key`.
+      schema: {type: string, enum: ['true']}
+    ETag: &ETag
+      description: The index of the blob's PUT, in quotes.
+      required: true
+      schema: {type: string, pattern: '^"[0-9]+"$'}
+    ContentRange: &ContentRange {required: true, schema: {type: string}}
+    PingInterval: &PingInterval
+      {description: Seconds between two pings., required: true, schema: *Seconds}
+
+  responses:
+    Written: &Written
+      description: The write is on the disks of a majority, and applied.
+      headers: &write_headers
+        {Idempotency-Replayed: *IdempotencyReplayed, Preference-Applied: *PreferenceApplied}
+      content: {application/json: {schema: *Indexed}}
+    Ok: &Ok
+      description: Success.
+      headers: &read_headers {Preference-Applied: *PreferenceApplied}
+      content:
+        application/json:
+          schema: &Status
+            title: Status
+            type: object
+            required: [status]
+            properties: {status: {type: string, enum: [ok]}}
+
+    BadRequest: &BadRequest
+      description: The request is malformed, or beyond a limit.
+      content: {application/json: {schema: {title: BadRequestError, allOf: [*Error], properties: {
+        error_type:
+          {enum: [BAD_REQUEST, KEY_TOO_LONG, VALUE_TOO_LARGE, TTL_TOO_LONG, BATCH_TOO_LARGE]}}}}}
+    Unauthorized: &Unauthorized
+      description: The token is missing or unknown.
+      headers: {WWW-Authenticate: {required: true, schema: {type: string}}}
+      content: {application/json: {schema: {title: UnauthorizedError, allOf: [*Error], properties: {
+        error_type: {enum: [AUTHENTICATION_FAILED]}}}}}
+    Forbidden: &Forbidden
+      description: The token lacks the right or the prefix, or the origin may not open a WebSocket.
+      content: {application/json: {schema: {title: ForbiddenError, allOf: [*Error], properties: {
+        error_type: {enum: [FORBIDDEN]}}}}}
+    NotFound: &NotFound
+      description: What the request names does not exist. With the reason `path`, the call does not.
+      content: {application/json: {schema: {title: NotFoundError, allOf: [*Error], properties: {
+        error_type: {enum: [NOT_FOUND]}, reason: {enum: [key, path]}}}}}
+    NoApiKey: &NoApiKey
+      description: The API key does not exist.
+      content: {application/json: {schema: {title: NoApiKeyError, allOf: [*Error], properties: {
+        error_type: {enum: [API_KEY_NOT_FOUND, NOT_FOUND]}}}}}
+    NoQueue: &NoQueue
+      description: The queue does not exist.
+      content: {application/json: {schema: {title: NoQueueError, allOf: [*Error], properties: {
+        error_type: {enum: [QUEUE_NOT_FOUND]}}}}}
+    NoItem: &NoItem
+      description: The queue does not exist, or is empty.
+      content: {application/json: {schema: {title: NoItemError, allOf: [*Error], properties: {
+        error_type: {enum: [QUEUE_NOT_FOUND, QUEUE_EMPTY]}}}}}
+    Exists: &Exists
+      description: The key exists. For API keys, the scope has other keys or the key 100 aliases.
+      content: {application/json: {schema: {title: ExistsError, allOf: [*Error], properties: {
+        error_type: {enum: [CONFLICT]}, reason: {enum: [exists]}}}}}
+    Differs: &Differs
+      description: The key does not have `old_value`.
+      content: {application/json: {schema: {title: DiffersError, allOf: [*Error], properties: {
+        error_type: {enum: [CONFLICT]}, reason: {enum: [missing, differs]}}}}}
+    Unmet: &Unmet
+      description: A condition does not hold.
+      content: {application/json: {schema: {title: UnmetError, allOf: [*Error], properties: {
+        error_type: {enum: [CONFLICT, LOCK_LOST]}, reason: {enum: [exists, missing, differs]}}}}}
+    NoSum: &NoSum
+      description: A condition fails, the value is not an integer, or the sum is out of range.
+      content: {application/json: {schema: {title: NoSumError, allOf: [*Error], properties: {
+        error_type: {enum: [CONFLICT, LOCK_LOST, NOT_A_NUMBER, OVERFLOW]},
+        reason: {enum: [exists, missing, differs, below_zero]}}}}}
+    LockLost: &LockLost
+      description: The lock was released, or its time to live is over.
+      content: {application/json: {schema: {title: LockLostError, allOf: [*Error], properties: {
+        error_type: {enum: [LOCK_LOST]}}}}}
+    LeaseLost: &LeaseLost
+      description: The item was acknowledged, handed out again, or moved to the queue `dead`.
+      content: {application/json: {schema: {title: LeaseLostError, allOf: [*Error], properties: {
+        error_type: {enum: [LEASE_LOST]}}}}}
+    Unchangeable: &Unchangeable
+      description: The cluster cannot be changed in this way now.
+      content: {application/json: {schema: {title: UnchangeableError, allOf: [*Error], properties: {
+        error_type: {enum: [CONFLICT]}, reason: {enum: [cluster]}}}}}
+    WrongTag: &WrongTag
+      description: The key does not meet `If-Match` or `If-None-Match`.
+      content: {application/json: {schema: {title: WrongTagError, allOf: [*Error], properties: {
+        error_type: {enum: [PRECONDITION_FAILED]}}}}}
+    TooLarge: &TooLarge
+      description: >-
+        The body is larger than `limits.maxBody` (8 MiB by default) or `limits.maxBlob`, or a
+        transaction touches too much data.
+      content: {application/json: {schema: {title: TooLargeError, allOf: [*Error], properties: {
+        error_type: {enum: [PAYLOAD_TOO_LARGE]}}}}}
+    BadRange: &BadRange
+      description: The range is outside the blob.
+      headers: {Content-Range: *ContentRange}
+      content: {application/json: {schema: {title: BadRangeError, allOf: [*Error], properties: {
+        error_type: {enum: [RANGE_NOT_SATISFIABLE]}}}}}
+    KeyReused: &KeyReused
+      description: The same `Idempotency-Key` came with another body. Nothing was written.
+      content: {application/json: {schema: {title: KeyReusedError, allOf: [*Error], properties: {
+        error_type: {enum: [KEY_REUSED]}}}}}
+    NoWebSocket: &NoWebSocket
+      description: The request is not for a WebSocket of version 13 over HTTP/1.1.
+      content: {application/json: {schema: {title: NoWebSocketError, allOf: [*Error], properties: {
+        error_type: {enum: [UPGRADE_REQUIRED]}}}}}
+    RateLimited: &RateLimited
+      description: Too many requests. Nothing was done.
+      headers: {Retry-After: {description: Seconds to wait., required: true, schema: *Count}}
+      content: {application/json: {schema: {title: RateLimitedError, allOf: [*Error], properties: {
+        error_type: {enum: [RATE_LIMITED]}}}}}
+    Internal: &Internal
+      description: The node has a fault. See its log.
+      content: {application/json: {schema: {title: InternalError, allOf: [*Error], properties: {
+        error_type: {enum: [INTERNAL]}}}}}
+    Unavailable: &Unavailable
+      description: >-
+        Try again, here or at another node. After OUTCOME_UNKNOWN the write may have happened;
+        after the others it has not.
+      content: {application/json: {schema: {title: UnavailableError, allOf: [*Error], properties: {
+        error_type: {enum: [NO_LEADER, OUTCOME_UNKNOWN, UPGRADE_PENDING, TOO_MANY_SESSIONS]}}}}}
+    Full: &Full
+      description: The scope or a node has reached its limit. Nothing was written.
+      content: {application/json: {schema: {title: FullError, allOf: [*Error], properties: {
+        error_type: {enum: [QUOTA_EXCEEDED, STORAGE_FULL]}}}}}
+
+x-templates:
+  # Operations. A call of another shape replaces `parameters` or `security`.
+  - &read {security: [token: [read]], parameters: [*KeyInQuery, *Consistency, *Prefer]}
+  - &list
+    <<: *read
+    parameters: [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *Consistency, *Prefer]
+  - &list_with_values
+    <<: *read
+    parameters:
+      [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *PageValues, *Consistency, *Prefer]
+  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *Prefer]}
+  - &write_with_tags {<<: *write, parameters: [*IdempotencyKey, *IfMatch, *IfNoneMatch, *Prefer]}
+  - &admin {security: [token: [root]], parameters: [*Prefer]}
+  - &public {security: [], parameters: [*Prefer]}
+  # Bodies.
+  - &key_body {required: true, content: {application/json: {schema: *Keyed}}}
+  - &bytes {type: string, format: binary}
+  # Responses.
+  - &found {description: Success., headers: *read_headers}
+  - &applied {description: The write was applied., headers: *write_headers}
+  - &errors
+    {'400': *BadRequest, '401': *Unauthorized, '403': *Forbidden, '429': *RateLimited,
+     '500': *Internal, '503': *Unavailable}
+  - &post_errors {<<: *errors, '413': *TooLarge}
+  - &unkeyed_results {<<: *post_errors, '200': *Written, '507': *Full}
+  - &write_results {<<: *unkeyed_results, '422': *KeyReused}
+  # A call of a transaction.
+  - &call {type: object, required: [call]}
+
+paths:
+  # ---- values ----------------------------------------------------------------------------------
+  /get:
+    get:
+      <<: *read
+      operationId: getValue
+      tags: [values]
+      summary: Get a value, or wait for its change
+      parameters:
+        - *KeyInQuery
+        - name: after
+          in: query
+          description: With `wait`, answer when the key was set or deleted after this index.
+          schema: *Index
+        - {name: wait, in: query, schema: *Wait}
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              example: {data: 3 apples, index: 6}
+              schema: &StoredValue
+                title: StoredValue
+                type: object
+                required: [data, index]
+                properties: {data: *Value, encoding: *Encoding, index: *Index}
+        '404': *NotFound
+  /iterate/prefix:
+    get:
+      <<: *list_with_values
+      operationId: listValues
+      tags: [values]
+      summary: List keys in byte order
+      responses: &key_page
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              example: {data: [p1, p2], next: p2}
+              schema:
+                title: ValuePage
+                allOf: [*Page]
+                properties: {data: {type: array, items: {oneOf: [*Key, *Item]}}}
+  /set:
+    post:
+      <<: *write_with_tags
+      operationId: setValue
+      tags: [values]
+      summary: Set a value
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: 'cart:7', value: 3 apples}
+            schema: &Set {title: SetRequest, allOf: [*Item, *ValueConditions]}
+      responses: {<<: *write_results, '409': *Unmet, '412': *WrongTag}
+  /delete:
+    post:
+      <<: *write_with_tags
+      operationId: deleteValue
+      tags: [values]
+      summary: Delete a value, if it exists
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: 'cart:7'}
+            schema: &Delete {title: DeleteRequest, allOf: [*Keyed, *ValueConditions]}
+      responses: {<<: *write_results, '409': *Unmet, '412': *WrongTag}
+  /setnx:
+    post:
+      <<: *write
+      operationId: createValue
+      tags: [values]
+      summary: Set a value unless the key exists
+      requestBody: {required: true, content: {application/json: {schema: *Item}}}
+      responses: {<<: *write_results, '409': *Exists}
+  /cas:
+    post:
+      <<: *write
+      operationId: swapValue
+      tags: [values]
+      summary: Replace a value if it is the expected one
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: plan, old_value: free, new_value: paid}
+            schema: &Swap
+              title: SwapRequest
+              type: object
+              required: [key, old_value, new_value]
+              properties: {key: *Key, old_value: *Value, new_value: *Value, encoding: *Encoding}
+      responses: {<<: *write_results, '409': *Differs}
+  /bump:
+    post:
+      <<: *write
+      operationId: bumpValue
+      tags: [values]
+      summary: Add to the integer that a key holds
+      description: A key that does not exist counts as 0.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: visits, value: 1}
+            schema: &Bump
+              title: BumpRequest
+              allOf: [*Keyed, *ValueConditions]
+              required: [value]
+              properties: {value: *Integer, exact: *Exact}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: BumpResponse
+                allOf:
+                  - *Indexed
+                  - &Sum {title: Sum, type: object, required: [value], properties: {value: *digits}}
+        '409': *NoSum
+  /append:
+    post:
+      <<: *write
+      operationId: appendValue
+      tags: [values]
+      summary: Add to the end of a value, or create it
+      requestBody: {required: true, content: {application/json: {schema: *Set}}}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: AppendResponse
+                allOf:
+                  - *Indexed
+                  - &Appended
+                    title: Appended
+                    type: object
+                    required: [length]
+                    properties: {length: *Count}
+        '409': *Unmet
+  /batchset:
+    post:
+      <<: *write
+      operationId: setValues
+      tags: [values]
+      summary: Set several values, all or none
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {items: [{key: a, value: '1'}, {key: b, value: '2'}]}
+            schema: &BatchSet
+              title: BatchSetRequest
+              type: object
+              required: [items]
+              properties: {items: {type: array, minItems: 1, maxItems: 1000, items: *Item}}
+      responses: *write_results
+  /batchdelete:
+    post:
+      <<: *write
+      operationId: deleteValues
+      tags: [values]
+      summary: Delete several values, all or none
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &BatchDelete
+              title: BatchDeleteRequest
+              type: object
+              required: [keys]
+              properties: {keys: {type: array, minItems: 1, maxItems: 1000, items: *Key}}
+      responses: *write_results
+  /delete/prefix:
+    post:
+      <<: *write
+      operationId: deletePrefix
+      tags: [values]
+      summary: Delete values, counters or cache entries by prefix
+      description: >-
+        One call deletes up to 5000 keys. Repeat it while `more` is true, each time with a new
+        idempotency key.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {prefix: 'cart:'}
+            schema: &DeletePrefix
+              title: DeletePrefixRequest
+              type: object
+              required: [prefix]
+              properties:
+                prefix: *Prefix
+                of: *Kind
+                all: {type: boolean, description: Must be true if `prefix` is empty.}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: DeletePrefixResponse
+                allOf:
+                  - *Indexed
+                  - &Deleted
+                    title: Deleted
+                    type: object
+                    required: [deleted, more]
+                    properties: {deleted: *Count, more: {type: boolean}}
+
+  # ---- cache -----------------------------------------------------------------------------------
+  /cache/get:
+    get:
+      <<: *read
+      operationId: getCacheEntry
+      tags: [cache]
+      summary: Get an entry, and the time that it has left
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              example: {data: ada, ttl: 89.97}
+              schema: &CacheEntry
+                title: CacheEntry
+                type: object
+                required: [data, ttl]
+                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds}
+        '404': *NotFound
+  /cache/iterate/prefix:
+    get:
+      <<: *list_with_values
+      operationId: listCacheEntries
+      tags: [cache]
+      summary: List keys in byte order
+      responses: *key_page
+  /cache/set:
+    post:
+      <<: *write
+      operationId: setCacheEntry
+      tags: [cache]
+      summary: Set an entry
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: 'session:9', value: ada, ttl: 90}
+            schema: &CacheSet
+              title: CacheSetRequest
+              allOf: [*Item, *CacheConditions]
+              properties: {ttl: *CacheTtl}
+      responses: {<<: *write_results, '409': *Unmet}
+  /cache/delete:
+    post:
+      <<: *write
+      operationId: deleteCacheEntry
+      tags: [cache]
+      summary: Delete an entry, if it exists
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CacheDelete {title: CacheDeleteRequest, allOf: [*Keyed, *CacheConditions]}
+      responses: {<<: *write_results, '409': *Unmet}
+  /cache/touch:
+    post:
+      <<: *write
+      operationId: touchCacheEntry
+      tags: [cache]
+      summary: Give an entry a new time to live
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CacheTouch
+              {title: CacheTouchRequest, allOf: [*Keyed], properties: {ttl: *CacheTtl}}
+      responses: {<<: *write_results, '404': *NotFound}
+  /cache/setnx:
+    post:
+      <<: *write
+      operationId: createCacheEntry
+      tags: [cache]
+      summary: Set an entry unless it exists
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CacheCreate
+              {title: CacheCreateRequest, allOf: [*Item], properties: {ttl: *CacheTtl}}
+      responses: {<<: *write_results, '409': *Exists}
+  /cache/cas:
+    post:
+      <<: *write
+      operationId: swapCacheEntry
+      tags: [cache]
+      summary: Replace an entry if it is the expected one
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CacheSwap
+              {title: CacheSwapRequest, allOf: [*Swap], properties: {ttl: *CacheTtl}}
+      responses: {<<: *write_results, '409': *Differs}
+  /cache/bump:
+    post:
+      <<: *write
+      operationId: bumpCacheEntry
+      tags: [cache]
+      summary: Add to the integer that an entry holds
+      description: A missing entry counts as 0 and gets `ttl`. An existing one keeps its deadline.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: 'rate:ada', value: 1, ttl: 60}
+            schema: &CacheBump
+              title: CacheBumpRequest
+              allOf: [*Keyed, *CacheConditions]
+              required: [value]
+              properties: {value: *Integer, ttl: *CacheTtl, exact: *Exact}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: CacheBumpResponse
+                allOf:
+                  - *Indexed
+                  - *Sum
+                  - &TimeLeft
+                    {title: TimeLeft, type: object, required: [ttl], properties: {ttl: *Seconds}}
+        '409': *NoSum
+
+  # ---- counters --------------------------------------------------------------------------------
+  /atomic/get:
+    get:
+      <<: *read
+      operationId: getCounter
+      tags: [counters]
+      summary: Get a counter, or 0 if it does not exist
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema: &Counter
+                title: Counter
+                type: object
+                required: [key, value, text]
+                properties:
+                  key: *Key
+                  value: *Count
+                  text: &text {<<: *digits, description: 'The same number, where doubles round it.'}
+                  index: {<<: *Count, description: Its last write. Only in a transaction.}
+  /atomic/iterate/prefix:
+    get:
+      <<: *list_with_values
+      operationId: listCounters
+      tags: [counters]
+      summary: List keys in byte order
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: CounterPage
+                allOf: [*Page]
+                properties: {data: {type: array, items: {oneOf: [*Key, *Counter]}}}
+  /atomic/add:
+    post:
+      <<: *write
+      operationId: addToCounter
+      tags: [counters]
+      summary: Add to a counter, or create it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: hits, delta: 3}
+            schema: &CounterAdd
+              title: CounterAddRequest
+              allOf: [*Keyed, *CounterConditions]
+              required: [delta]
+              properties: {delta: *Integer, exact: *Exact}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              example: {key: hits, new_value: 3, text: '3', index: 16}
+              schema:
+                title: CounterAddResponse
+                allOf:
+                  - *Indexed
+                  - &CounterSum
+                    title: CounterSum
+                    type: object
+                    required: [key, new_value, text]
+                    properties: {key: *Key, new_value: *Count, text: *text}
+        '409': *NoSum
+  /atomic/new:
+    post:
+      <<: *write
+      operationId: createCounter
+      tags: [counters]
+      summary: Create a counter with a value of 0 or more
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CounterCreate
+              title: CounterCreateRequest
+              allOf: [*Keyed]
+              properties: {value: *Integer, overwrite: {type: boolean, default: false}}
+      responses: {<<: *write_results, '409': *Exists}
+  /atomic/delete:
+    post:
+      <<: *write
+      operationId: deleteCounter
+      tags: [counters]
+      summary: Delete a counter, if it exists
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &CounterDelete
+              {title: CounterDeleteRequest, allOf: [*Keyed, *CounterConditions]}
+      responses: {<<: *write_results, '409': *Unmet}
+
+  # ---- locks -----------------------------------------------------------------------------------
+  /lock/acquire:
+    post:
+      <<: *write
+      operationId: acquireLock
+      tags: [locks]
+      summary: Acquire a lock, or wait for it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: report, ttl: 20, owner: ada}
+            schema: &LockAcquire
+              title: LockAcquireRequest
+              allOf: [*Keyed]
+              properties:
+                ttl: *LockTtl
+                wait: *Wait
+                owner: {type: string, maxLength: 256, description: For people. It gives no rights.}
+                limit: {<<: *page_limit, default: 1, description: How many may hold the lock.}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              example: {key: report, fence: 18, ttl: 20}
+              schema: &Acquisition
+                title: Acquisition
+                type: object
+                required: [key, fence, ttl]
+                properties: {key: *Key, fence: *Fence, ttl: *Seconds}
+        '409':
+          description: The lock is not free. LOCK_LOST means that a repeated request came too late.
+          content: {application/json: {schema: {title: HeldError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT, LOCK_LOST]}, reason: {enum: [held, replaced]}}}}}
+  /lock/release:
+    post:
+      <<: *write
+      operationId: releaseLock
+      tags: [locks]
+      summary: Release a lock
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: report, fence: 18}
+            schema: &LockRelease
+              title: LockReleaseRequest
+              allOf: [*Keyed]
+              required: [fence]
+              properties: {fence: *Fence}
+      responses: {<<: *write_results, '409': *LockLost}
+  /lock/renew:
+    post:
+      <<: *write
+      operationId: renewLock
+      tags: [locks]
+      summary: Keep a lock for `ttl` from now
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &LockRenew
+              {title: LockRenewRequest, allOf: [*LockRelease], properties: {ttl: *LockTtl}}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json: {schema: {title: LockRenewResponse, allOf: [*Indexed, *TimeLeft]}}
+        '409': *LockLost
+  /lock/get:
+    get:
+      <<: *read
+      operationId: getLock
+      tags: [locks]
+      summary: Show who holds a lock, and how many wait
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: Lock
+                type: object
+                required: [key, holders, waiting]
+                properties:
+                  key: *Key
+                  waiting: *Count
+                  holders:
+                    type: array
+                    items:
+                      title: Holder
+                      type: object
+                      required: [owner, fence, ttl]
+                      properties: {owner: {type: string}, fence: *Fence, ttl: *Seconds}
+
+  # ---- queues ----------------------------------------------------------------------------------
+  /queue/new:
+    post:
+      <<: *write
+      operationId: createQueue
+      tags: [queues]
+      summary: Create a queue, or change its settings
+      description: A setting that is missing stays as it is, and 0 removes one.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs, lease: 60, max_attempts: 5, dead: jobs.dead}
+            schema: &QueueCreate
+              title: QueueCreateRequest
+              allOf:
+                - *Keyed
+                - &QueueSettings
+                  title: QueueSettings
+                  type: object
+                  properties:
+                    lease: *Lease
+                    max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
+                    dead: {<<: *Key, description: Gets the items that failed `max_attempts` times.}
+      responses: *write_results
+  /queue/delete:
+    post:
+      <<: *write
+      operationId: deleteQueue
+      tags: [queues]
+      summary: Delete a queue with its items, if it exists
+      requestBody: *key_body
+      responses: *write_results
+  /queue/push:
+    post:
+      <<: *write
+      operationId: pushItem
+      tags: [queues]
+      summary: Add an item
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs, value: 8.png}
+            schema: &Push
+              {title: PushRequest, allOf: [*Item, *LockCondition], properties: {delay: *Delay}}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: PushResponse
+                allOf:
+                  - *Indexed
+                  - &Pushed
+                    title: Pushed
+                    type: object
+                    required: [key, new_length]
+                    properties: {key: *Key, new_length: *Count}
+        '404': *NoQueue
+        '409': *LockLost
+  /queue/pop:
+    post:
+      <<: *write
+      security: [token: [read, write]]
+      operationId: popItems
+      tags: [queues]
+      summary: Take items, or wait for one
+      description: >-
+        With a lease, an item returns unless it is acknowledged in time. Without one it is deleted
+        at once, and the pop cannot have an `Idempotency-Key`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs, wait: 30, lease: 60}
+            schema: &Pop
+              title: PopRequest
+              allOf: [*Keyed]
+              properties:
+                wait: *Wait
+                lease: *Lease
+                count: {type: integer, minimum: 1, maximum: 1000}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              example: {key: jobs, value: 8.png, index: 22, id: 18-1-1, attempt: 1, lease: 60}
+              schema: &Popped
+                title: Popped
+                description: Has the fields of an item unless `count` is above 1.
+                allOf:
+                  - *Keyed
+                  - &PoppedItem
+                    title: PoppedItem
+                    description: Only an item with a lease has `id`, `attempt` and `lease`.
+                    type: object
+                    properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
+                                 attempt: *Count, lease: *Seconds}
+                properties:
+                  items: {type: array, items: *PoppedItem, description: If the pop has `count`.}
+        '404': *NoItem
+        '409':
+          description: A repeated request has taken the place of this one in the line.
+          content: {application/json: {schema: {title: ReplacedError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT]}, reason: {enum: [replaced]}}}}}
+  /queue/ack:
+    post:
+      <<: *write
+      operationId: ackItems
+      tags: [queues]
+      summary: Delete items that are done
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs, id: 18-1-1}
+            schema: &Ack
+              title: AckRequest
+              description: Has either `id` or `ids`.
+              allOf: [*Keyed]
+              properties:
+                id: *LeaseId
+                ids: {type: array, minItems: 1, maxItems: 1000, items: *LeaseId}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: AckResponse
+                allOf: [*Indexed]
+                properties:
+                  lost: &lost {type: array, items: *LeaseId, description: Those `ids` that failed.}
+        '404': *NoQueue
+        '409': *LeaseLost
+  /queue/nack:
+    post:
+      <<: *write
+      operationId: nackItem
+      tags: [queues]
+      summary: Return an item to its queue
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &Nack
+              title: NackRequest
+              allOf: [*Keyed]
+              required: [id]
+              properties:
+                id: *LeaseId
+                delay: *Delay
+                counts: {type: boolean, default: true, description: Whether the attempt has failed.}
+      responses: {<<: *write_results, '404': *NoQueue, '409': *LeaseLost}
+  /queue/extend:
+    post:
+      <<: *write
+      operationId: extendLease
+      tags: [queues]
+      summary: Keep an item for `lease` from now
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &Extend
+              title: ExtendRequest
+              allOf: [*Keyed]
+              required: [id, lease]
+              properties: {id: *LeaseId, lease: {<<: *Duration, maximum: 86400}}
+      responses: {<<: *write_results, '404': *NoQueue, '409': *LeaseLost}
+  /queue/length:
+    get:
+      <<: *read
+      operationId: getQueueLength
+      tags: [queues]
+      summary: Count the items that are available, leased and delayed
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema: &QueueLength
+                title: QueueLength
+                type: object
+                required: [key, length, leased, delayed]
+                properties: {key: *Key, length: *Count, leased: *Count, delayed: *Count}
+        '404': *NoQueue
+  /queue/peek:
+    get:
+      <<: *read
+      operationId: peekItem
+      tags: [queues]
+      summary: Show the item that the next pop gets
+      responses:
+        <<: *errors
+        '200': {<<: *found, content: {application/json: {schema: *Item}}}
+        '404': *NoItem
+  /queue/list:
+    get:
+      <<: *list
+      operationId: listQueues
+      tags: [queues]
+      summary: List queues with their lengths and settings
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: QueuePage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: Queue
+                      allOf: [*QueueLength, *QueueSettings]
+                      properties: {dead_length: *Count}
+
+  # ---- events and watching ---------------------------------------------------------------------
+  /events:
+    post:
+      <<: *write
+      security: [token: [publish]]
+      operationId: publishEvent
+      tags: [events]
+      summary: Publish an event
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {topic: orders.new, data: {id: 7, sum: 19.9}}
+            schema: &Publish
+              title: PublishRequest
+              allOf: [*LockCondition]
+              required: [topic, data]
+              properties:
+                topic: {<<: *Key, description: Like a key. It must not end in `*`.}
+                data: &data {description: Any JSON value of up to `limits.maxValue` bytes.}
+                encoding: *Encoding
+      responses: {<<: *write_results, '409': *LockLost}
+  /events/stream:
+    get:
+      security: &subscriber [token: [subscribe], queryToken: [subscribe]]
+      operationId: streamEvents
+      tags: [events]
+      summary: Subscribe with Server-Sent Events
+      description: Events come in the order of the log, each once. Resume at any node.
+      parameters: [*Topics, *AfterEvent, *LastEventId, *Ping, *Rewind, *Consistency, *Prefer]
+      responses:
+        <<: *errors
+        '200':
+          description: A stream that lasts. The schema is that of each of its messages.
+          headers: &stream_headers {<<: *read_headers, Ping-Interval: *PingInterval}
+          content:
+            text/event-stream:
+              schema:
+                title: EventMessage
+                type: object
+                properties:
+                  id: *Position
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      title: EventFrame
+                      anyOf:
+                        - title: Event
+                          type: object
+                          required: [topic, data, index, emitted_at]
+                          properties:
+                            topic: *Key
+                            data: *data
+                            encoding: *Encoding
+                            index: *Index
+                            emitted_at: {type: string, format: date-time}
+                            position:
+                              <<: *Position
+                              description: Within a transaction. Resume after it instead of `index`.
+                        - title: Gap
+                          description: Events of these indexes may be missing. Resume after `to`.
+                          type: object
+                          required: [gap]
+                          properties:
+                            gap:
+                              type: object
+                              required: [from, to]
+                              properties: {from: *Index, to: *Index}
+                            rewound: {type: boolean}
+                        - *Indexed
+  /events/subscribe:
+    get:
+      security: *subscriber
+      operationId: subscribeEvents
+      tags: [events]
+      summary: Subscribe with a WebSocket
+      parameters:
+        - *Topics
+        - *AfterEvent
+        - name: positions
+          in: query
+          description: Send a frame with only an `index` at each ping.
+          schema: {type: boolean, default: false}
+        - *Ping
+        - *Rewind
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '101':
+          description: A WebSocket. Each text frame is an `EventFrame`.
+          headers: *stream_headers
+        '426': *NoWebSocket
+  /watch:
+    get:
+      security: [token: [read], queryToken: [read]]
+      operationId: watchKeys
+      tags: [watching]
+      summary: Get keys, and then every change of them
+      description: Needs either `prefix` or `key`. Without `after`, the state comes first.
+      parameters:
+        - *PagePrefix
+        - {name: key, in: query, schema: *Key}
+        - {name: of, in: query, schema: *Kind}
+        - {name: after, in: query, description: Resume here., schema: *Index}
+        - {name: values, in: query, schema: {type: boolean, default: true}}
+        - *LastEventId
+        - *Ping
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '101':
+          description: A WebSocket, if the request asks for it. Each text frame is a `WatchFrame`.
+          headers: *stream_headers
+        '200':
+          description: A stream that lasts. The schema is that of each of its messages.
+          headers: *stream_headers
+          content:
+            text/event-stream:
+              schema:
+                title: WatchMessage
+                type: object
+                properties:
+                  id: {type: string}
+                  data:
+                    type: string
+                    contentMediaType: application/json
+                    contentSchema:
+                      title: WatchFrame
+                      type: object
+                      required: [changes]
+                      properties:
+                        reset: {type: boolean, description: Forget all keys and the index first.}
+                        index: {<<: *Count, description: The client now has this state.}
+                        changes:
+                          type: array
+                          items:
+                            title: Change
+                            allOf: [*Keyed]
+                            properties:
+                              value: {oneOf: [*Value, *Count], description: A number for counters.}
+                              encoding: *Encoding
+                              text: *text
+                              ttl: *Seconds
+                              deleted: {type: boolean}
+                              expired: {type: boolean}
+        '426': *NoWebSocket
+
+  # ---- transactions ----------------------------------------------------------------------------
+  /transaction:
+    post:
+      <<: *write
+      security: [token: []]
+      operationId: transact
+      tags: [transactions]
+      summary: Apply several calls in order, all or none
+      description: >-
+        Each call needs its own right. If one is refused, the response is its error, with its place
+        in `call`.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example:
+              do:
+                - {call: /check, key: 'order:9', exists: false}
+                - {call: /set, key: 'order:9', value: paid}
+                - {call: /atomic/add, key: sold, delta: 1}
+                - {call: /events, topic: sales, data: {order: 9}}
+            schema:
+              title: TransactionRequest
+              type: object
+              required: [do]
+              properties:
+                do:
+                  type: array
+                  minItems: 1
+                  maxItems: 1000
+                  items:
+                    title: Call
+                    discriminator: {propertyName: call}
+                    oneOf: [
+  {<<: *call, title: GetCall, allOf: [*Keyed], properties: {call: {const: /get}}},
+  {<<: *call, title: SetCall, allOf: [*Set], properties: {call: {const: /set}}},
+  {<<: *call, title: DeleteCall, allOf: [*Delete], properties: {call: {const: /delete}}},
+  {<<: *call, title: CreateCall, allOf: [*Item], properties: {call: {const: /setnx}}},
+  {<<: *call, title: SwapCall, allOf: [*Swap], properties: {call: {const: /cas}}},
+  {<<: *call, title: BumpCall, allOf: [*Bump], properties: {call: {const: /bump}}},
+  {<<: *call, title: AppendCall, allOf: [*Set], properties: {call: {const: /append}}},
+  {<<: *call, title: BatchSetCall, allOf: [*BatchSet], properties: {call: {const: /batchset}}},
+  {<<: *call, title: BatchDeleteCall, allOf: [*BatchDelete],
+   properties: {call: {const: /batchdelete}}},
+  {<<: *call, title: DeletePrefixCall, allOf: [*DeletePrefix],
+   properties: {call: {const: /delete/prefix}}},
+  {<<: *call, title: CacheGetCall, allOf: [*Keyed], properties: {call: {const: /cache/get}}},
+  {<<: *call, title: CacheSetCall, allOf: [*CacheSet], properties: {call: {const: /cache/set}}},
+  {<<: *call, title: CacheDeleteCall, allOf: [*CacheDelete],
+   properties: {call: {const: /cache/delete}}},
+  {<<: *call, title: CacheTouchCall, allOf: [*CacheTouch],
+   properties: {call: {const: /cache/touch}}},
+  {<<: *call, title: CacheCreateCall, allOf: [*CacheCreate],
+   properties: {call: {const: /cache/setnx}}},
+  {<<: *call, title: CacheSwapCall, allOf: [*CacheSwap], properties: {call: {const: /cache/cas}}},
+  {<<: *call, title: CacheBumpCall, allOf: [*CacheBump], properties: {call: {const: /cache/bump}}},
+  {<<: *call, title: CounterGetCall, allOf: [*Keyed], properties: {call: {const: /atomic/get}}},
+  {<<: *call, title: CounterAddCall, allOf: [*CounterAdd],
+   properties: {call: {const: /atomic/add}}},
+  {<<: *call, title: CounterCreateCall, allOf: [*CounterCreate],
+   properties: {call: {const: /atomic/new}}},
+  {<<: *call, title: CounterDeleteCall, allOf: [*CounterDelete],
+   properties: {call: {const: /atomic/delete}}},
+  {<<: *call, title: LockAcquireCall, allOf: [*LockAcquire],
+   properties: {call: {const: /lock/acquire}}},
+  {<<: *call, title: LockReleaseCall, allOf: [*LockRelease],
+   properties: {call: {const: /lock/release}}},
+  {<<: *call, title: LockRenewCall, allOf: [*LockRenew], properties: {call: {const: /lock/renew}}},
+  {<<: *call, title: QueueCreateCall, allOf: [*QueueCreate],
+   properties: {call: {const: /queue/new}}},
+  {<<: *call, title: QueueDeleteCall, allOf: [*Keyed], properties: {call: {const: /queue/delete}}},
+  {<<: *call, title: QueueLengthCall, allOf: [*Keyed], properties: {call: {const: /queue/length}}},
+  {<<: *call, title: PeekCall, allOf: [*Keyed], properties: {call: {const: /queue/peek}}},
+  {<<: *call, title: PushCall, allOf: [*Push], properties: {call: {const: /queue/push}}},
+  {<<: *call, title: PopCall, allOf: [*Pop], properties: {call: {const: /queue/pop}}},
+  {<<: *call, title: AckCall, allOf: [*Ack], properties: {call: {const: /queue/ack}}},
+  {<<: *call, title: NackCall, allOf: [*Nack], properties: {call: {const: /queue/nack}}},
+  {<<: *call, title: ExtendCall, allOf: [*Extend], properties: {call: {const: /queue/extend}}},
+  {<<: *call, title: PublishCall, allOf: [*Publish], properties: {call: {const: /events}}},
+  {<<: *call, title: CheckCall, additionalProperties: false,
+   description: 'Has `lock` and `fence`, or `key` and at least one condition.',
+   properties: {call: {const: /check}, key: *Key, of: *Kind, exists: *if_exists, index: *if_index,
+                value: {oneOf: [*Value, {type: integer, format: int64}]}, encoding: *Encoding,
+                lock: *Key, fence: *Fence}}]
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              example: {index: 21, results: [{}, {}, {key: sold, new_value: 1, text: '1'}, {}]}
+              schema:
+                title: TransactionResponse
+                allOf: [*Indexed]
+                required: [results]
+                properties:
+                  results:
+                    type: array
+                    items:
+                      title: Result
+                      description: >-
+                        The response of the call at the same place. That of a write has no `index`.
+                        A read that finds nothing has `null`.
+                      anyOf: [*StoredValue, *CacheEntry, *Counter, *CounterSum, *Acquisition,
+                              *QueueLength, *Pushed, *Item, *Popped, *Sum, *Appended, *Deleted,
+                              *TimeLeft,
+                              {title: Done, type: object, properties: {lost: *lost},
+                               additionalProperties: false},
+                              {type: 'null'}]
+        '404':
+          description: A call needs a cache entry, a queue or an item that does not exist.
+          content: {application/json: {schema: {title: MissingError, allOf: [*Error], properties: {
+            error_type: {enum: [NOT_FOUND, QUEUE_NOT_FOUND, QUEUE_EMPTY]}, reason: {enum: [key]}}}}}
+        '409':
+          description: A check or a call was refused.
+          content: {application/json: {schema: {title: RefusedError, allOf: [*Error], properties: {
+            error_type: {enum: [CONFLICT, NOT_A_NUMBER, OVERFLOW, LOCK_LOST, LEASE_LOST]},
+            reason: {enum: [exists, missing, differs, below_zero, held]}}}}}
+
+  # ---- blobs -----------------------------------------------------------------------------------
+  /blobs/{key}:
+    parameters:
+      - name: key
+        in: path
+        required: true
+        description: Percent-encoded. Slashes may stand for themselves.
+        schema: *Key
+    get:
+      <<: *read
+      operationId: getBlob
+      tags: [blobs]
+      summary: Download a blob, or a range of it
+      parameters: [*IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
+      responses: &download
+        <<: *errors
+        '200':
+          description: The blob, with the `Content-Type` of its upload.
+          headers: &blob_headers {<<: *read_headers, ETag: *ETag}
+          content: &blob {'*/*': {schema: *bytes}}
+        '206':
+          description: The range.
+          headers: {<<: *blob_headers, Content-Range: *ContentRange}
+          content: *blob
+        '304': &cached {description: The ETag is in `If-None-Match`., headers: *blob_headers}
+        '404': *NotFound
+        '412': *WrongTag
+        '416': *BadRange
+    head:
+      <<: *read
+      operationId: statBlob
+      tags: [blobs]
+      summary: Get the ETag, `Content-Length` and `Content-Type` of a blob
+      parameters: [*IfMatch, *IfNoneMatch, *Consistency, *Prefer]
+      responses:
+        '200': {description: The blob exists., headers: *blob_headers}
+        '304': *cached
+        4XX: &as_get {description: 'As for GET, without a body.'}
+        5XX: *as_get
+    put:
+      <<: *write
+      operationId: putBlob
+      tags: [blobs]
+      summary: Upload a blob
+      description: The blob keeps the `Content-Type` of the request, up to 255 characters.
+      parameters: [*IfMatch, *IfNoneMatch, *Prefer]
+      requestBody:
+        description: Up to `limits.maxBlob` bytes (1 GiB by default), of any type.
+        content: {application/octet-stream: {schema: *bytes}}
+      responses:
+        <<: *unkeyed_results
+        '200': &uploaded {<<: *Written, headers: *blob_headers}
+        '412': *WrongTag
+    delete:
+      <<: *write
+      operationId: deleteBlob
+      tags: [blobs]
+      summary: Delete a blob, if it exists
+      parameters: [*IfMatch, *IfNoneMatch, *Prefer]
+      responses: {<<: *unkeyed_results, '412': *WrongTag}
+  /blobs:
+    get:
+      <<: *list
+      operationId: listBlobs
+      tags: [blobs]
+      summary: List blobs in the byte order of their keys
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: BlobPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: BlobInfo
+                      type: object
+                      required: [key, bytes, content_type, index]
+                      properties:
+                        {key: *Key, bytes: *Count, content_type: {type: string}, index: *Index}
+
+  # ---- API keys and limits ---------------------------------------------------------------------
+  /admin/api/create:
+    post:
+      <<: *admin
+      operationId: createApiKey
+      tags: [keys]
+      summary: Create an API key
+      description: Without `scope`, the key gets a new, empty one.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key_name: shop}
+            schema:
+              title: ApiKeyCreateRequest
+              type: object
+              required: [key_name]
+              properties:
+                key_name: {type: string, minLength: 1, maxLength: 128}
+                scope: *ScopeOrKeyId
+                rights: {type: array, minItems: 1, items: *Right, description: All by default.}
+                prefix: {<<: *Key, description: It can use only keys and topics that begin so.}
+                expires_in: {<<: *Duration, description: Up to ten years. Never by default.}
+      responses:
+        <<: *unkeyed_results
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: NewApiKey
+                allOf: [*Indexed]
+                required: [key_name, key, id]
+                properties:
+                  key_name: {type: string}
+                  key: &secret {type: string, description: The token. No other response shows it.}
+                  id: *ApiKeyId
+        '404': *NotFound
+  /admin/api/revoke:
+    post:
+      <<: *admin
+      operationId: revokeApiKey
+      tags: [keys]
+      summary: End an API key, and keep its data
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &ApiKeyTarget
+              title: ApiKeyTarget
+              description: Names an API key by its `id`, or by the whole `key`.
+              type: object
+              properties: {id: *ApiKeyId, key: {type: string, minLength: 1}}
+      responses: {<<: *unkeyed_results, '404': *NotFound}
+  /admin/api/delete:
+    post:
+      <<: *admin
+      operationId: deleteApiKey
+      tags: [keys]
+      summary: Delete an API key or a scope, with all its data
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              title: ApiKeyDeleteRequest
+              allOf: [*ApiKeyTarget]
+              properties:
+                scope: *Scope
+                data: {type: boolean, enum: [true], description: Also if the scope has other keys.}
+      responses: {<<: *unkeyed_results, '404': *NotFound, '409': *Exists}
+  /admin/api/list:
+    get:
+      <<: *admin
+      operationId: listApiKeys
+      tags: [keys]
+      summary: List API keys, oldest first
+      parameters:
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000}}
+        - {name: after, in: query, description: The `next` of a page., schema: {type: string}}
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: ApiKeyPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: ApiKey
+                      type: object
+                      required:
+                        [key_name, scope, created_at, id, rights, prefix, expires_at, last_used_at]
+                      properties:
+                        key_name: {type: string}
+                        scope: *Scope
+                        id: {type: [string, 'null'], description: Null for a scope without keys.}
+                        last_key_name: {type: string, description: Only for a scope without keys.}
+                        alias_of: *ApiKeyId
+                        rights: {type: array, items: *Right}
+                        prefix: *Prefix
+                        created_at: &date {type: [string, 'null'], format: date-time}
+                        expires_at: *date
+                        last_used_at: *date
+  /alias/set:
+    get:
+      security: &main_key [token: [main_key]]
+      operationId: createAlias
+      tags: [keys]
+      summary: Create another API key that equals this one, and ends with it
+      parameters: [*Prefer]
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: NewAlias
+                allOf: [*Indexed]
+                required: [alias, id]
+                properties: {alias: *secret, id: *ApiKeyId}
+        '404': *NotFound
+        '409': *Exists
+        '507': *Full
+  /alias/list:
+    get:
+      security: *main_key
+      operationId: listAliases
+      tags: [keys]
+      summary: List the ids of this API key's aliases
+      parameters: [*Consistency, *Prefer]
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema: &Aliases
+                title: Aliases
+                type: object
+                required: [aliases]
+                properties: {aliases: {type: array, items: *ApiKeyId}}
+  /alias/delete:
+    post:
+      security: *main_key
+      operationId: deleteAlias
+      tags: [keys]
+      summary: End an alias of this API key
+      parameters: [*Prefer]
+      requestBody: &alias_body
+        required: true
+        content:
+          application/json:
+            schema:
+              title: AliasTarget
+              type: object
+              required: [alias]
+              properties: {alias: *ApiKeyOrId}
+      responses: {<<: *unkeyed_results, '404': *NotFound}
+  /admin/limits:
+    post:
+      <<: *admin
+      operationId: setLimits
+      tags: [keys]
+      summary: Set limits of a scope
+      description: A limit that is missing stays as it is, and `null` removes one.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              title: LimitsRequest
+              type: object
+              required: [scope]
+              additionalProperties: false
+              properties:
+                scope: *ScopeOrKeyId
+                <<: &limits
+                  value_bytes: &limit {<<: *Count, type: [integer, 'null']}
+                  cache_bytes: *limit
+                  queue_bytes: *limit
+                  blob_bytes: *limit
+                  event_bytes: *limit
+                  requests_per_second: {<<: *limit, minimum: 1}
+                  subscribers: *limit
+      responses: {<<: *unkeyed_results, '404': *NotFound}
+  /limits:
+    get:
+      security: [token: []]
+      operationId: getLimits
+      tags: [keys]
+      summary: Show the limits of a scope, and its use
+      parameters:
+        - {name: scope, in: query, description: Needs the root token., schema: *ScopeOrKeyId}
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200': &account
+          <<: *found
+          content:
+            application/json:
+              schema: &Account
+                title: Account
+                type: object
+                required: [scope, limits, use, usage, max_limits]
+                properties:
+                  scope: *Scope
+                  limits: {title: Limits, type: object, properties: *limits}
+                  use:
+                    title: Use
+                    type: object
+                    properties: {value_bytes: *Count, cache_bytes: *Count, queue_bytes: *Count,
+                                 blob_bytes: *Count, event_bytes: *Count, subscribers: *Count}
+                  counting: {type: boolean, description: '`use` is incomplete after an upgrade.'}
+                  usage: &GoLimits
+                    title: GoLimits
+                    description: The same numbers for clients of the Go INSI.
+                    type: object
+                    properties: {bytes_on_disk: *limit, bytes_in_memory: *limit,
+                                 events_emitted: *limit, subscribers: *limit,
+                                 rate_per_second_data_limit: *limit,
+                                 rate_per_second_event_limit: *limit}
+                  max_limits: *GoLimits
+        '404': *NotFound
+
+  # ---- cluster ---------------------------------------------------------------------------------
+  /admin/cluster:
+    get:
+      <<: *admin
+      operationId: getCluster
+      tags: [cluster]
+      summary: Show the members, and the state of this node
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: Cluster
+                type: object
+                required: [cluster_id, leader, term, members, node, level]
+                properties:
+                  cluster_id: {type: string}
+                  leader: &leader {type: string, description: Empty if there is none.}
+                  term: *Count
+                  level: &figure {<<: *limit, description: Null while it is unknown.}
+                  members:
+                    type: array
+                    items:
+                      title: Member
+                      type: object
+                      required: [id, raft_address, http_address, role, state, match_index, lag]
+                      properties:
+                        id: *NodeId
+                        raft_address: {type: string}
+                        http_address: {type: string}
+                        role: {type: string, enum: [voter, learner]}
+                        state: {type: string, enum: [leader, follower, unreachable]}
+                        match_index: *Index
+                        lag: *Count
+                        version: {type: [string, 'null']}
+                        level: *figure
+                        data_bytes: *figure
+                        snapshot_age_seconds: *figure
+                        memory_bytes: *figure
+                        reads_per_second: *figure
+                        read_p50_us: *figure
+                        read_p99_us: *figure
+                        writes_per_second: *figure
+                        write_p50_us: *figure
+                        write_p99_us: *figure
+                  node:
+                    title: NodeState
+                    type: object
+                    required: [id, commit_index, workers]
+                    properties:
+                      id: *NodeId
+                      commit_index: *Index
+                      workers:
+                        type: object
+                        properties:
+                          storage: &WorkerState
+                            title: WorkerState
+                            type: object
+                            required: [applied_index, state_hash]
+                            properties: {applied_index: *Index, state_hash: {type: string}}
+                          cacheq: *WorkerState
+                          events: *WorkerState
+  /admin/cluster/join:
+    post:
+      <<: *admin
+      operationId: addMember
+      tags: [cluster]
+      summary: Add a node
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              title: JoinRequest
+              type: object
+              required: [id, raft_address]
+              properties: {id: *NodeId, raft_address: *RaftAddress}
+      responses: &change {<<: *post_errors, '200': *Ok, '404': *NotFound, '409': *Unchangeable}
+  /admin/cluster/remove:
+    post:
+      <<: *admin
+      operationId: removeMember
+      tags: [cluster]
+      summary: Remove a node
+      requestBody: &member_body
+        required: true
+        content:
+          application/json:
+            schema: {title: MemberTarget, type: object, required: [id], properties: {id: *NodeId}}
+      responses: *change
+  /admin/cluster/transfer:
+    post:
+      <<: *admin
+      operationId: transferLeadership
+      tags: [cluster]
+      summary: Make a node the leader
+      requestBody: *member_body
+      responses: *change
+  /admin/backup:
+    get:
+      <<: *admin
+      operationId: getBackup
+      tags: [cluster]
+      summary: Download the state of the whole cluster
+      description: The node first makes a snapshot, which can take minutes.
+      parameters: [*Consistency, *Prefer]
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          description: The backup. It is worthless if it ends short of its `Content-Length`.
+          content: {application/octet-stream: {schema: *bytes}}
+        '507': *Full
+
+  # ---- node ------------------------------------------------------------------------------------
+  /ping:
+    get:
+      security: [token: []]
+      operationId: ping
+      tags: [node]
+      summary: Show the node, and what the token may do
+      parameters: [*Prefer]
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: Pong
+                allOf: [*Status]
+                required: [entity, node, leader, uptime, role, rights]
+                properties:
+                  entity: {type: string, description: 'The name of the API key, or `root`.'}
+                  node: *NodeId
+                  leader: *leader
+                  uptime: {type: string, examples: [2h3m4s]}
+                  role: {type: string, enum: [root, tenant]}
+                  rights: {type: string, examples: ['read,write']}
+                  prefix: *Key
+  /healthz:
+    get:
+      <<: *public
+      operationId: getHealth
+      tags: [node]
+      summary: Show that the gateway handles requests
+      responses:
+        '200':
+          description: It does.
+          headers: &node_headers
+            <<: *read_headers
+            Insi-Node: {required: true, schema: *NodeId}
+            Insi-Absent: {description: Voters that it cannot reach., schema: {type: string}}
+          content:
+            application/json:
+              schema:
+                title: Health
+                allOf: [*Status]
+                properties:
+                  level: *Count
+                  level_known: {type: boolean, description: False while `level` is missing.}
+        '400': *BadRequest
+  /readyz:
+    get:
+      <<: *public
+      operationId: getReadiness
+      tags: [node]
+      summary: Show whether the node can serve reads and writes
+      parameters: [*Consistency, *Prefer]
+      responses:
+        '200': {<<: *Ok, headers: *node_headers}
+        '400': *BadRequest
+        '500': *Internal
+        '503': *Unavailable
+  /metrics:
+    get:
+      <<: *admin
+      operationId: getMetrics
+      tags: [node]
+      summary: Get the node's numbers for Prometheus
+      description: On `adminBinding` it needs no token.
+      responses:
+        <<: *errors
+        '200': {<<: *found, content: {text/plain: {schema: {type: string}}}}
+  /openapi.json:
+    get:
+      <<: *public
+      operationId: getOpenApi
+      tags: [node]
+      summary: Get this document
+      responses:
+        '200': {<<: *found, content: {application/json: {schema: {type: object}}}}
+        '400': *BadRequest
+  /console:
+    servers:
+      - url: /
+    get:
+      <<: *public
+      operationId: getConsole
+      tags: [node]
+      summary: Open the console in a browser
+      responses:
+        '200': {<<: *found, content: {text/html: {schema: {type: string}}}}
+        '400': *BadRequest
+
+  # ---- for clients of the Go INSI --------------------------------------------------------------
+  /join:
+    get:
+      <<: *admin
+      operationId: goJoin
+      tags: [compatibility]
+      summary: Add a node, unless it is a member at this address
+      parameters:
+        - {name: followerId, in: query, required: true, schema: *NodeId}
+        - {name: followerAddr, in: query, required: true, schema: *RaftAddress}
+        - *Consistency
+        - *Prefer
+      responses: *change
+  /admin/metrics/ops:
+    get:
+      <<: *admin
+      operationId: goGetRates
+      tags: [compatibility]
+      summary: Show the requests per second at this node
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: GoRates
+                type: object
+                properties: {op_vs: &rate {type: number, format: double}, op_cache: *rate,
+                             op_events: *rate, op_subscribers: *rate, op_blobs: *rate,
+                             op_system: *rate}
+  /events/purge:
+    post: &purge
+      <<: *write
+      operationId: goPurge
+      tags: [compatibility]
+      summary: End the event subscriptions of this token at this node
+      parameters: [*Prefer]
+      responses:
+        <<: *post_errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: GoPurged
+                type: object
+                required: [success, disconnected_sessions, key_uuid]
+                properties:
+                  success: {type: boolean}
+                  disconnected_sessions: *Count
+                  key_uuid: {type: string}
+  /events/shake:
+    post: {<<: *purge, operationId: goShake}
+  /admin/limits/set:
+    post:
+      <<: *admin
+      operationId: goSetLimits
+      tags: [compatibility]
+      summary: Set limits of an API key's scope
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              title: GoLimitsRequest
+              type: object
+              required: [api_key, limits]
+              properties: {api_key: *ApiKeyOrId, limits: *GoLimits}
+      responses: {<<: *unkeyed_results, '404': *NoApiKey}
+  /admin/limits/get:
+    post:
+      <<: *admin
+      operationId: goGetLimits
+      tags: [compatibility]
+      summary: Show the limits of an API key's scope
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {title: GoKeyTarget, type: object, required: [api_key],
+                     properties: {api_key: *ApiKeyOrId}}
+      responses: {<<: *post_errors, '200': *account, '404': *NoApiKey}
+  /admin/insight/entity:
+    post:
+      <<: *admin
+      operationId: goGetEntity
+      tags: [compatibility]
+      summary: Show an API key with its aliases and limits
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {title: GoEntityTarget, type: object, required: [root_api_key],
+                     properties: {root_api_key: *ApiKeyOrId}}
+      responses: &entity
+        <<: *post_errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: GoEntityResponse
+                type: object
+                required: [entity]
+                properties:
+                  entity: &GoEntity
+                    title: GoEntity
+                    allOf: [*Aliases]
+                    required: [root_api_key, key_uuid, data_scope_uuid, usage]
+                    properties: {root_api_key: {type: string}, key_uuid: {type: string},
+                                 data_scope_uuid: *Scope, usage: *Account}
+        '404': *NoApiKey
+  /admin/insight/entity_by_alias:
+    post:
+      <<: *admin
+      operationId: goGetEntityByAlias
+      tags: [compatibility]
+      summary: Show the API key that has this alias
+      requestBody: *alias_body
+      responses: *entity
+  /admin/insight/entities:
+    post:
+      <<: *admin
+      operationId: goListEntities
+      tags: [compatibility]
+      summary: List API keys with their aliases and limits, oldest first
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              title: GoEntitiesRequest
+              type: object
+              properties: {offset: *Count, limit: {<<: *Count, description: 0 means all.}}
+      responses:
+        <<: *post_errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: GoEntities
+                type: object
+                required: [entities]
+                properties: {entities: {type: array, items: *GoEntity}}
+  /blob/set:
+    post:
+      <<: *write
+      operationId: goUploadBlob
+      tags: [compatibility]
+      summary: Upload a blob in a form
+      parameters: [*Prefer]
+      requestBody:
+        required: true
+        content:
+          multipart/form-data:
+            schema: {type: object, required: [key, blob], properties: {key: *Key, blob: *bytes}}
+      responses: {<<: *unkeyed_results, '200': *uploaded}
+  /blob/get:
+    get:
+      <<: *read
+      operationId: goGetBlob
+      tags: [compatibility]
+      summary: Download a blob, or a range of it
+      parameters: [*KeyInQuery, *IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
+      responses: *download
+  /blob/delete:
+    post:
+      <<: *write
+      operationId: goDeleteBlob
+      tags: [compatibility]
+      summary: Delete a blob, if it exists
+      requestBody: *key_body
+      responses: *write_results
+  /blob/iterate/prefix:
+    get:
+      <<: *read
+      operationId: goListBlobs
+      tags: [compatibility]
+      summary: List the keys of blobs
+      description: It ignores a `*` at the end of the prefix, and a `limit` of 0.
+      parameters:
+        - *PagePrefix
+        - {name: limit, in: query, schema: {<<: *page_limit, minimum: 0}}
+        - *PageAfter
+        - *PageOffset
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                {title: GoBlobPage, allOf: [*Page], properties: {data: {type: array, items: *Key}}}

@@ -1,0 +1,241 @@
+"""/openapi.json agrees with routes.c and with the reference. tests/clients/openapi compares it with
+what a node really answers."""
+
+import json
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from harness import binaries, openapi, routes
+from harness.client import BASE, Client, expect
+from harness.routes import SOURCE
+
+ROLES = {
+    "MAY_READ": ["read"],
+    "MAY_WRITE": ["write"],
+    "MAY_TAKE": ["read", "write"],
+    "MAY_PUBLISH": ["publish"],
+    "MAY_SUBSCRIBE": ["subscribe"],
+    "BY_CALL": [],
+    "ANY_TOKEN": [],
+    "MAIN_KEY": ["main_key"],
+    "ROOT": ["root"],
+    "ROOT_OR_ADMIN": ["root"],
+    "ANYBODY": None,
+}
+ROWS = routes.calls()
+
+
+@pytest.fixture(scope="module")
+def document(shared_cluster):
+    client = shared_cluster.nodes[0].client(None)
+    yield expect(client.get_path("/openapi.json"), 200).json
+    client.close()
+
+
+@pytest.fixture
+def operations(shared, document):
+    return openapi.operations(document)
+
+
+def parameters(operation, place):
+    return {one["name"] for one in operation["parameters"] if one["in"] == place}
+
+
+def body(operation):
+    return openapi.json_schema(operation.get("requestBody", {}))
+
+
+def success(operation):
+    return openapi.json_schema(operation["responses"].get("200", {}))
+
+
+def table(page, *columns):
+    """The rows of all tables of a reference page whose first columns have these headings."""
+    text = (SOURCE / "docs/reference" / page).read_text()
+    head = re.escape("| " + " | ".join(columns) + " |")
+    found = re.findall(rf"^{head}.*\n.*\n((?:\|.*\n)+)", text, re.MULTILINE)
+    lines = "".join(found).splitlines()
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]
+
+
+# ---- how it is served
+
+
+def test_anybody_gets_it_with_and_without_the_base(shared, document):
+    client = shared.client(None)
+    answer = expect(client.call("GET", "/openapi.json", base=""), 200)
+    assert (answer.headers["Content-Type"], answer.json) == ("application/json", document)
+    head = expect(client.call("HEAD", "/openapi.json"), 200)
+    assert int(head.headers["Content-Length"]) == len(answer.body)
+    client.close()
+    assert document["servers"] == [{"url": BASE}]
+    version = subprocess.check_output([binaries.INSID, "--version"], text=True)
+    assert document["info"]["version"] in version.split()
+
+
+def test_allowed_pages_may_read_it_and_the_admin_port_lacks_it(make_cluster):
+    origin = "https://app.example.org"
+    cluster = make_cluster(cors={"allowedOrigins": [origin]})
+    port = cluster.ports.take()
+    cluster.settings.values["nodes"]["node0"]["adminBinding"] = f"127.0.0.1:{port}"
+    cluster.rewrite()
+    page, admin = cluster.start().nodes[0].client(None), Client(port)
+    for base in ("", BASE):
+        answer = expect(page.call("GET", "/openapi.json", None, {"Origin": origin}, base), 200)
+        assert answer.headers["Access-Control-Allow-Origin"] == origin
+        expect(admin.call("GET", "/openapi.json", base=base), 404)
+    page.close()
+    admin.close()
+
+
+def test_it_means_what_its_source_means_to_another_parser(shared, document):
+    source = yaml.safe_load((SOURCE / "procs/gateway/api/openapi.yaml").read_text())
+    served = openapi.inline(document["paths"], document)
+    calls = body(served["/transaction"]["post"])["properties"]["do"]["items"]
+    assert calls["discriminator"].pop("mapping") == {
+        call["properties"]["call"]["const"]: f"#/components/schemas/{call['title']}"
+        for call in calls["oneOf"]
+    }
+    assert served == source["paths"]
+    assert '"title"' not in json.dumps(document["paths"])
+
+
+def test_each_operation_has_a_name_a_summary_and_a_tag(operations, document):
+    names = [operation["operationId"] for operation in operations.values()]
+    assert len(set(names)) == len(names)
+    assert all(operation["summary"] for operation in operations.values())
+    used = {tag for operation in operations.values() for [tag] in [operation["tags"]]}
+    assert used == {tag["name"] for tag in document["tags"]}
+
+
+# ---- routes.c
+
+
+def test_it_has_every_row_and_nothing_else(operations):
+    assert set(operations) == {*ROWS, ("HEAD", "/blobs/{key}")}
+
+
+def test_each_call_needs_the_rights_of_its_row(operations):
+    for call, row in ROWS.items():
+        needs = [{} if ROLES[row.right] is None else {"token": ROLES[row.right]}]
+        if row.kind == "SUBSCRIBE" and row.right != "ROOT":
+            needs.append({"queryToken": ROLES[row.right]})
+        assert (operations[call]["security"] or [{}]) == needs, call
+
+
+def test_each_call_has_the_parameters_of_its_row(operations):
+    for call, row in ROWS.items():
+        taken = set()
+        if row.kind in ("READ", "SUBSCRIBE"):
+            taken = row.names("parameters") | row.names("other_names") | {"consistency"}
+        assert parameters(operations[call], "query") == taken, call
+
+
+def test_each_write_has_the_headers_of_its_row(operations):
+    for call, row in ROWS.items():
+        headers = parameters(operations[call], "header")
+        if row.kind in ("READ", "SUBSCRIBE"):
+            assert "Prefer" in headers, call
+            continue
+        taken = {"Prefer"}
+        is_of_data = row.kind == "WRITE" and row.right.startswith(("MAY_", "BY_CALL"))
+        if is_of_data and not row.has("KEY_IN_PATH") and not row.has("STREAMS_BODY"):
+            taken.add("Idempotency-Key")
+        if ".takes_tags" in row.text:
+            taken |= {"If-Match", "If-None-Match"}
+        assert headers == taken, call
+
+
+def fields_of(row):
+    """As request/unknown_fields.c finds them."""
+    taken = set(row.fields) | row.names("other_names")
+    if any(kind == "VALUE" for kind, _ in row.fields.values()):
+        taken.add("encoding")
+    if "call_transaction_of_one" in row.text:
+        taken |= {"lock", "fence"}
+    if checked := re.search(r"\.key_check = .*?CHANGE_OF_(\w+)", row.text):
+        more = {"VALUES": {"index", "encoding"}, "ATOMICS": {"index"}, "CACHE": {"encoding"}}
+        taken |= {"exists", "old_value"} | more[checked[1]]
+    return taken
+
+
+def test_each_body_has_the_fields_of_its_row(operations):
+    for call, row in ROWS.items():
+        schema = body(operations[call])
+        if row.has("OWN_FIELDS"):
+            assert schema["additionalProperties"] is False, call
+        elif row.method == "POST":
+            assert openapi.fields(schema) == fields_of(row), call
+            needed = {name for name, (_, is_optional) in row.fields.items() if not is_optional}
+            assert openapi.required(schema) & set(row.fields) == needed, call
+
+
+def test_a_transaction_has_every_call_with_the_body_of_its_path(operations):
+    union = body(operations["POST", "/transaction"])["properties"]["do"]["items"]["oneOf"]
+    calls = {call["properties"]["call"]["const"]: call for call in union}
+    assert set(calls) == {row.path for row in routes.rows() if row.is_call}
+    for (method, path), row in ROWS.items():
+        if row.is_call and method == "POST":
+            assert calls[path]["allOf"] == [body(operations[method, path])], path
+        elif row.is_call:
+            assert openapi.fields(calls[path]) == {"call", "key"}, path
+
+
+# ---- the reference
+
+
+def test_the_reference_has_the_same_errors(operations):
+    types, reasons = {("405", "METHOD_NOT_ALLOWED")}, set()  # no operation has a wrong method
+    for operation in operations.values():
+        for status, response in operation["responses"].items():
+            schema = openapi.json_schema(response)
+            names = openapi.choices(schema, "error_type")
+            types |= {(status, name) for name in names}
+            reasons |= {
+                (name, reason)
+                for name in names & {"CONFLICT", "NOT_FOUND"}
+                for reason in openapi.choices(schema, "reason")
+            }
+    rows = table("http.md", "status", "error_type")
+    assert types == {(row[0], name) for row in rows for name in row[1].split(", ")}
+    rows = table("http.md", "error_type", "reason")
+    assert reasons == {(row[0], row[1].strip("`")) for row in rows}
+
+
+def reference_calls():
+    """(method, path), and the other cells of its row."""
+    for page in ("data.md", "streams.md", "admin.md", "go.md"):
+        for first, *cells in table(page, "call"):
+            if method := re.match(r"`?(GET|POST|PUT|DELETE) ", first):
+                for path in re.findall(r"/[\w/<>]+", first):
+                    yield (method[1], path.replace("<key>", "{key}")), cells
+
+
+def all_fields(schema):
+    """Also those of inner objects."""
+    inner = [openapi.field(schema, name) for name in openapi.fields(schema)]
+    inner += [part["items"] for part in openapi.parts(schema) if "items" in part]
+    return openapi.fields(schema).union(*map(all_fields, inner))
+
+
+def test_the_reference_has_the_same_calls(operations):
+    in_text = {("GET", path) for path in ("/watch", "/admin/backup", "/console", "/openapi.json")}
+    in_text |= {("POST", "/transaction"), ("HEAD", "/blobs/{key}")}
+    assert {call for call, _ in reference_calls()} | in_text == set(operations)
+
+
+def test_it_has_the_fields_parameters_and_errors_that_the_reference_shows(operations):
+    def quoted(cell):
+        return set(re.findall(r'[{,]"(\w+)"', cell))
+
+    for call, (*request, response) in reference_calls():
+        operation, request = operations[call], " ".join(request)
+        assert quoted(request) <= all_fields(body(operation)), call
+        assert set(re.findall(r"[?&](\w+)=", request)) <= parameters(operation, "query"), call
+        assert quoted(response) <= all_fields(success(operation)), call
+        for status, name in re.findall(r"\b([45]\d\d) ([A-Z_]{4,})", response):
+            schema = openapi.json_schema(operation["responses"][status])
+            assert name in openapi.choices(schema, "error_type"), call
