@@ -30,7 +30,7 @@ programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 ##                    (needs Go and Node.js, and installs the rest)
 test-clients: deps
 	+$(Q)$(submake) all programs-clients
-	$(call suites,lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance)
+	$(call suites,lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi)
 
 lint-clients:
 	+$(Q)status=0; for linter in $(CHOSEN_LANGUAGES:%=lint-clients-%); do \
@@ -40,6 +40,19 @@ lint-clients:
 conformance: all programs-clients
 	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) $(SUITE) pytest $@ \
 	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
+
+# ---- OpenAPI ----------------------------------------------------------------------------------
+.PHONY: test-openapi
+OPENAPI_VENV := $(CLIENTS)/openapi
+$(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt
+	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
+	$(Q)$(@D)/bin/pip install -q -r $< && touch $@
+
+## make test-openapi  schemathesis compares a node's answers with /openapi.json (SEED=, PYTEST_ARGS=)
+test-openapi: SUITE_PYTHON := $(OPENAPI_VENV)/bin/python
+test-openapi: all $(OPENAPI_VENV)/installed
+	$(Q)HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
+	    tests/clients/openapi $(PYTEST_ARGS)
 
 # ---- Python -----------------------------------------------------------------------------------
 

@@ -13,8 +13,9 @@ submake := $(MAKE) --no-print-directory $(if $(V),,--silent)
 
 # suite.py runs a suite, prints one line for it, and keeps its output and result in this folder.
 RESULTS ?= $(BUILD)/results
+SUITE_PYTHON := /usr/bin/python3
 SUITE    = INSI_BUILD=$(abspath $(BUILD)) $(if $(SEED),INSI_TEST_SEED=$(SEED)) \
-	/usr/bin/python3 tests/suite.py $(RESULTS)
+	$(SUITE_PYTHON) tests/suite.py $(RESULTS)
 # suites(targets): runs them one after the other, also after a failure, and prints the total.
 suites = +$(Q)results=$(BUILD)/results/$@; rm -rf $$results; failed=; \
 	for target in $(1); do $(submake) RESULTS=$$results $$target || failed="$$failed $$target"; done; \
