@@ -254,8 +254,13 @@ void command_batch_item(struct pack *pack, enum command_operation operation, str
 
 /* ---- decoding -------------------------------------------------------------------------------- */
 
+/* Each entry comes here several times, so the usual beginning is read directly: msgpack's short
+ * array, and a number of one byte. */
 int command_operation(struct slice bytes)
 {
+    const uint8_t *head = bytes.data;
+    if (bytes.len > SCOPE_BYTES && (head[0] & 0xf0) == 0x90 && head[1] <= INT8_MAX)
+        return command_row(head[1]) != NULL ? head[1] : 0;
     struct unpack unpack;
     unpack_init(&unpack, bytes);
     unpack_array(&unpack);

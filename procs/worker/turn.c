@@ -17,6 +17,8 @@
 
 static void turn_empty(struct buf *buf)
 {
+    if (buf->len == 0) /* as after most commands */
+        return;
     buf_clear(buf);
     buf_shrink(buf, TURN_KEEP_BYTES);
 }
@@ -33,7 +35,7 @@ void worker_result_init(struct worker_result *result)
 void worker_result_clear(struct worker_result *result)
 {
     result->error = 0;
-    buf_clear(&result->brief);
+    turn_empty(&result->brief);
     turn_empty(&result->detail);
 }
 
