@@ -198,7 +198,7 @@ static int config_file_open_output(const char *path, bool *is_new)
     return open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 }
 
-int config_file_create(const char *path, const char *dev_data_dir)
+int config_file_create(const char *path, enum config_template kind)
 {
     bool is_new;
     int fd = config_file_open_output(path, &is_new);
@@ -207,7 +207,7 @@ int config_file_create(const char *path, const char *dev_data_dir)
         fprintf(stderr, "insid: cannot create %s: %s\n", path, strerror(cause));
         return cause == EEXIST ? E_EXISTS : E_IO;
     }
-    char *text = config_template(dev_data_dir);
+    char *text = config_template(kind);
     int error = file_write(fd, slice_text(text));
     if (!error && is_new && fsync(fd) != 0)
         error = E_IO;

@@ -52,8 +52,8 @@ void config_file_fini(struct config_file *file);
 int config_file_share(const struct config_file *file);
 
 /* Writes a new configuration to a new file (mode 0600), to a pipe or terminal, or to stdout if the
- * name leads there. It never overwrites a file. dev_data_dir: see config_template. Returns E_EXISTS
- * or E_IO after printing the error to stderr. */
-int config_file_create(const char *path, const char *dev_data_dir);
+ * name leads there. It never overwrites a file. Returns E_EXISTS or E_IO after printing the
+ * error to stderr. */
+int config_file_create(const char *path, enum config_template kind);
 
 #endif

@@ -22,7 +22,7 @@ int dev_make_config(void)
     }
     if (access(DEV_CONFIG, F_OK) == 0)
         return 0;
-    return config_file_create(DEV_CONFIG, DEV_FOLDER) == 0 ? 0 : E_IO;
+    return config_file_create(DEV_CONFIG, CONFIG_TEMPLATE_DEVELOPMENT) == 0 ? 0 : E_IO;
 }
 
 bool dev_quote(char *out, size_t size, const char *text)

@@ -8,7 +8,7 @@
 
 #include "base/config/config.h"
 
-#define DEV_FOLDER "./insi-data"
+#define DEV_FOLDER "./insi-data" /* the dataDir of CONFIG_TEMPLATE_DEVELOPMENT */
 #define DEV_CONFIG DEV_FOLDER "/cluster.yaml"
 
 /* Creates the folder and the configuration if they do not exist. Returns E_IO after printing the

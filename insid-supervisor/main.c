@@ -21,6 +21,7 @@
 #include "insid-supervisor/dev.h"
 #include "insid-supervisor/fit.h"
 #include "insid-supervisor/host.h"
+#include "insid-supervisor/init.h"
 #include "insid-supervisor/node.h"
 #include "insid-supervisor/options.h"
 #include "insid-supervisor/restore.h"
@@ -48,6 +49,16 @@ static const char *main_node_of_host(const struct config *config)
     return config_find_node(config, label) ? label : NULL;
 }
 
+/* The host name of a container is usually random, so --init takes a single node by any name. */
+static const char *main_node_of_init(const struct config *config)
+{
+    static char only[LIMIT_NODE_ID_BYTES];
+    if (config->node_count != 1)
+        return main_node_of_host(config);
+    snprintf(only, sizeof(only), "%s", config->nodes[0].id);
+    return only;
+}
+
 /* An unreadable file counts as a configuration error. */
 static int main_read_config(struct config_file *file, const struct insid_options *options,
                             enum config_role role)
@@ -57,8 +68,9 @@ static int main_read_config(struct config_file *file, const struct insid_options
         .node = options->node,
         .all_here = options->mode == INSID_HOST || getenv(MEMORY_NODES_ENV), /* --host sets it */
         .is_found = options->config_found};
-    config_file_choose_fn *choose =
-        options->mode == INSID_AS && !options->node ? main_node_of_host : NULL;
+    config_file_choose_fn *choose = NULL;
+    if (options->mode == INSID_AS && !options->node)
+        choose = options->inits ? main_node_of_init : main_node_of_host;
     int error =
         config_file_read_as(file, options->config, &reading, choose, config_file_to_stderr, NULL);
     return error ? E_INVALID : 0;
@@ -209,6 +221,8 @@ static int main_run_node(struct insid_options *options)
 {
     struct config_file file;
     main_find_config(options);
+    if (options->inits && init_make_config(options->config) != 0)
+        return MAIN_FAILED;
     if (!options->node && main_has_no_config(options)) {
         fprintf(stderr, "insid: found neither %s nor %s. " OPTIONS_TRY "\n", options->config,
                 CONFIG_SYSTEM_FILE);
@@ -225,6 +239,8 @@ static int main_run_node(struct insid_options *options)
         main_guard_memory();
         main_check_mode(&file);
         config_file_log_notes(&file);
+        if (options->inits && !options->exits)
+            init_print_first_steps(options->config, main_host_name());
         status = main_supervise(&file, options);
     }
     config_file_fini(&file);
@@ -303,7 +319,7 @@ static int main_check_config(struct insid_options *options)
 
 static int main_new_config(const struct insid_options *options)
 {
-    if (config_file_create(options->new_config, NULL) != 0)
+    if (config_file_create(options->new_config, CONFIG_TEMPLATE_CLUSTER) != 0)
         return MAIN_FAILED;
     fprintf(file_leads_to(options->new_config, STDOUT_FILENO) ? stderr : stdout,
             "%s: created for three nodes, with new secrets (keep the file private, mode 0600)\n",
@@ -368,6 +384,8 @@ int main(int argc, char **argv)
         return main_run_node(&options);
     case INSID_NEW_CONFIG:
         return main_new_config(&options);
+    case INSID_NEW_SECRETS:
+        return init_make_secrets(options.new_secrets) == 0 ? 0 : MAIN_FAILED;
     case INSID_CHECK_CONFIG:
         return main_check_config(&options);
     case INSID_CTL:

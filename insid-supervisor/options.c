@@ -12,7 +12,9 @@ enum {
     OPTION_HOST = 1,
     OPTION_AS,
     OPTION_CONFIG,
+    OPTION_INIT,
     OPTION_NEW,
+    OPTION_NEW_SECRETS,
     OPTION_CHECK,
     OPTION_VERSION,
     OPTION_FOUND,
@@ -22,19 +24,22 @@ enum {
     OPTION_EXIT
 };
 
-static const struct option options_long[] = {{"host", no_argument, NULL, OPTION_HOST},
-                                             {"as", required_argument, NULL, OPTION_AS},
-                                             {"found", no_argument, NULL, OPTION_FOUND},
-                                             {"found-anew", no_argument, NULL, OPTION_FOUND_ANEW},
-                                             {"restore", required_argument, NULL, OPTION_RESTORE},
-                                             {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
-                                             {"exit", no_argument, NULL, OPTION_EXIT},
-                                             {"config", required_argument, NULL, OPTION_CONFIG},
-                                             {"new-cfg", required_argument, NULL, OPTION_NEW},
-                                             {"check-config", no_argument, NULL, OPTION_CHECK},
-                                             {"version", no_argument, NULL, OPTION_VERSION},
-                                             {"help", no_argument, NULL, 'h'},
-                                             {NULL, 0, NULL, 0}};
+static const struct option options_long[] = {
+    {"host", no_argument, NULL, OPTION_HOST},
+    {"as", required_argument, NULL, OPTION_AS},
+    {"found", no_argument, NULL, OPTION_FOUND},
+    {"found-anew", no_argument, NULL, OPTION_FOUND_ANEW},
+    {"restore", required_argument, NULL, OPTION_RESTORE},
+    {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
+    {"exit", no_argument, NULL, OPTION_EXIT},
+    {"config", required_argument, NULL, OPTION_CONFIG},
+    {"new-cfg", required_argument, NULL, OPTION_NEW},
+    {"new-secrets", required_argument, NULL, OPTION_NEW_SECRETS},
+    {"init", no_argument, NULL, OPTION_INIT},
+    {"check-config", no_argument, NULL, OPTION_CHECK},
+    {"version", no_argument, NULL, OPTION_VERSION},
+    {"help", no_argument, NULL, 'h'},
+    {NULL, 0, NULL, 0}};
 
 void options_print_help(void)
 {
@@ -43,6 +48,10 @@ void options_print_help(void)
         "\n"
         "  insid --host [--config FILE]            run all nodes of FILE on this machine\n"
         "  insid --as NODE [--config FILE]         run one node of FILE\n"
+        "  insid --init [--config FILE]            run a single node. If there is no FILE, create\n"
+        "                                          it with new secrets: the node serves on port\n"
+        "                                          8443 of all addresses, with its data in "
+        "./node0\n"
         "  insid --as NODE --found [--config FILE] run one node, which founds a new cluster "
         "without\n"
         "                                          waiting for all nodes of FILE, unless a node "
@@ -63,6 +72,8 @@ void options_print_help(void)
         "                                          stops serving, and its newer writes are lost\n"
         "  insid --new-cfg FILE                    write a commented configuration with new\n"
         "                                          secrets (mode 0600; - for stdout)\n"
+        "  insid --new-secrets FOLDER              write the files instance-secret and\n"
+        "                                          root-prefix into FOLDER, unless they exist\n"
         "  insid --check-config [--config FILE]    check a configuration and list its errors\n"
         "  insid --version\n"
         "  insid --help\n"
@@ -111,6 +122,10 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--restore and --config cannot both read stdin");
     if (options->mode == INSID_NEW_CONFIG && options->config_given)
         return options_refuse("--new-cfg cannot be combined with --config");
+    if (options->mode == INSID_NEW_SECRETS && options->config_given)
+        return options_refuse("--new-secrets cannot be combined with --config");
+    if (options->inits && strcmp(options->config, "-") == 0)
+        return options_refuse("--init cannot read the configuration from stdin");
     return 0;
 }
 
@@ -189,6 +204,10 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             alone &= options_set_mode(options, &chosen, INSID_AS);
             options->node = optarg;
             break;
+        case OPTION_INIT:
+            alone &= options_set_mode(options, &chosen, INSID_AS);
+            options->inits = true;
+            break;
         case OPTION_FOUND:
             options->founds = true;
             break;
@@ -212,6 +231,10 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             alone &= options_set_mode(options, &chosen, INSID_NEW_CONFIG);
             options->new_config = optarg;
             break;
+        case OPTION_NEW_SECRETS:
+            alone &= options_set_mode(options, &chosen, INSID_NEW_SECRETS);
+            options->new_secrets = optarg;
+            break;
         case OPTION_CHECK:
             alone &= options_set_mode(options, &chosen, INSID_CHECK_CONFIG);
             break;
@@ -231,6 +254,7 @@ int options_parse(struct insid_options *options, int argc, char **argv)
         return E_USAGE;
     }
     if (!alone)
-        return options_refuse("--host, --as, --new-cfg and --check-config cannot be combined");
+        return options_refuse("choose one of --host, --as or --init, --new-cfg, --new-secrets and "
+                              "--check-config");
     return options_finish(options);
 }

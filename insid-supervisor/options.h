@@ -10,6 +10,7 @@ enum insid_mode {
     INSID_HOST,         /* run every node of the file */
     INSID_AS,           /* run one node */
     INSID_NEW_CONFIG,   /* write a configuration */
+    INSID_NEW_SECRETS,  /* write files with secrets */
     INSID_CHECK_CONFIG, /* check a configuration */
     INSID_CTL,          /* send a request to a running node's supervisor */
     INSID_VERSION,
@@ -18,18 +19,20 @@ enum insid_mode {
 
 struct insid_options {
     enum insid_mode mode;
-    const char *config;     /* path */
-    bool config_found;      /* in the system's folder, set by main.c */
-    bool config_given;      /* --config was given */
-    const char *node;       /* --as; NULL if not given */
-    bool founds;            /* --found */
-    bool founds_anew;       /* --found-anew */
-    char *restores;         /* --restore; NULL if not given */
-    bool replaces_cluster;  /* --replace-cluster */
-    bool exits;             /* --exit */
-    const char *new_config; /* --new-cfg */
-    const char *ctl;        /* with ctl: "status", "reload", "restart" or "stop" */
-    const char *worker;     /* with ctl restart: the worker */
+    const char *config;      /* path */
+    bool config_found;       /* in the system's folder, set by main.c */
+    bool config_given;       /* --config was given */
+    const char *node;        /* --as; NULL if not given */
+    bool inits;              /* --init */
+    bool founds;             /* --found */
+    bool founds_anew;        /* --found-anew */
+    char *restores;          /* --restore; NULL if not given */
+    bool replaces_cluster;   /* --replace-cluster */
+    bool exits;              /* --exit */
+    const char *new_config;  /* --new-cfg */
+    const char *new_secrets; /* --new-secrets */
+    const char *ctl;         /* with ctl: "status", "reload", "restart" or "stop" */
+    const char *worker;      /* with ctl restart: the worker */
 };
 
 /* Returns 0, or E_USAGE after printing the error to stderr. */

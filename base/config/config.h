@@ -172,10 +172,14 @@ const struct config_node *config_find_node(const struct config *config, const ch
  * LIMIT_GATEWAYS. */
 unsigned config_gateway_count(const struct config *config);
 
-/* Returns the text of a commented configuration for three nodes with new random secrets; the caller
- * frees it. If dev_data_dir is not NULL, the configuration has a single development node "node0"
- * with that dataDir, which logs only warnings and errors. */
-char *config_template(const char *dev_data_dir);
+enum config_template {
+    CONFIG_TEMPLATE_CLUSTER,     /* three nodes on the loopback, with their data in ./insi-data */
+    CONFIG_TEMPLATE_DEVELOPMENT, /* node0 of those alone, which logs only warnings and errors */
+    CONFIG_TEMPLATE_SINGLE       /* node0 for clients on all addresses, with its data in ./node0 */
+};
+
+/* Returns the text of a commented configuration with new random secrets; the caller frees it. */
+char *config_template(enum config_template kind);
 
 #define CONFIG_ADDRESS_BYTES 272 /* fits every address of a configuration, with the NUL */
 /* Writes "host:port", or "[host]:port" for IPv6. Returns E_TOO_LARGE if it does not fit. */

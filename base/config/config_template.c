@@ -73,7 +73,17 @@ static const char config_template_settings[] =
     "  processes: 0              # HTTP processes; 0: half the cores, at least 1\n"
     "  http2: true               # used only with TLS\n";
 
-static void config_template_node(struct buf *out, unsigned index)
+/* A development node runs on a terminal, where its log would push the first steps away. */
+static const struct {
+    const char *title, *data_dir, *http_host, *log_level;
+    unsigned node_count;
+} config_templates[] = {
+    [CONFIG_TEMPLATE_CLUSTER] = {"a cluster of three nodes", "./insi-data", "127.0.0.1", "info", 3},
+    [CONFIG_TEMPLATE_DEVELOPMENT] = {"a development node", "./insi-data", "127.0.0.1", "warn", 1},
+    [CONFIG_TEMPLATE_SINGLE] = {"a single node", ".", "0.0.0.0", "info", 1},
+};
+
+static void config_template_node(struct buf *out, unsigned index, const char *http_host)
 {
     char secret[TOKEN_SECRET_BYTES];
     token_secret_new(secret);
@@ -81,14 +91,14 @@ static void config_template_node(struct buf *out, unsigned index)
               out,
               "  node%u:\n"
               "    raftBinding: 127.0.0.1:%u   # for the other nodes\n"
-              "    httpBinding: 127.0.0.1:%u   # for clients\n"
+              "    httpBinding: %s:%u   # for clients\n"
               "    adminBinding: \"\"              # health checks, metrics; empty: off\n"
               "    clientDomain: localhost       # host name for clients, as in the certificate\n"
               "    nodeSecret: \"%s\"\n",
-              index, 2222 + index, 8443 + index, secret) == 0);
+              index, 2222 + index, http_host, 8443 + index, secret) == 0);
 }
 
-char *config_template(const char *dev_data_dir)
+char *config_template(enum config_template kind)
 {
     char instance[TOKEN_SECRET_BYTES], prefix[TOKEN_SECRET_BYTES];
     struct buf out;
@@ -111,18 +121,17 @@ char *config_template(const char *dev_data_dir)
                    "# A node that listens on 0.0.0.0 needs a raftAddress, where other nodes reach "
                    "it.\n"
                    "nodes:\n",
-                   dev_data_dir ? "a development node" : "a cluster of three nodes", instance,
-                   prefix, dev_data_dir ? dev_data_dir : "./insi-data") == 0);
-    for (unsigned i = 0; i < (dev_data_dir ? 1u : 3u); i++)
-        config_template_node(&out, i);
+                   config_templates[kind].title, instance, prefix,
+                   config_templates[kind].data_dir) == 0);
+    for (unsigned i = 0; i < config_templates[kind].node_count; i++)
+        config_template_node(&out, i, config_templates[kind].http_host);
     CHECK(buf_append_text(&out, config_template_settings) == 0);
-    /* A development node runs on a terminal, where its log would push the first steps away. */
     CHECK(buf_printf(&out,
                      "\n"
                      "logging:\n"
                      "  level: %s               # debug | info | warn | error\n"
                      "  format: text              # text | json\n",
-                     dev_data_dir ? "warn" : "info") == 0);
+                     config_templates[kind].log_level) == 0);
     CHECK(buf_append_byte(&out, '\0') == 0);
     return (char *)out.data; /* the caller frees it */
 }

@@ -38,7 +38,7 @@ static void give_configs(void (*add)(struct slice seed))
                                    "    nodeSecret: another secret, of 32 characters or more\n"
                                    "    raftBinding: 127.0.0.1:7000\n"
                                    "    httpBinding: '[::1]:7001'\n";
-    char *template = config_template(NULL);
+    char *template = config_template(CONFIG_TEMPLATE_CLUSTER);
     add(slice_text(template));
     add(slice_text(sections));
     free(template);

@@ -38,7 +38,7 @@ static char *read_file(const char *path)
 Test(config_template, it_is_valid_and_has_three_nodes_with_secrets_of_their_own)
 {
     struct config config;
-    char *text = config_template(NULL);
+    char *text = config_template(CONFIG_TEMPLATE_CLUSTER);
     parse(&config, text);
     cr_assert_eq(config.node_count, 3);
     cr_expect_str_eq(config.nodes[0].id, "node0");
@@ -54,11 +54,12 @@ Test(config_template, it_is_valid_and_has_three_nodes_with_secrets_of_their_own)
 Test(config_template, two_share_no_secret)
 {
     struct config a, b;
-    char *first = config_template("./dev"), *second = config_template("./dev");
+    char *first = config_template(CONFIG_TEMPLATE_DEVELOPMENT),
+         *second = config_template(CONFIG_TEMPLATE_DEVELOPMENT);
     parse(&a, first);
     parse(&b, second);
     cr_expect_eq(a.node_count, 1);
-    cr_expect_str_eq(a.data_dir, "./dev");
+    cr_expect_str_eq(a.data_dir, "./insi-data");
     cr_expect_eq(a.logging.level, LOG_LEVEL_WARN);
     cr_expect_str_neq(a.instance_secret, b.instance_secret);
     cr_expect_str_neq(a.root_prefix, b.root_prefix);
@@ -97,7 +98,7 @@ static bool setting_is_same(const struct setting *setting, const void *a, const 
 Test(config_template, it_shows_every_setting_at_its_default)
 {
     struct config given, minimal;
-    char *text = config_template(NULL);
+    char *text = config_template(CONFIG_TEMPLATE_CLUSTER);
     const char *optional = strstr(text, "# All settings below are optional");
     cr_assert_not_null(optional);
     parse(&given, text);
@@ -139,7 +140,8 @@ static void replace(char **text, const char *old, const char *new)
 Test(config_template, the_example_is_the_same_but_for_its_secrets_and_its_first_lines)
 {
     struct config fresh, shown;
-    char *text = config_template(NULL), *wanted = read_file("cluster.yaml.example");
+    char *text = config_template(CONFIG_TEMPLATE_CLUSTER),
+         *wanted = read_file("cluster.yaml.example");
     parse(&fresh, text);
     parse(&shown, wanted);
     replace(&text, fresh.instance_secret, shown.instance_secret);

@@ -64,6 +64,23 @@ Test(options, wrong_usage_is_refused)
     cr_assert_eq(PARSE(&options, name, host, node), E_USAGE);
 }
 
+Test(options, a_container_creates_its_configuration_or_its_secrets)
+{
+    char name[] = "insid", init[] = "--init", secrets[] = "--new-secrets", host[] = "--host";
+    char config[] = "--config", folder[] = "folder", dash[] = "-";
+    struct insid_options options;
+    cr_redirect_stderr();
+    cr_assert_eq(PARSE(&options, name, init), 0);
+    cr_assert(options.mode == INSID_AS && options.inits && !options.node);
+    cr_assert_eq(PARSE(&options, name, secrets, folder), 0);
+    cr_assert_eq(options.mode, INSID_NEW_SECRETS);
+    cr_assert_str_eq(options.new_secrets, "folder");
+    cr_assert_eq(PARSE(&options, name, init, host), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, init, config, dash), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, init, secrets, folder), E_USAGE);
+    cr_assert_eq(PARSE(&options, name, secrets, folder, config, folder), E_USAGE);
+}
+
 Test(options, ctl_has_words_and_flags_of_its_own)
 {
     char name[] = "insid", ctl[] = "ctl", status[] = "status", restart[] = "restart";
@@ -114,10 +131,10 @@ Test(config_file, a_new_file_is_private_valid_and_never_overwrites)
     cr_redirect_stderr();
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/c.yaml", folder);
-    cr_assert_eq(config_file_create(path, NULL), 0);
+    cr_assert_eq(config_file_create(path, CONFIG_TEMPLATE_CLUSTER), 0);
     cr_assert_eq(stat(path, &info), 0);
     cr_assert_eq(info.st_mode & 0777, 0600);
-    cr_assert_eq(config_file_create(path, NULL), E_EXISTS);
+    cr_assert_eq(config_file_create(path, CONFIG_TEMPLATE_CLUSTER), E_EXISTS);
     cr_assert_eq(config_file_read(&file, path, &reading, config_file_to_stderr, NULL), 0);
     cr_assert_eq(file.config.node_count, 3);
     config_file_fini(&file);
@@ -130,7 +147,7 @@ Test(config_file, the_shared_text_is_sealed)
     struct config_file file;
     cr_assert_not_null(mkdtemp(folder));
     snprintf(path, sizeof(path), "%s/c.yaml", folder);
-    cr_assert_eq(config_file_create(path, NULL), 0);
+    cr_assert_eq(config_file_create(path, CONFIG_TEMPLATE_CLUSTER), 0);
     cr_assert_eq(config_file_read(&file, path, &reading, config_file_to_stderr, NULL), 0);
     int fd = config_file_share(&file);
     cr_assert_geq(fd, 0);
