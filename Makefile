@@ -128,6 +128,8 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 	-lwslay -lm $(SYS_STATE)
 
 .DEFAULT_GOAL := all
+# The other targets. The Containerfile builds the programs without these files.
+PARTS := tests/tests.mk packaging/packaging.mk packaging/containers.mk clients/clients.mk
 
 .PHONY: all help deps deps-build deps-more deps-check deps-fuzz deps-bench run clean FORCE
 .DELETE_ON_ERROR:
@@ -136,7 +138,7 @@ SYS_GATEWAY := $(or $(LIB_H2O),$(call libs,libh2o-evloop)) $(call libs,libnghttp
 all: $(BIN) $(WORKERS)
 
 help:
-	@sed -n 's/^## \{0,1\}//p' Makefile packaging/packaging.mk tests/tests.mk clients/clients.mk
+	@sed -n 's/^## \{0,1\}//p' Makefile $(PARTS)
 
 ## make               build/insid, build/insic and the workers in build/libexec
 ##                    BUILD=folder  SAN=1 (AddressSanitizer, UBSan)  V=1 (print commands)
@@ -170,7 +172,7 @@ deps-bench:
 # A stamp is written anew when what it holds has changed, and only then: objects depend on the
 # flags, libraries and programs on the list of sources, so that a source that was deleted goes.
 SOURCES  := $(foreach folder,base ipc shm procs/* insid-supervisor insic tests,$(call src,$(folder)))
-RECIPES  := Makefile tests/tests.mk
+RECIPES  := Makefile $(wildcard tests/tests.mk)
 quoted = '$(subst ','\'',$(1))'
 stamp = @mkdir -p $(@D); echo $(quoted) | cmp -s - $@ || echo $(quoted) >$@
 $(BUILD)/needs.ok: Makefile
@@ -250,8 +252,8 @@ $(eval $(call program,$(LIBEXEC)/insi-events,$(EVENTS_SRC),$(OWN_STATE),$(SYS_ST
 $(eval $(call program,$(LIBEXEC)/insi-gateway,$(GATEWAY_SRC),$(OWN_GATEWAY),$(SYS_GATEWAY)))
 $(eval $(call program,$(BUILD)/openapi/convert,packaging/openapi_json.c,,$(SYS_JSON) $(SYS_BASE)))
 
-include tests/tests.mk packaging/packaging.mk clients/clients.mk
--include $(shell find $(BUILD) -name '*.d' -type f 2>/dev/null)
+-include $(PARTS)
+-include $(shell find $(BUILD) -path $(BUILD)/image -prune -o -name '*.d' -type f -print 2>/dev/null)
 
 # ---- run, clean -------------------------------------------------------------------------------
 ## make run           dependencies, build, and three local nodes in a scratch folder, in the foreground

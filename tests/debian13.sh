@@ -38,12 +38,8 @@ inside() {
 make_tree() {
     eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::https::Proxy)"
     export http_proxy https_proxy
-    mirror=$(packaging/deps.sh mirrors | head -n 1)
     mount --bind "$tree" "$tree" # pivot_root needs a mount
-    mkdir -p "$tree/etc/dpkg/dpkg.cfg.d"
-    echo force-unsafe-io >"$tree/etc/dpkg/dpkg.cfg.d/unsafe-io"
-    debootstrap --variant=minbase trixie "$tree" "${mirror:?apt has no mirror}" >"$tree/log" 2>&1 ||
-        { tail -n 20 "$tree/log" && exit 1; }
+    packaging/bootstrap.sh trixie "$tree"
     mount -t proc proc "$tree/proc"
     mount --rbind /sys "$tree/sys"
     mount --rbind /dev "$tree/dev"

@@ -47,6 +47,11 @@ class Namespace:
         if run.returncode != 0:
             raise Unavailable(f"{' '.join(command)}: {run.stderr.strip()}")
 
+    def socket(self, kind):
+        """A new IPv4 socket in this namespace."""
+        with _visit(self.path):
+            return socket.socket(type=kind)
+
     def close(self):
         self.holder.kill()
         self.holder.communicate()
@@ -88,8 +93,7 @@ class Network:
     def connect(self, where, timeout=None, *_, **__):
         """A TCP connection from the hub, as socket.create_connection makes one. The calling thread
         visits the hub's namespace for it."""
-        with _visit(self.hub.path):
-            made = socket.socket()
+        made = self.hub.socket(socket.SOCK_STREAM)
         made.settimeout(timeout)
         try:
             made.connect(where)

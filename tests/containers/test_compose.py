@@ -1,0 +1,118 @@
+"""The services of compose.yaml, with the arguments, files and volumes that it gives them. The tests
+play Compose: a name resolves only while its container runs."""
+
+import re
+from pathlib import Path
+
+import pytest
+import yaml
+from name_server import NameServer
+
+from harness.client import Client, expect
+from harness.network import address
+from harness.wait import until
+
+TOP = Path(__file__).parents[2]
+COMPOSE = yaml.safe_load((TOP / "compose.yaml").read_text())
+NODES = ["node0", "node1", "node2"]
+PLAYED = {"command", "configs", "depends_on", "hostname", "ports", "shm_size", "volumes"}
+ALWAYS = {"read_only": True, "cap_drop": ["ALL"], "security_opt": ["no-new-privileges:true"]}
+LEFT_TO_COMPOSE = {"image", "build", "pull_policy", "restart", "stop_grace_period"}
+OF_SECRETS = {"healthcheck", "network_mode"}
+
+
+class Project:
+    def __init__(self, image, make_container, network, folder):
+        self.image, self.make_container, self.network = image, make_container, network
+        self.folder = folder
+        self.server = NameServer(network)
+        (folder / "resolv.conf").write_text(NameServer.RESOLV_CONF)
+        (folder / "resolv.conf").chmod(0o644)
+        self.containers = {}
+
+    def start(self, name, place):
+        """A new container of the service, at that address of the network."""
+        service = COMPOSE["services"][name]
+        for needed, how in service.get("depends_on", {}).items():
+            assert how == {"condition": "service_completed_successfully"}
+            assert self.containers[needed].wait() == 0
+        mounts, read_only = {}, {"/etc/resolv.conf": self.folder / "resolv.conf"}
+        for volume in service["volumes"]:
+            source, target, *mode = volume.split(":")
+            if not (self.folder / source).exists():
+                self.image.new_volume(self.folder / source, target)
+            (read_only if mode == ["ro"] else mounts)[target] = self.folder / source
+        for config in service.get("configs", []):
+            read_only[config["target"]] = TOP / COMPOSE["configs"][config["source"]]["file"]
+        options = {"args": service["command"], "mounts": mounts, "read_only": read_only}
+        if "shm_size" in service:
+            options["shm_bytes"] = int(service["shm_size"].removesuffix("gb")) << 30
+        self.server.names[name] = address(place)
+        container = self.make_container(
+            service.get("hostname", name), self.network.nodes[place], **options
+        )
+        self.containers[name] = container.start()
+
+    def stop(self, name):
+        assert self.containers[name].stop() == 0
+        del self.server.names[name]
+
+    def up(self, places):
+        self.start("secrets", 0)
+        for name, place in zip(NODES, places, strict=True):
+            self.start(name, place)
+        for name in NODES:
+            self.containers[name].wait_healthy()
+
+    def client(self, name, token):
+        (ports,) = COMPOSE["services"][name]["ports"]
+        host, port = self.server.names[name], int(ports.rsplit(":", 1)[1])
+        return Client(port, token, host=host, connect=self.network.connect)
+
+    def secrets(self):
+        return sorted(path.read_text() for path in (self.folder / "secrets").iterdir())
+
+
+@pytest.fixture
+def project(image, make_container, make_network, tmp_path):
+    made = Project(image, make_container, make_network(3), tmp_path)
+    yield made
+    made.server.close()
+
+
+def test_the_file_has_nothing_that_these_tests_overlook():
+    assert list(COMPOSE["services"]) == ["secrets", *NODES]
+    for name, service in COMPOSE["services"].items():
+        known = PLAYED | LEFT_TO_COMPOSE | (OF_SECRETS if name == "secrets" else set())
+        assert {key: value for key, value in service.items() if key not in known} == ALWAYS
+
+
+def test_three_nodes_keep_data_and_secrets_when_all_return_at_other_addresses(project):
+    project.up([0, 1, 2])
+    secrets = project.secrets()
+    assert len(set(secrets)) == 2
+    added = project.containers["node0"].exec("insic", "--root", "api", "add", "demo")
+    token = re.search(r"insi_\S+", added.stdout)[0]
+    for name in NODES:
+        expect(project.client(name, token).set(name, "written"), 200)
+        assert not project.containers[name].log.find("config_open_to_others")
+    for container in project.containers.values():
+        assert not container.log.secrets(secrets)
+    for name in NODES:
+        project.stop(name)
+
+    project.up([1, 2, 0])
+    assert project.secrets() == secrets
+    for name in NODES:
+        assert project.client(name, token).iterate_all() == NODES
+
+
+def test_the_health_of_a_node_is_its_own(project):
+    project.up([0, 1, 2])
+    last = project.containers["node2"]
+    project.stop("node0")
+    last.wait_healthy().exec("insic", "--root", "set", "key", "value")
+    project.stop("node1")
+    until(lambda: not last.is_healthy(), "a node without a majority is unhealthy", 30, 0.3)
+    project.start("node0", 0)
+    assert last.wait_healthy().exec("insic", "--root", "get", "key").stdout.strip() == "value"
