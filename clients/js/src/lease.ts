@@ -40,9 +40,9 @@ export class Lease {
     return this.#lost.signal;
   }
 
-  /** Whether a renewal is due, as after a wait in line, when little time may seem to be left. */
+  /** Whether too little time is certain for a renewal in the background, as after a long wait. */
   get isStale(): boolean {
-    return now() >= this.#renewalTime;
+    return this.#end - now() < this.#terms.ttl / 3;
   }
 
   /** Renews a lease that is not yet watched, or loses it. */
@@ -91,7 +91,7 @@ export class Lease {
     clearTimeout(this.#timer);
     if (!this.#isActive || this.lost.aborted) return;
     const renews = this.#isKept && !this.#renewal;
-    if (renews && this.isStale) void this.#renewUntilLost();
+    if (renews && now() >= this.#renewalTime) void this.#renewUntilLost();
     const next = renews && !this.#renewal ? this.#renewalTime : this.#end;
     this.#timer = setTimeout(() => this.#schedule(), Math.max(next - now(), 0) * 1000);
   }

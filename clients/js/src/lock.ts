@@ -1,5 +1,6 @@
 import type { Context } from "./context.js";
 import { LockLost } from "./errors.js";
+import { isTransient } from "./failures.js";
 import { Lease } from "./lease.js";
 import { waitInLine } from "./line.js";
 import { checkDuration, now } from "./time.js";
@@ -72,6 +73,7 @@ export async function acquire(context: Context, key: string, options: LockOption
   const end = now() + wait;
   const expired = () => new LockLost(`the lock '${key}' was not renewed in time`);
   for (let left = wait; ; left = Math.max(end - now(), 0)) {
+    let lease: Lease | undefined;
     try {
       const { body, sentAt } = await waitInLine<{ fence: number; ttl: number }>(
         context.transport,
@@ -81,13 +83,14 @@ export async function acquire(context: Context, key: string, options: LockOption
         signal,
       );
       const terms = { path: "/lock/renew", fields: { key, fence: body.fence, ttl }, ttl, expired };
-      const lease = new Lease(context.transport, terms, sentAt + Math.min(body.ttl, ttl));
+      lease = new Lease(context.transport, terms, sentAt + Math.min(body.ttl, ttl));
       if (lease.isStale) await lease.refresh(signal);
       lease.lost.throwIfAborted();
       return new Lock(context, lease, key, body.fence);
     } catch (error) {
-      // The lock was granted, but its time was over before the response arrived.
-      if (!(error instanceof LockLost) || now() >= end) throw error;
+      // A lock that was granted, but is over or cannot be renewed, does not end the wait.
+      const hasSlipped = error instanceof LockLost || (lease !== undefined && isTransient(error));
+      if (!hasSlipped || now() >= end) throw error;
     }
   }
 }

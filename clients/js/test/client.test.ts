@@ -4,7 +4,7 @@ import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 
 import { Closed, connect, OutcomeUnknown, type Job, type Value } from "insi";
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, serve } from "./helpers.js";
 
@@ -106,6 +106,37 @@ describe("signals", () => {
     const { aborted } = lock.lost;
     clock.mockRestore();
     expect(aborted).toBe(true);
+  });
+});
+
+describe("a lock whose grant took long", () => {
+  /** The calls of a lock of 60 s that is granted after this time, while no renewal is answered. */
+  async function callsAfter(seconds: number): Promise<string[]> {
+    const calls: string[] = [];
+    const clock = performance.now.bind(performance);
+    const db = client({
+      timeout: 0.01,
+      fetch(url) {
+        if (calls.push(url.replace(/.*\//, "")) === 1) {
+          const late = vi
+            .spyOn(performance, "now")
+            .mockImplementation(() => clock() + seconds * 1e3);
+          onTestFinished(() => late.mockRestore());
+        }
+        if (url.endsWith("/renew")) return Promise.reject(new Error("cut off"));
+        return Promise.resolve(Response.json({ fence: 1, ttl: 60 }));
+      },
+    });
+    expect((await db.lock("l", { ttl: 60 })).lost.aborted).toBe(false);
+    return calls;
+  }
+
+  test("is held at once if enough time is left", async () => {
+    expect(await callsAfter(25)).toEqual(["acquire", "renew"]);
+  });
+
+  test("is otherwise acquired again if it cannot be renewed", async () => {
+    expect(await callsAfter(55)).toEqual(["acquire", "renew", "acquire"]);
   });
 });
 
