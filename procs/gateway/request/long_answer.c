@@ -45,6 +45,7 @@ static void long_answer_drop_first(struct long_answer *answer)
 {
     struct long_value *value = TAILQ_FIRST(&answer->values);
     TAILQ_REMOVE(&answer->values, value, link);
+    CHECK(TAILQ_FIRST(&answer->values) != value);
     free(value);
 }
 
