@@ -172,6 +172,19 @@ static void map_discriminator(json_t *schema)
     json_object_set_new(discriminator, "mapping", mapping);
 }
 
+/* Some generators take an `allOf` of one schema for that schema, and drop the fields beside it. */
+static void move_fields_into_all_of(json_t *schema)
+{
+    json_t *all = json_object_get(schema, "allOf");
+    if (all == NULL || json_object_get(schema, "properties") == NULL)
+        return;
+    json_array_append_new(all, json_pack("{s:s, s:O*, s:O}", "type", "object", "required",
+                                         json_object_get(schema, "required"), "properties",
+                                         json_object_get(schema, "properties")));
+    json_object_del(schema, "required");
+    json_object_del(schema, "properties");
+}
+
 int main(void)
 {
     json_t *root = read_yaml(stdin), *group, *component;
@@ -187,6 +200,10 @@ int main(void)
     json_object_foreach(schemas, name, component)
     {
         map_discriminator(component);
+    }
+    json_object_foreach(schemas, name, component)
+    {
+        move_fields_into_all_of(component);
     }
     link_components(paths, components);
     json_object_foreach(components, kind, group)

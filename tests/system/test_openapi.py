@@ -91,15 +91,27 @@ def test_allowed_pages_may_read_it_and_the_admin_port_lacks_it(make_cluster):
     admin.close()
 
 
+def with_fields_in_all_of(value):
+    if isinstance(value, list):
+        return [with_fields_in_all_of(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    value = {name: with_fields_in_all_of(member) for name, member in value.items()}
+    if "allOf" in value and "properties" in value:
+        fields = {name: value.pop(name) for name in ("required", "properties") if name in value}
+        value["allOf"].append({"type": "object"} | fields)
+    return value
+
+
 def test_it_means_what_its_source_means_to_another_parser(shared, document):
     source = yaml.safe_load((SOURCE / "procs/gateway/api/openapi.yaml").read_text())
     served = openapi.inline(document["paths"], document)
     calls = body(served["/transaction"]["post"])["properties"]["do"]["items"]
     assert calls["discriminator"].pop("mapping") == {
-        call["properties"]["call"]["const"]: f"#/components/schemas/{call['title']}"
-        for call in calls["oneOf"]
+        path: f"#/components/schemas/{call['title']}"
+        for path, call in openapi.transaction_calls(document).items()
     }
-    assert served == source["paths"]
+    assert served == with_fields_in_all_of(source["paths"])
     assert '"title"' not in json.dumps(document["paths"])
 
 
@@ -173,13 +185,12 @@ def test_each_body_has_the_fields_of_its_row(operations):
             assert openapi.required(schema) & set(row.fields) == needed, call
 
 
-def test_a_transaction_has_every_call_with_the_body_of_its_path(operations):
-    union = body(operations["POST", "/transaction"])["properties"]["do"]["items"]["oneOf"]
-    calls = {call["properties"]["call"]["const"]: call for call in union}
+def test_a_transaction_has_every_call_with_the_body_of_its_path(operations, document):
+    calls = openapi.transaction_calls(document)
     assert set(calls) == {row.path for row in routes.rows() if row.is_call}
     for (method, path), row in ROWS.items():
         if row.is_call and method == "POST":
-            assert calls[path]["allOf"] == [body(operations[method, path])], path
+            assert calls[path]["allOf"][0] == body(operations[method, path]), path
         elif row.is_call:
             assert openapi.fields(calls[path]) == {"call", "key"}, path
 

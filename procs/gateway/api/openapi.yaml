@@ -5,6 +5,7 @@
 # The build converts it to JSON (packaging/openapi_json.c), and on the way:
 #   - moves each schema that has a `title` to `components`, under that name,
 #   - turns each alias of a component into a `$ref`,
+#   - makes the fields beside an `allOf` its last part, which generators understand better,
 #   - fills in the release, and the `mapping` of each discriminator,
 #   - removes `x-templates`.
 openapi: 3.1.0
@@ -73,9 +74,10 @@ components:
       description: >-
         `base64` if the values beside it are in padded base64. A response has it exactly if its
         value is not UTF-8.
-      type: [string, 'null']
-      enum: [base64, null]
+      type: string
+      enum: [base64]
     Kind: &Kind {type: string, enum: [values, atomics, cache], default: values}
+    ReadMode: &ReadMode {type: string, enum: [linearizable, stale], default: linearizable}
     Count: &Count {type: integer, format: int64, minimum: 0}
     Index: &Index {<<: *Count, description: A place in the log. It grows with every write.}
     Fence: &Fence
@@ -198,7 +200,7 @@ components:
       name: consistency
       in: query
       description: With `stale` the node answers from its own state, also without a leader.
-      schema: {type: string, enum: [linearizable, stale], default: linearizable}
+      schema: *ReadMode
     KeyInQuery: &KeyInQuery {name: key, in: query, required: true, schema: *Key}
     PagePrefix: &PagePrefix {name: prefix, in: query, schema: *Prefix}
     PageLimit: &PageLimit
@@ -1461,7 +1463,7 @@ paths:
         '200':
           description: The blob, with the `Content-Type` of its upload.
           headers: &blob_headers {<<: *read_headers, ETag: *ETag}
-          content: &blob {'*/*': {schema: *bytes}}
+          content: &blob {application/octet-stream: {schema: *bytes}, '*/*': {schema: *bytes}}
         '206':
           description: The range.
           headers: {<<: *blob_headers, Content-Range: *ContentRange}

@@ -222,12 +222,10 @@ def test_the_examples_are_valid_requests(described, root):
 
 def test_every_call_of_a_transaction_has_a_result(described, shared):
     """Generated transactions seldom succeed, because one refused call stops them."""
-    schema = openapi.json_schema(described.operations["POST", "/transaction"]["requestBody"])
     samples = {"value": "1", "new_value": "1", "delta": 1, "lease": 1, "topic": "t", "data": 1}
     samples |= {"keys": ["k"], "items": [{"key": "k", "value": ""}]}
     chosen = {"/queue/ack": {"id"}, "/check": {"lock", "fence"}}
-    for call in schema["properties"]["do"]["items"]["oneOf"]:
-        path = call["properties"]["call"]["const"]
+    for path, call in openapi.transaction_calls(described.document).items():
         needed = openapi.required(call) | chosen.get(path, set())
         with Tenant(shared) as fresh:
             known = samples | fill(fresh, path) | {"call": path}

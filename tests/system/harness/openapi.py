@@ -57,6 +57,12 @@ def choices(schema, name):
     return {value for part in parts(field(schema, name)) for value in part.get("enum", [])}
 
 
+def transaction_calls(document):
+    """{path: schema} for what `do` of a transaction can have."""
+    union = inline(document["components"]["schemas"]["Call"], document)["oneOf"]
+    return {field(call, "call")["anyOf"][0]["const"]: call for call in union}
+
+
 def unknown_fields(value, schema):
     """The names in a JSON value that its schema does not have. A schema that has no fields at all
     stands for any object."""
