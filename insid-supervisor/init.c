@@ -2,9 +2,11 @@
 #include "insid-supervisor/init.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -24,55 +26,78 @@ static bool init_is_missing(const char *path)
     return lstat(path, &info) != 0 && errno == ENOENT;
 }
 
-static int init_refuse(const char *path)
+static int init_refuse(const char *verb, const char *path)
 {
-    fprintf(stderr, "insid: user %u cannot create %s: %s\n", geteuid(), path, strerror(errno));
+    fprintf(stderr, "insid: user %u cannot %s %s: %s\n", geteuid(), verb, path, strerror(errno));
     return E_IO;
 }
 
-/* Wipes the text. */
-static int init_write(const char *path, char *text)
+/* Containers that start together on one volume must not replace each other's secrets. Returns a
+ * descriptor whose closing unlocks the folder, or -1 after printing the error. */
+static int init_lock(const char *folder)
 {
-    int error = file_replace(path, slice_text(text)) == 0 ? 0 : init_refuse(path);
-    explicit_bzero(text, strlen(text));
-    if (!error)
+    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0 && flock(fd, LOCK_EX) == 0)
+        return fd;
+    (void)init_refuse("lock", folder);
+    if (fd >= 0)
+        close(fd);
+    return -1;
+}
+
+/* Writes the file unless it exists, and wipes the text. */
+static int init_create(const char *path, char *text)
+{
+    int error = 0;
+    if (!init_is_missing(path))
+        error = access(path, R_OK) == 0 ? 0 : init_refuse("read", path);
+    else if (file_replace(path, slice_text(text)) != 0)
+        error = init_refuse("create", path);
+    else
         printf("%s: created\n", path);
     fflush(stdout);
+    explicit_bzero(text, strlen(text));
     return error;
 }
 
 int init_make_config(const char *path)
 {
+    bool has_data = access(INIT_DATA, F_OK) == 0; /* first, because the file comes before it */
     if (!init_is_missing(path))
         return 0;
-    if (access(INIT_DATA, F_OK) == 0) {
+    if (has_data) {
         fprintf(stderr,
                 "insid: ./" INIT_DATA " has the data of a node, but %s is missing; put that file "
                 "back, or name it with --config\n",
                 path);
         return E_IO;
     }
+    int lock = init_lock(".");
+    if (lock < 0)
+        return E_IO;
     char *text = config_template(CONFIG_TEMPLATE_SINGLE);
-    int error = init_write(path, text);
+    int error = init_create(path, text);
     free(text);
+    close(lock);
     return error;
 }
 
 int init_make_secrets(const char *folder)
 {
     static const char *const names[] = {"instance-secret", "root-prefix"};
-    int error = path_make_folder(folder) == 0 ? 0 : init_refuse(folder);
+    if (path_make_folder(folder) != 0)
+        return init_refuse("create", folder);
+    int error = 0, lock = init_lock(folder);
+    if (lock < 0)
+        return E_IO;
     for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]) && !error; i++) {
         char *path, secret[TOKEN_SECRET_BYTES];
         CHECK(asprintf(&path, "%s/%s", folder, names[i]) > 0);
-        if (init_is_missing(path)) {
-            token_secret_new(secret);
-            error = init_write(path, secret);
-        } else if (access(path, R_OK) != 0) {
-            error = init_refuse(path);
-        }
+        token_secret_new(secret);
+        error = init_create(path, secret);
         free(path);
     }
+    close(lock);
     return error;
 }
 

@@ -3,8 +3,8 @@
 .PHONY: image test-containers deps-image deps-containers
 
 IMAGE := $(BUILD)/insi-image.tar
-IMAGE_SOURCES := Containerfile .dockerignore Makefile $(wildcard packaging/image/*.sh) \
-	$(shell find base insic insid-supervisor ipc procs shm)
+IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packaging/h2o.sh \
+	$(shell find base insic insid-supervisor ipc procs shm packaging/image)
 
 deps-image:
 	$(call install_missing,buildah debootstrap,buildah debootstrap)

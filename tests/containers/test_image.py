@@ -111,6 +111,7 @@ def test_a_backup_goes_through_a_volume_into_a_new_node(run, image, volume, tmp_
     old = run(mounts=mounts).wait_healthy()
     old.exec("insic", "--root", "set", "key", "value")
     old.exec("insic", "--root", "backup", "/backups/1.insi")
+    old.exec("sh", "-c", "insic --root backup - >/backups/2 && insic backup --verify /backups/2")
     assert old.stop() == 0
 
     mounts[DATA] = image.new_volume(tmp_path / "new", DATA)

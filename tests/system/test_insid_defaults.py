@@ -75,3 +75,14 @@ def test_only_a_file_with_secrets_must_be_private(make_cluster, tmp_path, secret
     os.chmod(node.config_path, 0o644)
     node.start(environment={"SECRET": "from the environment"})
     assert bool(node.log.find("config_open_to_others")) == warns
+
+
+def test_new_secrets_are_made_once_also_by_several_at_a_time(tmp_path):
+    command = [binaries.INSID, "--new-secrets", tmp_path / "secrets"]
+    runs = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for _ in range(8)]
+    printed = "".join(run.communicate(timeout=20)[0] for run in runs)
+    assert [run.returncode for run in runs] == [0] * 8
+    files = [tmp_path / "secrets" / name for name in ("instance-secret", "root-prefix")]
+    assert printed == "".join(f"{file}: created\n" for file in files)
+    assert [file.stat().st_mode & 0o777 for file in files] == [0o600, 0o600]
+    assert files[0].read_text() != files[1].read_text()
