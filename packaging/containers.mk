@@ -4,7 +4,7 @@
 
 IMAGE := $(BUILD)/insi-image.tar
 IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packaging/h2o.sh \
-	$(shell find base insic insid-supervisor ipc procs shm packaging/image)
+	$(shell find base insic insid-supervisor ipc procs shm packaging/image packaging/*.c)
 
 deps-image:
 	$(call install_missing,buildah debootstrap,buildah debootstrap)

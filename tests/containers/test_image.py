@@ -47,7 +47,7 @@ def client(network, token):
 
 def test_the_image_is_small_and_declares_what_engines_need(image):
     assert image.size < 40_000_000
-    assert [tag.rsplit("/", 1)[-1] for tag in image.tags] == ["insi:latest"]
+    assert "docker.io/library/insi:latest" in image.tags  # what engines call "insi"
     assert image.config["User"] == "65532:65532"
     assert list(image.config["Volumes"]) == [DATA]
     assert list(image.config["ExposedPorts"]) == ["8443/tcp"]
