@@ -86,7 +86,7 @@ lint-clients-python: deps-clients-python $(RUFF)
 
 test-clients-python: all deps-clients-python
 	$(Q)INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) pytest $@ $(call PARALLEL,3) \
-	    tests/clients/test_python.py $(PYTEST_ARGS)
+	    tests/clients/test_python.py tests/clients/test_guide.py $(PYTEST_ARGS)
 
 # ---- TypeScript -------------------------------------------------------------------------------
 

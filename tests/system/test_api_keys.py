@@ -214,6 +214,11 @@ def test_insic_manages_aliases_and_scopes(shared, tenant, insic):
     assert run(root, "api", "delete", tenant.scope, "--data").text == "OK\n"
 
 
-def test_the_guide_does_what_it_says(shared, root, tmp_path):
-    printed = Shell(tmp_path, shared, root.token).run("".join(scripts("guide/tenants.md")[:3]))
-    assert printed == "OK\nit cannot read\nit gets no other topics\nOK\nhello\nthe old key has ended\n"
+def test_the_guide_replaces_a_leaked_key(shared, root, tmp_path):
+    shell = Shell(tmp_path, shared, root.token)
+    old = json.loads(shell.run("insic -o json api add shop"))
+    shell.run(f"insic --key {old['key']} set greeting hello")
+    (replace,) = scripts("guide/tenants.md")
+    new = shell.run(f"ID={old['id']}\n{replace}").split("API Key:")[1].split()[0]
+    assert shell.run(f"insic --key {new} get greeting") == "hello\n"
+    assert "AUTHENTICATION_FAILED" in shell.run(f"! insic --key {old['key']} get greeting 2>&1")

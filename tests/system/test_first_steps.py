@@ -225,19 +225,18 @@ def test_the_examples_of_the_http_pages_print_what_they_show(development, namesp
 # ---- the README, and the tour of docs/guide/start.md
 
 SERVER = re.compile(r"^(make run|\./build/insid (--host|--as)\b[^&;|]*)$")
+NEEDS_PYPI = "pip install"  # tests/clients/test_guide.py runs these blocks
 IS_THIS_TEST = re.compile(r"^make test\b")
+USE_THE_KEY = """for url in ${INSI_ENDPOINT//,/ }; do
+    ./build/insic --endpoint $url atomic add nodes 1
+done
+"""
 EXPECTED = {  # a command of the two pages, and what it must print
-    "python3 first.py": r"^3 apples$",
+    USE_THE_KEY: r"^1\n2\n3$",
     "insic --root get greeting": r"^hello, world$",
     "insic --root iterate prefix gre": r"^greeting$",
     "api add shop\n": r"insi_[A-Za-z0-9_-]{43}",
     "$URL/get?key=cart:7": r'"data": ?"3 apples"',
-    "$URL/bump": r'"value": ?"1"',
-    "iterate/prefix?prefix=cart:": r'"4 apples"',
-    "$URL/cache/get?key=session:9": r'"data": ?"ada"',
-    "$URL/atomic/add": r'"new_value": ?1,',
-    "$URL/queue/pop": r'"value": ?"resize 7.png"',
-    "$URL/lock/acquire": r'"fence": ?\d+',
     "insic --root cache get session:9": r"^ada$",
     "insic --root atomic add hits 5": r"^5$",
     "insic --root queue pop jobs": r"^resize 7.png$",
@@ -260,7 +259,7 @@ def source_tree(folder):
     """A folder that looks like a fresh clone that has been built."""
     os.mkdir(folder)
     for name in os.listdir(binaries.SOURCE):
-        if not name.startswith((".git", "build", "insi-data")) and name not in ("cluster.yaml", "first.py"):
+        if not name.startswith((".git", "build", "insi-data")) and name != "cluster.yaml":
             os.symlink(os.path.join(binaries.SOURCE, name), os.path.join(folder, name))
     os.symlink(binaries.BUILD, os.path.join(folder, "build"))
     return folder
@@ -326,15 +325,22 @@ def split_servers(block):
     return [part for part in parts if part.strip()]
 
 
+@pytest.mark.quick
+def test_the_readme_shows_ten_lines_of_the_shop():
+    (excerpt,) = blocks_of("README.md", "python")
+    shown = [line.strip() for line in excerpt.splitlines() if line]
+    with open(os.path.join(binaries.SOURCE, "examples/shop/python/shop.py"), encoding="utf-8") as file:
+        assert [line for line in map(str.strip, file) if line in shown] == shown
+    assert len(shown) == 10
+
+
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 def test_the_readmes_commands_work_as_printed(namespace, make_cluster):
     cluster = make_cluster()
     newcomer = Newcomer(namespace, source_tree(cluster.scratch.file("insi")))
-    (program,) = blocks_of("README.md", "python")
-    with open(os.path.join(newcomer.folder, "first.py"), "x", encoding="utf-8") as file:
-        file.write(program)
-    blocks = blocks_of("README.md") + blocks_of("docs/guide/start.md")
+    blocks = blocks_of("README.md") + [USE_THE_KEY] + blocks_of("docs/guide/start.md")
+    blocks = [block for block in blocks if NEEDS_PYPI not in block]
     assert len(blocks) >= 5
     missing = dict(EXPECTED)
     try:

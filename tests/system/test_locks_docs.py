@@ -14,25 +14,17 @@ def served(folder):
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    prepare, write, lead, show, limit = scripts("guide/locks.md")
+    write, lead = scripts("guide/locks.md")
     token = cluster.create_key("locks")
     client = node.client(token)
     with Shell(tmp_path, node, token) as shell:
-        shell.run(prepare)
         shell.run(write)
-        report = tmp_path / "report"
-        fence, text = report.read_text().split(" ", 1)
-        assert text == "all is well\n"
-        report.write_text(f"{int(fence) + 1000} of a later holder\n")
-        assert shell.start(write).wait(60) == 1
-        assert report.read_text().endswith("of a later holder\n")
-
-        assert shell.run(limit).splitlines() == [
-            "1: served",
-            "2: served",
-            "3: served",
-            "4: too many requests",
-        ]
+        assert client.get("report").data == "all is well"
+        fence = client.acquire("report", ttl=60).json["fence"]
+        client.release("report", fence)
+        command = write.splitlines()[1].replace("all is well", "too late")
+        assert "LOCK_LOST" in shell.run(f"! INSI_LOCK=report INSI_FENCE={fence} {command} 2>&1")
+        assert client.get("report").data == "all is well"
 
         (tmp_path / "serve").write_text(SERVE)
         (tmp_path / "serve").chmod(0o755)
@@ -41,7 +33,7 @@ def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
         shell.start(lead)
         until(lambda: client.lock_get("leader").json["waiting"] == 1, "the other one waits", 30)
         leader = served(tmp_path)[0]
-        assert shell.run(show).splitlines()[1].split()[0] == leader.split()[1]
+        assert shell.run("insic holders leader").splitlines()[1].split()[0] == leader.split()[1]
         shell.kill(first)
         count = len(served(tmp_path))
         until(lambda: len(served(tmp_path)) > count, "the other one leads", 60)

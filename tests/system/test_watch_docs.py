@@ -13,7 +13,7 @@ while true; do sleep 0.05; done
 
 
 def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
-    watch, change, copy = scripts("guide/watch.md")
+    (watch,) = scripts("guide/watch.md")
     token = cluster.create_key("watch")
     client = node.client(token)
 
@@ -21,22 +21,12 @@ def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
         file = tmp_path / "loaded"
         return file.exists() and file.read_text()
 
-    def files():
-        return {file.name: file.read_text() for file in (tmp_path / "site").glob("*")}
-
     expect(client.set("shop.conf", "workers = 4"), 200)
-    expect(client.batchset([("site/index", "old"), ("site/css/main", "body {}")]), 200)
     with Shell(tmp_path, node, token) as shell:
         shell.start(SERVICE)
         until((tmp_path / "ready").exists, "the service runs")
         shell.start(watch)
         until(lambda: loaded() == "workers = 4", "the service has its configuration", 30)
-        shell.run(change)
+        expect(client.set("shop.conf", "workers = 8"), 200)
         until(lambda: loaded() == "workers = 8", "the service has reloaded it", 30)
-
-        shell.start(copy)
-        until(lambda: files() == {"index": "old", "css_main": "body {}"}, "a copy", 30)
-        expect(client.batchset([("site/index", "new"), ("site/about", "us")]), 200)
-        expect(client.delete("site/css/main"), 200)
-        until(lambda: files() == {"index": "new", "about": "us"}, "an equal copy", 30)
     client.close()

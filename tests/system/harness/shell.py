@@ -8,10 +8,10 @@ import subprocess
 from harness import binaries
 
 
-def scripts(page):
+def scripts(page, language="sh"):
     """Those of docs/<page>, in order."""
     with open(os.path.join(binaries.SOURCE, "docs", page), encoding="utf-8") as file:
-        return re.findall(r"^```sh\n(.*?)^```$", file.read(), re.M | re.S)
+        return re.findall(rf"^```{language}\n(.*?)^```$", file.read(), re.M | re.S)
 
 
 class Shell:

@@ -1,0 +1,334 @@
+"""The Python examples of the README and of docs/guide/ run as they are printed.
+
+Tests only shorten their leases and intervals. tests/system/test_*_docs.py run the shell scripts.
+"""
+
+import contextlib
+import hashlib
+import os
+import re
+import shlex
+import signal
+import sqlite3
+import time
+
+import pytest
+from test_python import PYTHON
+
+from harness import binaries
+from harness.client import expect
+from harness.shell import Shell, scripts
+from harness.wait import until
+
+(CONNECT,) = scripts("guide/clients.md", "python")
+FILES = 12
+# The first call suspends its whole process, renewals included.
+PRICE_OF = """
+import os, signal
+
+def price_of(number):
+    if os.path.exists("hold"):
+        os.remove("hold")
+        os.kill(os.getpid(), signal.SIGSTOP)
+    return int(number) * 10
+"""
+REFUSAL = """
+def refusal(call):
+    try:
+        call()
+    except insi.Error as error:
+        return type(error).__name__
+"""
+
+
+def examples(page):
+    return scripts(f"guide/{page}.md", "python")
+
+
+def python(*parts, first=CONNECT):
+    """The shell command that runs these parts as one program."""
+    return "exec " + shlex.join([PYTHON, "-u", "-c", "\n".join([first, *parts])])
+
+
+def replaced(example, old, new):
+    assert old in example
+    return example.replace(old, new)
+
+
+def lines(path):
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def lengths(api, key):
+    queue = api.queue_length(key).json
+    return queue["length"], queue["leased"], queue["delayed"]
+
+
+def counter(api, key):
+    return api.atomic_get(key).json["value"]
+
+
+@pytest.fixture
+def shell(shared, token, tmp_path):
+    with Shell(tmp_path, shared, token) as made:
+        yield made
+
+
+@pytest.mark.slow
+def test_the_readme_installs_the_library_and_runs_the_shop(shell, tmp_path):
+    *_, shop = scripts("../README.md")
+    assert shop.splitlines(keepends=True)[0] in scripts("guide/start.md")
+    for name in ("clients", "examples"):
+        (tmp_path / name).symlink_to(os.path.join(binaries.SOURCE, name))
+    shell.how["env"] = os.environ | shell.how["env"]  # with the user's settings of pip
+    process, output = shell.start(f"set -e; exec >output\n{shop}"), tmp_path / "output"
+
+    def has_billed():
+        assert process.poll() is None
+        return "revenue: 20" in lines(output)
+
+    until(has_billed, "the shop reports its revenue", 150, 0.1)
+    assert "5 in stock\norder 9 accepted\nopen\n" in output.read_text()
+
+
+def test_the_tour(shell, shared, token):
+    first, kinds, sale = examples("start")
+    first = replaced(replaced(first, ":8443", f":{shared.http_port}"), "insi_…", token)
+    again = f"print(refusal(lambda: {sale.splitlines()[2]}))"
+    assert shell.run(python(kinds, sale, REFUSAL, again, first=first)).splitlines() == [
+        "4 apples",
+        "['cart:7']",
+        "ada",
+        "5",
+        "resize 7.png",
+        "nobody else does this now",
+        "{'id': 9}",
+        "Insufficient",
+    ]
+
+
+def test_values_cache_and_counters(shell, api):
+    assert shell.run(python(*examples("values"))).splitlines() == [
+        "Ada",
+        "['user/7/name', 'user/7/plan']",
+        "somebody else was first",
+        "ada",
+        "1 0",
+        "sold out",
+        "1",
+    ]
+    assert api.iterate("user/").data == ["user/7/plan"]
+    assert [api.get(key).data for key in ("user/7/plan", "login/ada")] == ["paid, yearly", "7"]
+
+
+def test_blobs(shell, tmp_path):
+    cat, dog = bytes(range(256)), bytes(range(255, 0, -1))
+    (tmp_path / "cat.png").write_bytes(cat)
+    (tmp_path / "dog.png").write_bytes(dog)
+    late = "print(refusal(lambda: db.blobs.put('img/cat.png', b'', if_index=known.index)))"
+    printed = shell.run(python(*examples("blobs"), REFUSAL, late))
+    assert printed == "[('img/cat.png', 'image/png')]\nPreconditionFailed\n"
+    assert (tmp_path / "copy.png").read_bytes() == cat
+    shell.run("insic blob get img/cat.png copy.png")
+    assert (tmp_path / "copy.png").read_bytes() == dog
+
+
+def test_tenants(shared, root, tmp_path):
+    tenant, page, leak, limits = examples("tenants")
+    visit = """
+visitor = insi.connect(token=page.key)
+print(refusal(lambda: visitor.get("greeting")))
+print([refusal(lambda: visitor.subscribe(topic)) for topic in ("orders/*", "public/*")])
+"""
+    steal = "print(refusal(lambda: insi.connect(token=shop.key).get('greeting')))"
+    program = python(REFUSAL, tenant, page, visit, leak, steal, limits)
+    *printed, full = Shell(tmp_path, shared, root.token).run(program).splitlines()
+    assert printed == ["Forbidden", "['Forbidden', None]", "hello", "AuthenticationFailed"]
+    assert full.startswith("the scope is full:") and "value_bytes" in full
+
+
+# ---- jobs
+
+
+def writer_of(pipe):
+    """An end to write to, as soon as somebody reads from the named pipe."""
+    with contextlib.suppress(OSError):
+        return os.open(pipe, os.O_WRONLY | os.O_NONBLOCK)
+    return None
+
+
+@pytest.mark.slow
+def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
+    work, push, *_ = examples("jobs")
+    work = python(replaced(work, "lease=10", "lease=3"))
+    report = tmp_path / "report.txt"
+    os.mkfifo(report)
+    shell.run(python(push))
+    for number in range(FILES):
+        (tmp_path / f"{number}.txt").write_text(f"text {number}\n" * 1000)
+        api.push("sums", f"{number}.txt")
+    api.push("sums", "missing.txt")
+    assert lengths(api, "sums") == (FILES + 2, 0, 0)
+
+    pool = shell.start(work)
+    pipe = until(lambda: writer_of(report), "a consumer reads the report", 30)
+    shell.kill(pool)
+    os.close(pipe)
+    report.unlink()
+    report.write_text("the report\n")
+    shell.start(work)
+    until(lambda: lengths(api, "sums") == (0, 0, 0), "the pool has done its jobs", 60, 0.05)
+    for file in tmp_path.glob("*.txt"):
+        written = file.with_suffix(".txt.sha256").read_text()
+        assert written == hashlib.sha256(file.read_bytes()).hexdigest()
+    assert api.pop("sums.dead").json["value"] == "missing.txt"
+
+
+def test_jobs_at_their_times(shell, api):
+    _, _, every, _, _, at = examples("jobs")
+    shell.run(python(at))
+    assert lengths(api, "sums") == (0, 0, 1)
+    shell.start(python(every))
+    until(lambda: lengths(api, "sums")[0], "the task has run", 30, 0.05)
+    assert int(api.get("last-report").data) % 3_600_000 == 0
+
+
+def test_a_job_that_is_never_acknowledged_repeats(shell, api, tmp_path):
+    *_, push, clean, _ = examples("jobs")
+    uploads = tmp_path / "uploads"
+    uploads.mkdir()
+    (uploads / "new").touch()
+    shell.run(python(push))
+    for _ in range(2):
+        shell.start(python(replaced(clean, "delay=3600", "delay=0.5")))
+    for file in (uploads / "first", uploads / "second"):
+        file.touch()
+        os.utime(file, (time.time() - 7200,) * 2)
+        until(lambda file=file: not file.exists(), f"{file.name} is cleaned up", 60, 0.05)
+    assert (uploads / "new").exists()
+    assert sum(lengths(api, "clean")) == 1
+
+
+# ---- locks
+
+
+def test_an_earlier_holder_cannot_write(shell, api, tmp_path):
+    inside, outside, _, _ = examples("locks")
+    late = "print(refusal(db.tx().holds(lock).set('report', 'too late').commit))"
+    with contextlib.closing(sqlite3.connect(tmp_path / "reports.db", isolation_level=None)) as sql:
+        sql.execute("CREATE TABLE report AS SELECT 'nothing yet' AS text, 0 AS fence")
+        assert shell.run(python(inside, REFUSAL, late, outside)) == "LockLost\n"
+        assert api.get("report").data == "all is well"
+        assert sql.execute("SELECT text FROM report").fetchall() == [("all is well",)]
+
+        sql.execute("UPDATE report SET text = 'of a later holder', fence = fence + 1000000")
+        assert shell.start(python(outside)).wait(60) == 1
+        assert sql.execute("SELECT text FROM report").fetchall() == [("of a later holder",)]
+
+
+@pytest.mark.slow
+def test_another_one_leads_when_the_leader_dies(shell, api, tmp_path):
+    lead = python(examples("locks")[2]) + " >>served"
+
+    def fences():
+        return [int(fence) for fence in re.findall(r"\d+", "\n".join(lines(tmp_path / "served")))]
+
+    first = shell.start(lead)
+    until(fences, "somebody leads", 30, 0.05)
+    shell.start(lead)
+    until(lambda: api.lock_get("leader").json["waiting"] == 1, "the other one waits", 30, 0.05)
+    shell.kill(first)
+    (leader,) = set(fences())
+    until(lambda: fences()[-1] > leader, "the other one leads", 60, 0.05)
+    assert len(set(fences())) == 2
+
+
+def test_a_limit_of_requests(shell):
+    printed = shell.run(python(examples("locks")[3]))
+    assert re.fullmatch(r"1 served\n2 served\n3 served\n4 must wait \d+ s\n", printed)
+
+
+# ---- transactions
+
+
+def test_a_refused_order_leaves_nothing(shell, api):
+    before = api.publish("orders", "before").index
+    assert shell.run(python(examples("transactions")[0])) == "1 sold\n2 sold\n3 failed\n"
+    assert api.iterate("order:").data == ["order:1", "order:2"]
+    assert counter(api, "seats") == 0
+    assert [item["value"] for item in api.pop("invoices", count=3).json["items"]] == ["1", "2"]
+    api.publish("orders", "after")
+    events = (
+        f"for _, event in zip(range(3), db.subscribe('orders', after={before})): print(event.data)"
+    )
+    assert shell.run(python(events)) == "{'order': '1'}\n{'order': '2'}\nafter\n"
+
+
+def test_transfers_keep_the_sum(shell):
+    _, transfer, read, _ = examples("transactions")
+    shell.run("insic atomic add ada 100; insic atomic add bob 0")
+    transfers = [shell.start(python(transfer, read) + f" >{n}.seen") for n in range(5)]
+    assert sorted(process.wait(60) for process in transfers) == [0, 0, 0, 1, 1]
+    assert [sum(map(int, seen.split())) for seen in shell.run("cat *.seen").splitlines()] == [
+        100
+    ] * 3
+    assert shell.run(python(read)) == "10 90\n"
+
+
+@pytest.mark.slow
+def test_a_job_that_runs_twice_counts_once(shell, api, tmp_path):
+    order, _, _, work = examples("transactions")
+    work = python(PRICE_OF, replaced(work, "lease=10", "lease=2"))
+    (tmp_path / "hold").touch()
+    shell.run(python(order))
+    slow = shell.start(work + " 2>errors")
+    until(lambda: not (tmp_path / "hold").exists(), "the slow consumer has a job", 30, 0.05)
+    shell.start(work)
+    until(lambda: counter(api, "revenue") == 30, "the other one has done both jobs", 60, 0.05)
+    slow.send_signal(signal.SIGCONT)
+    until(lambda: "LeaseLost" in (tmp_path / "errors").read_text(), "the slow one is refused", 30)
+    assert counter(api, "revenue") == 30
+    assert [api.get(f"invoice:{number}").data for number in (1, 2)] == ["10", "20"]
+
+
+# ---- streams
+
+
+def test_a_mirror_follows_the_configuration(shell):
+    change = """
+import time
+print(workers())
+db.set("cfg/workers", "8")
+while workers() != 8:
+    time.sleep(0.01)
+"""
+    assert shell.run(python(examples("watch")[0], change)) == "4\n"
+
+
+def test_a_folder_follows_a_prefix(shell, api, tmp_path):
+    folder = tmp_path / "site-copy"
+    folder.mkdir()
+    (folder / "left-over").touch()
+
+    def files():
+        with contextlib.suppress(FileNotFoundError):  # the program deletes files meanwhile
+            return {file.name.replace("%2F", "/"): file.read_text() for file in folder.iterdir()}
+        return None
+
+    expect(api.batchset([("site/index", "old"), ("site/css/main", "body {}")]), 200)
+    shell.start(python(examples("watch")[1]))
+    until(lambda: files() == {"site/index": "old", "site/css/main": "body {}"}, "a copy", 30)
+    expect(api.batchset([("site/index", "new"), ("site/about", "us")]), 200)
+    expect(api.delete("site/css/main"), 200)
+    until(lambda: files() == {"site/index": "new", "site/about": "us"}, "an equal copy", 30)
+
+
+def test_each_event_counts_once_across_a_restart(shell, api):
+    first, count = examples("events")
+    assert shell.run(python(first)) == "{'id': 7}\n"
+    for topic in ("orders/paid", "orders/sent"):
+        api.publish(topic, {"id": 7})
+        subscriber = shell.start(python(count))
+        until(lambda topic=topic: counter(api, f"seen:{topic}"), f"{topic} is counted", 30, 0.05)
+        shell.kill(subscriber)
+    assert [counter(api, f"seen:orders/{name}") for name in ("new", "paid", "sent")] == [1, 1, 1]
