@@ -93,7 +93,7 @@ def get_driver(request, idle_drivers, servers, proxies):
             proxy.heal()
         if request.node.stash.get(FAILED, False):
             for driver in (*lent.values(), *own):
-                print(f"---- stderr of {driver.name}\n{driver.log()[-3000:]}")
+                print(f"---- stderr of {driver.name}\n{driver.log()[-1000:]}")
             return
         for driver in (*lent.values(), *own):
             if driver not in own or driver.process.returncode is None:

@@ -3,6 +3,7 @@
 import collections
 import concurrent.futures
 import contextlib
+import functools
 import os
 import random
 import threading
@@ -59,10 +60,17 @@ class Team:
         batches = (calls[begin : begin + BATCH] for begin in range(0, len(calls), BATCH))
         return [self.db.start("tx", calls=batch) for batch in batches]
 
-    def has_begun(self, count):
-        for work in self.workers:
-            assert not work.ended.is_set(), f"{work} has ended with {work.result()}"
-        return len(self.begun) >= count
+    def wait_begun(self, count):
+        """A busy machine may take any time for all of them, but not for the next one."""
+
+        def has_more_than(before):
+            for work in self.workers:
+                assert not work.ended.is_set(), f"{work} has ended with {work.result()}"
+            return len(self.begun) > before
+
+        while (before := len(self.begun)) < count:
+            what = f"{self.name} begins more than {before} jobs"
+            until(functools.partial(has_more_than, before), what, PATIENCE, 0.02)
 
     def judge(self, api, jobs):
         what = f"the jobs of {self.name} are done"
@@ -90,7 +98,8 @@ class Contest:
     def take_part(self, db):
         turns = 0
         while not (self.is_over.is_set() and turns):
-            lock = db.open("lock", key="contested", ttl=4, wait=30)
+            lock = db.start("lock", key="contested", ttl=4, wait=3600)
+            lock.result(PATIENCE)
             with self.guard:
                 # Answers may overtake each other, so the fences say who came last.
                 rivals = sorted(filter(None, [self.holder, lock]), key=self.fence)
@@ -102,7 +111,7 @@ class Contest:
                 if self.holder is lock:
                     self.holder = None
             try:
-                lock("lock.release")
+                lock.start("lock.release").result(2 * PATIENCE)
             except Failed as error:
                 assert error.is_a("LockLost", "OutcomeUnknown", "Unavailable"), error
             turns += 1
@@ -113,18 +122,15 @@ class Contest:
 
 
 def run_round(cluster, teams, numbers, victim):
-    def wait_begun(count):
-        for team in teams:
-            what = f"{team.name} has begun {count} jobs"
-            until(lambda team=team: team.has_begun(count), what, PATIENCE, 0.01)
-
     pushes = [push for team in teams for push in team.push(numbers)]
-    wait_begun(numbers.start + 1)
+    for team in teams:
+        team.wait_begun(numbers.start + 1)
     victim.kill()
     for team in teams:
         team.workers.popleft().driver.kill()
         team.workers.append(team.start_worker())
-    wait_begun(numbers.stop)
+    for team in teams:
+        team.wait_begun(numbers.stop)
     for push in pushes:
         push.result(PATIENCE)
     victim.start()
