@@ -28,6 +28,7 @@ DEPS_DEB   := dpkg-dev
 DEPS_MORE  := chromium prometheus haproxy zsh debootstrap
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \
 	python3-venv
+DEPS_CLIENTS := python3-venv git chromium $(if $(shell command -v npm),,npm)
 DEPS_FUZZ  := clang libclang-rt-dev
 DEPS_BENCH := wrk redis-server nats-server
 
@@ -157,8 +158,8 @@ install_missing = $(if $(shell command -v apt-get >/dev/null && command -v dpkg-
 deps:
 	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST),$(NEEDS_TEST))
 deps-more:
-	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE),\
-	    $(NEEDS_TEST))
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CHECK) $(DEPS_DEB) $(DEPS_MORE) \
+	    $(DEPS_CLIENTS),$(NEEDS_TEST))
 deps-build:
 	$(call install_missing,$(DEPS_BUILD))
 deps-check:

@@ -23,14 +23,16 @@ launcher = $(Q)mkdir -p $(CLIENTS_BIN) && \
 	printf '\#!/bin/sh\nexec %s "$$@"\n' $(call quoted,$(2)) >$(CLIENTS_BIN)/$(1).new && \
 	chmod +x $(CLIENTS_BIN)/$(1).new && mv $(CLIENTS_BIN)/$(1).new $(CLIENTS_BIN)/$(1)
 
-deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%)
+deps-clients: $(CHOSEN_LANGUAGES:%=deps-clients-%) $(CLIENTS)/openapi/installed
 programs-clients: $(CHOSEN_LANGUAGES:%=programs-clients-%)
 
 ## make test-clients  the client libraries: linters, their own tests, and the conformance suite
-##                    (needs Go and Node.js, and installs the rest)
-test-clients: deps
+##                    (needs Node.js 20, and installs the rest)
+CLIENT_SUITES := lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi
+test-clients:
+	$(call install_missing,$(DEPS_BUILD) $(DEPS_TEST) $(DEPS_CLIENTS),$(NEEDS_TEST))
 	+$(Q)$(submake) all programs-clients
-	$(call suites,lint-clients $(CHOSEN_LANGUAGES:%=test-clients-%) conformance test-openapi)
+	$(call suites,$(CLIENT_SUITES))
 
 lint-clients:
 	+$(Q)status=0; for linter in $(CHOSEN_LANGUAGES:%=lint-clients-%); do \
@@ -101,6 +103,8 @@ JS_LINTED   := clients/js $(JS_DRIVER) $(JS_BENCH) $(JS_SHOP)
 # Keyv's test suite depends on SQLite without using it. Its install script would compile that.
 deps-clients-js: $(JS_DEPS)
 $(JS_DEPS): clients/js/package-lock.json
+	$(Q)node -e 'process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)' || { \
+	    echo "the TypeScript library needs Node.js 20 or later: https://nodejs.org/"; exit 1; }
 	$(call say,NPM,clients/js)
 	$(Q)cd clients/js && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error >/dev/null
 

@@ -21,7 +21,7 @@ install: all
 	install -m 0755 $(WORKERS) $(IN)/libexec/insi
 	install -m 0755 packaging/setup.sh $(IN)/libexec/insi/setup
 	install -m 0644 README.md CHANGELOG.md CONTRIBUTING.md RELEASES cluster.yaml.example $(DOC)
-	find docs -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
+	find docs examples clients/*/README.md -type f -exec install -D -m 0644 {} $(DOC)/{} ';'
 	$(if $(H2O),install -m 0644 $(H2O)/source/copyright $(DOC)/h2o-copyright)
 	install -m 0644 monitoring/* $(DOC)/monitoring
 	sed 's|@BIN@|$(PREFIX)/bin|' packaging/insi.service >$(IN)/lib/systemd/system/insi.service

@@ -32,15 +32,16 @@ test: deps
 # AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
 test-more: deps-more
 	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups fuzz-short sim lint \
-	    san debian13-start)
+	    san debian13-start $(CLIENT_SUITES))
 wait-ahead:
 	$(Q)tail --pid=$(AHEAD) -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
-##                    sanitizers, long simulation and fuzzing, and a soak (about two hours)
+##                    sanitizers, long simulation and fuzzing, a soak, containers (about two hours)
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
-	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13)
+	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13 \
+	    test-containers 'tidy TIDY_NODES=225000')
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -247,7 +248,8 @@ lint: deps-check
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-check-ahead: releases $(BUILD)/debian13.ok tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
+check-ahead: releases $(BUILD)/debian13.ok deps-clients programs-clients tidy cppcheck \
+	san-programs $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:
@@ -258,11 +260,15 @@ format-check:
 tidy: $(patsubst %.c,$(BUILD)/tidy/%.ok,$(filter %.c,$(C_FILES)))
 # The analyzer needs most of the time. It looks for paths that fail, and tests take theirs.
 $(BUILD)/tidy/tests/%.ok: TIDY_CHECKS := --checks=-clang-analyzer-*
-$(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags
+# How far it follows the paths of a function. Its default, 225000, takes four times as long.
+TIDY_NODES ?= 30000
+$(BUILD)/tidy/nodes: FORCE
+	$(call stamp,$(TIDY_NODES))
+$(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags $(BUILD)/tidy/nodes
 	@mkdir -p $(@D)
 	$(call say,TIDY,$<)
-	$(Q)clang-tidy --quiet $(TIDY_CHECKS) $< -- $(CPPFLAGS_ALL) -Wno-unknown-warning-option 2>$@.err || \
-	    { cat $@.err; exit 1; }
+	$(Q)clang-tidy --quiet $(TIDY_CHECKS) $< -- $(CPPFLAGS_ALL) -Wno-unknown-warning-option \
+	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES) 2>$@.err || { cat $@.err; exit 1; }
 	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $(@:.ok=.d) $<
 	@touch $@
 # cppcheck ignores the system's headers, but has to know the loops of this one.
