@@ -2,10 +2,8 @@
 #include "insic/command.h"
 
 #include <limits.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/error.h"
@@ -424,7 +422,7 @@ void command_print_overview(FILE *out)
 static int command_refuse_words(char *const *words, unsigned count)
 {
     const char *second = count > 1 ? words[1] : "";
-    const struct insic_command *similar = command_guess(words[0], second);
+    const struct insic_command *similar = command_guess(command_table, words[0], second);
     bool is_group = command_is_group(words[0]);
     if (similar)
         print_error("Error", "unknown command '%s%s%s'; did you mean '%s'?", words[0],
@@ -531,20 +529,6 @@ static int command_run_one(const struct options *options, const struct insic_com
         error = command_run_checked(options, command, &arguments);
     arguments_fini(&arguments);
     return error;
-}
-
-/* Nothing is left to do: every line is written, and the servers notice the closed connection. A
- * flag would not work, because nothing checks it while a write to stdout blocks. */
-static void command_end(int number)
-{
-    (void)number;
-    _exit(0);
-}
-
-void command_end_on_signals(void)
-{
-    CHECK(signal(SIGINT, command_end) != SIG_ERR);
-    CHECK(signal(SIGTERM, command_end) != SIG_ERR);
 }
 
 /* "insic help", "insic help api add", "insic api add --help" */

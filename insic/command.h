@@ -57,8 +57,9 @@ extern const struct insic_command command_table[]; /* ends with name NULL */
 /* Finds the command that the first words name, and how many words its name has. NULL: none. */
 const struct insic_command *command_find(char *const *words, unsigned count, unsigned *out_words);
 
-/* The command whose name is most similar to a word, or to two; NULL: none is similar. */
-const struct insic_command *command_guess(const char *first, const char *second);
+/* The row of the table whose name is most similar to a word, or to two; NULL: none is similar. */
+const struct insic_command *command_guess(const struct insic_command *table, const char *first,
+                                          const char *second);
 
 /* Prints "Usage: insic set <key> <value>" for one command, or for all with this first word. */
 void command_print_usage(FILE *out, const struct insic_command *command);
@@ -70,9 +71,6 @@ void command_print_overview(FILE *out); /* flags and all commands */
 
 /* Checks the words of the command line, opens a client and runs the command. */
 int command_run(const struct options *options);
-
-/* For commands that run until Ctrl-C or SIGTERM: both end insic with status 0. */
-void command_end_on_signals(void);
 
 /* Runs a command that is one call. */
 int command_call(struct client *client, const struct insic_command *command,

@@ -224,7 +224,7 @@ static int cluster_look(struct client *client, bool is_first)
 static int cluster_watch(struct client *client)
 {
     uint64_t next_ms = clock_boot_ms();
-    command_end_on_signals();
+    print_end_on_signals();
     for (bool is_first = true;; is_first = false) {
         int error = cluster_look(client, is_first);
         if (error && (is_first || error == E_DENIED))

@@ -78,6 +78,6 @@ int command_subscribe(struct client *client, struct arguments *arguments)
                     after);
         return E_USAGE;
     }
-    command_end_on_signals();
+    print_end_on_signals();
     return subscription_follow(client, arguments->list[0], after ? &position : NULL);
 }

@@ -50,11 +50,12 @@ static unsigned guess_command(const struct insic_command *command, const char *f
     return guess_distance(first, name) + guess_distance(second, space + 1);
 }
 
-const struct insic_command *command_guess(const char *first, const char *second)
+const struct insic_command *command_guess(const struct insic_command *table, const char *first,
+                                          const char *second)
 {
     const struct insic_command *best = NULL;
     unsigned least = 3; /* two mistakes are still a similar word */
-    for (const struct insic_command *command = command_table; command->name; command++) {
+    for (const struct insic_command *command = table; command->name; command++) {
         unsigned distance = guess_command(command, first, second);
         if (distance < least && 2ul * distance < strlen(command->name)) {
             best = command;

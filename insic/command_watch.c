@@ -254,7 +254,7 @@ int command_watch(struct client *client, struct arguments *arguments)
     watch.known = json_object();
     if (watch.words)
         child_split();
-    command_end_on_signals();
+    print_end_on_signals();
     if (watch.words)
         child_unblock(0);
     error = following_run(&watch.following);

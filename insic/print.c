@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -225,4 +226,18 @@ int print_finish(void)
                     errno ? strerror(errno) : "");
     clearerr(stdout);
     return E_IO;
+}
+
+/* Nothing is left to do: every line is written, and the servers notice the closed connection. A
+ * flag would not work, because nothing checks it while a write to stdout blocks. */
+static void print_end(int number)
+{
+    (void)number;
+    _exit(0);
+}
+
+void print_end_on_signals(void)
+{
+    CHECK(signal(SIGINT, print_end) != SIG_ERR);
+    CHECK(signal(SIGTERM, print_end) != SIG_ERR);
 }

@@ -60,4 +60,7 @@ bool print_failed(void);
  * reports each failure once. */
 int print_finish(void);
 
+/* For commands that print until Ctrl-C or SIGTERM: both end insic with status 0. */
+void print_end_on_signals(void);
+
 #endif
