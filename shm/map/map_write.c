@@ -8,12 +8,14 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_private.h"
 
-/* A copy that is under way may need the record as it is, and a compaction has to follow. */
-static int write_prepare(MDB_txn *txn, MDB_dbi database, const MDB_val *key)
+static struct map *write_map(MDB_txn *txn)
 {
-    struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
-    unsigned number = map->numbers[database];
+    return mdb_env_get_userctx(mdb_txn_env(txn));
+}
 
+/* A copy that is under way may need the record as it is, and a compaction has to follow. */
+static int write_prepare(struct map *map, MDB_txn *txn, unsigned number, const MDB_val *key)
+{
     if (number != MAP_META && number != MAP_CHANGES)
         map->changed++;
     int error = 0;
@@ -30,36 +32,9 @@ void map_set_meter(struct map *map, struct map_meter meter)
     map->meter = meter;
 }
 
-static bool write_is_metered(MDB_txn *txn, MDB_dbi database)
+static bool write_is_metered(const struct map *map, unsigned number)
 {
-    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
-
-    return (map->meter.databases >> map->numbers[database] & 1) != 0;
-}
-
-static int write_resize(MDB_cursor *cursor, const MDB_val *key, size_t old_len, size_t new_len)
-{
-    MDB_txn *txn = mdb_cursor_txn(cursor);
-    const struct map *map = mdb_env_get_userctx(mdb_txn_env(txn));
-
-    return map->meter.on_resize(map->meter.arg, txn, map->numbers[mdb_cursor_dbi(cursor)], key,
-                                old_len, new_len);
-}
-
-/* Reports a put to the meter. The cursor stays on the key's page, where the put searches first. */
-static int write_measure(MDB_cursor *cursor, const MDB_val *key, size_t len, unsigned flags)
-{
-    MDB_val wanted = *key, old;
-
-    int found =
-        (flags & MDB_APPEND) != 0 ? MDB_NOTFOUND : mdb_cursor_get(cursor, &wanted, &old, MDB_SET);
-    if (found == MDB_NOTFOUND)
-        return write_resize(cursor, key, 0, len);
-    if (found != 0)
-        return map_error_unless_done("cursor", found);
-    if ((flags & MDB_NOOVERWRITE) != 0)
-        return E_EXISTS;
-    return write_resize(cursor, key, old.mv_size, len);
+    return (map->meter.databases >> number & 1) != 0;
 }
 
 /* Where a put goes. Only metered ones have a cursor, because it costs an allocation. */
@@ -68,6 +43,22 @@ struct write_place {
     MDB_dbi database;
     MDB_cursor *cursor;
 };
+
+/* Reports a put to the meter. The cursor stays on the key's page, where the put searches first. */
+static int write_measure(const struct map *map, const struct write_place *place, const MDB_val *key,
+                         size_t len, unsigned flags)
+{
+    MDB_val wanted = *key, old;
+
+    int found = (flags & MDB_APPEND) != 0 ? MDB_NOTFOUND
+                                          : mdb_cursor_get(place->cursor, &wanted, &old, MDB_SET);
+    if (found != 0 && found != MDB_NOTFOUND)
+        return map_error_unless_done("cursor", found);
+    if (found == 0 && (flags & MDB_NOOVERWRITE) != 0)
+        return E_EXISTS;
+    return map->meter.on_resize(map->meter.arg, place->txn, map->numbers[place->database], key,
+                                found == 0 ? old.mv_size : 0, len);
+}
 
 static int write_at(const struct write_place *place, MDB_val *key, MDB_val *data, unsigned flags)
 {
@@ -105,16 +96,18 @@ static int write_put(const struct write_place *place, MDB_val *key, MDB_val *dat
 int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigned flags)
 {
     struct write_place place = {txn, database, NULL};
+    struct map *map = write_map(txn);
+    const unsigned number = map->numbers[database];
 
-    int error = write_prepare(txn, database, key);
+    int error = write_prepare(map, txn, number, key);
     if (error != 0)
         return error;
-    if (!write_is_metered(txn, database))
+    if (!write_is_metered(map, number))
         return write_put(&place, key, data, flags);
     error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &place.cursor));
     if (error != 0)
         return error;
-    error = write_measure(place.cursor, key, data->mv_size, flags);
+    error = write_measure(map, &place, key, data->mv_size, flags);
     if (error == 0)
         error = write_put(&place, key, data, flags);
     mdb_cursor_close(place.cursor);
@@ -155,13 +148,15 @@ int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key)
 int map_delete_at(MDB_cursor *cursor)
 {
     MDB_txn *txn = mdb_cursor_txn(cursor);
+    struct map *map = write_map(txn);
+    const unsigned number = map->numbers[mdb_cursor_dbi(cursor)];
     MDB_val key, data;
 
     int error =
         map_error_unless_done("cursor", mdb_cursor_get(cursor, &key, &data, MDB_GET_CURRENT));
     if (error == 0)
-        error = write_prepare(txn, mdb_cursor_dbi(cursor), &key);
-    if (error == 0 && write_is_metered(txn, mdb_cursor_dbi(cursor)))
-        error = write_resize(cursor, &key, data.mv_size, 0);
+        error = write_prepare(map, txn, number, &key);
+    if (error == 0 && write_is_metered(map, number))
+        error = map->meter.on_resize(map->meter.arg, txn, number, &key, data.mv_size, 0);
     return error != 0 ? error : map_error_unless_done("cursor_del", mdb_cursor_del(cursor, 0));
 }
