@@ -10,14 +10,15 @@
  *   VALUE_BUMP, ATOMIC_ADD     the new value, as text. ..._EXACT: E_CONFLICT instead of 0
  *   CACHE_BUMP                 the entry's time to live in ms (8), and the new value as text
  *   VALUE_APPEND               the new length, as text
- *   ..._DELETE_PREFIX          deleted keys (8), and whether more are left (1):
- *   procs/worker/prefix.h QUEUE_PUSH, QUEUE_DELAY    the new length, as text; 0 if a waiting pop
- *   got the item QUEUE_POP                  the item QUEUE_TAKE                 the items, with
- *   their leases (popped.h) QUEUE_ACK, QUEUE_NACK...,  the index at which the first lease was
- *   settled (8; an ack may be a QUEUE_EXTEND               repeated one), and the ids whose items
- *   another pop has got LOCK_ACQUIRE, LOCK_RENEW   the time to live in ms (8). The index of an
- *   acquisition is its fence the same, if it is held    the time that a holder has left in ms (8),
- *   and its owner steps of sweepers          how much they did, as text
+ *   ..._DELETE_PREFIX          how many keys were deleted (8), and whether more are left (1)
+ *   QUEUE_PUSH, QUEUE_DELAY    the new length, as text; 0 if a waiting pop got the item
+ *   QUEUE_POP                  the item
+ *   QUEUE_TAKE                 the items, with their leases (popped.h)
+ *   QUEUE_ACK, QUEUE_NACK...,  the index at which the first lease was settled (8; an ack may be a
+ *   QUEUE_EXTEND               repeated one), and the ids whose items another pop has got
+ *   LOCK_ACQUIRE, LOCK_RENEW   the time to live in ms (8). An acquisition's index is its fence
+ *   the same, if it is held    the time that a holder has left in ms (8), and its owner
+ *   steps of sweepers          how much they did, as text
  *
  * A compare-and-swap or a check that needs a key which does not exist results in E_KEY_MISSING.
  * Below level 3 that is E_CONFLICT, as for another value.
@@ -148,8 +149,9 @@ struct command {
     uint64_t step;        /* of a purge: how many went before it */
 
     /* Pieces and blobs */
-    uint64_t
-        pieces; /* names them: random for a command; the index of BLOB_BEGIN, or 0: no others */
+    /* Their id. A command's is random. A blob's is the index of its BLOB_BEGIN, or 0 if it has only
+     * one piece. */
+    uint64_t pieces;
     uint64_t total_bytes; /* of the command that the pieces make */
     uint64_t offset;      /* of a piece in it */
     struct slice content_type;
@@ -206,7 +208,7 @@ struct slice command_inner(struct slice bytes);
 /* The level of an encoded command, including the one in it. */
 uint32_t command_level_of(struct slice bytes);
 
-/* Everything but batches. Appends; E_TOO_LARGE. pack: the result says whether it fits. After a
+/* Everything but batches. Appends; E_TOO_LARGE. pack: the result says whether it fits. After an
  * IDEMPOTENT command, the caller encodes the command that belongs in it. */
 int command_encode(struct buf *out, const struct command *command);
 int command_pack(struct pack *pack, const struct command *command);
@@ -217,7 +219,7 @@ void command_batch_begin(struct pack *pack, enum command_operation operation,
 void command_batch_item(struct pack *pack, enum command_operation operation, struct slice key,
                         struct slice value);
 
-/* Decodes and checks the whole command, the items of a batch included, but not the command in a
+/* Decodes and checks the whole command, the items of a batch included, but not the command in an
  * IDEMPOTENT one. E_BAD_COMMAND. */
 int command_decode(struct command *command, struct slice bytes);
 

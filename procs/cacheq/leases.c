@@ -215,7 +215,6 @@ static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 const struct cacheq_command leases_commands[] = {
-
     {COMMAND_QUEUE_ACK, leases_ack},
     {COMMAND_QUEUE_NACK, leases_nack},
     {COMMAND_QUEUE_EXTEND, leases_extend},
