@@ -1,4 +1,4 @@
-/* amount.c - see amount.h. */
+/* amount.c - formats durations and sizes. */
 #include "base/amount.h"
 
 #include <inttypes.h>

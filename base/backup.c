@@ -1,4 +1,4 @@
-/* backup.c - see backup.h. */
+/* backup.c - writes and parses the framing of a backup. */
 #include "base/backup.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* buf.c - see buf.h. */
+/* buf.c - grows, fills and shrinks byte buffers. */
 #include "base/buf.h"
 
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-/* clock.c - see clock.h. */
+/* clock.c - reads the system's clocks. */
 #include "base/clock.h"
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* failpoint.c - see failpoint.h. */
+/* failpoint.c - kills or pauses the process at the places that a test names. */
 #include "base/failpoint.h"
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* file.c - see file.h. */
+/* file.c - reads small files, and replaces them atomically. */
 #include "base/file.h"
 
 #include <errno.h>

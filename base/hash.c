@@ -1,4 +1,4 @@
-/* hash.c - see hash.h. */
+/* hash.c - digests, checksums and hex, over OpenSSL and ISA-L. */
 #include "base/hash.h"
 
 #include <isa-l/crc.h>

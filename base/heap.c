@@ -1,4 +1,4 @@
-/* heap.c - see heap.h. */
+/* heap.c - sifts the items of a binary heap up and down. */
 #include "base/heap.h"
 
 #include <stdlib.h>

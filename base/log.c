@@ -1,4 +1,4 @@
-/* log.c - see log.h. */
+/* log.c - formats and writes log lines. */
 #include "base/log.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* memory.c - see memory.h. */
+/* memory.c - finds the limit and the use of a node's memory. */
 #include "base/memory.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* missing.c - see missing.h. */
+/* missing.c - builds the text that names missing nodes. */
 #include "base/missing.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* packet.c - see packet.h. */
+/* packet.c - sends and receives packets and descriptors on Unix sockets. */
 #include "base/packet.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* position.c - see position.h. */
+/* position.c - orders, formats and parses positions. */
 #include "base/position.h"
 
 #include <inttypes.h>

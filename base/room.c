@@ -1,4 +1,4 @@
-/* room.c - see room.h. */
+/* room.c - computes the parts of a node's space on tmpfs. */
 #include "base/room.h"
 
 #include <stdio.h>

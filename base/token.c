@@ -1,4 +1,4 @@
-/* token.c - see token.h. */
+/* token.c - derives, generates and checks tokens. */
 #include "base/token.h"
 
 #include <openssl/evp.h>

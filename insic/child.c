@@ -1,4 +1,4 @@
-/* child.c - see child.h. */
+/* child.c - starts, signals and reaps the user's commands. */
 #include "insic/child.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* condition.c - see condition.h. */
+/* condition.c - turns flags into conditions, and conditions into checks. */
 #include "insic/condition.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* download.c - see download.h. */
+/* download.c - streams a response into a file. */
 #include "insic/download.h"
 
 #include <errno.h>

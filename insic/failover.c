@@ -1,4 +1,4 @@
-/* failover.c - see failover.h. */
+/* failover.c - retries a call, and moves it to another server. */
 #include "insic/failover.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* following.c - see following.h. */
+/* following.c - reconnects a stream where it broke off. */
 #include "insic/following.h"
 
 #include <poll.h>

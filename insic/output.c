@@ -1,4 +1,4 @@
-/* output.c - see output.h. */
+/* output.c - opens, fills and completes the user's output file. */
 #include "insic/output.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* subscription.c - see subscription.h. */
+/* subscription.c - follows a topic, and prints its events. */
 #include "insic/subscription.h"
 
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* value.c - see value.h. */
+/* value.c - converts values between bytes and JSON. */
 #include "insic/value.h"
 
 #include <stdlib.h>

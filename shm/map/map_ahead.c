@@ -1,4 +1,4 @@
-/* map_ahead.c - see map_ahead.h. */
+/* map_ahead.c - asks the kernel to read pages ahead. */
 #include "shm/map/map_ahead.h"
 
 #include <stdlib.h>

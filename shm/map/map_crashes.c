@@ -1,4 +1,4 @@
-/* map_crashes.c - see map_crashes.h. */
+/* map_crashes.c - catches and notes the crashes that a map causes. */
 #include "shm/map/map_crashes.h"
 
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* map_error.c - see map_error.h. */
+/* map_error.c - translates and logs LMDB's result codes. */
 #include "shm/map/map_error.h"
 
 #include <errno.h>

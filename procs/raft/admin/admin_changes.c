@@ -1,4 +1,4 @@
-/* admin_changes.c - see admin_changes.h. */
+/* admin_changes.c - carries out additions, removals and transfers of leadership. */
 #include "procs/raft/admin/admin_changes.h"
 
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-/* admin_status.c - see admin_status.h. */
+/* admin_status.c - builds the status of the members. */
 #include "procs/raft/admin/admin_status.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* figures.c - see figures.h. */
+/* figures.c - collects the members' figures for operators. */
 #include "procs/raft/admin/figures.h"
 
 /* ---- what is known ----------------------------------------------------------------------------

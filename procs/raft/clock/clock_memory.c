@@ -1,4 +1,4 @@
-/* clock_memory.c - see clock_memory.h. */
+/* clock_memory.c - reads and writes the file log/clock. */
 #include "procs/raft/clock/clock_memory.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* clock_poll.c - see clock_poll.h. */
+/* clock_poll.c - a new leader's poll for cluster time. */
 #include "procs/raft/clock/clock_poll.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* clock_sync.c - see clock_sync.h. */
+/* clock_sync.c - a follower's queries for cluster time. */
 #include "procs/raft/clock/clock_sync.h"
 
 #include <stddef.h>

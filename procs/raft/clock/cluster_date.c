@@ -1,4 +1,4 @@
-/* cluster_date.c - see cluster_date.h. */
+/* cluster_date.c - determines, adopts and publishes the date. */
 #include "procs/raft/clock/cluster_date.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* cluster_time.c - see cluster_time.h. */
+/* cluster_time.c - drives the node's clock: its messages, timers and file. */
 #include "procs/raft/clock/cluster_time.h"
 
 #include "base/check.h"

@@ -1,4 +1,4 @@
-/* wall_clocks.c - see wall_clocks.h. */
+/* wall_clocks.c - derives one date from the members' wall clocks. */
 #include "procs/raft/clock/wall_clocks.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* forwarding.c - see forwarding.h. */
+/* forwarding.c - sends a follower's proposals to the leader. */
 #include "procs/raft/gateways/forwarding.h"
 
 #include "base/error.h"

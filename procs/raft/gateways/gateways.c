@@ -1,4 +1,4 @@
-/* gateways.c - see gateways.h. */
+/* gateways.c - receives the gateways' messages, and answers them. */
 #include "procs/raft/gateways/gateways.h"
 
 #include <string.h>

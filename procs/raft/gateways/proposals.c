@@ -1,4 +1,4 @@
-/* proposals.c - see proposals.h. */
+/* proposals.c - the batch of one turn's proposals. */
 #include "procs/raft/gateways/proposals.h"
 
 #include "base/check.h"

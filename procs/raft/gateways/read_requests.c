@@ -1,4 +1,4 @@
-/* read_requests.c - see read_requests.h. */
+/* read_requests.c - keeps read-index requests until they are answered. */
 #include "procs/raft/gateways/read_requests.h"
 
 #include <stdlib.h>

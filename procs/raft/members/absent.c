@@ -1,4 +1,4 @@
-/* absent.c - see absent.h. */
+/* absent.c - tracks and logs the members that do not answer. */
 #include "procs/raft/members/absent.h"
 
 #include <stdlib.h>

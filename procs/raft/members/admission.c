@@ -1,4 +1,4 @@
-/* admission.c - see admission.h. */
+/* admission.c - answers requests to join, and updates addresses. */
 #include "procs/raft/members/admission.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* discard.c - see discard.h. */
+/* discard.c - removes the log and the snapshots of a removed node. */
 #include "procs/raft/members/discard.h"
 
 #include <errno.h>

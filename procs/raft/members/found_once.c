@@ -1,4 +1,4 @@
-/* found_once.c - see found_once.h. */
+/* found_once.c - remembers that --found was used. */
 #include "procs/raft/members/found_once.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* founding.c - see founding.h. */
+/* founding.c - judges the other nodes' answers before a cluster is founded. */
 #include "procs/raft/members/founding.h"
 
 #include <stdio.h>

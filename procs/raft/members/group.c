@@ -1,4 +1,4 @@
-/* group.c - see group.h. */
+/* group.c - answers questions about the members and the leader. */
 #include "procs/raft/members/group.h"
 
 #include <string.h>

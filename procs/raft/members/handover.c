@@ -1,4 +1,4 @@
-/* handover.c - see handover.h. */
+/* handover.c - the steps of a leader that is about to stop. */
 #include "procs/raft/members/handover.h"
 
 #include "base/clock.h"

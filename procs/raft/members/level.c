@@ -1,4 +1,4 @@
-/* level.c - see level.h. */
+/* level.c - tracks and raises the cluster's level. */
 #include "procs/raft/members/level.h"
 
 #include "base/check.h"

@@ -1,4 +1,4 @@
-/* recovery_id.c - see recovery_id.h. */
+/* recovery_id.c - makes and recognizes the ids of recovered clusters. */
 #include "procs/raft/members/recovery_id.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* peer_address.c - see peer_address.h. */
+/* peer_address.c - parses and resolves the addresses of members. */
 #include "procs/raft/peers/peer_address.h"
 
 #include <arpa/inet.h>

@@ -1,4 +1,4 @@
-/* peer_append.c - see peer_append.h. */
+/* peer_append.c - encodes and decodes APPEND. */
 #include "procs/raft/peers/peer_append.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* peer_cluster.c - see peer_cluster.h. */
+/* peer_cluster.c - encodes and decodes the messages about the cluster. */
 #include "procs/raft/peers/peer_cluster.h"
 
 #include "procs/raft/peers/peers.h"

@@ -1,4 +1,4 @@
-/* peer_frame.c - see peer_frame.h. */
+/* peer_frame.c - writes and checks the frames between nodes. */
 #include "procs/raft/peers/peer_frame.h"
 
 #include "base/check.h"

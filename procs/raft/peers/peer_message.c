@@ -1,4 +1,4 @@
-/* peer_message.c - see peer_message.h. */
+/* peer_message.c - encodes and decodes greetings and the core's messages. */
 #include "procs/raft/peers/peer_message.h"
 
 #include "base/bytes.h"

@@ -1,4 +1,4 @@
-/* peer_socket.c - see peer_socket.h. */
+/* peer_socket.c - non-blocking reads and writes, with or without TLS. */
 #include "procs/raft/peers/peer_socket.h"
 
 #include <errno.h>

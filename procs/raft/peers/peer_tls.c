@@ -1,4 +1,4 @@
-/* peer_tls.c - see peer_tls.h. */
+/* peer_tls.c - sets up OpenSSL for connections between nodes. */
 #include "procs/raft/peers/peer_tls.h"
 
 #include <openssl/err.h>

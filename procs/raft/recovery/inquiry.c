@@ -1,4 +1,4 @@
-/* inquiry.c - see inquiry.h. */
+/* inquiry.c - asks the other nodes whether they have a leader. */
 #include "procs/raft/recovery/inquiry.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* recovery_backup.c - see recovery_backup.h. */
+/* recovery_backup.c - reads a backup into a new cluster. */
 #include "procs/raft/recovery/recovery_backup.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* recovery_parts.c - see recovery_parts.h. */
+/* recovery_parts.c - adapts the files of a snapshot to another log. */
 #include "procs/raft/recovery/recovery_parts.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* replaced.c - see replaced.h. */
+/* replaced.c - records that the node's cluster was replaced. */
 #include "procs/raft/recovery/replaced.h"
 
 #include <errno.h>

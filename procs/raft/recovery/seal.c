@@ -1,4 +1,4 @@
-/* seal.c - see seal.h. */
+/* seal.c - ends the log of a cluster that is about to be replaced. */
 #include "procs/raft/recovery/seal.h"
 
 #include <errno.h>

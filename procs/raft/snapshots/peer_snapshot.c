@@ -1,4 +1,4 @@
-/* peer_snapshot.c - see peer_snapshot.h. */
+/* peer_snapshot.c - encodes and decodes the messages about snapshots. */
 #include "procs/raft/snapshots/peer_snapshot.h"
 
 #include "ipc/raft_worker.h"

@@ -1,4 +1,4 @@
-/* snapshot_incoming.c - see snapshot_incoming.h. */
+/* snapshot_incoming.c - writes the files of a snapshot as they arrive. */
 #include "procs/raft/snapshots/snapshot_incoming.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* snapshot_receive.c - see snapshot_receive.h. */
+/* snapshot_receive.c - the receiver's side of a snapshot's transfer. */
 #include "procs/raft/snapshots/snapshot_receive.h"
 
 #include <stdlib.h>

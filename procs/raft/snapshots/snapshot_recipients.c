@@ -1,4 +1,4 @@
-/* snapshot_recipients.c - see snapshot_recipients.h. */
+/* snapshot_recipients.c - starts and follows the transfers of a snapshot. */
 #include "procs/raft/snapshots/snapshot_recipients.h"
 
 #include <stdlib.h>

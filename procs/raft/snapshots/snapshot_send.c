@@ -1,4 +1,4 @@
-/* snapshot_send.c - see snapshot_send.h. */
+/* snapshot_send.c - the sender's side of a snapshot's transfer. */
 #include "procs/raft/snapshots/snapshot_send.h"
 
 #include <errno.h>

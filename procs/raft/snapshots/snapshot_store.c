@@ -1,4 +1,4 @@
-/* snapshot_store.c - see snapshot_store.h. */
+/* snapshot_store.c - lists, verifies, completes and removes snapshots on disk. */
 #include "procs/raft/snapshots/snapshot_store.h"
 
 #include <dirent.h>

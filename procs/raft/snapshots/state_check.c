@@ -1,4 +1,4 @@
-/* state_check.c - see state_check.h. */
+/* state_check.c - compares the nodes' state hashes. */
 #include "procs/raft/snapshots/state_check.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* state_watch.c - see state_watch.h. */
+/* state_watch.c - exchanges state hashes, and acts on a difference. */
 #include "procs/raft/snapshots/state_watch.h"
 
 #include "base/clock.h"

@@ -1,4 +1,4 @@
-/* cache_limits.c - see cache_limits.h. */
+/* cache_limits.c - derives the cluster's cache limit from those of its nodes. */
 #include "procs/raft/space/cache_limits.h"
 
 #include "base/log.h"

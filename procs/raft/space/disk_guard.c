@@ -1,4 +1,4 @@
-/* disk_guard.c - see disk_guard.h. */
+/* disk_guard.c - compares the disk's free space with its floors. */
 #include "procs/raft/space/disk_guard.h"
 
 #include "base/clock.h"

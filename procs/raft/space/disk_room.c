@@ -1,4 +1,4 @@
-/* disk_room.c - see disk_room.h. */
+/* disk_room.c - admits or refuses proposals by the members' free space. */
 #include "procs/raft/space/disk_room.h"
 
 #include "base/log.h"

@@ -1,4 +1,4 @@
-/* entry_cache.c - see entry_cache.h. */
+/* entry_cache.c - the newest entries of the log, in memory. */
 #include "procs/raft/wal/entry_cache.h"
 
 #include <stdlib.h>

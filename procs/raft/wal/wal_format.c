@@ -1,4 +1,4 @@
-/* wal_format.c - see wal_format.h. */
+/* wal_format.c - encodes and checks headers, batches and records. */
 #include "procs/raft/wal/wal_format.h"
 
 #include <stdlib.h>

@@ -1,4 +1,4 @@
-/* wal_index.c - see wal_index.h. */
+/* wal_index.c - the sparse list that locates entries in the log. */
 #include "procs/raft/wal/wal_index.h"
 
 #include <stdlib.h>

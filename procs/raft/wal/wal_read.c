@@ -1,4 +1,4 @@
-/* wal_read.c - see wal_read.h. */
+/* wal_read.c - reads and verifies the batches of segments. */
 #include "procs/raft/wal/wal_read.h"
 
 #include <errno.h>

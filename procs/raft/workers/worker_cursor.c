@@ -1,4 +1,4 @@
-/* worker_cursor.c - see worker_cursor.h. */
+/* worker_cursor.c - counts what a state worker was sent and has applied. */
 #include "procs/raft/workers/worker_cursor.h"
 
 #include <string.h>
