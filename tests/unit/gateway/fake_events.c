@@ -1,4 +1,4 @@
-/* fake_events.c - see fake_events.h. */
+/* fake_events.c - a fake events worker that the test controls. */
 #include "fake_events.h"
 
 #include <errno.h>

@@ -1,4 +1,4 @@
-/* fake_storage.c - see fake_storage.h. */
+/* fake_storage.c - how the fake workers apply commands. */
 #include "fake_storage.h"
 
 #include <stdio.h>

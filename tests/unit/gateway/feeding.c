@@ -1,4 +1,4 @@
-/* feeding.c - see feeding.h. */
+/* feeding.c - the map, subscribers and clients of the tests of feeds. */
 #include "feeding.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* popping.c - see popping.h. */
+/* popping.c - the fake wire of the tests of waiting pops. */
 #include "tests/unit/gateway/popping.h"
 
 #include "base/version.h"

@@ -1,4 +1,4 @@
-/* reading.c - see reading.h. */
+/* reading.c - the board, map and fake processes of the tests of reads. */
 #include "tests/unit/gateway/reading.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* subscribing.c - see subscribing.h. */
+/* subscribing.c - the fake worker and sockets of the tests of subscribers. */
 #include "tests/unit/gateway/subscribing.h"
 
 #include <stdio.h>

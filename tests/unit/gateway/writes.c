@@ -1,4 +1,4 @@
-/* writes.c - see writes.h. */
+/* writes.c - the fake wire and clients of the tests of open proposals. */
 #include "tests/unit/gateway/writes.h"
 
 #include <criterion/criterion.h>

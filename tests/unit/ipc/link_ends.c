@@ -1,4 +1,4 @@
-/* link_ends.c - see link_ends.h. */
+/* link_ends.c - ends of links that a test drives, and a raw peer. */
 #include "link_ends.h"
 
 #include <poll.h>

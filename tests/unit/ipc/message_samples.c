@@ -1,4 +1,4 @@
-/* message_samples.c - see message_samples.h. */
+/* message_samples.c - a sample of each message within a node. */
 #include "message_samples.h"
 
 #include <string.h>

@@ -1,4 +1,4 @@
-/* certificate.c - see certificate.h. */
+/* certificate.c - makes certificates for tests. */
 #include "tests/unit/lib/certificate.h"
 
 #include <criterion/criterion.h>

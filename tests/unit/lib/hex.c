@@ -1,4 +1,4 @@
-/* hex.c - see hex.h. */
+/* hex.c - compares bytes with their expected hex. */
 #include "tests/unit/lib/hex.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* ports.c - see ports.h. */
+/* ports.c - finds free ports on the loopback. */
 #include "tests/unit/lib/ports.h"
 
 #include <arpa/inet.h>

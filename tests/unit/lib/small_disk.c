@@ -1,4 +1,4 @@
-/* small_disk.c - see small_disk.h. */
+/* small_disk.c - mounts and fills a small private file system. */
 #include "tests/unit/lib/small_disk.h"
 
 #include <criterion/criterion.h>

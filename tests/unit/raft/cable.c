@@ -1,4 +1,4 @@
-/* cable.c - see cable.h. */
+/* cable.c - a connection whose bytes pass when the test says so. */
 #include "tests/unit/raft/cable.h"
 
 #include <arpa/inet.h>

@@ -1,4 +1,4 @@
-/* cluster.c - see cluster.h. */
+/* cluster.c - starts insi-raft beside a node that the test plays. */
 #include "tests/unit/raft/cluster.h"
 
 void cluster_teardown(void)

@@ -1,4 +1,4 @@
-/* friend.c - see friend.h. */
+/* friend.c - the node that the test plays. */
 #include "tests/unit/raft/friend.h"
 
 #include <signal.h>

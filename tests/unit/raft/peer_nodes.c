@@ -1,4 +1,4 @@
-/* peer_nodes.c - see peer_nodes.h. */
+/* peer_nodes.c - the peers of several nodes in one process, and strangers. */
 #include "tests/unit/raft/peer_nodes.h"
 
 #include <arpa/inet.h>

@@ -1,4 +1,4 @@
-/* peer_samples.c - see peer_samples.h. */
+/* peer_samples.c - a sample of each message between nodes. */
 #include "tests/unit/raft/peer_samples.h"
 
 #include "base/check.h"

@@ -1,4 +1,4 @@
-/* fakes.c - see fakes.h. */
+/* fakes.c - runs a real supervisor with fake workers. */
 #include "fakes.h"
 
 #include <fcntl.h>
