@@ -8,7 +8,7 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/api/routes.h"
-#include "procs/gateway/cluster/pieces_blob.h"
+#include "procs/gateway/cluster/pieces.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
@@ -44,7 +44,7 @@ static bool blobs_take(struct request *request, struct command *command)
     return blobs_take_key(request, &command->key) && params_tags(request, command);
 }
 
-/* ---- uploads: the body goes to cluster/pieces_blob.h while it arrives ---- */
+/* ---- uploads: the body goes to cluster/pieces.h while it arrives ---- */
 
 /* An empty type stands for application/octet-stream. */
 static bool blobs_take_type(struct request *request, struct slice type, struct command *command)
@@ -89,14 +89,14 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
     if (error != 0)
         request_refuse_outcome(request, error);
     else
-        request_await(request, &put->upload->wait);
+        request_await(request, upload_wait(put->upload));
     return error == 0;
 }
 
 /* Ends the upload, and sends the refusal that was built. */
 static void blob_put_abandon(struct request *request)
 {
-    wait_cancel(&blob_put_upload(request)->wait);
+    wait_cancel(upload_wait(blob_put_upload(request)));
     request_send(request);
 }
 

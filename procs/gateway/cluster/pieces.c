@@ -1,5 +1,5 @@
-/* pieces.c - the turns of uploads. Outcomes and the owners' calls only change the state of an
- * upload. The next tick acts on it, and only a tick frees one. */
+/* pieces.c - the turns of uploads, and their two sources. Outcomes and the owners' calls only change
+ * the state of an upload. The next tick acts on it, and only a tick frees one. */
 #include "procs/gateway/cluster/pieces.h"
 
 #include <stdlib.h>
@@ -7,6 +7,47 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/token.h"
+
+enum upload_step { UPLOAD_WAIT, UPLOAD_OPEN, UPLOAD_PIECE, UPLOAD_RENEW, UPLOAD_COMMIT };
+
+struct upload_source { /* has the bytes, and knows the commands */
+    uint64_t slack_ns; /* of its pieces (base/window.h) */
+    bool renews;       /* it needs UPLOAD_RENEW when it has sent nothing for its timeout */
+    /* What it could send now; never UPLOAD_RENEW. */
+    enum upload_step (*next)(struct upload *upload);
+    /* Sends that with upload_propose. After E_BUSY it is asked again. */
+    int (*send)(struct upload *upload, enum upload_step step);
+    /* Also called after the end of the upload. Returns the error that ends it, or 0. E_BUSY for
+     * UPLOAD_OPEN means to try again. */
+    int (*on_outcome)(struct upload *upload, enum upload_step step,
+                      const struct inflight_outcome *outcome);
+    /* The upload has ended, and nothing is under way. Drops what the workers still have, and frees
+     * the upload. */
+    void (*release)(struct upload *upload);
+};
+
+struct upload { /* the first member of its source's struct */
+    struct piece_sender *sender;
+    const struct upload_source *source;
+    struct upload_owner owner;
+    uint32_t level; /* that the cluster needs, if the entries do not show it */
+    /* of the sender */
+    struct wait wait;
+    TAILQ_ENTRY(upload) line;
+    unsigned flying;   /* entries that are under way */
+    uint64_t sent_ns;  /* when the last entry was proposed; 0: none yet */
+    uint64_t busy_ns;  /* since when it has met only E_BUSY; 0: it has not */
+    uint64_t retry_ns; /* it sends nothing before */
+};
+
+struct upload_entry {
+    enum upload_step step;
+    struct entry_part parts[PROC_WORKER_COUNT];
+    unsigned part_count;
+    size_t piece_bytes; /* that count for the window and for limits.bulkRate */
+    uint64_t extra_ms;  /* that it may take beyond the timeout */
+};
 
 struct upload_flight { /* an entry that is under way */
     struct upload *upload;
@@ -19,9 +60,10 @@ static uint64_t piece_sender_now(const struct piece_sender *sender)
     return timers_now(sender->timer.timers);
 }
 
-/* ---- the beginning and the end of an upload ---- */
+/* ---- the beginning and the end of an upload -------------------------------------------------- */
 
-void upload_wake(struct upload *upload)
+/* Its source has something new to send. */
+static void upload_wake(struct upload *upload)
 {
     timer_set_by(&upload->sender->timer, 0);
 }
@@ -33,13 +75,19 @@ static void upload_leave(void *arg)
     upload_wake(upload);
 }
 
-void upload_begin(struct upload *upload)
+/* Puts an upload in line. Its first four members are set, and the others are zero. */
+static void upload_begin(struct upload *upload)
 {
     static const struct wait_kind kind = {.cancel = upload_leave};
     wait_begin(&upload->wait, &kind, upload, upload->sender->timer.timers, TIMER_NEVER);
     TAILQ_INSERT_TAIL(&upload->sender->line, upload, line);
     upload->sender->count++;
     upload_wake(upload);
+}
+
+struct wait *upload_wait(struct upload *upload)
+{
+    return &upload->wait;
 }
 
 static void upload_end(struct upload *upload, const struct inflight_outcome *outcome)
@@ -68,7 +116,7 @@ static bool upload_retry(struct upload *upload, uint64_t tried_ns)
     return now_ns - upload->busy_ns < upload->owner.timeout_ms * NS_PER_MS;
 }
 
-/* ---- entries ---- */
+/* ---- entries --------------------------------------------------------------------------------- */
 
 static void upload_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
@@ -94,8 +142,9 @@ static void upload_on_outcome(void *arg, const struct inflight_outcome *outcome)
         upload_end(upload, &shown);
 }
 
-struct entry_part upload_encode(struct upload *upload, enum proc worker,
-                                const struct command *command)
+/* The bytes are valid until the next call. */
+static struct entry_part upload_encode(struct upload *upload, enum proc worker,
+                                       const struct command *command)
 {
     struct buf *scratch = &upload->sender->scratch;
     buf_clear(scratch);
@@ -120,7 +169,8 @@ static int upload_add(const struct upload *upload, const struct upload_entry *en
     return inflight_add(upload->sender->inflight, &write, &ticket);
 }
 
-int upload_propose(struct upload *upload, const struct upload_entry *entry)
+/* Returns what inflight_add does. */
+static int upload_propose(struct upload *upload, const struct upload_entry *entry)
 {
     struct piece_sender *sender = upload->sender;
     const uint64_t now_ns = piece_sender_now(sender);
@@ -144,14 +194,15 @@ int upload_propose(struct upload *upload, const struct upload_entry *entry)
     return 0;
 }
 
-void upload_propose_drop(struct upload *upload, enum proc worker, const struct command *drop)
+/* Proposes a command whose outcome nobody needs. */
+static void upload_propose_drop(struct upload *upload, enum proc worker, const struct command *drop)
 {
     const struct upload_entry entry = {.parts = {upload_encode(upload, worker, drop)},
                                        .part_count = 1};
     (void)upload_add(upload, &entry, NULL);
 }
 
-/* ---- turns ---- */
+/* ---- turns ----------------------------------------------------------------------------------- */
 
 /* If the time has not come, there will be a tick when it has. */
 static bool piece_sender_has_reached(struct piece_sender *sender, uint64_t now_ns, uint64_t due_ns)
@@ -222,4 +273,356 @@ void piece_sender_fini(struct piece_sender *sender)
         upload_release(TAILQ_FIRST(&sender->line));
     timer_clear(&sender->timer);
     buf_fini(&sender->scratch);
+}
+
+/* ---- a large command: PIECE_PUTs, and then PIECE_RUN or PIECE_DROP --------------------------- */
+
+/* A large command is short compared with a blob, and holds its memory until it is applied. So it
+ * may delay other writes by this much. */
+#define COMMAND_UPLOAD_SLACK_NS (50 * NS_PER_MS)
+#define COMMAND_UPLOAD_RUN_BYTES_PER_MS 30000u /* the least speed of a worker that stores it */
+
+struct command_part {
+    enum proc worker;
+    struct gather_buf command;
+    size_t len;    /* of the command; 0: it is small, and needs no pieces */
+    size_t offset; /* of the next piece */
+};
+
+struct command_upload {
+    struct upload super;
+    struct command_part parts[PROC_WORKER_COUNT];
+    unsigned count;
+    size_t len; /* of all commands */
+    uint64_t id;
+    struct command_part *opening; /* its first piece is under way; NULL: none is */
+    bool is_whole;                /* the cluster's level has no pieces */
+    bool is_committing;           /* the last entry was proposed */
+};
+
+/* Returns the part that has sent the smallest share of its pieces. NULL: all are sent. */
+static struct command_part *command_upload_next_part(struct command_upload *upload)
+{
+    struct command_part *next = NULL;
+    for (unsigned i = 0; i < upload->count; i++) {
+        struct command_part *part = &upload->parts[i];
+        if (part->offset < part->len &&
+            (next == NULL || part->offset * next->len < next->offset * part->len))
+            next = part;
+    }
+    return next;
+}
+
+static enum upload_step command_upload_next(struct upload *super)
+{
+    struct command_upload *upload = (struct command_upload *)super;
+    const struct command_part *part = command_upload_next_part(upload);
+    if (upload->opening != NULL)
+        return UPLOAD_WAIT;
+    if (upload->is_whole || part == NULL)
+        return UPLOAD_COMMIT;
+    return part->offset == 0 ? UPLOAD_OPEN : UPLOAD_PIECE;
+}
+
+static int command_upload_send_piece(struct command_upload *upload, enum upload_step step)
+{
+    static uint8_t piece[COMMAND_PIECE_BYTES];
+    struct command_part *part = command_upload_next_part(upload);
+    const size_t left = part->len - part->offset;
+    const size_t bytes = left < sizeof(piece) ? left : sizeof(piece);
+    const struct command put = {.operation = COMMAND_PIECE_PUT,
+                                .pieces = upload->id,
+                                .total_bytes = part->len,
+                                .offset = part->offset,
+                                .value = slice_of(piece, bytes)};
+    gather_buf_read(&part->command, part->offset, piece, bytes);
+    const struct upload_entry entry = {.step = step,
+                                       .parts = {upload_encode(&upload->super, part->worker, &put)},
+                                       .part_count = 1,
+                                       .piece_bytes = bytes};
+    int error = upload_propose(&upload->super, &entry);
+    if (error != 0)
+        return error;
+    part->offset += bytes;
+    upload->opening = step == UPLOAD_OPEN ? part : NULL;
+    return 0;
+}
+
+/* A PIECE_RUN takes the place of each command that went in pieces. */
+static int command_upload_commit(struct command_upload *upload)
+{
+    struct upload_entry entry = {.step = UPLOAD_COMMIT,
+                                 .part_count = upload->count,
+                                 .extra_ms = upload->len / COMMAND_UPLOAD_RUN_BYTES_PER_MS};
+    int error = 0;
+    for (unsigned i = 0; i < upload->count && error == 0; i++) {
+        struct command_part *part = &upload->parts[i];
+        const struct command run = {
+            .operation = COMMAND_PIECE_RUN, .pieces = upload->id, .total_bytes = part->len};
+        if (part->len > 0 && !upload->is_whole) {
+            gather_buf_clear(&part->command, 0);
+            CHECK(command_encode(&part->command.own, &run) == 0);
+        }
+        error = gather_buf_settle(&part->command);
+        entry.parts[i] = (struct entry_part){part->worker, buf_slice(&part->command.own)};
+    }
+    if (error == 0)
+        error = upload_propose(&upload->super, &entry);
+    upload->is_committing = error == 0;
+    return error == E_TOO_LARGE ? E_UPGRADE_PENDING : error;
+}
+
+static int command_upload_send(struct upload *super, enum upload_step step)
+{
+    struct command_upload *upload = (struct command_upload *)super;
+    if (step != UPLOAD_COMMIT) {
+        int error = command_upload_send_piece(upload, step);
+        if (error != E_UPGRADE_PENDING || step != UPLOAD_OPEN)
+            return error;
+        upload->is_whole = true;
+    }
+    return command_upload_commit(upload);
+}
+
+/* Only the first piece can be refused for lack of space (procs/worker/pieces.h, rule 1). */
+static int command_upload_on_outcome(struct upload *super, enum upload_step step,
+                                     const struct inflight_outcome *outcome)
+{
+    struct command_upload *upload = (struct command_upload *)super;
+    const int error = outcome->error;
+    if (step == UPLOAD_COMMIT) /* pieces are lost if no new one was applied for too long */
+        return error == E_PIECES_LOST ? E_NO_LEADER : error;
+    if (step == UPLOAD_OPEN) {
+        if (error == E_BUSY || error == E_UPGRADE_PENDING)
+            upload->opening->offset = 0;
+        upload->opening = NULL;
+        upload->is_whole = error == E_UPGRADE_PENDING;
+    }
+    if (error == 0 || upload->is_whole)
+        return 0;
+    return error == E_BUSY || error == E_STORAGE_FULL || error == E_UPGRADE_PENDING ? error
+                                                                                    : E_NO_LEADER;
+}
+
+static void command_upload_release(struct upload *super)
+{
+    struct command_upload *upload = (struct command_upload *)super;
+    const struct command drop = {.operation = COMMAND_PIECE_DROP, .pieces = upload->id};
+    for (unsigned i = 0; i < upload->count; i++) {
+        if (upload->parts[i].offset > 0 && !upload->is_committing)
+            upload_propose_drop(super, upload->parts[i].worker, &drop);
+        gather_buf_fini(&upload->parts[i].command);
+    }
+    free(upload);
+}
+
+static const struct upload_source command_upload_source = {.slack_ns = COMMAND_UPLOAD_SLACK_NS,
+                                                           .next = command_upload_next,
+                                                           .send = command_upload_send,
+                                                           .on_outcome = command_upload_on_outcome,
+                                                           .release = command_upload_release};
+
+static uint64_t command_uploads_bytes(const struct piece_sender *sender)
+{
+    const struct upload *upload;
+    uint64_t bytes = 0;
+    TAILQ_FOREACH (upload, &sender->line, line) {
+        if (upload->source == &command_upload_source)
+            bytes += ((const struct command_upload *)upload)->len;
+    }
+    return bytes;
+}
+
+int command_upload_begin(struct piece_sender *sender, const struct command_upload_params *params,
+                         struct upload **out)
+{
+    size_t len = 0;
+    *out = NULL;
+    for (unsigned i = 0; i < params->count; i++)
+        len += gather_buf_len(params->commands[i].bytes);
+    CHECK(params->count <= PROC_WORKER_COUNT && len > 0 && len <= LIMIT_COMMAND_BYTES);
+    if (command_uploads_bytes(sender) + len > COMMAND_UPLOADS_BYTES)
+        return E_BUSY;
+    struct command_upload *upload = mem_alloc(sizeof(*upload));
+    *upload = (struct command_upload){.super = {.sender = sender,
+                                                .source = &command_upload_source,
+                                                .owner = params->owner,
+                                                .level = params->level},
+                                      .count = params->count,
+                                      .len = len};
+    for (unsigned i = 0; i < params->count; i++) {
+        struct gather_buf *bytes = params->commands[i].bytes;
+        const bool is_cut = params->count == 1 || gather_buf_len(bytes) > COMMAND_PIECE_BYTES;
+        upload->parts[i] = (struct command_part){.worker = params->commands[i].worker,
+                                                 .command = *bytes,
+                                                 .len = is_cut ? gather_buf_len(bytes) : 0};
+        gather_buf_init(bytes, bytes->own.max);
+    }
+    while (upload->id == 0)
+        token_random(&upload->id, sizeof(upload->id));
+    upload_begin(&upload->super);
+    *out = &upload->super;
+    return 0;
+}
+
+/* ---- a blob: BLOB_BEGIN, BLOB_PIECEs, and then BLOB_PUT or BLOB_DROP ------------------------- */
+
+struct blob_upload {
+    struct upload super;
+    struct command blob;
+    void (*ready)(void *arg);
+    uint64_t content; /* the index of its BLOB_BEGIN; 0: storage has no such upload */
+    uint64_t offset;  /* of the piece */
+    struct buf piece;
+    bool has_more; /* the owner has bytes that did not fit into the piece */
+    bool is_finished, is_one_of_few;
+};
+
+static const struct upload_source blob_upload_source;
+
+static struct blob_upload *blob_upload_of(struct upload *upload)
+{
+    CHECK(upload->source == &blob_upload_source);
+    return (struct blob_upload *)upload;
+}
+
+static enum upload_step blob_upload_next(struct upload *super)
+{
+    const struct blob_upload *upload = blob_upload_of(super);
+    if (upload->is_finished)
+        return UPLOAD_COMMIT;
+    if (upload->content == 0)
+        return upload->has_more || blob_upload_asks_first(super) ? UPLOAD_OPEN : UPLOAD_WAIT;
+    return upload->has_more ? UPLOAD_PIECE : UPLOAD_WAIT;
+}
+
+static int blob_upload_send(struct upload *super, enum upload_step step)
+{
+    struct blob_upload *upload = blob_upload_of(super);
+    const size_t bytes = step == UPLOAD_PIECE || step == UPLOAD_COMMIT ? upload->piece.len : 0;
+    struct command command = upload->blob;
+    command.operation = step == UPLOAD_OPEN     ? COMMAND_BLOB_BEGIN
+                        : step == UPLOAD_COMMIT ? COMMAND_BLOB_PUT
+                                                : COMMAND_BLOB_PIECE;
+    command.pieces = upload->content;
+    command.value = slice_of(upload->piece.data, bytes);
+    command.ttl_ms = BLOB_UPLOAD_TTL_TIMES * super->owner.timeout_ms;
+    if (step != UPLOAD_OPEN)
+        command.blob_bytes = upload->offset + bytes;
+    const struct upload_entry entry = {.step = step,
+                                       .parts = {upload_encode(super, PROC_STORAGE, &command)},
+                                       .part_count = 1,
+                                       .piece_bytes = step == UPLOAD_PIECE ? bytes : 0};
+    int error = upload_propose(super, &entry);
+    if (error != 0 || step != UPLOAD_PIECE)
+        return error;
+    upload->offset += bytes;
+    upload->has_more = false;
+    buf_clear(&upload->piece);
+    upload->ready(super->owner.arg);
+    return 0;
+}
+
+static int blob_upload_on_outcome(struct upload *super, enum upload_step step,
+                                  const struct inflight_outcome *outcome)
+{
+    struct blob_upload *upload = blob_upload_of(super);
+    if (outcome->error == 0 && step == UPLOAD_COMMIT)
+        upload->content = 0;
+    if (outcome->error == 0 && step == UPLOAD_OPEN) {
+        upload->content = outcome->index;
+        if (wait_is_open(&super->wait))
+            upload->ready(super->owner.arg);
+    }
+    return outcome->error;
+}
+
+static void blob_upload_release(struct upload *super)
+{
+    struct blob_upload *upload = blob_upload_of(super);
+    const struct command drop = {
+        .operation = COMMAND_BLOB_DROP, .scope = upload->blob.scope, .pieces = upload->content};
+    if (upload->content != 0)
+        upload_propose_drop(super, PROC_STORAGE, &drop);
+    buf_fini(&upload->piece);
+    free(upload);
+}
+
+static const struct upload_source blob_upload_source = {.renews = true,
+                                                        .next = blob_upload_next,
+                                                        .send = blob_upload_send,
+                                                        .on_outcome = blob_upload_on_outcome,
+                                                        .release = blob_upload_release};
+
+int blob_upload_begin(struct piece_sender *sender, const struct blob_upload_params *params,
+                      struct upload **out)
+{
+    const struct scope *scope = &params->blob.scope;
+    unsigned count = 0, scope_count = 0;
+    struct upload *other;
+    TAILQ_FOREACH (other, &sender->line, line) {
+        if (other->source != &blob_upload_source)
+            continue;
+        count++;
+        scope_count += memcmp(&blob_upload_of(other)->blob.scope, scope, sizeof(*scope)) == 0;
+    }
+    const bool has_few = scope_count < BLOB_UPLOADS_FEW;
+    *out = NULL;
+    if (count >= BLOB_UPLOADS_MAX + (has_few ? BLOB_UPLOADS_SPARE : 0))
+        return E_BUSY;
+    struct blob_upload *upload = mem_alloc(sizeof(*upload));
+    *upload = (struct blob_upload){
+        .super = {.sender = sender, .source = &blob_upload_source, .owner = params->owner},
+        .blob = params->blob,
+        .ready = params->ready,
+        .is_one_of_few = has_few};
+    buf_init(&upload->piece, BLOB_UPLOAD_PIECE_BYTES);
+    upload_begin(&upload->super);
+    *out = &upload->super;
+    return 0;
+}
+
+bool blob_upload_asks_first(struct upload *upload)
+{
+    const struct command *blob = &blob_upload_of(upload)->blob;
+    bool has_conditions = blob->if_match.len > 0 || blob->if_none_match.len > 0;
+    return blob->blob_bytes > BLOB_UPLOAD_PIECE_BYTES || (blob->blob_bytes == 0 && has_conditions);
+}
+
+bool blob_upload_is_one_of_few(struct upload *upload)
+{
+    return blob_upload_of(upload)->is_one_of_few;
+}
+
+void blob_upload_name(struct upload *upload, struct slice key, struct slice content_type)
+{
+    struct command *blob = &blob_upload_of(upload)->blob;
+    blob->key = key;
+    blob->content_type = content_type;
+}
+
+size_t blob_upload_push(struct upload *upload, struct slice bytes)
+{
+    struct blob_upload *own = blob_upload_of(upload);
+    const size_t space = BLOB_UPLOAD_PIECE_BYTES - own->piece.len;
+    if (bytes.len > space) {
+        bytes.len = space;
+        own->has_more = true;
+        upload_wake(upload);
+    }
+    CHECK(!own->is_finished && buf_append(&own->piece, bytes.data, bytes.len) == 0);
+    return bytes.len;
+}
+
+void blob_upload_finish(struct upload *upload)
+{
+    struct blob_upload *own = blob_upload_of(upload);
+    CHECK(!own->has_more);
+    own->is_finished = true;
+    upload_wake(upload);
+}
+
+bool blob_upload_is_finished(struct upload *upload)
+{
+    return blob_upload_of(upload)->is_finished;
 }

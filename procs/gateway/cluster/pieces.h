@@ -1,7 +1,7 @@
 /* pieces.h - sends large writes to the log in pieces, so that small writes can come between them.
  *
- * Such a write is an *upload*. Its source has the bytes and knows the commands: pieces_command.h
- * for a large command, pieces_blob.h for a blob. The sender decides when each entry is proposed:
+ * Such a write is an *upload*: a large command, or a blob. One sender decides for all of them when
+ * each entry is proposed:
  *
  *   1. An opening entry goes first and alone, so that the cluster can refuse early.
  *   2. The pieces follow, as the window (base/window.h) and limits.bulkRate allow. Uploads take
@@ -22,6 +22,7 @@
 
 #include "base/window.h"
 #include "ipc/command.h"
+#include "ipc/gather_buf.h"
 #include "procs/gateway/cluster/inflight.h"
 #include "procs/gateway/loop/wait.h"
 
@@ -50,64 +51,92 @@ void piece_sender_init(struct piece_sender *sender, struct inflight *inflight,
 /* Calls no `done`. No proposal may have an outcome later. */
 void piece_sender_fini(struct piece_sender *sender);
 
+struct upload;
+
 struct upload_owner {
     uint64_t timeout_ms;
     inflight_done_fn *done; /* once, with outcomes as in inflight.h; the upload is invalid then */
     void *arg;
 };
 
-/* ---- for sources ---- */
+/* Open until `done`. If the owner cancels it, the upload is invalid, and no longer uses what it has
+ * borrowed. It may still be committed if it had all its bytes. */
+struct wait *upload_wait(struct upload *upload);
 
-enum upload_step { UPLOAD_WAIT, UPLOAD_OPEN, UPLOAD_PIECE, UPLOAD_RENEW, UPLOAD_COMMIT };
+/* ---- a large command ----
+ *
+ * The worker collects the pieces (procs/worker/pieces.h). The first one opens the upload: it asks
+ * the worker for space. PIECE_RUN commits it: it applies the command that the pieces make up.
+ *
+ * A transaction has a command for each of its workers. Those of more than one piece travel side by
+ * side, so that no worker takes its pieces for abandoned. The small ones go with the last entry.
+ *
+ * If the cluster's level has no pieces yet (docs/internals/architecture.md), the command goes as
+ * one entry, or ends with E_UPGRADE_PENDING if it is too large for one.
+ */
 
-struct upload_source {
-    uint64_t slack_ns; /* of its pieces (base/window.h) */
-    bool renews;       /* it needs UPLOAD_RENEW when it has sent nothing for its timeout */
-    /* What it could send now; never UPLOAD_RENEW. */
-    enum upload_step (*next)(struct upload *upload);
-    /* Sends that with upload_propose. After E_BUSY it is asked again. */
-    int (*send)(struct upload *upload, enum upload_step step);
-    /* Also called after the end of the upload. Returns the error that ends it, or 0. E_BUSY for
-     * UPLOAD_OPEN means to try again. */
-    int (*on_outcome)(struct upload *upload, enum upload_step step,
-                      const struct inflight_outcome *outcome);
-    /* The upload has ended, and nothing is under way. Drops what the workers still have, and frees
-     * the upload. */
-    void (*release)(struct upload *upload);
+#define COMMAND_UPLOAD_FROM_BYTES (1u << 20) /* a smaller command is one entry of the log */
+#define COMMAND_UPLOADS_BYTES (320ull << 20) /* of all that a gateway has */
+
+struct upload_command {
+    enum proc worker;
+    /* Emptied by command_upload_begin. Lent bytes must stay while its wait is open. */
+    struct gather_buf *bytes;
 };
 
-struct upload { /* the first member of its source's struct */
-    struct piece_sender *sender;
-    const struct upload_source *source;
+struct command_upload_params {
+    const struct upload_command *commands; /* of one entry; if several, not all are small */
+    unsigned count;
+    uint32_t level; /* that the commands need */
     struct upload_owner owner;
-    uint32_t level; /* that the cluster needs, if the entries do not show it */
-    /* Open until `done`. If the owner cancels it, the upload is invalid, and no longer uses what it
-     * has borrowed. It may still be committed if it had all its bytes. */
-    struct wait wait;
-    /* of pieces.c */
-    TAILQ_ENTRY(upload) line;
-    unsigned flying;   /* entries that are under way */
-    uint64_t sent_ns;  /* when the last entry was proposed; 0: none yet */
-    uint64_t busy_ns;  /* since when it has met only E_BUSY; 0: it has not */
-    uint64_t retry_ns; /* it sends nothing before */
 };
 
-struct upload_entry {
-    enum upload_step step;
-    struct entry_part parts[PROC_WORKER_COUNT];
-    unsigned part_count;
-    size_t piece_bytes; /* that count for the window and for limits.bulkRate */
-    uint64_t extra_ms;  /* that it may take beyond the timeout */
+/* E_BUSY: COMMAND_UPLOADS_BYTES is reached, and nothing was accepted. */
+int command_upload_begin(struct piece_sender *sender, const struct command_upload_params *params,
+                         struct upload **out);
+
+/* ---- a blob (procs/storage/blobs.c) ----
+ *
+ * The owner pushes the content as it arrives. The upload collects one piece, and takes no more
+ * until it has proposed that piece. BLOB_BEGIN opens it, and BLOB_PUT commits it and brings the
+ * last piece. A blob of one piece needs only BLOB_PUT.
+ *
+ * While its client sends too little, an upload renews itself with an empty piece. If the gateway
+ * dies, storage removes the upload after BLOB_UPLOAD_TTL_TIMES the timeout.
+ *
+ * A gateway takes BLOB_UPLOADS_MAX of them. So that one tenant cannot shut out the others, it takes
+ * BLOB_UPLOADS_SPARE more of scopes that have fewer than BLOB_UPLOADS_FEW.
+ */
+
+#define BLOB_UPLOADS_MAX 256
+#define BLOB_UPLOADS_SPARE 32
+#define BLOB_UPLOADS_FEW 4
+#define BLOB_UPLOAD_PIECE_BYTES ((64u << 10) - 16) /* with LMDB's header, it fills whole pages */
+#define BLOB_UPLOAD_TTL_TIMES 4
+
+struct blob_upload_params {
+    /* Scope, key, content_type, if_match and if_none_match, borrowed as long as the upload is
+     * valid. blob_bytes: the length that the client has announced, or 0. */
+    struct command blob;
+    struct upload_owner owner; /* a failure may come at any time */
+    /* The cluster has accepted the upload, or it takes bytes again. Gets owner.arg. */
+    void (*ready)(void *arg);
 };
 
-/* Puts an upload in line. Its first four members are set, and the others are zero. */
-void upload_begin(struct upload *upload);
-void upload_wake(struct upload *upload); /* its source has something new to send */
-/* The bytes are valid until the next call. */
-struct entry_part upload_encode(struct upload *upload, enum proc worker,
-                                const struct command *command);
-int upload_propose(struct upload *upload, const struct upload_entry *entry); /* as inflight_add */
-/* Proposes a command whose outcome nobody needs. */
-void upload_propose_drop(struct upload *upload, enum proc worker, const struct command *drop);
+/* E_BUSY. The other functions here take only an upload that this one has made. */
+int blob_upload_begin(struct piece_sender *sender, const struct blob_upload_params *params,
+                      struct upload **out);
+/* Whether the cluster checks conditions and limits before any content is needed. Then the owner
+ * should wait for `ready` before it lets its client send. */
+bool blob_upload_asks_first(struct upload *upload);
+/* Whether its scope had fewer than BLOB_UPLOADS_FEW others when it began. */
+bool blob_upload_is_one_of_few(struct upload *upload);
+/* Replaces the key and type of the params, before the upload is finished. They are borrowed. */
+void blob_upload_name(struct upload *upload, struct slice key, struct slice content_type);
+/* Returns how many bytes it has copied. If these are not all, push the rest after `ready`. */
+size_t blob_upload_push(struct upload *upload, struct slice bytes);
+/* All bytes were pushed. */
+void blob_upload_finish(struct upload *upload);
+bool blob_upload_is_finished(struct upload *upload);
 
 #endif

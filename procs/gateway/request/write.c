@@ -198,7 +198,7 @@ static int write_submit_pieces(struct request *request, const struct upload_comm
     struct upload *upload;
     int error = command_upload_begin(&request->shared->pieces, &params, &upload);
     if (error == 0)
-        request_await(request, &upload->wait);
+        request_await(request, upload_wait(upload));
     return error;
 }
 

@@ -6,7 +6,7 @@
 #ifndef INSI_GATEWAY_WRITE_H
 #define INSI_GATEWAY_WRITE_H
 
-#include "procs/gateway/cluster/pieces_command.h"
+#include "procs/gateway/cluster/pieces.h"
 #include "procs/gateway/request/request.h"
 
 void write_call(struct request *request); /* write_take, and then write_propose */

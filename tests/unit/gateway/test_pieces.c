@@ -10,8 +10,7 @@
 #include "base/rng.h"
 #include "base/version.h"
 #include "ipc/command.h"
-#include "procs/gateway/cluster/pieces_blob.h"
-#include "procs/gateway/cluster/pieces_command.h"
+#include "procs/gateway/cluster/pieces.h"
 #include "tests/unit/gateway/fake_time.h"
 
 #define SESSION 77
@@ -436,7 +435,7 @@ Test(pieces, of_a_client_that_leaves_are_given_up_unless_they_are_there)
     struct upload *upload;
     cr_assert_eq(begin(make_bytes(3 << 20, 1), &told, &upload), 0);
     pass_ms(3);
-    wait_cancel(&upload->wait);
+    wait_cancel(upload_wait(upload));
     buf_fini(&told.body);
     pass_ms(200);
     cr_assert_eq(told.count, 0);
@@ -445,7 +444,7 @@ Test(pieces, of_a_client_that_leaves_are_given_up_unless_they_are_there)
     cr_assert_eq(begin(make_bytes(100, 1), &told, &upload), 0);
     while (fake.way_count == 0 || fake.run_proposed == 0)
         pass_ms(1);
-    wait_cancel(&upload->wait);
+    wait_cancel(upload_wait(upload));
     buf_fini(&told.body);
     pass_ms(200);
     cr_assert_eq(told.count, 0);
@@ -587,7 +586,7 @@ Test(pieces, a_blob_renews_itself_while_its_client_pauses_and_is_dropped_when_it
     client.is_stuck = true;
     pass_ms(2 * TIMEOUT_MS + 500);
     cr_assert_eq(fake.renewed_count, 2);
-    wait_cancel(&client.upload->wait);
+    wait_cancel(upload_wait(client.upload));
     pass_ms(100);
     cr_assert_eq(client.told.count, 0);
     cr_assert_eq(fake.whole_count, 0);
