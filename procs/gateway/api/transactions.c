@@ -18,7 +18,6 @@
 #include "procs/gateway/api/routes.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/admission.h"
-#include "procs/gateway/request/copying.h"
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
