@@ -4,7 +4,6 @@
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "shm/volatile.h"
 
@@ -13,7 +12,7 @@ static void cache_answer(struct request *request, const struct cache_view *entry
     struct buf *out = request_answer(request);
     json_begin(out);
     /* Two writes may have the same due, but not within the time of a few steps. */
-    if (!long_answer_put_read(request, out, "data", entry->data, entry->due))
+    if (!request_put_read(request, out, "data", entry->data, entry->due))
         return;
     json_put_seconds(out, "ttl", entry->deadline_ms - now_ms);
     json_end(out);

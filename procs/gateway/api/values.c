@@ -10,7 +10,6 @@
 #include "procs/gateway/api/polls.h"
 #include "procs/gateway/api/routes.h"
 #include "procs/gateway/json/write.h"
-#include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/map/map_ahead.h"
@@ -28,36 +27,45 @@ static void values_answer(struct request *request, const struct value_view *valu
 {
     struct buf *out = request_answer(request);
     json_begin(out);
-    if (!long_answer_put_read(request, out, "data", value->data, value->index))
+    if (!request_put_read(request, out, "data", value->data, value->index))
         return;
     json_put_uint(out, "index", value->index);
     json_end(out);
     request_reply(request);
 }
 
+/* The index is that of the state, so that the client can wait for a change after it. */
+static int values_refuse_absent(struct request *request, struct map *map, MDB_txn *txn,
+                                struct slice key)
+{
+    uint64_t state_index;
+    int error = map_read_applied(map, txn, &state_index);
+    if (error != 0)
+        return error;
+    request_refuse_absent(request, key);
+    json_put_uint(request_reopen_refusal(request), "index", state_index);
+    request_close_refusal(request);
+    return 0;
+}
+
 int call_values_get(struct request *request, struct map *map, MDB_txn *txn)
 {
     struct slice key;
     struct value_view value = {0};
-    uint64_t state_index = 0;
     if (!params_query_key(request, "key", &key))
         return 0;
     int error = value_get(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, key, &value);
-    bool exists = error == 0;
-    bool is_poll = poll_is_wanted(request);
-    if ((exists && is_poll) || error == E_NOT_FOUND)
-        error = map_read_applied(map, txn, &state_index);
-    if (error != 0)
+    const bool exists = error == 0;
+    if (!exists && error != E_NOT_FOUND)
         return error;
-    const struct poll_finding found = {CHANGE_OF_VALUES, key, exists, value.index, state_index};
-    if (is_poll && poll_waits(request, &found))
-        return 0;
-    if (!exists) {
-        request_refuse_absent(request, key);
-        json_put_uint(request_reopen_refusal(request), "index", state_index);
-        request_close_refusal(request);
-        return 0;
+    if (poll_is_wanted(request)) {
+        struct poll_finding found = {CHANGE_OF_VALUES, key, exists, value.index, 0};
+        error = map_read_applied(map, txn, &found.state_index);
+        if (error != 0 || poll_waits(request, &found))
+            return error;
     }
+    if (!exists)
+        return values_refuse_absent(request, map, txn, key);
     map_ahead_value(value.data.data, value.data.len);
     values_answer(request, &value);
     return 0;

@@ -45,6 +45,16 @@ void request_reply_with(struct request *request, struct buf *built)
     request_reply(request);
 }
 
+bool request_put_read(struct request *request, struct buf *out, const char *name,
+                      struct slice value, uint64_t version)
+{
+    if (value.len > LONG_ANSWER_READ_BYTES || request->long_answer != NULL)
+        return long_answer_put_read(request, out, name, value, version);
+    buf_reserve(out, value.len); /* so that the buffer grows once */
+    json_put_value(out, name, value);
+    return true;
+}
+
 /* ---- refusals -------------------------------------------------------------------------------- */
 
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
@@ -243,9 +253,14 @@ void request_send(struct request *request)
     /* An open connection would delay the end of the process. */
     if (request->shared->process->stopping)
         request->reply.closes = true;
-    size_t bytes = long_answer_bytes(request->long_answer, &request->reply);
+    struct long_answer *long_answer = request->long_answer;
+    const size_t bytes = long_answer != NULL ? long_answer_bytes(long_answer, &request->reply)
+                                             : request->reply.body.len;
     if (request->hold != NULL)
         http_awaited(request->http, bytes > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, bytes);
-    long_answer_send(request->long_answer, &request->reply, request->http);
+    if (bytes > request->reply.body.len)
+        long_answer_send(long_answer, &request->reply, request->http);
+    else
+        reply_send(&request->reply, request->http);
 }

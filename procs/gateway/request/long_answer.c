@@ -10,7 +10,6 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/request.h"
 
-#define LONG_ANSWER_READ_BYTES (1u << 20) /* the value of a read is written at once up to this */
 #define LONG_ANSWER_RESULT_BYTES (128u << 10) /* the same for all results of a write together */
 #define LONG_ANSWER_PIECE_BYTES (256u << 10)  /* a step ends when it has this much to send */
 #define LONG_ANSWER_TRIES 4 /* then a value that others keep setting is copied at once */
@@ -145,9 +144,7 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
     }
     if (value.len > LONG_ANSWER_READ_BYTES)
         return long_answer_read_in_steps(request, out, name, value, version);
-    if (request->long_answer != NULL) /* an earlier step saw a large value */
-        long_answer_drop_values(request->long_answer);
-    buf_reserve(out, value.len); /* so that the buffer grows once */
+    long_answer_drop_values(request->long_answer); /* an earlier step saw a large value */
     json_put_value(out, name, value);
     return true;
 }
@@ -192,16 +189,12 @@ static void long_answer_on_more(void *arg)
 
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply)
 {
-    return reply->body.len + (answer != NULL && reply->status == 200 ? answer->extra_bytes : 0);
+    return reply->body.len + (reply->status == 200 ? answer->extra_bytes : 0);
 }
 
 void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http)
 {
     const size_t bytes = long_answer_bytes(answer, reply);
-    if (bytes == reply->body.len) {
-        reply_send(reply, http);
-        return;
-    }
     reply_describe(reply, http);
     http->res.content_length = bytes;
     response_stream_begin(&answer->response, http, long_answer_on_more, answer);

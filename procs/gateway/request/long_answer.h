@@ -10,14 +10,14 @@
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/loop/steps.h"
 
+#define LONG_ANSWER_READ_BYTES (1u << 20) /* the value of a read is written at once up to this */
+
 struct long_answer; /* in the request's memory, and ends with it */
 struct request;
 
 /* ---- for a read, whose answer has one value ---- */
 
-/* Like json_put_value, from a look() or for a read in a transaction. A look() copies a large value
- * in several steps, which must all see the same write of it: `version` differs for each write.
- * False: the request needs another step, in which the handler builds its answer from the start. */
+/* request_put_read (answer.h), for a large value or a request that has a long answer already. */
 bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
                           struct slice value, uint64_t version);
 
@@ -33,12 +33,12 @@ void long_answer_begin_part(struct long_answer *answer, size_t offset);
 void long_answer_put_value(struct long_answer *answer, struct buf *part, const char *name,
                            struct slice value);
 
-/* ---- sending; answer may be NULL ---- */
+/* ---- sending ---- */
 
 /* The length of the reply's body, with the values that were left out. */
 size_t long_answer_bytes(const struct long_answer *answer, const struct reply *reply);
 
-/* Like reply_send, with those values. */
+/* Like reply_send, for a reply that lacks such values. */
 void long_answer_send(struct long_answer *answer, struct reply *reply, h2o_req_t *http);
 
 #endif
