@@ -250,7 +250,8 @@ static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, cons
     h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CACHE_CONTROL, NULL,
                    H2O_STRLIT("no-store"));
     response_stream_begin(&stream->response, http, backup_stream_next, stream);
-    backup_stream_next(stream);
+    /* Not at once: the last write may free the request, which request_rpc still looks at. */
+    h2o_socket_read_start(stream->source, backup_stream_on_readable);
 }
 
 /* ---- raft's answer --------------------------------------------------------------------------- */

@@ -681,11 +681,11 @@ void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t se
                         uint64_t sequence, const struct inflight_outcome *outcome)
 {
     unsigned bit = inflight_worker_bit(worker);
-    struct slot *slot = inflight_find(inflight, sequence);
     if (session != inflight->session)
         return;
     if (outcome->error != E_SESSION_EXPIRED)
-        inflight_on_known(inflight, bit);
+        inflight_on_known(inflight, bit); /* this may end proposals */
+    struct slot *slot = inflight_find(inflight, sequence);
     if (slot == NULL || (slot->waiting & bit) == 0)
         return;
     inflight->recall_interval_ms = INFLIGHT_RECALL_MS;

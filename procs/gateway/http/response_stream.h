@@ -15,7 +15,7 @@
 #define RESPONSE_STREAM_PIECES 160 /* of one write, at most */
 
 /* The client has taken the last write: send more, now or later. h2o may call this many times in one
- * turn of the loop, so long work should wait for its turn (request/steps.h). */
+ * turn of the loop, so long work should wait for its turn (loop/steps.h). */
 typedef void response_stream_fn(void *arg);
 
 struct response_stream { /* embedded by its owner, in the request's memory */

@@ -21,7 +21,7 @@ void request_await(struct request *request, struct wait *wait);
 /* Sends the answer that was built, but not before this time. */
 void request_send_at(struct request *request, uint64_t due_ns);
 
-/* Builds the answer; or sends the response itself, or begins another wait. */
+/* Builds the answer, or begins a response or another wait. The request must outlive the call. */
 typedef void request_rpc_fn(struct request *request, const struct admin_result *result);
 /* Makes the call, and waits for its result until the request's deadline. Or builds a refusal. */
 void request_rpc(struct request *request, const struct admin_call *call, request_rpc_fn *done);
