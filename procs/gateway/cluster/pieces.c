@@ -1,5 +1,5 @@
-/* pieces.c - the turns of uploads, and their two sources. Outcomes and the owners' calls only change
- * the state of an upload. The next tick acts on it, and only a tick frees one. */
+/* pieces.c - the turns of uploads, and their two sources. Outcomes and the owners' calls only
+ * change the state of an upload. The next tick acts on it, and only a tick frees one. */
 #include "procs/gateway/cluster/pieces.h"
 
 #include <stdlib.h>

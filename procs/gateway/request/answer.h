@@ -13,9 +13,10 @@ struct buf *request_answer(struct request *request);
 void request_reply(struct request *request);                         /* 200 with that buffer */
 void request_reply_with(struct request *request, struct buf *built); /* 200; takes the bytes */
 
-/* Like json_put_value, for the one value of a look(), or of a read in a transaction. A look() copies
- * a large value in several steps, which must all see the same write of it: `version` differs for each
- * write. False: the request needs another step, in which the handler builds its answer again. */
+/* Like json_put_value, for the one value of a look(), or of a read in a transaction. A look()
+ * copies a large value in several steps, which must all see the same write of it: `version` differs
+ * for each write. False: the request needs another step, in which the handler builds its answer
+ * again. */
 bool request_put_read(struct request *request, struct buf *out, const char *name,
                       struct slice value, uint64_t version);
 
