@@ -21,6 +21,7 @@ enum {
     OPTION_FOUND_ANEW,
     OPTION_RESTORE,
     OPTION_REPLACE,
+    OPTION_IF_NEW,
     OPTION_EXIT
 };
 
@@ -31,6 +32,7 @@ static const struct option options_long[] = {
     {"found-anew", no_argument, NULL, OPTION_FOUND_ANEW},
     {"restore", required_argument, NULL, OPTION_RESTORE},
     {"replace-cluster", no_argument, NULL, OPTION_REPLACE},
+    {"if-new", no_argument, NULL, OPTION_IF_NEW},
     {"exit", no_argument, NULL, OPTION_EXIT},
     {"config", required_argument, NULL, OPTION_CONFIG},
     {"new-cfg", required_argument, NULL, OPTION_NEW},
@@ -66,6 +68,9 @@ void options_print_help(void)
         "                                          (- for stdin); the node's folder must be "
         "empty.\n"
         "                                          With --exit, only prepare the folder\n"
+        "      --if-new                            with --restore: only on defaultLeader, and "
+        "only\n"
+        "                                          when all nodes answer and none has data\n"
         "      --replace-cluster                   with --found-anew or --restore: continue even\n"
         "                                          if the other nodes have a leader. Their "
         "cluster\n"
@@ -115,6 +120,8 @@ static int options_finish(const struct insid_options *options)
         return options_refuse("--found, --found-anew and --restore cannot be combined");
     if (options->replaces_cluster && !options->restores && !options->founds_anew)
         return options_refuse("--replace-cluster requires --restore or --found-anew");
+    if (options->only_if_new && (!options->restores || options->replaces_cluster))
+        return options_refuse("--if-new requires --restore, without --replace-cluster");
     if (options->exits && !options->restores)
         return options_refuse("--exit requires --restore");
     if (options->restores && strcmp(options->restores, "-") == 0 &&
@@ -219,6 +226,9 @@ int options_parse(struct insid_options *options, int argc, char **argv)
             break;
         case OPTION_REPLACE:
             options->replaces_cluster = true;
+            break;
+        case OPTION_IF_NEW:
+            options->only_if_new = true;
             break;
         case OPTION_EXIT:
             options->exits = true;

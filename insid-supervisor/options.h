@@ -29,6 +29,7 @@ struct insid_options {
     char *restores;          /* --restore; NULL if not given */
     bool replaces_cluster;   /* --replace-cluster */
     bool exits;              /* --exit */
+    bool only_if_new;        /* --if-new */
     const char *new_config;  /* --new-cfg */
     const char *new_secrets; /* --new-secrets */
     const char *ctl;         /* with ctl: "status", "reload", "restart" or "stop" */

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
+#include "base/log.h"
 #include "insid-supervisor/child.h"
 
 #define RESTORE_MARK "restoring" /* node_paths.restoring */
@@ -92,7 +93,8 @@ static void restore_tidy(const struct node_paths *paths, bool has_existed)
 static void restore_set_arguments(struct node *node, const struct insid_options *options)
 {
     static char prepare[] = "--prepare", restore[] = "--restore", replace[] = "--replace-cluster",
-                exits[] = "--exit", read_only[] = "--read-only", input[] = "standard input";
+                if_new[] = "--if-new", exits[] = "--exit", read_only[] = "--read-only",
+                input[] = "standard input";
     char **next = node->founding;
     *next++ = prepare;
     if (options->restores) {
@@ -101,6 +103,8 @@ static void restore_set_arguments(struct node *node, const struct insid_options 
     }
     if (options->replaces_cluster)
         *next++ = replace;
+    else if (options->only_if_new)
+        *next++ = if_new;
     if (options->exits)
         *next++ = exits;
     if (node->lock_fd < 0)
@@ -176,6 +180,13 @@ static int restore_from_backup(struct node *node, const struct config_file *file
     if (access(node->paths.data, R_OK) != 0 && errno != ENOENT) {
         fprintf(stderr, "insid: cannot read %s: %s\n", node->paths.data, strerror(errno));
         return E_IO;
+    }
+    bool is_founder = strcmp(file->config.default_leader, options->node) == 0;
+    if (options->only_if_new && (!is_free || !is_founder)) { /* the backup may be gone by now */
+        LOG_INFO("restore_skipped", LOG_STR("file", options->restores),
+                 LOG_STR("reason", is_free ? "only defaultLeader restores, and this node joins it"
+                                           : "the node's folder has data"));
+        return 0;
     }
     if (!is_free && !options->exits)
         return restore_refuse_folder(&node->paths);

@@ -68,6 +68,7 @@ static void process_parse(struct process *process, int argc, char **argv)
                                             {"prepare", no_argument, NULL, 'p'},
                                             {"restore", required_argument, NULL, 'r'},
                                             {"replace-cluster", no_argument, NULL, 'R'},
+                                            {"if-new", no_argument, NULL, 'N'},
                                             {"exit", no_argument, NULL, 'x'},
                                             {"read-only", no_argument, NULL, 'o'},
                                             {NULL, 0, NULL, 0}};
@@ -90,6 +91,8 @@ static void process_parse(struct process *process, int argc, char **argv)
             process->founding.backup = optarg;
         else if (option == 'R')
             process->founding.replaces_cluster = true;
+        else if (option == 'N')
+            process->founding.only_if_new = true;
         else if (option == 'x')
             process->founding.exits = true;
         else if (option == 'o')

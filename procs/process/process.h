@@ -34,7 +34,7 @@ struct process_hooks {
 struct process_founding { /* raft before the node starts: see the arguments in base/proc.h */
     bool prepares;
     const char *backup; /* --restore: its name, for messages; NULL: none */
-    bool replaces_cluster, exits, is_read_only;
+    bool replaces_cluster, only_if_new, exits, is_read_only;
 };
 
 struct process {

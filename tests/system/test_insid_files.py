@@ -71,7 +71,13 @@ def test_a_node_runs_and_reloads_with_a_configuration_from_a_pipe(make_cluster, 
 
 @pytest.mark.parametrize(
     "options",
-    [["--exit"], ["--found", "--replace-cluster"], ["--restore", "-", "--config", "-"]],
+    [
+        ["--exit"],
+        ["--if-new"],
+        ["--restore", "-", "--if-new", "--replace-cluster"],
+        ["--found", "--replace-cluster"],
+        ["--restore", "-", "--config", "-"],
+    ],
 )
 def test_options_of_a_restore_that_make_no_sense_are_refused(options):
     run = insid("--as", "node0", *options, input=b"")

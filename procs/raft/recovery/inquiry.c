@@ -6,6 +6,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/log_limit.h"
 #include "base/token.h"
 #include "base/version.h"
 #include "procs/raft/members/group.h"
@@ -15,6 +16,7 @@
 #include "procs/raft/recovery/survivors.h"
 
 #define INQUIRY_ASK_NS (NS_PER_S / 10)
+#define INQUIRY_TELL_NS (60 * NS_PER_S) /* between two log lines about a missing node */
 
 struct inquirer {
     const struct config *config;
@@ -22,6 +24,8 @@ struct inquirer {
     struct loop *loop;
     struct peers *peers;
     struct loop_timer timer;
+    bool waits_for_all;
+    struct log_limit wait_log_limit;
     uint64_t begin_ns;
     uint64_t answered; /* bit i: config->nodes[i] has said that it knows no leader */
 };
@@ -70,6 +74,19 @@ static void inquiry_on_peer(void *arg, struct peer *peer)
     (void)peer; /* the timer looks at all peers */
 }
 
+/* Returns for how long a node that cannot be reached is waited for. */
+static uint64_t inquiry_miss(struct inquirer *inquirer, const struct peer_info *info)
+{
+    uint64_t now_ns = loop_now_ns(inquirer->loop);
+    if (!inquirer->waits_for_all)
+        return INQUIRY_REACH_NS;
+    if (now_ns - inquirer->begin_ns >= INQUIRY_REACH_NS &&
+        log_limit_allows(&inquirer->wait_log_limit, now_ns, INQUIRY_TELL_NS))
+        LOG_WARN("restore_waits", LOG_STR("peer", info->name),
+                 LOG_STR("reason", "cannot reach this node, which may have data; start it"));
+    return UINT64_MAX;
+}
+
 /* Asks all nodes. Returns for how long since the beginning their answers are worth waiting for. */
 static uint64_t inquiry_ask(struct inquirer *inquirer)
 {
@@ -83,7 +100,7 @@ static uint64_t inquiry_ask(struct inquirer *inquirer)
         if (group_is_cluster(info->cluster))
             wait_ns = survivors_wait_ns(inquirer->config);
         else if (!info->is_up && wait_ns == 0)
-            wait_ns = INQUIRY_REACH_NS;
+            wait_ns = inquiry_miss(inquirer, info);
     }
     return wait_ns;
 }
@@ -124,7 +141,8 @@ static void inquiry_on_turn_end(void *arg)
 
 void inquiry_run(struct inquiry *out, const struct process *process)
 {
-    struct inquirer inquirer = {.config = &process->config, .out = out};
+    struct inquirer inquirer = {
+        .config = &process->config, .out = out, .waits_for_all = process->founding.only_if_new};
     struct peers_options options = {.config = &process->config,
                                     .node = process->node,
                                     .start_id = process->start_id,

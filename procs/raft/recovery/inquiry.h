@@ -7,7 +7,8 @@
  *
  * The inquiry ends with the first leader. A node that cannot be reached is waited for
  * INQUIRY_REACH_NS, and then named in a warning. A node that has a cluster but no leader may be in
- * an election, and is waited for as long as survivors.h waits.
+ * an election, and is waited for as long as survivors.h waits. With --if-new, the inquiry does
+ * not end before it has reached all nodes, or one that has a cluster.
  */
 #ifndef INSI_RAFT_INQUIRY_H
 #define INSI_RAFT_INQUIRY_H

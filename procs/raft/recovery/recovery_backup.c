@@ -240,6 +240,9 @@ static int backup_restore(struct backup_restore *restore)
     if (founding->is_read_only && backup_is_restored_here(restore))
         return backup_skip(restore, "the node's folder holds the restored cluster already");
     inquiry_run(&restore->inquiry, restore->process);
+    if (founding->only_if_new && restore->inquiry.node[0])
+        return backup_skip(restore, "another node belongs to a cluster, and this node joins it; to "
+                                    "restore, start all nodes without data");
     if (founding->exits && restore->inquiry.finding == INQUIRY_LEADER &&
         backup_is_restored_elsewhere(restore))
         return backup_skip(restore, "a restored cluster runs on the other nodes, and this node "

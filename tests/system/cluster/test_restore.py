@@ -329,3 +329,51 @@ def test_large_indexes_are_printed_and_parsed_whole(saved, cluster, insic):
             expect(root.post("/transaction", {"do": calls}), status)
         tag = expect(root.blob("PUT", "blob", b"1"), 200).index
         assert root.blob("GET", "blob").headers["ETag"] == f'"{tag}"'
+
+
+def test_if_new_restores_only_at_the_founder_of_a_cluster_without_data(three, tmp_path):
+    first, second, third = three.nodes
+    backup = tmp_path / "backup"
+    write(first, "old")
+    backup.write_bytes(back_up(first))
+    options = ["--restore", str(backup), "--if-new", "--exit"]
+
+    def check_skipped(node):
+        before = files(node)
+        run = run_insid(node, *options)
+        assert run.returncode == 0 and b"event=restore_skipped" in run.stderr, run.stderr
+        assert files(node) == before
+
+    def restore_until_it_waits():
+        process = subprocess.Popen(command(first, *options), stderr=subprocess.PIPE)
+        assert any(b"event=restore_waits" in line for line in process.stderr)
+        return process
+
+    for node in three.nodes:
+        node.stop()
+        wipe(node)
+    check_skipped(second)
+    second.start(wait=False)
+    with restore_until_it_waits() as process:
+        third.start(wait=False)
+        assert b"event=cluster_restored" in process.stderr.read()
+    first.start()
+    three.wait_voters()
+    assert read(third) == "old"
+    write(first, "new")
+
+    # The founder loses its disk while the others are down.
+    for node in three.nodes:
+        node.stop()
+    wipe(first)
+    with restore_until_it_waits() as process:
+        second.start(wait=False)
+        assert b"event=restore_skipped" in process.stderr.read()
+    assert process.returncode == 0
+    third.start()
+    first.start()
+    assert read(first) == "new"
+
+    first.stop()
+    backup.unlink()
+    check_skipped(first)
