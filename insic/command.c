@@ -299,6 +299,13 @@ const struct insic_command command_table[] = {
      .run = command_join},
     {"remove", "<id>", ADMIN, "remove a node from the cluster", .path = "/admin/cluster/remove",
      BODY({"id"})},
+    {"reconcile", "[--wait 5m] [--prepare] [--if-up URL]", ROOT,
+     "make the members those of the configuration\n"
+     "Nodes of the file that were removed join again. When all nodes of the file are voters that\n"
+     "answer, insic removes the other members. --wait: keep trying for this long. --prepare: the\n"
+     "nodes do not run with this file yet, so it is enough that no member has to be removed.\n"
+     "--if-up: do nothing if no node of the file responds, and nothing listens at this URL.",
+     .run = command_reconcile},
     {"transfer", "<id>", ADMIN, "make another node the leader", .path = "/admin/cluster/transfer",
      BODY({"id"})},
     {.name = NULL},

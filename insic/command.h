@@ -80,6 +80,12 @@ int command_call(struct client *client, const struct insic_command *command,
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name);
 
+/* The milliseconds of --wait, for commands that ask again and again; 0 without it. E_USAGE. */
+int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
+
+/* The body of the call that lets this node join. */
+json_t *command_join_body(const struct config_node *node);
+
 /* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
  * without newlines. Returns E_IO after reporting an incomplete response. */
 int command_print_popped(json_t *answer, bool raw);
@@ -129,5 +135,6 @@ int command_cluster(struct client *client, struct arguments *arguments);
 int command_metrics(struct client *client, struct arguments *arguments);
 int command_backup(struct client *client, struct arguments *arguments);
 int command_join(struct client *client, struct arguments *arguments);
+int command_reconcile(struct client *client, struct arguments *arguments);
 
 #endif

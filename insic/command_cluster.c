@@ -1,7 +1,6 @@
 /* command_cluster.c - the members of the cluster, and join. */
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -12,15 +11,15 @@
 #include "insic/command.h"
 #include "insic/print.h"
 
-/* The address for the node's peers: its binding, or clientDomain if it listens on all addresses. */
-static char *cluster_raft_address(const struct config_node *node)
+/* Peers reach the node at its binding, or at clientDomain if it listens on all addresses. */
+json_t *command_join_body(const struct config_node *node)
 {
     const char *host = node->raft_address.host;
     char text[CONFIG_ADDRESS_BYTES];
     if (node->client_domain[0] && (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0))
         host = node->client_domain;
     CHECK(config_print_address(text, sizeof(text), host, node->raft_address.port) == 0);
-    return mem_copy_string(text);
+    return json_pack("{s:s, s:s}", "id", node->id, "raft_address", text);
 }
 
 static const struct config_node *cluster_find_node(const struct client *client, const char *id)
@@ -42,11 +41,7 @@ int command_join(struct client *client, struct arguments *arguments)
         print_error("Error", "a node cannot join itself");
         return E_USAGE;
     }
-    char *address = cluster_raft_address(follower);
-    const struct call call = {
-        .path = "/admin/cluster/join",
-        .body = json_pack("{s:s, s:s}", "id", follower->id, "raft_address", address)};
-    free(address);
+    const struct call call = {.path = "/admin/cluster/join", .body = command_join_body(follower)};
     client_prefer(client, leader->id);
     return client_call_ok(client, &call);
 }

@@ -122,17 +122,25 @@ static void ready_print(const json_t *rows, bool as_json)
     }
 }
 
-int command_ready(struct client *client, struct arguments *arguments)
+int command_take_wait(const struct arguments *arguments, uint64_t *out_ms)
 {
-    const struct timespec pause = {.tv_nsec = READY_PAUSE_NS};
     const char *wait = arguments_flag(arguments, READY_WAIT_FLAG);
-    uint64_t wait_ms = 0;
+    *out_ms = 0;
     if (wait &&
-        (config_parse_duration(slice_text(wait), &wait_ms) != 0 || wait_ms > READY_WAIT_MAX_MS)) {
+        (config_parse_duration(slice_text(wait), out_ms) != 0 || *out_ms > READY_WAIT_MAX_MS)) {
         print_error("Error", READY_WAIT_FLAG " must be a duration up to 24h such as 5m, not '%s'",
                     wait);
         return E_USAGE;
     }
+    return 0;
+}
+
+int command_ready(struct client *client, struct arguments *arguments)
+{
+    const struct timespec pause = {.tv_nsec = READY_PAUSE_NS};
+    uint64_t wait_ms;
+    if (command_take_wait(arguments, &wait_ms) != 0)
+        return E_USAGE;
     uint64_t deadline_ms = clock_boot_ms() + wait_ms;
     json_t *rows = NULL;
     bool all = ready_update(client, &rows, wait_ms > 0);

@@ -152,6 +152,7 @@ static void http_explain(struct insic_http *http, CURLcode code, struct http_ans
     long sent = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_REQUEST_SIZE, &sent) == CURLE_OK);
     answer->sent = sent > 0;
+    answer->is_down = code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_CONNECT;
     if (code == CURLE_WRITE_ERROR)
         snprintf(answer->problem, sizeof(answer->problem), "the response is larger than %llu MiB",
                  HTTP_ANSWER_BYTES_MAX >> 20);

@@ -66,6 +66,7 @@ struct http_answer {
     uint64_t length; /* that a stream has announced; 0: none */
     struct buf body;
     bool sent;         /* without a response: a part of the request may have reached the server */
+    bool is_down;      /* without a response: the name is unknown, or the connection failed */
     char problem[512]; /* without a response: the reason */
     uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
     /* Of /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
