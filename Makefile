@@ -23,7 +23,7 @@ DEPS_BUILD := gcc make pkg-config libc6-dev libnng-dev liblmdb-dev libmsgpack-de
 	'libh2o-evloop-dev|patch,xz-utils'
 DEPS_TEST  := libcriterion-dev python3 python3-pytest python3-pytest-xdist python3-pytest-timeout \
 	python3-yaml python3-websockets curl iproute2 nftables e2fsprogs procps lmdb-utils openssl \
-	adduser
+	adduser jq
 DEPS_DEB   := dpkg-dev
 DEPS_MORE  := chromium prometheus haproxy zsh debootstrap
 DEPS_CHECK := clang-format clang-tidy cppcheck node-typescript libasan8 libubsan1 shellcheck \

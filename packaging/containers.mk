@@ -1,6 +1,6 @@
 # containers.mk - the image and its tests (included by the top Makefile).
 
-.PHONY: image test-containers deps-image deps-containers
+.PHONY: image test-containers deps-image deps-containers deps-kubernetes
 
 IMAGE := $(BUILD)/insi-image.tar
 IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packaging/h2o.sh \
@@ -9,7 +9,7 @@ IMAGE_SOURCES := Containerfile .dockerignore Makefile packaging/deps.sh packagin
 deps-image:
 	$(call install_missing,buildah debootstrap,buildah debootstrap)
 deps-containers: deps-image
-	$(call install_missing,$(DEPS_TEST) runc,$(NEEDS_TEST) runc)
+	$(call install_missing,$(DEPS_TEST) runc etcd-server,$(NEEDS_TEST) runc etcd)
 
 ## make image         the Containerfile, built without a registry or an engine (as root), as
 ##                    build/insi-image.tar for `docker load` and `podman load`
@@ -24,7 +24,19 @@ $(IMAGE): $(IMAGE_SOURCES) $(BUILD)/image/flags | deps-image
 	    packaging/image/build.sh $(BUILD)/image $@ >$(BUILD)/image/log 2>&1 || \
 	    { tail -n 30 $(BUILD)/image/log; exit 1; }
 
-## make test-containers  the image under runc, alone and as compose.yaml runs it (as root)
-test-containers: deps-containers $(IMAGE)
-	$(Q)INSI_IMAGE=$(abspath $(IMAGE)) $(SUITE) pytest containers $(call PARALLEL,2) \
+# Debian has neither Helm nor the servers of Kubernetes.
+KUBERNETES := $(abspath $(BUILD))/kubernetes
+deps-kubernetes:
+	$(Q)PATH=$(KUBERNETES)/bin:$$PATH; missing=; \
+	for program in helm kubectl kube-apiserver kube-controller-manager; do \
+	    command -v $$program >/dev/null || missing="$$missing $$program"; done; \
+	[ -z "$$missing" ] || micromamba create --yes --quiet --prefix $(KUBERNETES) \
+	    --channel conda-forge kubernetes-helm kubernetes-client kubernetes-server || \
+	    { echo "put micromamba on the PATH, or these programs:$$missing"; exit 1; }
+
+## make test-containers  the image under runc: alone, and as compose.yaml and the Helm chart run it;
+##                    and the chart in a Kubernetes API server (as root)
+test-containers: deps-containers deps-kubernetes $(IMAGE)
+	$(Q)PATH=$(KUBERNETES)/bin:$$PATH \
+	    INSI_IMAGE=$(abspath $(IMAGE)) $(SUITE) pytest containers $(call PARALLEL,2) \
 	    tests/containers $(PYTEST_ARGS)

@@ -1,0 +1,122 @@
+# Alerts for Prometheus. docs/operations/monitoring.md says how to use them.
+groups:
+  - name: insi
+    rules:
+      - alert: InsiNodeDown
+        expr: up{job="insi"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} does not answer"
+          description: "The others serve clients as long as a majority of the nodes runs."
+
+      - alert: InsiNoLeader
+        expr: insi_raft_has_leader == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} knows no leader"
+          description: "It accepts no writes. `insid ctl status` on that machine says why."
+
+      - alert: InsiLeaderChanges
+        expr: increase(insi_raft_leader_changes_total[15m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} sees one election after the other"
+          description: "The disk, the network or the processor of the leader is often overloaded."
+
+      - alert: InsiMemberLags
+        expr: insi_peer_lag_entries > 10000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.peer }} lacks {{ $value }} log entries of the leader"
+          description: "Check its network and disk, or whether it runs at all."
+
+      - alert: InsiWorkerLags
+        expr: insi_worker_lag_entries > 10000
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }}: {{ $labels.worker }} lags behind the log"
+          description: "Reads on this node wait. Check its disk and processor."
+
+      - alert: InsiProcessRestarts
+        expr: increase(insi_process_restarts_total[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }}: {{ $labels.process }} keeps restarting"
+          description: "The log of the node says why: event=child_exited, and the lines before it."
+
+      - alert: InsiSlowDisk
+        expr: >-
+          histogram_quantile(0.99, rate(insi_log_fsync_duration_seconds_bucket[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} has a slow disk"
+          description: "One fsync in a hundred takes more than 100 ms. Every write waits for one."
+
+      - alert: InsiRequestsFail
+        expr: >-
+          sum by (instance) (rate(insi_http_requests_total{status=~"5..",route!="/readyz"}[5m]))
+          > 0.01 *
+          sum by (instance) (rate(insi_http_requests_total{route!="/readyz"}[5m]))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} fails more than 1% of the requests"
+          description: "The dashboard shows with which status, and docs/reference/http.md explains it."
+
+      - alert: InsiDiskFills
+        expr: insi_disk_free_bytes < insi_disk_size_bytes / 8
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of INSI node {{ $labels.instance }} fills up"
+          description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/operations/runbook.md."
+
+      - alert: InsiCacheFills
+        expr: insi_cache_used_bytes > 0.9 * insi_cache_limit_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Cache and queues of INSI node {{ $labels.instance }} are nearly full"
+          description: "Consume the queues, use shorter times to live, or raise cache.maxBytes."
+
+      - alert: InsiItemsDie
+        expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue items of INSI failed too often"
+          description: "They wait in a queue for dead items. docs/guide/jobs.md says what to do with them."
+
+      - alert: InsiSubscribersAtLimit
+        expr: insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} has room for few more subscribers"
+          description: "Add nodes, or raise sessions.maxConnections."
+
+      # A cluster that never made a backup has no time of one. It gets two days for its first.
+      - alert: InsiBackupOld
+        expr: >-
+          time() - max by (job) (insi_backup_timestamp_seconds) > 2 * 86400 or
+          (0 * max by (job) (up{job="insi"}) and max by (job) (up{job="insi"} offset 2d)
+          unless max by (job) (max_over_time(insi_backup_timestamp_seconds[2d])))
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ if $value }}The last backup of INSI is {{ $value | humanizeDuration }} old{{ else
+            }}No node of INSI reports a backup{{ end }}
+          description: "Run `insic backup`, and find out why nobody else did."
+
+      - alert: InsiCertificateExpires
+        expr: >-
+          min by (instance) (insi_certificate_expiry_timestamp_seconds) - time() < 14 * 86400 or
+          min by (instance) (insi_peer_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of INSI node {{ $labels.instance }} expires soon"
+          description: "In {{ $value | humanizeDuration }}. See \"New certificates\" in docs/operations/runbook.md."

@@ -1,0 +1,146 @@
+# The values of the INSI chart. docs/operations/containers.md is its manual.
+
+# The number of nodes: 1, 3, 5, 7 or 9. Three serve while one is lost, five while two are lost.
+# Change it with `helm upgrade`, which also changes the members of the cluster.
+replicas: 3
+
+scaleGuard:
+  # Lets the API server refuse a change of replicas that would leave the members as they are, such
+  # as `kubectl scale`. Installing it needs the right to create a ValidatingAdmissionPolicy.
+  enabled: true
+
+image:
+  # Build the image, and push it to a registry that your cluster can reach.
+  repository: insi
+  # Empty: the appVersion of the chart.
+  tag: ""
+  # sha256:… If set, it replaces the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Settings of cluster.yaml (docs/reference/configuration.md). The chart sets nodes, folders, secrets
+# and tls itself. A change restarts the pods, one after the other.
+config:
+  cache:
+    maxBytes: 256MiB
+  events:
+    retention: 64MiB
+  watch:
+    retention: 64MiB
+  gateway:
+    # insid's own default is half the cores of the machine, whatever the pod may use of them.
+    processes: 2
+
+# Cache, queues and events live on a memory volume, which counts for the memory limit. The chart
+# sizes that volume for the settings above, and refuses a limit that is too small for it.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# The volume of each node. It needs seven times the size of the data, and a fast fdatasync
+# (docs/operations/capacity.md). Kubernetes refuses a change of these values after the installation.
+persistence:
+  size: 10Gi
+  # Empty: the default class.
+  storageClass: ""
+
+# A Secret with the keys instanceSecret and rootPrefix. Empty: the chart makes one, and keeps it
+# through upgrades and `helm uninstall`. Tools that only render the chart, such as Argo CD, cannot
+# read that Secret again, so they need this value.
+existingSecret: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager makes it. Empty: no TLS. The
+  # certificate must be valid for *.<name>-nodes.<namespace>.svc.<clusterDomain>, and for the names
+  # that your clients use.
+  existingSecret: ""
+
+service:
+  type: ClusterIP
+  port: 8443
+  annotations: {}
+
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  timeZone: Etc/UTC
+  # How many backups to keep.
+  keep: 7
+  # A backup that takes longer fails, so that the next one can begin.
+  activeDeadlineSeconds: 21600
+  # The volume claim for backups. Empty: the chart makes one, and keeps it through `helm uninstall`.
+  existingClaim: ""
+  size: 20Gi
+  storageClass: ""
+  # All pods mount the claim while restore.file is set. With ReadWriteOnce, restore with replicas=1.
+  accessMode: ReadWriteMany
+
+restore:
+  # A file on the volume for backups. A new cluster begins with its data. Nothing is restored while
+  # any node has data, so the value may stay.
+  file: ""
+
+metrics:
+  # Both need the Prometheus Operator. Set the labels by which your Prometheus selects them.
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+
+podDisruptionBudget:
+  # Evictions take one node at a time. A single node gets no budget.
+  enabled: true
+
+# required: each pod needs a machine of its own. preferred: pods may share one, and fail together.
+podAntiAffinity: required
+# Replaces podAntiAffinity.
+affinity: {}
+# Empty: spread over zones, as far as possible.
+topologySpreadConstraints: []
+
+# The following values apply to the pods of the nodes and of all jobs.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# The pods do not use the Kubernetes API, and get no token for it.
+serviceAccountName: ""
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# Of the pods of the nodes.
+podAnnotations: {}
+
+# The jobs that take backups and change the members.
+jobs:
+  podAnnotations: {}
+  resources:
+    requests:
+      cpu: 50m
+      memory: 64Mi
+    limits:
+      memory: 256Mi
+
+# The address at which the nodes listen. Pods with IPv6 addresses need "[::]".
+bindAddress: 0.0.0.0
+clusterDomain: cluster.local
+nameOverride: ""
+fullnameOverride: ""

@@ -1,0 +1,87 @@
+"""What the chart renders, and which values it refuses."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+from chart import CHART, Manifests, Refused, helm
+
+from harness import binaries
+
+EVERYTHING = {
+    "backup": {"enabled": True},
+    "restore": {"file": "a.insi"},
+    "tls": {"existingSecret": "tls"},
+    "metrics": {"serviceMonitor": {"enabled": True}, "prometheusRule": {"enabled": True}},
+    "podLabels": {"team": "a"},
+    "podAnnotations": {"team": "a"},
+    "jobs": {"podAnnotations": {"team": "a"}},
+    "podAntiAffinity": "preferred",
+    "nodeSelector": {"disk": "ssd"},
+    "imagePullSecrets": [{"name": "registry"}],
+}
+
+
+def tmpfs(**values):
+    volumes = Manifests(**values).one("StatefulSet")["spec"]["template"]["spec"]["volumes"]
+    return next(one["emptyDir"]["sizeLimit"] for one in volumes if one["name"] == "shm")
+
+
+def test_it_passes_the_linter_and_has_the_version_of_the_server():
+    helm("lint", "--strict", "--kube-version", "1.30.0", CHART, values=EVERYTHING)
+    chart = yaml.safe_load(helm("show", "chart", CHART))
+    assert chart["version"] == chart["appVersion"]
+    assert (
+        f'INSI_VERSION "{chart["version"]}"' in Path(binaries.SOURCE, "base/version.h").read_text()
+    )
+
+
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ({"replicas": 2}, "replicas"),
+        ({"replica": 5}, "replica"),
+        ({"restore": {"file": "../a"}}, "file"),
+        ({"restore": {"file": "a"}, "backup": {"accessMode": "ReadWriteOnce"}}, "replicas=1"),
+        ({"config": {"dataDir": "/data"}}, "config.dataDir: the chart sets"),
+        ({"config": {"cache": {"maxBytes": "much"}}}, "config.cache.maxBytes must be a size"),
+        ({"config": {"cache": {"maxBytes": "1GiB"}}}, "must be at least 2191Mi"),
+        ({"resources": {"limits": {"memory": "730M"}}}, "must be at least 728Mi"),
+    ],
+)
+def test_values_that_are_refused(values, message):
+    with pytest.raises(Refused, match=message):
+        Manifests(**values)
+
+
+@pytest.mark.parametrize("size", ["1GiB", "1024MB", "1G", 1 << 30])
+def test_the_memory_volume_follows_the_settings(size):
+    limits = {"limits": {"memory": "2.5Gi"}}
+    assert tmpfs(config={"cache": {"maxBytes": size}}, resources=limits) == "1877Mi"
+
+
+def test_the_alerts_are_those_of_monitoring():
+    alerts = yaml.safe_load(Path(binaries.SOURCE, "monitoring/alerts.yml").read_text())
+    assert Manifests(**EVERYTHING).one("PrometheusRule")["spec"] == alerts
+
+
+def test_selectors_take_the_pods_of_nodes_and_not_of_jobs():
+    manifests = Manifests(**EVERYTHING)
+    jobs = [*manifests.all("Job"), manifests.one("CronJob")["spec"]["jobTemplate"]]
+    selectors = [service["spec"]["selector"] for service in manifests.all("Service")]
+    selectors.append(manifests.one("PodDisruptionBudget")["spec"]["selector"]["matchLabels"])
+    for owner in [manifests.one("StatefulSet"), *jobs]:
+        labels = owner["spec"]["template"]["metadata"]["labels"]
+        for selector in selectors:
+            assert (selector.items() <= labels.items()) == (owner not in jobs)
+
+
+def test_an_existing_secret_makes_every_rendering_the_same():
+    first, second = (Manifests(existingSecret="own", **EVERYTHING) for _ in range(2))
+    assert first.objects == second.objects and not first.all("Secret")
+
+
+def test_the_longest_name_of_a_release_fits():
+    manifests = Manifests(release="r" * 53, **EVERYTHING)
+    for kind, longest in {"StatefulSet": 52, "CronJob": 52, "Job": 63, "Service": 63}.items():
+        assert all(len(one["metadata"]["name"]) <= longest for one in manifests.all(kind))
