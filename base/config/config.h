@@ -2,11 +2,11 @@
  *
  * config_parse reads the whole text and reports all errors in one run, each with file, line and
  * key. It fills the struct only if there are no errors. It refuses unknown keys, duplicate keys,
- * wrong types, values out of range, and two nodes with the same binding. If
- * cache.defaultTTL, limits.maxValue or raft.heartbeat is not given, its default shrinks to fit
- * cache.maxTTL, limits.maxBody or raft.electionTimeout. The run time is linear in the length of the
- * text, whatever it contains. The struct owns its strings; config_fini frees them. Durations are in
- * ms, sizes in bytes.
+ * wrong types, values out of range, and two nodes with the same binding. If cache.defaultTTL,
+ * limits.maxValue or raft.heartbeat is not given, its default shrinks to fit cache.maxTTL,
+ * limits.maxBody or raft.electionTimeout. The run time is linear in the length of the text,
+ * whatever it contains. The struct owns its strings; config_fini frees them. Durations are in ms,
+ * sizes in bytes.
  */
 #ifndef INSI_BASE_CONFIG_H
 #define INSI_BASE_CONFIG_H

@@ -24,8 +24,8 @@ done
 
 # Scanners learn the versions from status.d, as in distroless images. dpkg knows a library under
 # /lib or /usr/lib, and the pattern matches both.
-packages=$(echo "$libraries" | sed -n 's|^\(/usr\)\{0,1\}/lib/|*/lib/|p' | xargs dpkg-query --search |
-    sed '/^diversion/d; s/:.*//' | sort -u)
+packages=$(echo "$libraries" | sed -n 's|^\(/usr\)\{0,1\}/lib/|*/lib/|p' |
+    xargs dpkg-query --search | sed '/^diversion/d; s/:.*//' | sort -u)
 for package in busybox ca-certificates $packages; do
     dpkg-query --status "$package" >"$root/var/lib/dpkg/status.d/$package"
     install -D -m 0644 "/usr/share/doc/$package/copyright" "$root/usr/share/doc/$package/copyright"
