@@ -4,7 +4,7 @@
 
 #include "base/utf8.h"
 #include "procs/gateway/http/form.h"
-#include "procs/gateway/http/h2o/framing.h"
+#include "procs/gateway/http/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/query.h"
 #include "procs/gateway/json/parse.h"

@@ -24,7 +24,7 @@
 #include "base/path.h"
 #include "ipc/helper.h"
 #include "procs/gateway/api/handlers.h"
-#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/request/hold.h"
 

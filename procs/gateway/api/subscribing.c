@@ -4,8 +4,8 @@
 #include <stdio.h>
 
 #include "base/error.h"
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/hold.h"

@@ -18,7 +18,7 @@
 
 #include "base/buf.h"
 #include "base/log_limit.h"
-#include "procs/gateway/http/h2o/framing.h"
+#include "procs/gateway/http/framing.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/loop/timers.h"
 #include "procs/process/process.h"
@@ -80,13 +80,13 @@ struct http {
     unsigned turn_requests; /* in a row, of that connection */
     uint64_t turn_until_ns; /* from the second of them on */
     unsigned connections, connections_max;
-    uint64_t memory_due_ns; /* h2o/body_memory.c: no check before */
+    uint64_t memory_due_ns; /* body_memory.c: no check before */
     uint64_t dropped;       /* requests that it refused, and has not logged yet */
     struct log_limit dropped_log_limit;
     struct log_limit pause_log_limit; /* of lines that say that no more can be accepted */
     h2o_timeout_t linger_timeout;     /* for http_linger */
     unsigned lingering;
-    h2o_linklist_t answered;   /* h2o/http1.c: connections to watch again */
+    h2o_linklist_t answered;   /* http1.c: connections to watch again */
     h2o_timeout_t cut_timeout; /* http2.c */
     h2o_linklist_t sessions;   /* http2.c: connections that speak HTTP/2 */
     size_t streamed_bytes;     /* body_stream.c: reserved for the bodies that were started */
@@ -110,12 +110,12 @@ struct http_connection { /* a socket's on_close.data */
     bool discards;      /* nothing follows the present answer */
     bool is_deaf;       /* something came while a request waits: nothing more is heard */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
-    uint64_t idle_since_ns, idle_written; /* h2o/http1.c: when, and after how many bytes */
+    uint64_t idle_since_ns, idle_written; /* http1.c: when, and after how many bytes */
     struct timeval accepted_at;           /* of the TCP connection */
     h2o_timeout_entry_t handshake;        /* limits the handshake of TLS */
-    h2o_linklist_t answered;              /* h2o/http1.c: in http->answered */
-    struct http_framing hidden;           /* h2o/http1.c: the body that h2o does not know of */
-    bool has_head;                        /* h2o/http1.c: it has looked at the present request */
+    h2o_linklist_t answered;              /* http1.c: in http->answered */
+    struct http_framing hidden;           /* http1.c: the body that h2o does not know of */
+    bool has_head;                        /* http1.c: it has looked at the present request */
     h2o_linklist_t body_streams;          /* body_stream.c */
 };
 
@@ -139,7 +139,7 @@ static inline uint64_t http_answer_ms(uint64_t bytes)
 /* The largest body of any call: that of two values. */
 uint64_t http_body_max(const struct http *http);
 
-/* How much memory the requests of a gateway may take together (h2o/body_memory.h). */
+/* How much memory the requests of a gateway may take together (body_memory.h). */
 uint64_t http_memory_bytes(const struct http *http);
 
 /* A body that is refused before it was read is still on its way. Closing the connection would reset

@@ -8,7 +8,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/h2o/private.h"
+#include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/tcp.h"
 #include "shm/metrics.h"
 

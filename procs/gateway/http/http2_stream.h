@@ -126,7 +126,7 @@ void http2_refuse(h2o_req_t *request);
 /* Answers a request if it was refused. False: it was not. */
 bool http2_answer_refused(struct http *http, h2o_req_t *request);
 
-/* See http_abort and http_taken (h2o/await.h). */
+/* See http_abort and http_taken (await.h). */
 void http2_abort(h2o_req_t *request);
 uint64_t http2_taken(h2o_req_t *request);
 

@@ -1,4 +1,4 @@
-/* server.c - configures h2o, accepts connections, and lets their requests take turns. */
+/* server.c - configures h2o and TLS, accepts connections, and lets their requests take turns. */
 #include "procs/gateway/http/server.h"
 
 #include <errno.h>
@@ -10,12 +10,12 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/tls_files.h"
+#include "procs/gateway/http/body_memory.h"
 #include "procs/gateway/http/body_stream.h"
-#include "procs/gateway/http/h2o/body_memory.h"
-#include "procs/gateway/http/h2o/http1.h"
+#include "procs/gateway/http/http1.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
-#include "procs/gateway/http/tls.h"
 #include "shm/metrics.h"
 
 #define HTTP_BODY_SLACK_BYTES (1u << 20)
@@ -181,7 +181,7 @@ static void http_accept_on_timeout(h2o_timeout_entry_t *entry)
 }
 
 /* h2o_accept would use h2o's own HTTP/2. It would also parse a request that arrives with the end of
- * the handshake before h2o/http1.h can look at it. */
+ * the handshake before http1.h can look at it. */
 static void http_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
 {
     struct http_connection *connection = socket->on_close.data;
@@ -246,6 +246,39 @@ static void http_on_sweep_timer(void *arg)
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
+
+static const h2o_iovec_t http_alpn_1[] = {{(char *)"http/1.1", 8}, {NULL, 0}};
+static const h2o_iovec_t http_alpn_2_and_1[] = {
+    {(char *)"h2", 2}, {(char *)"http/1.1", 8}, {NULL, 0}};
+
+/* Makes the context for clients, with the configured certificate chain and key. E_INVALID after
+ * logging which file cannot be used, and why. */
+static int http_make_tls(SSL_CTX **out, const struct config *config)
+{
+    static const unsigned char session_context[] = "insi";
+    const struct tls_files files = tls_files_of_clients(config);
+    struct tls_fault fault = {0};
+    *out = NULL;
+    SSL_CTX *ssl = SSL_CTX_new(TLS_server_method());
+    CHECK(ssl != NULL);
+    CHECK(SSL_CTX_set_min_proto_version(ssl, TLS1_2_VERSION) == 1);
+    /* Sessions are not resumed: several processes share the port, and none would know another's. */
+    SSL_CTX_set_options(ssl, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION | SSL_OP_NO_TICKET |
+                                 SSL_OP_CIPHER_SERVER_PREFERENCE);
+    SSL_CTX_set_session_cache_mode(ssl, SSL_SESS_CACHE_OFF);
+    CHECK(SSL_CTX_set_session_id_context(ssl, session_context, sizeof(session_context) - 1) == 1);
+    SSL_CTX_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS); /* idle connections keep none */
+    if (tls_files_use_pair(ssl, &files, &fault) != 0) {
+        LOG_ERROR("certificate_refused", LOG_STR("setting", fault.setting),
+                  LOG_STR("file", fault.file), LOG_STR("error", fault.text));
+        SSL_CTX_free(ssl);
+        return E_INVALID;
+    }
+    h2o_ssl_register_alpn_protocols(ssl, config->gateway.http2 ? http_alpn_2_and_1 : http_alpn_1);
+    metric_set(&metrics->certificate_expiry_timestamp_seconds, (uint64_t)tls_files_expiry_s(ssl));
+    *out = ssl;
+    return 0;
+}
 
 static h2o_hostconf_t *http_host(struct http *http, const char *name, enum http_port port)
 {
@@ -340,7 +373,7 @@ static void http_on_stop_timer(void *arg);
 void http_open(struct http *http)
 {
     SSL_CTX *ssl = NULL;
-    if (http->process->config.tls.enabled && tls_make(&ssl, &http->process->config) != 0)
+    if (http->process->config.tls.enabled && http_make_tls(&ssl, &http->process->config) != 0)
         process_exit(http->process, 1);
     timer_init(&http->sweep_timer, http->timers, http_on_sweep_timer, http);
     timer_init(&http->yield_timer, http->timers, http_on_yield_timer, http);
@@ -366,7 +399,7 @@ void http_reload(struct http *http)
     http_count_descriptors(http);
     if (!http->process->config.tls.enabled || old == NULL)
         return; /* whether there is TLS is settled at the start */
-    if (tls_make(&fresh, &http->process->config) != 0)
+    if (http_make_tls(&fresh, &http->process->config) != 0)
         return;
     listener->accept.ssl_ctx = fresh;
     SSL_CTX_free(old); /* connections hold it as long as they need it */

@@ -6,7 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "ipc/popped.h"
-#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/hold.h"
 #include "procs/gateway/request/idempotency_key.h"

@@ -3,7 +3,7 @@
 #include "procs/gateway/request/hold.h"
 
 #include "base/check.h"
-#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/apikeys.h"
 

@@ -4,8 +4,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "procs/gateway/http/await.h"
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/h2o/await.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/http/response_stream.h"

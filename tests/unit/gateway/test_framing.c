@@ -2,7 +2,7 @@
 #include <criterion/criterion.h>
 #include <string.h>
 
-#include "procs/gateway/http/h2o/framing.h"
+#include "procs/gateway/http/framing.h"
 
 #define LINE "POST /db/api/v1/set HTTP/1.1\r\nHost: x\r\n"
 

@@ -1,5 +1,5 @@
 /* body_memory.c - adds up the buffers of all requests, and refuses those that do not fit. */
-#include "procs/gateway/http/h2o/body_memory.h"
+#include "procs/gateway/http/body_memory.h"
 
 #include <stdio.h>
 #include <sys/socket.h>
@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/duty_cycle.h"
 #include "base/log.h"
-#include "procs/gateway/http/h2o/private.h"
+#include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"

@@ -5,8 +5,8 @@
  * somebody else's (request smuggling, RFC 9112 section 11.2). Such requests are refused, and their
  * connection is closed.
  */
-#ifndef INSI_GATEWAY_HTTP_H2O_FRAMING_H
-#define INSI_GATEWAY_HTTP_H2O_FRAMING_H
+#ifndef INSI_GATEWAY_HTTP_FRAMING_H
+#define INSI_GATEWAY_HTTP_FRAMING_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -1,13 +1,13 @@
 /* framing.c - reads the lengths in a head, and decodes chunks. h2o keeps the headers in question to
  * itself, but the head stays in the connection's buffer until the request has been answered. */
-#include "procs/gateway/http/h2o/framing.h"
+#include "procs/gateway/http/framing.h"
 
 #include <string.h>
 
 #include <openssl/crypto.h>
 
 #include "base/limits.h"
-#include "procs/gateway/http/h2o/private.h"
+#include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http_request.h"
 
 /* ---- heads ----------------------------------------------------------------------------------- */

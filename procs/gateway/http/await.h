@@ -1,6 +1,6 @@
 /* await.h - a client's socket while its request waits, or while its answer lasts. */
-#ifndef INSI_GATEWAY_HTTP_H2O_AWAIT_H
-#define INSI_GATEWAY_HTTP_H2O_AWAIT_H
+#ifndef INSI_GATEWAY_HTTP_AWAIT_H
+#define INSI_GATEWAY_HTTP_AWAIT_H
 
 #include "procs/gateway/http/connection.h"
 

@@ -6,8 +6,8 @@
  * empty one. h2o then hands the request over at once, and this module reads the real body from the
  * socket.
  */
-#ifndef INSI_GATEWAY_HTTP_H2O_HTTP1_H
-#define INSI_GATEWAY_HTTP_H2O_HTTP1_H
+#ifndef INSI_GATEWAY_HTTP_HTTP1_H
+#define INSI_GATEWAY_HTTP_HTTP1_H
 
 #include "procs/gateway/http/connection.h"
 

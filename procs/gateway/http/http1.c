@@ -1,5 +1,5 @@
 /* http1.c - looks at heads, reads streamed bodies, rewrites h2o's errors, and ends slow clients. */
-#include "procs/gateway/http/h2o/http1.h"
+#include "procs/gateway/http/http1.h"
 
 #include <sys/socket.h>
 
@@ -10,8 +10,8 @@
 #include "base/limits.h"
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/cors.h"
-#include "procs/gateway/http/h2o/framing.h"
-#include "procs/gateway/http/h2o/private.h"
+#include "procs/gateway/http/framing.h"
+#include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
 #include "procs/gateway/http/tcp.h"

@@ -1,11 +1,11 @@
 /* await.c - over HTTP/1, h2o does not read a socket until it has answered, so we borrow it. */
-#include "procs/gateway/http/h2o/await.h"
+#include "procs/gateway/http/await.h"
 
 #include <errno.h>
 #include <poll.h>
 #include <sys/socket.h>
 
-#include "procs/gateway/http/h2o/private.h"
+#include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http2_stream.h"
 #include "procs/gateway/http/tcp.h"
 

@@ -9,8 +9,8 @@
  * comes, and copies it each time. All such buffers together take no more than http_memory_bytes, so
  * that clients cannot make a gateway run out of memory with bodies that they only announce.
  */
-#ifndef INSI_GATEWAY_HTTP_H2O_BODY_MEMORY_H
-#define INSI_GATEWAY_HTTP_H2O_BODY_MEMORY_H
+#ifndef INSI_GATEWAY_HTTP_BODY_MEMORY_H
+#define INSI_GATEWAY_HTTP_BODY_MEMORY_H
 
 #include "procs/gateway/http/connection.h"
 
