@@ -220,12 +220,17 @@ bool request_is_for_stream(const struct request *request)
 }
 
 /* Browsers send Sec-Fetch-Mode only over TLS and to localhost. Elsewhere an EventSource is known by
- * what it accepts, and by a header that sets a browser apart from a program such as insic. */
+ * what it accepts, and by a header that sets a browser apart from a program such as insic.
+ * Every fetch() sends Sec-Fetch-Mode, also in Node.js, so it says that it can read an error. */
 static bool request_is_of_page(const h2o_req_t *http)
 {
+    struct slice accept = http_header(http, "accept");
+    if (accept.len > 0 &&
+        h2o_contains_token(accept.data, accept.len, H2O_STRLIT("application/json"), ','))
+        return false;
     if (http_header(http, "sec-fetch-mode").len > 0)
         return true;
-    return slice_equal(http_header(http, "accept"), slice_text("text/event-stream")) &&
+    return slice_equal(accept, slice_text("text/event-stream")) &&
            (slice_begins_with(http_header(http, "user-agent"), slice_text("Mozilla/")) ||
             http_header(http, "origin").len > 0 || http_header(http, "referer").len > 0);
 }

@@ -86,6 +86,9 @@ Test(pages, an_event_source_that_is_refused_for_a_while_comes_again)
     expect(ask(stream, page), 200, "access-control-allow-origin: https://app.example.org", true);
     expect(ask("GET " BASE "/get?key=k", page), 503, "text/event-stream", false);
 
+    expect(ask(stream, "Sec-Fetch-Mode: cors\r\nAccept: text/event-stream, application/json\r\n"),
+           503, "content-type: application/json", true);
+
     /* Over plain HTTP, browsers send no Sec-Fetch-Mode. */
     expect(ask(stream, ACCEPT "User-Agent: Mozilla/5.0\r\n"), 200, "text/event-stream", true);
     expect(ask(stream, ACCEPT PAGE), 200, "text/event-stream", true);
