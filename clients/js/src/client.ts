@@ -85,8 +85,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
   }
 
   /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
-  async publish(topic: string, value: unknown, options?: CallOptions): Promise<number> {
-    return (await this.#transport.write("/events", eventFields(topic, value), options)).index;
+  async publish(topic: string, data: unknown, options?: CallOptions): Promise<number> {
+    return (await this.#transport.write("/events", eventFields(topic, data), options)).index;
   }
 
   /** The events of a topic, or of a prefix followed by `*`: in order, each once, or else a gap. */
@@ -99,7 +99,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return watch(this.#transport, prefix, options);
   }
 
-  /** A map of the keys with a prefix, which stays current. Resolves when it is loaded. */
+  /** A map of the keys with a prefix, which stays current. The signal cancels only its loading. */
   mirror(prefix: string, options: MirrorOptions = {}): Promise<Mirror> {
     return Mirror.load(this.#transport, prefix, options, this.#context.report);
   }

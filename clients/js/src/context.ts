@@ -11,12 +11,18 @@ export class Context {
   readonly #settings: Settings;
   readonly #tasks = new Set<Promise<void>>();
   readonly #closing = new AbortController();
+  readonly #releasing = new AbortController();
   readonly #closed = new AbortController();
   #done: Promise<void> | undefined;
 
   constructor(settings: Settings) {
     this.#settings = settings;
     this.transport = new Transport(settings, this.#closed.signal);
+  }
+
+  /** Ends the waits for locks, which must not be granted what `close` releases. */
+  get releasing(): AbortSignal {
+    return this.#releasing.signal;
   }
 
   /** Passes on an error that no caller waits for. A faulty handler must not end the work. */
@@ -51,6 +57,7 @@ export class Context {
     this.#closing.abort(reason);
     // Running jobs may still need their locks, their mirrors and the transport.
     await Promise.allSettled(this.#tasks);
+    this.#releasing.abort(reason);
     await Promise.all([...this.held].map((release) => release().catch(this.report)));
     this.#closed.abort(reason);
     await this.#settings.disconnect?.();

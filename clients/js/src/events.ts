@@ -6,7 +6,7 @@ export interface TopicEvent {
   type: "event";
   topic: string;
   /** What was published: any JSON value, or a Uint8Array for bytes that are not UTF-8. */
-  value: unknown;
+  data: unknown;
   /** The place in the cluster's log. The events of a transaction share it. */
   index: number;
   emittedAt: Date;
@@ -30,9 +30,9 @@ type Frame =
 
 function parse(frame: Frame, cursor = ""): TopicEvent | Gap {
   if ("gap" in frame) return { type: "gap", ...frame.gap, rewound: !!frame.rewound, cursor };
-  const { topic, data, encoding, index } = frame;
-  const value = typeof data === "string" ? decode(data, encoding) : data;
-  return { type: "event", topic, value, index, emittedAt: new Date(frame.emitted_at), cursor };
+  const { topic, encoding, index } = frame;
+  const data = typeof frame.data === "string" ? decode(frame.data, encoding) : frame.data;
+  return { type: "event", topic, data, index, emittedAt: new Date(frame.emitted_at), cursor };
 }
 
 export function subscribe(transport: Transport, topic: string, options: StreamOptions) {

@@ -15,6 +15,9 @@ export interface HttpRequest {
 /** Browsers must neither keep responses nor queue equal requests. Node's fetch has no cache. */
 const CACHE = "location" in globalThis ? "no-store" : undefined;
 
+/** A timer of more seconds would fire at once. */
+const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
+
 const UTF8 = new TextDecoder();
 
 /** One request to one node, and its response. Whoever creates it must close it. */
@@ -53,7 +56,7 @@ export class Exchange {
   /** Fails the exchange unless the next thing happens within this time. */
   expect(seconds: number): void {
     clearTimeout(this.#timer);
-    if (seconds === Infinity || this.#isClosed) return;
+    if (seconds > LONGEST_TIMER || this.#isClosed) return;
     this.#timer = setTimeout(() => {
       this.fail(new OutcomeUnknown(`${this.node} was silent for ${seconds.toFixed(1)} s`));
     }, seconds * 1000);

@@ -2,38 +2,11 @@
 
 import * as errors from "./errors.js";
 
-const CLASSES: Partial<Record<string, typeof errors.InsiError>> = {
-  API_KEY_NOT_FOUND: errors.ApiKeyNotFound,
-  AUTHENTICATION_FAILED: errors.AuthenticationFailed,
-  BAD_REQUEST: errors.BadRequest,
-  BATCH_TOO_LARGE: errors.BatchTooLarge,
-  CONFLICT: errors.Conflict,
-  FORBIDDEN: errors.Forbidden,
-  INTERNAL: errors.Internal,
-  KEY_REUSED: errors.KeyReused,
-  KEY_TOO_LONG: errors.KeyTooLong,
-  LEASE_LOST: errors.LeaseLost,
-  LOCK_LOST: errors.LockLost,
-  METHOD_NOT_ALLOWED: errors.MethodNotAllowed,
-  NO_LEADER: errors.NoLeader,
-  NOT_A_NUMBER: errors.NotANumber,
-  NOT_FOUND: errors.NotFound,
-  OUTCOME_UNKNOWN: errors.OutcomeUnknown,
-  OVERFLOW: errors.Overflow,
-  PAYLOAD_TOO_LARGE: errors.PayloadTooLarge,
-  PRECONDITION_FAILED: errors.PreconditionFailed,
-  QUEUE_EMPTY: errors.QueueEmpty,
-  QUEUE_NOT_FOUND: errors.QueueNotFound,
-  QUOTA_EXCEEDED: errors.QuotaExceeded,
-  RANGE_NOT_SATISFIABLE: errors.RangeNotSatisfiable,
-  RATE_LIMITED: errors.RateLimited,
-  STORAGE_FULL: errors.StorageFull,
-  TOO_MANY_SESSIONS: errors.TooManySessions,
-  TTL_TOO_LONG: errors.TtlTooLong,
-  UPGRADE_PENDING: errors.UpgradePending,
-  UPGRADE_REQUIRED: errors.UpgradeRequired,
-  VALUE_TOO_LARGE: errors.ValueTooLarge,
-};
+/** The class of an `error_type`: KEY_TOO_LONG is KeyTooLong. */
+function classOf(type: string): typeof errors.InsiError | undefined {
+  const name = type.toLowerCase().replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase());
+  return Object.entries(errors).find(([exported]) => exported === name)?.[1];
+}
 
 /** Node's codes for a certificate that is not trusted, and for a port that speaks no TLS. */
 const TLS_REFUSED = /CERT|^UNABLE_TO_|^ERR_SSL_WRONG_VERSION_NUMBER$/;
@@ -67,7 +40,7 @@ export function refusalOf(node: string, response: Response, text: string): error
   }
   if (typeof body?.error_type === "string") {
     const { error_type: type, message = type, reason, call } = body;
-    const known = reason === "below_zero" ? errors.Insufficient : CLASSES[type];
+    const known = reason === "below_zero" ? errors.Insufficient : classOf(type);
     const Class = known ?? (status === 503 ? errors.Unavailable : errors.InsiError);
     return new Class(message, { status, reason, call, retryAfter });
   }

@@ -1,6 +1,5 @@
 import { LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
-import { now } from "./time.js";
 import { Transaction } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, Payload } from "./value.js";
@@ -30,6 +29,7 @@ export class Job extends Payload {
   readonly #transport: Transport;
   readonly #lease: Lease;
   #isSettled = false;
+  #wasReturned = false;
 
   /** @internal */
   constructor(
@@ -55,28 +55,28 @@ export class Job extends Payload {
     return this.#lease.lost;
   }
 
-  /** Completes the job, together with all calls of `tx`. Throws LeaseLost if it is too late. */
+  /**
+   * Completes the job, together with all calls of `tx`. Throws LeaseLost if it is too late. It can
+   * be repeated after any failure, since only one ack succeeds.
+   */
   async ack(options?: CallOptions): Promise<void> {
-    if (this.tx.size === 1) {
-      this.tx.seal();
-      await this.#send("/queue/ack", {}, options);
-    } else if (!this.tx.isCommitted) {
-      await this.tx.commit(options);
-    }
+    if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
+    this.tx.seal();
+    if (this.tx.size === 1) await this.#send("/queue/ack", {}, options);
+    else if (!this.tx.isCommitted) await this.tx.send(options);
     this.settle();
   }
 
   /** Returns the job to its queue as a failed attempt. The calls of `tx` do not happen. */
   async nack(options?: NackOptions): Promise<void> {
     this.settle();
+    this.#wasReturned = true; // the cluster would still take an ack
     await this.#send("/queue/nack", { delay: options?.delay }, options);
   }
 
   /** Lets the lease end this many seconds from now. */
   async extend(lease: number, options?: CallOptions): Promise<void> {
-    const sentAt = now();
-    await this.#send("/queue/extend", { lease }, options);
-    this.#lease.moveEnd(sentAt + lease);
+    await this.#lease.extend(lease, () => this.#send("/queue/extend", { lease }, options));
   }
 
   /** @internal */

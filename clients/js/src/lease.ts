@@ -26,6 +26,7 @@ export class Lease {
   #isKept = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #renewal: AbortController | undefined;
+  #lastMove: Promise<void> | undefined;
 
   constructor(transport: Transport, terms: Terms, end: number) {
     this.#transport = transport;
@@ -63,9 +64,9 @@ export class Lease {
     this.#schedule();
   }
 
-  /** Records that the cluster has moved the end. */
-  moveEnd(end: number): void {
-    this.#end = end;
+  /** Lets the lease end after `ttl`, by a call of the caller's own. */
+  async extend(ttl: number, call: () => Promise<unknown>): Promise<void> {
+    await this.#moveEnd(ttl, call);
     this.#schedule();
   }
 
@@ -96,13 +97,22 @@ export class Lease {
     this.#timer = setTimeout(() => this.#schedule(), Math.max(next - now(), 0) * 1000);
   }
 
-  async #renew(signal: AbortSignal | undefined): Promise<void> {
+  /** One such call runs at a time, or the cluster might apply them in another order. */
+  #moveEnd(ttl: number, call: () => Promise<unknown>): Promise<void> {
+    const move = async () => {
+      // Any attempt may be the one that counts, so the time runs from the first.
+      const sentAt = now();
+      await call();
+      this.#end = sentAt + ttl;
+    };
+    return (this.#lastMove = this.#lastMove?.then(move, move) ?? move());
+  }
+
+  #renew(signal: AbortSignal | undefined): Promise<void> {
     const { path, fields, ttl } = this.#terms;
     const patience = Math.min(ttl / 4, this.#transport.patience);
-    // Any attempt may be the one that counts, so the time runs from the first.
-    const sentAt = now();
-    await this.#transport.send(post(path, fields), { effect: "keyed", signal, patience });
-    this.#end = sentAt + ttl;
+    const policy = { effect: "keyed", signal, patience } as const;
+    return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy));
   }
 
   async #renewUntilLost(): Promise<void> {

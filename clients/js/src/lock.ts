@@ -3,7 +3,7 @@ import { LockLost } from "./errors.js";
 import { isTransient } from "./failures.js";
 import { Lease } from "./lease.js";
 import { waitInLine } from "./line.js";
-import { checkDuration, now } from "./time.js";
+import { checkDuration, now, Scope } from "./time.js";
 import type { CallOptions } from "./transport.js";
 
 export interface LockOptions extends CallOptions {
@@ -68,6 +68,15 @@ export class Lock implements AsyncDisposable {
 }
 
 export async function acquire(context: Context, key: string, options: LockOptions): Promise<Lock> {
+  const scope = new Scope(options.signal, context.releasing);
+  try {
+    return await waitForLock(context, key, { ...options, signal: scope.signal });
+  } finally {
+    scope.detach();
+  }
+}
+
+async function waitForLock(context: Context, key: string, options: LockOptions): Promise<Lock> {
   const { ttl = 30, wait = Infinity, owner, limit, signal } = options;
   checkDuration("ttl", ttl);
   const end = now() + wait;

@@ -8,7 +8,7 @@ import { encode, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
 
 export interface QueueOptions {
-  /** The seconds after which the job of a dead worker returns. Default: 30. */
+  /** The seconds after which the job of a dead worker returns. Default: the queue's, or 30. */
   lease?: number | undefined;
   /** A job that has failed this often moves to the queue `dead`. */
   maxAttempts?: number | undefined;
@@ -25,11 +25,13 @@ export interface PopOptions extends CallOptions {
   wait?: number | undefined;
 }
 
+const DEFAULT_LEASE = 30;
+
 /** A queue of jobs. Its first use creates it with its settings, and again after it was deleted. */
 export class Queue {
   readonly #context: Context;
-  readonly #lease: number;
   readonly #settings: object;
+  #lease: number | undefined;
   #isPrepared: boolean;
 
   /** @internal */
@@ -39,8 +41,8 @@ export class Queue {
     { lease, maxAttempts, dead }: QueueOptions,
   ) {
     this.#context = context;
-    this.#lease = lease ?? 30;
-    checkDuration("lease", this.#lease);
+    if (lease !== undefined) checkDuration("lease", lease);
+    this.#lease = lease;
     this.#settings = { lease, max_attempts: maxAttempts, dead };
     this.#isPrepared = (lease ?? maxAttempts ?? dead) === undefined;
   }
@@ -112,7 +114,8 @@ export class Queue {
 
   async #take(count: number, wait: number, signal: AbortSignal | undefined): Promise<Job[]> {
     const { transport } = this.#context;
-    const fields = { key: this.name, lease: this.#lease, count };
+    const lease = (this.#lease ??= await this.#readLease(signal));
+    const fields = { key: this.name, lease, count };
     type Body = JobBody & { items?: JobBody[] };
     try {
       const { body, sentAt } = await this.#use({ signal }, () =>
@@ -120,11 +123,19 @@ export class Queue {
       );
       // Nodes before 0.4.0 send no `items` for a count of 1.
       const items = body.items ?? [body];
-      return items.map((item) => new Job(transport, this.name, item, this.#lease, sentAt));
+      return items.map((item) => new Job(transport, this.name, item, lease, sentAt));
     } catch (error) {
       if (error instanceof QueueEmpty) return [];
       throw error;
     }
+  }
+
+  /** Every pop names its lease, because one without may delete the job at once. */
+  async #readLease(signal: AbortSignal | undefined): Promise<number> {
+    type Page = { data: { key: string; lease?: number }[] };
+    const query = { prefix: this.name, limit: 1 };
+    const { data } = await this.#context.transport.read<Page>("/queue/list", query, { signal });
+    return data.find(({ key }) => key === this.name)?.lease ?? DEFAULT_LEASE;
   }
 
   async #use<Result>(options: CallOptions | undefined, call: () => Promise<Result>) {

@@ -25,7 +25,7 @@ export interface RateLimitOptions extends CallOptions {
 }
 
 export interface RegisterOptions extends CallOptions {
-  /** The seconds for which the entry outlives the program. Default: 30. */
+  /** The seconds for which the entry outlives the program. Default: 10. */
   ttl?: number | undefined;
 }
 
@@ -56,7 +56,7 @@ export async function register(
   context: Context,
   key: string,
   value: Value,
-  { ttl = 30, signal }: RegisterOptions,
+  { ttl = 10, signal }: RegisterOptions,
 ): Promise<Registration> {
   const { transport } = context;
   checkDuration("ttl", ttl);

@@ -22,8 +22,11 @@ interface Block {
 /** The seconds between two pings. A stream is dead when two are missing, and a second more. */
 const PING = 2;
 
-/** Nodes before 0.4.0 ping by their own setting, and do not name it. */
-const SILENCE_OF_OLD_NODES = 300;
+/** Nodes before 0.4.0 ping by their own setting, every 30 s by default, and do not name it. */
+const SILENCE_OF_OLD_NODES = 65;
+
+/** JSON among these asks for a refusal as an error, not as the empty stream of an EventSource. */
+const ACCEPT = "text/event-stream, application/json";
 
 async function* blocksOf(exchange: Exchange, silence: number): AsyncGenerator<Block, void> {
   const decoder = new TextDecoder();
@@ -148,7 +151,8 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
 /** The blocks of one connection. Its end is an error. */
 async function* connect(transport: Transport, exchange: Exchange, path: string) {
   const { node } = exchange;
-  const { headers } = await transport.start(exchange, { method: "GET", path }, transport.patience);
+  const request = { method: "GET", path, headers: { accept: ACCEPT } };
+  const { headers } = await transport.start(exchange, request, transport.patience);
   if (!headers.get("content-type")?.startsWith("text/event-stream")) {
     throw new UnexpectedResponse(`the response of ${node} is not a stream of an INSI server`);
   }
@@ -158,7 +162,7 @@ async function* connect(transport: Transport, exchange: Exchange, path: string) 
     isAccepted ||= block.id !== undefined || block.data !== undefined;
     if (isAccepted) yield block;
   }
-  // In place of 429 and 503, a node sends browsers and Node's fetch a stream without content.
+  // In place of 429 and 503, nodes before 0.4.0 send fetch a stream without content.
   throw new Unavailable(`${node} has ${isAccepted ? "ended" : "refused"} the stream`);
 }
 

@@ -107,9 +107,9 @@ export class Transaction {
     return this.#add("push", key, "/queue/push", fields, { queue });
   }
 
-  publish(topic: string, value: unknown): this {
+  publish(topic: string, data: unknown): this {
     // The caller may change the object before the commit.
-    const fields = JSON.parse(JSON.stringify(eventFields(topic, value))) as object;
+    const fields = JSON.parse(JSON.stringify(eventFields(topic, data))) as object;
     return this.#add("publish", topic, "/events", fields);
   }
 
@@ -153,6 +153,14 @@ export class Transaction {
   async commit(options?: CallOptions): Promise<Committed> {
     this.#checkOpen();
     this.seal();
+    return this.send(options);
+  }
+
+  /**
+   * Commits, even if that was tried before.
+   * @internal
+   */
+  async send(options: CallOptions | undefined): Promise<Committed> {
     const steps = this.#steps;
     const fields = { do: steps.map((step) => step.body) };
     for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);

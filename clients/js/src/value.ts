@@ -90,6 +90,6 @@ export function digits(amount: Amount): string {
 }
 
 /** The fields of a request that publishes bytes, or anything that JSON can hold. */
-export function eventFields(topic: string, value: unknown): object {
-  return { topic, ...(isBytes(value) ? encode({ data: value }) : { data: value }) };
+export function eventFields(topic: string, data: unknown): object {
+  return { topic, ...(isBytes(data) ? encode({ data }) : { data }) };
 }

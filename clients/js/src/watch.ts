@@ -1,6 +1,7 @@
 import { Closed } from "./errors.js";
 import { Stream, type StreamOptions } from "./stream.js";
-import type { Transport } from "./transport.js";
+import { onAbort } from "./time.js";
+import type { CallOptions, Transport } from "./transport.js";
 import { decode, type Value } from "./value.js";
 
 export interface WatchOptions extends StreamOptions {
@@ -27,7 +28,7 @@ export interface Update {
   cursor: string | undefined;
 }
 
-export interface MirrorOptions extends Omit<WatchOptions, "after"> {
+export interface MirrorOptions extends Pick<WatchOptions, "of">, CallOptions {
   /** Is called after each change of the mirror, but not for its first state. */
   onChange?: ((mirror: Mirror) => void) | undefined;
 }
@@ -72,8 +73,9 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
     report: (error: unknown) => void,
   ): Promise<Mirror> {
     const { of, signal, onChange } = options;
-    const mirror = new Mirror(watch(transport, prefix, { of, signal }));
-    return new Promise((resolve, reject) => {
+    const mirror = new Mirror(watch(transport, prefix, { of }));
+    const unlink = signal && onAbort(signal, () => void mirror.close());
+    return new Promise<Mirror>((resolve, reject) => {
       let isLoaded = false;
       const announce = () => {
         try {
@@ -94,7 +96,7 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
           (isLoaded ? report : reject)(error);
         },
       );
-    });
+    }).finally(unlink);
   }
 
   /** The index of the last change. It reaches that of a write when the mirror shows the write. */

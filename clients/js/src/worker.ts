@@ -1,6 +1,6 @@
 import type { Context } from "./context.js";
 import { LeaseLost, QueueNotFound } from "./errors.js";
-import { isOutage } from "./failures.js";
+import { isOutage, isTransient } from "./failures.js";
 import type { Job } from "./job.js";
 import { HOLD } from "./line.js";
 import { backoff, onAbort, sleep } from "./time.js";
@@ -34,6 +34,19 @@ export function work(context: Context, take: Take, handler: Handler, options: Wo
     context.report(error, onError && ((error) => onError(error, job)));
   }
 
+  /** Outlasts an outage while the lease does. That is safe, because only one ack can succeed. */
+  async function complete(job: Job, stop: AbortSignal): Promise<void> {
+    for (let failures = 1; !job.isSettled; failures++) {
+      try {
+        await job.ack();
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+        report(error, job);
+        if (job.lost.aborted || !(await sleep(backoff(failures, 1), stop))) return;
+      }
+    }
+  }
+
   async function perform(job: Job, stop: AbortSignal): Promise<void> {
     try {
       if (!stop.aborted && job.lease.isStale) await job.lease.refresh(undefined);
@@ -44,7 +57,7 @@ export function work(context: Context, take: Take, handler: Handler, options: Wo
       job.lease.watch({ renew: true });
       try {
         await handler(job);
-        if (!job.isSettled) await job.ack();
+        await complete(job, stop);
       } catch (error) {
         report(error, job);
         if (!job.isSettled) await job.nack({ delay: retryDelay(job) }).catch(unlessGone);

@@ -3,7 +3,7 @@ import { getEventListeners } from "node:events";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 
-import { Closed, connect, OutcomeUnknown, type Job, type Value } from "insi";
+import { Closed, connect, LeaseLost, OutcomeUnknown, type Job, type Value } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, serve } from "./helpers.js";
@@ -141,7 +141,7 @@ describe("a lock whose grant took long", () => {
 });
 
 describe("streams", () => {
-  test("a stream without content is a refusal, as nodes send it to fetch", async () => {
+  test("a stream without content is a refusal, as old nodes send it to fetch", async () => {
     const refusing = await serve((_, response) => {
       response.setHeader("content-type", "text/event-stream").end("retry: 5000\n\n");
     });
@@ -149,7 +149,21 @@ describe("streams", () => {
     const db = client({ endpoints: [refusing, process.env.INSI_ENDPOINT ?? ""] });
     const events = await db.subscribe("t").ready();
     await db.publish("t", 1);
-    expect((await events.next()).value).toMatchObject({ value: 1 });
+    expect((await events.next()).value).toMatchObject({ data: 1 });
+  });
+
+  test("the signal of a mirror cancels only its loading", async () => {
+    const db = client();
+    const stop = new AbortController();
+    const [changed, onChange] = latch();
+    const mirror = await db.mirror("outlives/", { signal: stop.signal, onChange });
+    const loading = db.mirror("outlives/", stop);
+    stop.abort("enough");
+    await expect(loading).rejects.toBe("enough");
+    await expect(db.mirror("outlives/", stop)).rejects.toBe("enough");
+    expect(mirror.size).toBe(0);
+    await db.set("outlives/k", "1");
+    await changed;
   });
 
   test("a mirror is a map that announces changes, and throws once it is closed", async () => {
@@ -183,6 +197,31 @@ describe("workers", () => {
     expect(await db.counter("effects").get()).toBe(3n);
     expect(onError).not.toHaveBeenCalled();
     expect(() => last?.tx.set("too", "late")).toThrow("is over");
+  });
+
+  test("extensions of a lease reach the cluster one after the other", async () => {
+    const steps: string[] = [];
+    const db = client({
+      async fetch(url, init) {
+        if (!url.endsWith("/queue/extend")) return fetch(url, init);
+        steps.push("sent");
+        return fetch(url, init).finally(() => steps.push("answered"));
+      },
+    });
+    await db.queue("extended").push("x");
+    const job = await db.queue("extended").pop();
+    await Promise.all([job?.extend(30), job?.extend(600)]);
+    expect(steps).toEqual(["sent", "answered", "sent", "answered"]);
+  });
+
+  test("the calls of a job that was returned never happen", async () => {
+    const db = client();
+    await db.queue("returned").push("x");
+    const job = await db.queue("returned").pop();
+    job?.tx.set("returned", "1");
+    await job?.nack();
+    await expect(job?.ack()).rejects.toThrow(LeaseLost);
+    expect(await db.get("returned")).toBeUndefined();
   });
 
   test("jobs that arrive while a worker stops return without an attempt", async () => {

@@ -26,7 +26,7 @@ export async function tour({ endpoints, token }) {
 
   const events = await db.subscribe("t").ready();
   await db.publish("t", "é\u2028");
-  seen.event = (await events.next()).value.value;
+  seen.event = (await events.next()).value.data;
   seen.pingInterval = pingInterval;
   seen.mirror = [...(await db.mirror("byt")).keys()];
 

@@ -148,8 +148,8 @@ const OPERATIONS = {
   publish: (db, a) => db.publish(a.topic, eventIn(a)),
   async subscribe(db, a, id) {
     for await (const event of db.subscribe(a.topic, { after: a.after, signal: signalOf(id) })) {
-      const { topic, value, cursor } = event;
-      const data = value instanceof Uint8Array ? base64(value) : { data: value };
+      const { topic, cursor } = event;
+      const data = event.data instanceof Uint8Array ? base64(event.data) : { data: event.data };
       write({
         id,
         item: { ...(event.type === "gap" ? { gap: true } : { topic, ...data }), cursor },
