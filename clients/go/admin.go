@@ -88,13 +88,17 @@ func (a Admin) SetLimits(ctx context.Context, scope string, limits Limits) error
 	return a.client.post(ctx, "/admin/limits", body.with("scope", scope), nil)
 }
 
-// Limits returns the limits of a scope, and what it uses.
+// Limits returns the limits of a scope, and what it uses. With "", any token gets those of its own.
 func (a Admin) Limits(ctx context.Context, scope string) (limits, use Limits, err error) {
 	var result struct {
 		Limits map[string]*int64
 		Use    Limits
 	}
-	if err := a.client.get(ctx, "/limits", url.Values{"scope": {scope}}, &result); err != nil {
+	query := url.Values{}
+	if scope != "" {
+		query.Set("scope", scope)
+	}
+	if err := a.client.get(ctx, "/limits", query, &result); err != nil {
 		return nil, nil, err
 	}
 	limits = Limits{}

@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"os"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -78,10 +77,10 @@ type Client struct {
 	timeout       time.Duration
 	log           *slog.Logger
 	calls, bulk   *http.Transport
-	queues        sync.Map // name to *Queue, for those with settings
 
-	// Close stops these in this order, because each needs those after it.
-	workers, background, connections *group
+	// Close stops these in this order. Workers need all the others, and the waits for locks must
+	// not be granted what the background releases.
+	workers, waits, background, connections *group
 }
 
 // Connect returns a client. It checks the options, but opens no connection before the first call.
@@ -106,7 +105,7 @@ func Connect(options ...Option) (*Client, error) {
 		authorization: []string{"Bearer " + cfg.token},
 		timeout:       cfg.timeout,
 		log:           cfg.log,
-		workers:       newGroup(), background: newGroup(), connections: newGroup(),
+		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
 	for i, endpoint := range cfg.endpoints {
 		u, err := url.Parse(endpoint)
@@ -188,6 +187,7 @@ func (c *connection) Close() error {
 // Streams and calls that are still under way end with [ErrClosed]. No goroutine stays behind.
 func (c *Client) Close() error {
 	c.workers.stop()
+	c.waits.stop()
 	c.background.stop()
 	c.connections.stop()
 	c.calls.CloseIdleConnections()

@@ -95,6 +95,7 @@ func TestWatchOneCounter(t *testing.T) {
 		must(db.Tx().Check(batch.Changes[0].Entry).Commit(ctx))
 		break
 	}
+	want(t, string(must(db.MirrorCounters(ctx, "n")).Snapshot()["nn"]), "1")
 }
 
 func TestSecondLoopContinuesASubscription(t *testing.T) {
@@ -129,6 +130,9 @@ func TestAdmin(t *testing.T) {
 	limits, _, err := admin.Limits(ctx, key.ID)
 	wantErr(t, err)
 	want(t, [2]int64{limits["value_bytes"], limits["blob_bytes"]}, [2]int64{0, insi.Unlimited})
+	limits, _, err = connect(t, insi.WithToken(key.Token)).Admin().Limits(ctx, "")
+	wantErr(t, err)
+	want(t, limits["value_bytes"], 0)
 	for listed, err := range admin.ListKeys(ctx) {
 		if wantErr(t, err); listed.ID == key.ID {
 			key = listed

@@ -3,7 +3,6 @@ package insi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"time"
 )
@@ -26,15 +25,18 @@ type Lock struct {
 	stop  func() error
 }
 
-// Lock waits in line for a lock. It returns [ErrConflict] if options.Wait passes first. ctx bounds
-// only the wait: the lock is held until [Lock.Release] or [Client.Close].
+// Lock waits in line for a lock, also through outages. It returns [ErrConflict] if options.Wait
+// passes first. ctx bounds only the wait: the lock is held until [Lock.Release] or [Client.Close].
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
-	for {
+	for failures := 1; ; failures++ {
 		lock, err := c.acquire(ctx, key, options, until)
-		if !errors.Is(err, ErrLockLost) || time.Now().After(until) {
+		mayPass := isAny(err, ErrLockLost, ErrUnavailable, ErrOutcomeUnknown) && !isMisconfigured(err)
+		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err
 		}
+		c.report("cannot acquire a lock yet", err, "key", key)
+		c.sleep(ctx, backoff(failures, firstPause, time.Second))
 	}
 }
 
@@ -43,11 +45,21 @@ func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (
 	return c.acquire(ctx, key, options, time.Now())
 }
 
-func (c *Client) acquire(ctx context.Context, key string, options LockOptions, until time.Time) (*Lock, error) {
+func (c *Client) acquire(ctx context.Context, key string, options LockOptions, until time.Time) (_ *Lock, err error) {
 	type grant struct {
 		Fence uint64
 		TTL   seconds
 	}
+	ctx, leave, err := c.waits.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	defer func() {
+		if err != nil && c.waits.ctx.Err() != nil {
+			err = ErrClosed
+		}
+	}()
 	ttl := cmp.Or(options.TTL, defaultTTL)
 	granted, sent, err := await[grant](ctx, c, "/lock/acquire", func() fields {
 		return fields{"key": key, "ttl": ttl}.with("owner", options.Owner).with("limit", options.Limit)

@@ -40,18 +40,11 @@ type Queue struct {
 }
 
 // Queue returns the queue of a name. It does no I/O: the first use creates the queue, and so does
-// a use after it was deleted. The client remembers the options, so later calls and [Tx.Push] need
-// only the name.
+// a use after it was deleted.
 func (c *Client) Queue(name string, options ...QueueOption) *Queue {
 	q := &Queue{client: c, name: name}
 	for _, option := range options {
 		option(&q.settings)
-	}
-	if known, ok := c.queues.Load(name); ok && (len(options) == 0 || known.(*Queue).settings == q.settings) {
-		return known.(*Queue)
-	}
-	if len(options) > 0 {
-		c.queues.Store(name, q)
 	}
 	return q
 }
@@ -90,11 +83,12 @@ type QueueLength struct {
 	Delayed int `json:"delayed"` // become available later
 }
 
-// Length counts the jobs.
+// Length counts the jobs. A queue that does not exist has none.
 func (q *Queue) Length(ctx context.Context) (length QueueLength, err error) {
-	err = q.use(ctx, func() error {
-		return q.client.get(ctx, "/queue/length", url.Values{"key": {q.name}}, &length)
-	})
+	err = q.client.get(ctx, "/queue/length", url.Values{"key": {q.name}}, &length)
+	if errors.Is(err, ErrQueueNotFound) {
+		err = nil
+	}
 	return length, err
 }
 

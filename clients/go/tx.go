@@ -13,17 +13,17 @@ var errNegative = fmt.Errorf("%w: the amount is negative", ErrBadRequest)
 // one call, does no I/O, and keeps none of its arguments' bytes. Commit reports what was wrong
 // with any of them. A Tx is not safe for concurrent use.
 type Tx struct {
-	client  *Client
-	calls   []txCall
-	job     *Job // the job whose Tx this is
-	isLoose bool // it has the user's own JSON
-	err     error
+	client *Client
+	calls  []txCall
+	job    *Job // the job whose Tx this is
+	err    error
 }
 
 type txCall struct {
 	path, key string
 	body      []byte
 	isTake    bool
+	pushed    *Queue
 	acked     *Job
 }
 
@@ -71,13 +71,16 @@ func (tx *Tx) Take(key string, amount int64) *Tx {
 	return tx
 }
 
-// Push adds a job to a queue. If the queue is missing, Commit creates it, with the settings that
-// [Client.Queue] got for this name.
-func (tx *Tx) Push(queue string, value []byte) *Tx { return tx.PushAfter(queue, value, 0) }
+// Push adds a job to the queue of a name. If the queue is missing, Commit creates it.
+func (tx *Tx) Push(queue string, value []byte) *Tx {
+	return tx.PushTo(tx.client.Queue(queue), value, 0)
+}
 
-// PushAfter is Push for a job that becomes available after a delay.
-func (tx *Tx) PushAfter(queue string, value []byte, delay time.Duration) *Tx {
-	return tx.add("/queue/push", fields{"key": queue, "value": value}.with("delay", delay))
+// PushTo is Push for a queue with settings, or for a job that becomes available after a delay.
+func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
+	body := fields{"key": queue.name, "value": value}.with("delay", delay)
+	tx.add("/queue/push", body).last().pushed = queue
+	return tx
 }
 
 // Publish publishes an event, as [Client.Publish] does.
@@ -132,7 +135,6 @@ func (tx *Tx) Call(path string, body any) *Tx {
 	for name, member := range members {
 		all[name] = member
 	}
-	tx.isLoose = true
 	return tx.add(path, all)
 }
 
@@ -149,8 +151,8 @@ func (tx *Tx) Commit(ctx context.Context) (Result, error) {
 	}
 	body := []byte(`{"do":[`)
 	for _, call := range tx.calls {
-		if call.isPush() {
-			if err := tx.client.Queue(call.key).prepare(ctx); err != nil {
+		if call.pushed != nil {
+			if err := call.pushed.prepare(ctx); err != nil {
 				return Result{}, err
 			}
 		}
@@ -160,7 +162,7 @@ func (tx *Tx) Commit(ctx context.Context) (Result, error) {
 
 	for created := 0; ; created++ {
 		r := newPost("/transaction", body) // with a new key: the old one has its refusal
-		r.isStrict = !tx.isLoose
+		r.isStrict = true
 		result := Result{calls: tx.calls}
 		_, err := tx.client.do(ctx, r, &result)
 		if err == nil {
@@ -180,10 +182,10 @@ func (tx *Tx) Commit(ctx context.Context) (Result, error) {
 		if call.isTake {
 			return Result{}, asInsufficient(err)
 		}
-		if refusal.Code != ErrQueueNotFound || !call.isPush() || created > len(tx.calls) {
+		if refusal.Code != ErrQueueNotFound || call.pushed == nil || created > len(tx.calls) {
 			return Result{}, err
 		}
-		if err := tx.client.Queue(call.key).create(ctx); err != nil {
+		if err := call.pushed.create(ctx); err != nil {
 			return Result{}, err
 		}
 	}
@@ -205,8 +207,6 @@ func (tx *Tx) fail(err error) {
 		tx.err = fmt.Errorf("%w (call %d)", err, len(tx.calls))
 	}
 }
-
-func (call txCall) isPush() bool { return call.path == "/queue/push" && call.key != "" }
 
 func takeFields(key string, amount int64) fields {
 	return fields{"key": key, "delta": -amount, "exact": true}

@@ -16,28 +16,30 @@ import (
 	"insi.internal/insi"
 )
 
+var (
+	db       = must(insi.Connect(insi.FromEnv()))
+	invoices = db.Queue("invoices", insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
+)
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	db := must(insi.Connect(insi.FromEnv()))
 	defer db.Close()
-	db.Queue("invoices", insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
-
 	switch args := os.Args[1:]; {
 	case len(args) == 2 && args[0] == "restock":
 		fmt.Println(must(db.Counter("stock").Add(ctx, must(number(args[1])))), "in stock")
 	case len(args) == 3 && args[0] == "order":
-		order(ctx, db, args[1], args[2])
+		order(ctx, args[1], args[2])
 	case len(args) == 1 && args[0] == "serve":
-		serve(ctx, db)
+		serve(ctx)
 	default:
 		log.Fatal("usage: shop restock AMOUNT | order ID QUANTITY | serve")
 	}
 }
 
-func order(ctx context.Context, db *insi.Client, id, quantity string) {
+func order(ctx context.Context, id, quantity string) {
 	_, err := db.Tx().Create("order:"+id, []byte(quantity)).Take("stock", must(number(quantity))).
-		Push("invoices", []byte(id)).Publish("orders.new", map[string]string{"id": id}).Commit(ctx)
+		PushTo(invoices, []byte(id), 0).Publish("orders.new", map[string]string{"id": id}).Commit(ctx)
 	switch {
 	case errors.Is(err, insi.ErrInsufficient):
 		fmt.Println("sold out")
@@ -50,7 +52,7 @@ func order(ctx context.Context, db *insi.Client, id, quantity string) {
 	fmt.Println("order", id, "accepted")
 }
 
-func serve(ctx context.Context, db *insi.Client) {
+func serve(ctx context.Context) {
 	config := must(db.Mirror(ctx, "cfg/"))
 	fmt.Println("open")
 	go func() {
@@ -62,7 +64,7 @@ func serve(ctx context.Context, db *insi.Client) {
 			return err
 		}))
 	}()
-	check(db.Queue("invoices").Work(ctx, 8, func(ctx context.Context, job *insi.Job) error {
+	check(invoices.Work(ctx, 8, func(ctx context.Context, job *insi.Job) error {
 		order, err := db.Get(ctx, "order:"+job.Text())
 		setting, _ := config.Get("cfg/price")
 		quantity, badQuantity := number(order.Text())

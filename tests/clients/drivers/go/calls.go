@@ -277,7 +277,7 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "cache_delete":
 			tx.CacheDelete(c.Key)
 		case "push":
-			tx.PushAfter(kept[*insi.Queue](c.Queue).Name(), c.Value, c.Delay.duration())
+			tx.PushTo(kept[*insi.Queue](c.Queue), c.Value, c.Delay.duration())
 		case "check":
 			tx.Check(kept[insi.Entry](c.Entry))
 		case "holds":
