@@ -45,8 +45,14 @@ def test_the_first_use_creates_a_queue_and_so_does_one_after_a_delete(db, api, p
     assert reading.counter(api, "effects") == 1
     assert jobs("queue.pop") is None
     jobs("queue.delete")
-    expect(api.queue_length("jobs"), 404)
     assert jobs("queue.length") == 0
+    expect(api.queue_length("jobs"), 404)
+
+
+def test_a_consumer_without_settings_takes_the_lease_of_the_queue(db, proxy):
+    fill(db, ["a"], lease=700)
+    db.open("queue", name="jobs")("queue.pop")
+    assert proxy.wait_for(has("/queue/pop")).json["lease"] == 700
 
 
 def test_a_job_is_leased_until_its_ack(db, api):
@@ -180,6 +186,19 @@ def test_a_worker_outlasts_an_outage_and_the_deletion_of_its_queue(connect, api,
     proxy.heal()
     until(lambda: api.push("jobs", "x").status == 200, "the queue is back", PATIENCE, 0.05)
     assert work.next().value == "x"
+
+
+def test_a_job_that_is_done_during_an_outage_does_not_run_again(connect, api, proxy):
+    work = fill(connect(timeout=2), ["a"], lease=600).start("queue.work", concurrency=1)
+    job = work.next()
+    proxy.always(has("/queue/ack"), reply(refusal(503, "NO_LEADER")))
+    job.answer(calls=EFFECT)
+    first = proxy.wait_for(has("/queue/ack"))
+    proxy.wait_for(lambda request: request.has("/queue/ack") and request.key != first.key)
+    proxy.heal()
+    wait_empty(api)
+    assert reading.counter(api, "effects") == 1
+    assert not proxy.seen(has("/queue/nack"))
 
 
 def test_a_worker_whose_token_is_refused_ends(connect):

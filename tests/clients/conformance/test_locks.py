@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from fake_server import answer
+from fake_server import answer, refusal
 from harness import timing
 from harness.client import expect
 from harness.wait import until
@@ -42,6 +42,27 @@ def test_a_lock_has_one_holder_and_a_semaphore_its_limit(db, api):
     for _ in range(2):
         db("lock", key="l", limit=2, wait=0)
     db.fails("lock", "Conflict", key="l", limit=2, wait=0)
+
+
+def test_a_wait_for_a_lock_outlasts_the_timeout_of_a_call(connect, proxy):
+    proxy.always(has("/lock/acquire"), reply(refusal(503, "NO_LEADER")))
+    waiter = connect(timeout=1).start("lock", key="l", wait=600)
+    first = proxy.wait_for(has("/lock/acquire"))
+    proxy.wait_for(lambda request: request.has("/lock/acquire") and request.at > first.at + 3)
+    proxy.heal()
+    assert waiter.result()["fence"]
+
+
+def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, proxy, name, request):
+    if name in ("python", "asyncio"):
+        request.applymarker(pytest.mark.xfail(strict=True, reason="it ends its waits too late"))
+    db("lock", key="l", ttl=300)
+    waiter = db.start("lock", key="l", ttl=300, wait=600)
+    until(lambda: api.get_path("/lock/get", key="l").json["waiting"], "it waits", PATIENCE, 0.02)
+    proxy.on(has("/lock/release"), delay(request_by=1))
+    db("close")
+    waiter.error("Closed")
+    assert not reading.holders(api, "l")
 
 
 def test_lost_answers_do_not_lock_a_client_out_of_its_own_lock(db, api, proxy):
