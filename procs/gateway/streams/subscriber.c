@@ -132,8 +132,7 @@ void subscriber_subscribe(struct subscriber *subscriber)
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
     subscriber->is_subscribed = error == 0;
     if (error == E_BUSY)
-        subscribers_look_by(subscribers, &subscribers->retry_ns,
-                            subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
+        subscribers_retry_soon(subscribers);
 }
 
 /* If the link does not accept this, the worker continues to send events, which the gateway

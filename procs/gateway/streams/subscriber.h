@@ -27,6 +27,7 @@
 
 #include <sys/queue.h>
 
+#include "base/clock.h"
 #include "base/config/config.h"
 #include "base/heap.h"
 #include "base/log_limit.h"
@@ -38,7 +39,7 @@
 
 #define SUBSCRIBER_STALL_MS 1000
 #define SUBSCRIBER_STALL_LOOK_MS 250
-#define SUBSCRIBER_RETRY_MS 25 /* after the link did not accept a subscription */
+#define SUBSCRIBER_RETRY_MS 25 /* after the link did not accept a subscription, or its credit */
 /* For the socket to take the goodbye. A slow client has to read everything before it first. */
 #define SUBSCRIBER_GOODBYE_MS 5000
 #define SUBSCRIBER_GOODBYE_SLOW_MS 30000
@@ -247,6 +248,13 @@ static inline void subscribers_look_by(struct subscribers *subscribers, uint64_t
     if (due_ns < *when)
         *when = due_ns;
     timer_set_by(&subscribers->timer, due_ns);
+}
+
+/* The link was too busy for a message. */
+static inline void subscribers_retry_soon(struct subscribers *subscribers)
+{
+    subscribers_look_by(subscribers, &subscribers->retry_ns,
+                        subscribers_now(subscribers) + SUBSCRIBER_RETRY_MS * NS_PER_MS);
 }
 
 /* Subscribes again, after the last position that it knows of. */

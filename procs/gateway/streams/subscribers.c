@@ -30,9 +30,19 @@ static bool subscribers_have_time(struct subscribers *subscribers)
            subscribers_now(subscribers) < subscribers->until_ns;
 }
 
-static void subscribers_pump(struct subscribers *subscribers)
+/* The worker may send nothing until it has this credit, so a refusal needs a timer. */
+static void subscribers_pay_link(struct subscribers *subscribers)
 {
     const struct subscribers_wire *wire = &subscribers->wire;
+    int error = wire->credit(wire->arg, 0, subscribers->link_due);
+    if (error == 0)
+        subscribers->link_due = 0;
+    else if (error == E_BUSY)
+        subscribers_retry_soon(subscribers);
+}
+
+static void subscribers_pump(struct subscribers *subscribers)
+{
     struct subscriber *subscriber;
     while ((subscriber = TAILQ_FIRST(&subscribers->touched)) != NULL &&
            subscribers_have_time(subscribers))
@@ -42,9 +52,8 @@ static void subscribers_pump(struct subscribers *subscribers)
         subscribers->paused_ns = subscribers_now(subscribers);
         timer_set_by(&subscribers->timer, 0);
     }
-    if (!subscribers_are_behind(subscribers) && subscribers->link_due >= EVENT_LINK_CREDIT_BYTES &&
-        wire->credit(wire->arg, 0, subscribers->link_due) == 0)
-        subscribers->link_due = 0;
+    if (!subscribers_are_behind(subscribers) && subscribers->link_due >= EVENT_LINK_CREDIT_BYTES)
+        subscribers_pay_link(subscribers);
 }
 
 /* ---- closing all ----------------------------------------------------------------------------- */

@@ -29,6 +29,8 @@ static int on_unsubscribe(void *arg, uint64_t number)
 static int on_credit(void *arg, uint64_t number, uint64_t bytes)
 {
     (void)arg;
+    if (subscribing.credit_error != 0)
+        return subscribing.credit_error;
     if (number == 0)
         subscribing.link_paid += bytes;
     else

@@ -21,7 +21,7 @@ extern struct subscribing {
     /* the worker */
     struct msg_subscribe asked; /* the last one */
     unsigned subscribed, unsubscribed;
-    int subscribe_error;
+    int subscribe_error, credit_error;
     uint64_t paid, link_paid;
     bool keys_are_gone;
     uint64_t write_ns; /* what a write costs */

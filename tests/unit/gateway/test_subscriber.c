@@ -28,6 +28,20 @@ Test(subscriber, a_batch_is_one_write_and_the_rest_follows_it)
     cr_assert_eq(subscribing.paid, 5 * COST); /* less than a quarter is due */
 }
 
+/* The worker may wait for this credit, so no further batch would bring another try. */
+Test(subscriber, credit_that_the_link_did_not_accept_is_sent_again_soon)
+{
+    static struct client client;
+    subscribing_open_with(&client, &subscribing_websocket, NULL);
+    subscribing.credit_error = E_BUSY;
+    subscribing_emit(&client, 11, LINK_CREDIT_EVENTS);
+    subscribing_pass_ms(SUBSCRIBER_RETRY_MS);
+    cr_assert_eq(subscribing.link_paid, 0);
+    subscribing.credit_error = 0;
+    subscribing_pass_ms(SUBSCRIBER_RETRY_MS);
+    cr_assert_eq(subscribing.link_paid, LINK_CREDIT_EVENTS * (COST + EVENT_RECIPIENT_BYTES));
+}
+
 Test(subscriber, what_comes_while_the_answer_is_on_its_way_is_kept)
 {
     static struct client client;
