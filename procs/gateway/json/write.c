@@ -258,6 +258,17 @@ void json_write_piece(struct json_pieces *pieces, struct buf *out, struct slice 
         buf_append_text(out, json_value_end(pieces));
 }
 
+struct slice json_borrow_piece(struct json_pieces *pieces, struct slice value, size_t max)
+{
+    if (pieces->is_binary || pieces->escaped_len != value.len || pieces->written == 0)
+        return slice_of(NULL, 0);
+    value.len--; /* the last byte is written together with the closing quote */
+    slice_cut(&value, pieces->written);
+    const struct slice piece = slice_cut(&value, max);
+    pieces->written += piece.len;
+    return piece;
+}
+
 void json_put_value(struct buf *out, const char *name, struct slice value)
 {
     struct json_pieces pieces = {.is_binary = !utf8_is_valid(value)};

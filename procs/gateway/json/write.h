@@ -65,4 +65,9 @@ void json_measure_piece(struct json_pieces *pieces, struct slice value);
 size_t json_measured_len(const struct json_pieces *pieces); /* of all that will be written */
 void json_write_piece(struct json_pieces *pieces, struct buf *out, struct slice value);
 
+/* In place of json_write_piece, without a copy: returns up to `max` bytes of the value that are
+ * the next bytes of its JSON, and counts them as written. Returns none if the value needs escapes
+ * or base64, or if its next piece has a quote of the string. */
+struct slice json_borrow_piece(struct json_pieces *pieces, struct slice value, size_t max);
+
 #endif

@@ -166,9 +166,24 @@ static bool long_answer_continue(struct long_answer *answer)
     return false;
 }
 
+/* Text without escapes leaves straight from its copy. False: the next bytes have to be written. */
+static bool long_answer_send_plain(struct long_answer *answer)
+{
+    struct long_value *value = TAILQ_FIRST(&answer->values);
+    if (value == NULL)
+        return false;
+    const struct slice plain = json_borrow_piece(&value->json, slice_of(value->bytes, value->len),
+                                                 LONG_ANSWER_PIECE_BYTES);
+    if (plain.len > 0)
+        response_stream_send(&answer->response, plain, false);
+    return plain.len > 0;
+}
+
 static void long_answer_on_step(void *arg)
 {
     struct long_answer *answer = arg;
+    if (long_answer_send_plain(answer))
+        return;
     uint64_t until_ns = clock_boot_ns() + STEP_NS;
     bool is_last;
     buf_clear(&answer->piece);

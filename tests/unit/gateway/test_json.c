@@ -120,6 +120,44 @@ Test(json, pieces_may_end_within_a_character_and_the_last_may_be_binary)
     expect_pieces_like_whole(slice_of(bytes, sizeof(bytes) - 1));
 }
 
+/* Returns how many of its bytes needed no copy. */
+static size_t expect_borrowed_like_whole(struct slice value)
+{
+    struct json_pieces pieces = {0};
+    struct buf out, whole;
+    size_t borrowed = 0;
+    buf_init(&out, 1 << 20);
+    buf_init(&whole, 1 << 20);
+    while (pieces.measured < value.len)
+        json_measure_piece(&pieces, value);
+    while (pieces.written < value.len) {
+        const struct slice plain = json_borrow_piece(&pieces, value, 1000);
+        cr_assert_leq(plain.len, 1000);
+        borrowed += plain.len;
+        buf_append(&out, plain.data, plain.len);
+        if (plain.len == 0)
+            json_write_piece(&pieces, &out, value);
+    }
+    json_put_value(&whole, NULL, value);
+    cr_expect(slice_equal(buf_slice(&out), buf_slice(&whole)));
+    buf_fini(&out);
+    buf_fini(&whole);
+    return borrowed;
+}
+
+Test(json, only_text_without_escapes_is_borrowed)
+{
+    static uint8_t bytes[200000];
+    const struct slice value = slice_of(bytes, sizeof(bytes));
+    for (size_t i = 0; i < sizeof(bytes); i++)
+        bytes[i] = (uint8_t)('a' + i % 23);
+    cr_expect_gt(expect_borrowed_like_whole(value), sizeof(bytes) / 2);
+    bytes[sizeof(bytes) - 2] = '"';
+    cr_expect_eq(expect_borrowed_like_whole(value), 0);
+    bytes[sizeof(bytes) - 2] = 0xff;
+    cr_expect_eq(expect_borrowed_like_whole(value), 0);
+}
+
 static int write_everything(struct buf *out)
 {
     json_begin(out);
