@@ -42,7 +42,7 @@ uint64_t backup_bytes(const struct backup_head *head); /* of the whole backup */
 struct backup_check {
     struct hash_sum *sum;
     uint8_t edge[BACKUP_HEAD_BYTES]; /* the head, and later the checksum, as far as it arrived */
-    uint64_t taken, bytes;           /* so far; of the whole backup: 0 until the head is there */
+    uint64_t taken, bytes;           /* so far; of the whole backup: 0 until the head is read */
     struct backup_head head;
 };
 

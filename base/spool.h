@@ -33,7 +33,7 @@ struct spool_options {
     bool goes_on;           /* an existing file is continued at its end; else there must be none */
     bool follows;           /* others write an existing file from its start (spool_follow) */
     bool is_background;     /* it is not urgent */
-    uint64_t reserve_bytes; /* so much stays free on the file system, else E_STORAGE_FULL */
+    uint64_t reserve_bytes; /* must stay free on the file system, else E_STORAGE_FULL */
     uint64_t room_bytes;    /* taken at once, so that nobody else gets it; what the file does not
                                need is given back by spool_sync */
 };

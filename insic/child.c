@@ -266,7 +266,7 @@ static void child_pass(struct child *child, int signal, bool of_terminal)
 /* Returns false if all processes were killed. */
 static bool child_wait_for_command(struct child *child)
 {
-    uint64_t pass_ms = CHILD_NEVER; /* when the patience is over */
+    uint64_t pass_ms = CHILD_NEVER; /* when patience_ms has passed */
     while (!child_reap(child->pid, &child->status)) {
         bool of_terminal;
         uint64_t next_ms = child_keep_deadline(child);

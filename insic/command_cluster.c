@@ -46,7 +46,7 @@ int command_join(struct client *client, struct arguments *arguments)
     return client_call_ok(client, &call);
 }
 
-/* Nodes of release 0.1.0 report neither. Of other nodes they are unknown before the first
+/* Nodes of release 0.1.0 report neither. For other nodes they are unknown before the first
  * contact. */
 static void cluster_name_unknown(const json_t *list)
 {

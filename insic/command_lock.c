@@ -231,7 +231,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
 
 /* ---- the thread that renews it --------------------------------------------------------------- */
 
-/* Waits for the end of the command. False: it goes on. */
+/* Waits for the end of the command. False: it still runs. */
 static bool lock_is_over(struct lock *lock, uint64_t wait_ms)
 {
     struct timespec until;

@@ -46,7 +46,7 @@ static uint64_t failover_rest_ms(const struct failover *failover)
     return failover->deadline_ms > now_ms ? failover->deadline_ms - now_ms : 1;
 }
 
-/* Of the time that remains, for one of `left` servers. */
+/* The share of the remaining time for one of `left` servers. */
 static uint64_t failover_share_ms(const struct failover *failover, unsigned left)
 {
     return (failover_least(failover_rest_ms(failover), failover->timeout_ms) + left - 1) / left;
@@ -81,7 +81,7 @@ static void failover_probe(const struct failover *failover, const char *path,
     attempt->answer.sent = false; /* nothing of the write */
 }
 
-/* Release 0.1.0 names no level. A node that has heard no leader since its start does not know it,
+/* Release 0.1.0 names no level. A node that has had no leader since its start does not know it,
  * and is the last choice. False: the attempt has failed. */
 static bool failover_learn_level(const struct failover *failover, struct client_attempt *attempt,
                                  struct client_level *level, unsigned left)

@@ -69,7 +69,7 @@ struct http_answer {
     bool is_down;      /* without a response: the name is unknown, or the connection failed */
     char problem[512]; /* without a response: the reason */
     uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
-    /* Of /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
+    /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */
     char node[LIMIT_NODE_ID_BYTES], absent[MISSING_LIST_BYTES];
 };

@@ -18,7 +18,7 @@ const struct child_limits children_limits = {
     .delay_max_ms = 5000,
     .delay_reset_ms = 10000,
     .operator_ms = 1000,
-    .starts_max = 7, /* some 3 seconds, with the delays */
+    .starts_max = 7, /* about 3 seconds, with the delays */
 };
 
 #define RULE(action_, next_)                                                                       \

@@ -255,7 +255,7 @@ static bool node_try_pid(const char *path)
     return fclose(file) == 0 && is_written;
 }
 
-/* On a full disk the disk reserve makes room for the file. If even that fails, the node runs
+/* On a full disk the disk reserve provides space for the file. If even that fails, the node runs
  * without one. */
 static int node_write_pid(const struct node *node)
 {

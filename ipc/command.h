@@ -71,7 +71,7 @@
 #define LOCK_OWNER_BYTES 256
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
-#define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: likewise */
+#define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
 #define IDEMPOTENCY_HASH_BYTES 16
 #define CACHE_TTL_MAX_MS (1ull << 53) /* a bound that adding to a stamp does not overflow */
 
@@ -197,7 +197,7 @@ bool command_is_batch(int operation);
 
 /* ---- encoded commands ---- */
 
-/* What an encoded command asks for; 0: it is none. Looks at its beginning only. */
+/* The operation of an encoded command, or 0 if it is not one. Looks at its beginning only. */
 int command_operation(struct slice bytes);
 /* How many bytes applying it may write: its own, or those of the command that pieces make. */
 uint64_t command_weight(struct slice bytes);

@@ -41,7 +41,7 @@ struct entry {
 int entry_encode(struct buf *out, const struct entry *entry);      /* appends; E_TOO_LARGE */
 int entry_decode(struct entry *entry, struct slice bytes);         /* parts borrow from bytes */
 int entry_patch_stamp(void *bytes, size_t len, uint64_t stamp_ms); /* E_INVALID if not an entry */
-int entry_stamp(struct slice bytes, uint64_t *stamp_ms);           /* likewise */
+int entry_stamp(struct slice bytes, uint64_t *stamp_ms);           /* E_INVALID if not an entry */
 uint32_t entry_level(struct slice bytes); /* of an entry whose stamp could be read */
 
 /* Appends the entry that raises the cluster to this level, at every state worker. */

@@ -84,7 +84,7 @@ int msg_cluster_ask_decode(struct msg_cluster_ask *msg, struct unpack *body);
 enum msg_member_state {
     MSG_MEMBER_FOLLOWER = 0,
     MSG_MEMBER_LEADER = 1,
-    MSG_MEMBER_UNREACHABLE = 2, /* the leader, or this node, has not heard of it lately */
+    MSG_MEMBER_UNREACHABLE = 2, /* the leader, or this node, has had no contact lately */
 };
 #define MSG_MEMBER_STATES 3
 
@@ -193,7 +193,7 @@ int msg_backup_ask_decode(struct msg_backup_ask *msg, struct unpack *body);
 
 struct msg_backup_answer {
     uint64_t id;
-    /* 0. E_STORAGE_FULL: the disk has no room for a snapshot. E_BUSY: too many wait for one. */
+    /* 0. E_STORAGE_FULL: the disk has no space for a snapshot. E_BUSY: too many wait for one. */
     uint64_t error;
     uint64_t index; /* of the snapshot; it may be removed when two newer ones exist */
 };

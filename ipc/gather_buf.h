@@ -1,8 +1,8 @@
 /* gather_buf.h - bytes that are packed without copying the long strings among them.
  *
- * A command with a value of 60 MB is some 50 bytes around a string that lies in memory already. A
+ * A command with a value of 60 MB is about 50 bytes around a string that lies in memory already. A
  * pack (pack.h) over a gather_buf writes those bytes, and notes where the strings belong, which
- * have to stay where they are. Whoever needs the bytes reads them piece by piece.
+ * have to stay where they are. The caller reads the bytes piece by piece.
  */
 #ifndef INSI_IPC_GATHER_BUF_H
 #define INSI_IPC_GATHER_BUF_H
@@ -25,9 +25,9 @@ struct gather_buf {
 
 void gather_buf_init(struct gather_buf *gather_buf, size_t max);   /* of own bytes */
 void gather_buf_fini(struct gather_buf *gather_buf);               /* may be initialised again */
-void gather_buf_clear(struct gather_buf *gather_buf, size_t keep); /* keeps so much memory */
+void gather_buf_clear(struct gather_buf *gather_buf, size_t keep); /* keep: bytes of memory */
 
-void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes); /* behind what is there */
+void gather_buf_lend(struct gather_buf *gather_buf, struct slice bytes); /* appends, with no copy */
 
 /* Appends a copy of the own bytes of `more`, and borrows what it has borrowed. E_TOO_LARGE. */
 int gather_buf_append(struct gather_buf *gather_buf, const struct gather_buf *more);

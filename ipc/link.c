@@ -579,7 +579,7 @@ static void link_close_batch(struct link *link)
     buf_init(&link->batch, link->batch.max);
 }
 
-/* Returns whether all closed batches are gone. */
+/* Returns whether all closed batches were sent. */
 static bool link_send_ready(struct link *link)
 {
     while (link->ready_count > 0) {

@@ -14,7 +14,7 @@
  * for a second.
  *
  * Every callback below runs in the owner's loop, from link_drain. A link has one peer: an extra
- * dialer waits until that one is gone. Bounds: LINK_QUEUE_BYTES not yet sent, then link_begin
+ * dialer waits until that one has ended. Bounds: LINK_QUEUE_BYTES not yet sent, then link_begin
  * refuses (E_BUSY); LIMIT_MESSAGE_BYTES per batch received.
  */
 #ifndef INSI_IPC_LINK_H
@@ -80,7 +80,7 @@ size_t link_queued_bytes(const struct link *link);
 int link_begin(struct link *link, enum msg type, struct pack **pack);
 int link_end(struct link *link);
 
-/* Sends this turn's batch; while the one before is on its way, it is kept and goes on growing. */
+/* Sends this turn's batch; while the one before is on its way, it is kept and keeps growing. */
 void link_flush(struct link *link);
 
 /* True when all that was queued has been handed to the kernel (used before a planned exit: ask

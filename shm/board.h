@@ -133,7 +133,7 @@ void board_write_cluster_limit(struct board *board, uint64_t limit_bytes);
 /* Only state workers call the following functions. */
 
 void board_write_applied(struct board *board, enum proc worker, uint64_t index);
-/* The same, unless a higher index is there. */
+/* The same, unless it has a higher index. */
 void board_raise_applied(struct board *board, enum proc worker, uint64_t index);
 /* The worker is about to remove its map, or to begin an empty one. Resets the applied index. */
 void board_lose_map(struct board *board, enum proc worker);

@@ -17,9 +17,9 @@
  *                                       value. It moves when it is full, so that most commits
  *                                       change no other page
  *
- * The map has all changes with from < index <= to, in so many records of "changes" and in the next
- * one. A release that does not know changes may have written to the map, or compacted it, and left
- * this as it was. Then `to` is not the applied index, or the number of records is wrong.
+ * The map has all changes with from < index <= to, in that many records of "changes" and in the
+ * next one. A release that does not know changes may have written to the map, or compacted it, and
+ * left this as it was. Then `to` is not the applied index, or the number of records is wrong.
  *
  * A value of more than CHANGE_VALUE_BYTES is not stored twice. Its change says CHANGE_VALUE_IN_MAP,
  * and the reader finds the value under its key, unless a later change has replaced it.

@@ -97,8 +97,8 @@ static uint64_t metrics_claim(struct metrics_page *page, metric_word *slot, uint
     return owner;
 }
 
-/* A process that is killed after it has taken a slot may leave the second word empty. Whoever comes
- * next with the same first word completes it. */
+/* A process that is killed after it has taken a slot may leave the second word empty. The next
+ * caller with the same first word completes it. */
 static bool metrics_is_of(struct metrics_scope_id *id, const uint64_t words[2])
 {
     uint64_t second = 0;

@@ -8,7 +8,7 @@
 #define CONFIG_SETTINGS_MAX 72
 #define CONFIG_NODE_SETTINGS_MAX 12
 #define CONFIG_NAME_BYTES 254          /* a host name with its NUL */
-#define CONFIG_PEM_BYTES_MAX (1 << 20) /* the bundles of all public CAs have some 200 KiB */
+#define CONFIG_PEM_BYTES_MAX (1 << 20) /* the bundles of all public CAs have about 200 KiB */
 
 enum setting_kind {
     SETTING_TEXT,     /* char * */

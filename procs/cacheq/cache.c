@@ -88,8 +88,8 @@ static int cache_free_quota(struct cacheq *cacheq, const struct worker_turn *tur
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* Refuses a write to the cache unless its scope has room. If that takes the removal of expired
- * entries, it sets *has_swept. The command's own entry may be one of them. */
+/* Refuses a write to the cache unless its scope has quota left. If that takes the removal of
+ * expired entries, it sets *has_swept. The command's own entry may be one of them. */
 static int cache_admit(struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct command *command, struct worker_result *result, bool *has_swept)
 {

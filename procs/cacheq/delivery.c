@@ -27,7 +27,7 @@ int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct
     return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, item);
 }
 
-/* Moves an item to the queue for dead ones. It needs no room. */
+/* Moves an item to the queue for dead ones. It needs no space. */
 static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
                          const struct scope *scope, struct slice key, const struct queue_item *item)
 {

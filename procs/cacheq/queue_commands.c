@@ -63,7 +63,7 @@ static int queues_prepare_dead(struct cacheq *cacheq, const struct worker_turn *
                       : queues_put(cacheq, turn->txn, &command->scope, command->dead, &dead);
 }
 
-/* How much room a QUEUE_SET needs: for the queue, if it is new, and for the name of its queue for
+/* How much space a QUEUE_SET needs: for the queue, if it is new, and for the name of its queue for
  * dead items, and that queue, if it is missing. */
 static int queues_growth(const struct cacheq *cacheq, const struct worker_turn *turn,
                          const struct command *command, const struct queue_view *queue, bool is_new,
@@ -95,7 +95,8 @@ static void queues_configure(const struct command *command, struct queue_view *q
     memcpy(queue->dead, command->dead.data, command->dead.len);
 }
 
-/* Refuses a QUEUE_SET unless its scope has room for the settings, and for the queues it creates. */
+/* Refuses a QUEUE_SET unless its scope has quota for the settings, and for the queues it
+ * creates. */
 static int queues_admit_set(const struct cacheq *cacheq, const struct worker_turn *turn,
                             const struct command *command, const struct queue_view *queue,
                             bool is_new, struct worker_result *result)
@@ -153,7 +154,7 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* ---- pushes ---------------------------------------------------------------------------------- */
 
-/* An item needs room even if a pop waits for it, because that pop may lease it. The first delayed
+/* An item needs space even if a pop waits for it, because that pop may lease it. The first delayed
  * item also makes the queue's record longer. */
 static int queues_admit_item(const struct worker_turn *turn, const struct command *command,
                              const struct queue_view *queue, bool is_delayed,

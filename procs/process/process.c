@@ -1,9 +1,8 @@
 /* process.c - what every worker does before its own work begins, and its talk with the supervisor.
  *
  * The control channel is read in the worker's own loop, so that a heartbeat is answered only by a
- * worker whose loop turns. The channel's end means that the supervisor is gone: there is nobody
- * left to restart this process or to keep the node's lock, so it ends at once, without a word to
- * anybody.
+ * worker whose loop turns. The channel's end means that the supervisor has ended. Nobody is left
+ * to restart this process or to keep the node's lock, so it exits at once, and sends nothing more.
  */
 #include "procs/process/process.h"
 
@@ -34,8 +33,8 @@
 #include "shm/metrics.h"
 
 #define PROCESS_ARENAS 2 /* of malloc: threads that only help need none of their own */
-/* What is larger than the first, and what is free beyond the second at the end of the heap, goes
- * back to the system at once: memory that one burst of large values took is missed elsewhere. */
+/* Freed blocks above the first size, and free memory above the second at the end of the heap, go
+ * back to the system at once. Other processes need the memory that a burst of large values took. */
 #define PROCESS_LARGE_BYTES (512 << 10)
 #define PROCESS_TRIM_BYTES (4 << 20)
 #define PROCESS_EXIT_USAGE 2  /* started by hand */
@@ -293,7 +292,7 @@ static void process_send(struct process *process, enum proc_control what)
     if (sent == 1)
         return;
     if (errno == EPIPE || errno == ECONNRESET)
-        _exit(1); /* the supervisor is gone */
+        _exit(1); /* the supervisor has ended */
     LOG_WARN("control_send_failed", LOG_ERRNO(errno));
 }
 
@@ -354,7 +353,7 @@ static bool process_receive(struct process *process)
     if (got < 0 && (errno == EAGAIN || errno == EINTR))
         return errno == EINTR;
     if (got <= 0)
-        _exit(1); /* the supervisor is gone */
+        _exit(1); /* the supervisor has ended */
     switch (byte) {
     case PROC_CONTROL_HEARTBEAT:
         process_send(process, PROC_CONTROL_HEARTBEAT);

@@ -112,7 +112,7 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
                                       .arg = replica};
 }
 
-/* ---- when, and the room for it ----------------------------------------------------------------
+/* ---- when, and the space for it ---------------------------------------------------------------
  */
 
 void replica_consider_snapshot(struct replica *replica)
@@ -199,7 +199,7 @@ void replica_on_worker_loaded(void *arg, enum proc worker, uint64_t index, int e
         worker_streams_offer_snapshot(&replica->streams);
         return;
     }
-    /* For example there was no room, and there may be soon. */
+    /* For example there was no space, and there may be soon. */
     loop_timer_set(replica->loop, &replica->load_timer,
                    loop_now_ns(replica->loop) + REPLICA_LOAD_NS);
 }

@@ -155,7 +155,7 @@ void replica_finish_work(struct replica *replica); /* then ends the process */
 void replica_take_proposal(struct replica *replica, const struct proposal_origin *origin,
                            struct slice entry);
 /* An entry that this node proposes itself. It is dropped unless this node leads and the disk has
- * room: whoever made it proposes it again. */
+ * space: the caller proposes it again. */
 void replica_propose_own(void *arg, struct slice entry);
 void replica_on_time_known(void *arg);
 void replica_hook_gateways(struct replica *replica, struct gateways_hooks *hooks);

@@ -100,7 +100,7 @@ void replica_propose_own(void *arg, struct slice entry)
         replica_add_proposal(replica, &origin, entry);
 }
 
-/* The commands that workers propose free room, so they are accepted while there is any room. */
+/* Workers' own commands make the data smaller, so they are accepted while there is any space. */
 static void replica_on_worker_proposes(void *arg, enum proc worker, struct slice command,
                                        bool is_for_all)
 {

@@ -99,7 +99,7 @@ int loose_forget(struct storage *storage, MDB_txn *txn, const struct loose *loos
     return error != 0 ? error : loose_find_due(storage, txn);
 }
 
-/* Gives back the room that a content was counted in. */
+/* Refunds the quota that a content was charged. */
 static int loose_refund(const struct storage *storage, const struct worker_turn *turn,
                         const struct loose *loose)
 {

@@ -29,7 +29,7 @@ static int values_admit(const struct worker_turn *turn, const struct command *co
     return usage_admit_put(turn, MAP_VALUES_DB, command, value_stored_len(len), result);
 }
 
-/* Sets the command's key, unless the scope has no room for the value. */
+/* Sets the command's key, unless the value would exceed the scope's quota. */
 static int values_write(const struct storage *storage, const struct worker_turn *turn,
                         const struct command *command, struct slice value,
                         struct worker_result *result)

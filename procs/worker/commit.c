@@ -40,8 +40,8 @@ void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_
 
 /* ---- after a commit -------------------------------------------------------------------------- */
 
-/* A worker that has no room for an entry applies nothing after it, not even a delete. So the leader
- * must know before it accepts the entry that applies a large command. */
+/* A worker that has no space for an entry applies nothing after it, not even a delete. So the
+ * leader must know before it accepts the entry that applies a large command. */
 void worker_check_pieces(struct worker *worker)
 {
     uint64_t needed_bytes = pieces_needed_bytes(&worker->applier.pieces);

@@ -10,7 +10,7 @@
 
 static struct {
     const char *path;
-    int fd; /* -1: there was no room for the file itself */
+    int fd; /* -1: there was no space for the file itself */
     volatile sig_atomic_t is_short;
 } map_room = {.fd = -1};
 

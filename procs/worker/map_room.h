@@ -2,7 +2,7 @@
  *
  * A map is written through memory. If the file system has no block for a page, the write ends in a
  * SIGBUS. So the worker begins no transaction unless the node's disk reserve (base/disk_reserve.h)
- * has room for it. Other free space does not count: others may take it at the same time, and it
+ * has space for it. Other free space does not count: others may take it at the same time, and it
  * does not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one
  * from the disk reserve, and the transaction continues.
  *
@@ -17,11 +17,11 @@
 
 void map_room_open(const char *path); /* of the disk reserve; the string must outlive the process */
 
-/* Whether there is room to begin a transaction. Tries to refill the disk reserve. */
+/* Whether there is space to begin a transaction. Tries to refill the disk reserve. */
 bool map_room_is_there(void);
 /* The open transaction took blocks from the disk reserve, so it should end soon. */
 bool map_room_is_short(void);
-/* Now and then: refills the disk reserve if there is room again. */
+/* Now and then: refills the disk reserve if there is space again. */
 void map_room_refill(void);
 
 /* In the handler of SIGBUS. True: the page can be written now. */

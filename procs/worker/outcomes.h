@@ -2,7 +2,7 @@
  *
  * A worker that has lost its map cannot decide a shared entry again, because its siblings no longer
  * have the state of that index. So each worker stores the outcomes with its applied index, until
- * this node's log is cut past them. Only refusals take room, one bit each.
+ * this node's log is cut past them. Only refusals take space, one bit each.
  *
  * In the map (numbers as in shm/keys.h; a sibling is a PROC_WORKER_SLOT):
  *

@@ -110,7 +110,7 @@ static void worker_on_written_timer(void *arg)
     worker_check_written(arg);
 }
 
-/* The gateway that sent these pieces may have died. A command through the log releases their room.
+/* The gateway that sent these pieces may have died. A command through the log releases their space.
  * Pieces that are not idle stay, so it does no harm to propose it too often. */
 static void worker_on_pieces_timer(void *arg)
 {
@@ -181,7 +181,7 @@ static uint64_t worker_take_token(struct worker *worker)
     return token;
 }
 
-/* To make a map, the worker waits for room. In the meantime it answers only the supervisor. */
+/* To make a map, the worker waits for space. In the meantime it answers only the supervisor. */
 static void worker_open_map(struct worker *worker)
 {
     struct store_options options = {.folder = worker->folder,

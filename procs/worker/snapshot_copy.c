@@ -14,13 +14,13 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 
-/* One transaction reads this much, in a millisecond or less. The thread then rests. */
+/* One transaction reads this much, in a millisecond or less. The thread then pauses. */
 #define COPY_STEP_BYTES (256u << 10)
 #define COPY_WAIT_NS NS_PER_MS     /* for a large record that the worker is still keeping */
 #define COPY_SUM_SPEED (64u << 20) /* bytes a second, at least: the file is in memory as a rule */
 
-/* Raft logs once that there is no room. If the folder is missing, the snapshot was abandoned in the
- * meantime. */
+/* Raft logs once that there is no space. If the folder is missing, the snapshot was abandoned in
+ * the meantime. */
 static int copy_failed(const struct snapshot_copy *copy, const char *what, int error)
 {
     if (error == E_STORAGE_FULL)

@@ -37,7 +37,7 @@ int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char 
 
 /* Blocks. Sets copy->error. 0: the file is complete and on the disk. After an error there is no
  * file: E_STORAGE_FULL, E_IO, E_CORRUPT (of the map), E_CLOSED (cancelled), E_BUSY (the map has no
- * room for what changes meanwhile). */
+ * space for what changes meanwhile). */
 void snapshot_copy_run(struct snapshot_copy *copy);
 
 /* To be called by the map's owner afterwards. The next commit releases what the copy held. */

@@ -18,7 +18,7 @@
 
 #define LOAD_READ_BYTES (1u << 20)
 
-/* The worker logs once that there is no room, and tries again. */
+/* The worker logs once that there is no space, and tries again. */
 static int load_failed(const struct snapshot_load *load, const char *what, int error)
 {
     if (error == E_STORAGE_FULL)

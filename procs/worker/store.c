@@ -74,7 +74,7 @@ static int store_read_mark(const char *folder, struct store_mark *mark)
     return error;
 }
 
-/* A full disk has no room for a new file, but the old one already has its block. One sector is
+/* A full disk has no space for a new file, but the old one already has its block. One sector is
  * written as a whole or not at all. A mark that is neither the old nor the new one counts as
  * damaged. */
 static int store_overwrite_mark(const char *path, struct slice text)

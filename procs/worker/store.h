@@ -56,7 +56,7 @@ struct store_options {
     void (*replaced)(void *arg);
     void *arg;
 };
-/* E_IO. E_STORAGE_FULL, not logged: there is no room to make a map. A new map (map_is_fresh) is
+/* E_IO. E_STORAGE_FULL, not logged: there is no space to make a map. A new map (map_is_fresh) is
  * used after a restart only if store_accept was called. Readers must be told before that. */
 int store_open(struct map **out, const struct store_options *options);
 int store_accept(const char *folder, uint64_t token);

@@ -47,7 +47,7 @@ int usage_room(const struct worker_turn *turn, const struct scope *scope, enum q
                uint64_t *out);
 /* Makes E_QUOTA_EXCEEDED the result, with the name of the limit as its detail. */
 void usage_refuse(enum quota_kind kind, struct worker_result *result);
-/* Refuses unless the scope has room for more_bytes. It always has room for 0. */
+/* Refuses unless the scope has quota left for more_bytes. 0 bytes always fit. */
 int usage_admit(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
                 uint64_t more_bytes, struct worker_result *result);
 /* The same for a record of stored_len bytes, which replaces the one with the command's key. */

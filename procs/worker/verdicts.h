@@ -54,7 +54,7 @@ void verdicts_resume(struct verdicts *verdicts);
 void verdicts_meet(struct verdicts *verdicts, unsigned sibling);
 
 /* Finds what to do with the first item of the backlog, which is a shared entry. If it will
- * rehearse, the caller must commit first, and make sure that there is room. */
+ * rehearse, the caller must commit first, and make sure that there is space. */
 bool verdicts_will_rehearse(const struct verdicts *verdicts, const struct msg_apply *entry);
 int verdicts_decide(struct verdicts *verdicts, const struct backlog_item *first,
                     enum verdicts_step *step);

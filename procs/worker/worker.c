@@ -82,7 +82,7 @@ uint64_t worker_room_for_map(const struct worker *worker)
 }
 
 /* The pages that a rollback has left after the end of the map are used first. So they count for the
- * commands, or an entry would wait for ever for the room that its own rehearsal took. */
+ * commands, or an entry would wait for ever for the space that its own rehearsal took. */
 static bool worker_has_room(const struct worker *worker, uint64_t reserve_bytes, uint64_t bytes)
 {
     uint64_t file_bytes, free_bytes;

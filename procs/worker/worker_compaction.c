@@ -21,7 +21,7 @@
 #define COMPACTION_STEP_NS NS_PER_MS
 #define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
 #define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
-#define COMPACTION_LOOK_NS NS_PER_S /* between two looks for room, while it waits for a copy */
+#define COMPACTION_LOOK_NS NS_PER_S /* between two looks for space, while it waits for a copy */
 #define COMPACTION_ROOM_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
 
@@ -46,10 +46,10 @@ static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
     loop_timer_set(worker->loop, &compaction->timer, compaction->paused_until_ns);
 }
 
-/* ---- room ---- */
+/* ---- space ---- */
 
 /* A compaction must not reduce the limit of cache and queues (base/room.h). If there is too little
- * room for that anyway, only a compaction gives some back. */
+ * space for that anyway, only a compaction gives some back. */
 static bool compaction_fits_in_memory(const struct worker *worker, uint64_t bytes)
 {
     struct room_place place = {0};
@@ -77,7 +77,7 @@ static uint64_t compaction_new_bytes(const struct worker_compaction *compaction)
     return (compaction->before.page_bytes + compaction->before.changes_bytes) / 2 * 3;
 }
 
-/* What the steps that follow will add. On tmpfs, nothing else would have room for it. */
+/* What the steps that follow will add. On tmpfs, nothing else would have space for it. */
 static uint64_t compaction_missing_bytes(const struct worker_compaction *compaction)
 {
     uint64_t bytes = compaction_new_bytes(compaction), end = map_end(compaction->to);
@@ -86,8 +86,8 @@ static uint64_t compaction_missing_bytes(const struct worker_compaction *compact
     return reserved_bytes + (compaction->is_over || end > bytes ? 0 : bytes - end);
 }
 
-/* Whether there is still room for the compaction that is running. While it waits for the end of a
- * copy, which may take minutes, it must not take the room that a command waits for. */
+/* Whether there is still space for the compaction that is running. While it waits for the end of a
+ * copy, which may take minutes, it must not take the space that a command waits for. */
 static bool compaction_has_room(const struct worker *worker)
 {
     const struct worker_compaction *compaction = &worker->compaction;

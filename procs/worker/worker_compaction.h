@@ -6,7 +6,7 @@
 #include "procs/worker/worker_state.h"
 
 void worker_compaction_init(struct worker *worker);
-/* Begins a compaction if the map has grown far beyond its data, and if nothing else is going on. */
+/* Begins a compaction if the map has grown far beyond its data, and if nothing else is running. */
 void worker_compaction_consider(struct worker *worker);
 /* A copy of the map was made. */
 void worker_compaction_on_copied(struct worker *worker);

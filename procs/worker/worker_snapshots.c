@@ -15,7 +15,7 @@
 #include "procs/worker/worker.h"
 #include "procs/worker/worker_compaction.h"
 
-#define LOADING_WAIT_NS NS_PER_S /* between two looks for room */
+#define LOADING_WAIT_NS NS_PER_S /* between two looks for space */
 
 static void loading_finish(struct worker *worker);
 
@@ -63,7 +63,7 @@ static void making_finish(struct worker *worker)
     worker_compaction_on_copied(worker);
 }
 
-/* Returns whether there is more to do with the old records that were kept. Without room, a later
+/* Returns whether there is more to do with the old records that were kept. Without space, a later
  * commit removes them, and a map that is about to be replaced may keep them. */
 static bool making_step(struct worker *worker)
 {
@@ -77,7 +77,7 @@ static bool making_step(struct worker *worker)
     return map_copy_missing_bytes(making->copy.state) > 0;
 }
 
-/* Rests for as long as it took, like a compaction. */
+/* Pauses for as long as it took, like a compaction. */
 static void making_on_timer(void *arg)
 {
     struct worker *worker = arg;
@@ -287,7 +287,7 @@ static void loading_set_lack(struct worker *worker, bool lacks_room)
     worker_show_lack(worker);
 }
 
-/* A small tmpfs may not have room for the old and the new state at the same time. Then the old
+/* A small tmpfs may not have space for the old and the new state at the same time. Then the old
  * state is removed first: the process restarts without a map, and raft has it load the snapshot. */
 static bool loading_has_to_replace(const struct worker *worker)
 {
@@ -299,7 +299,7 @@ static bool loading_has_to_replace(const struct worker *worker)
            file_bytes + free_bytes >= load->bytes + load->reserve_bytes;
 }
 
-/* There may be room soon. Raft could not help. */
+/* There may be space soon. Raft could not help. */
 static void loading_wait_for_room(struct worker *worker)
 {
     struct worker_loading *loading = &worker->loading;

@@ -28,7 +28,7 @@ enum stream_state {
     STREAM_DOWN,    /* there is no link, or RESUME was not sent on it yet */
     STREAM_ASKED,   /* RESUME was sent */
     STREAM_FLOWING, /* RESUME_OK has arrived: entries are applied */
-    /* There is no room: entries are skipped until the worker asks for the stream again. */
+    /* There is no space: entries are skipped until the worker asks for the stream again. */
     STREAM_HELD,
     STREAM_LOADING, /* a snapshot is being loaded, and entries are skipped */
     STREAM_ENDED,   /* stopping */
@@ -127,9 +127,9 @@ struct worker {
         uint64_t checkpoint_index; /* that it had */
     } unreported;
     struct loop_timer report_timer;
-    uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for room */
+    uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for space */
     bool is_short;       /* reported by the kind of worker */
-    bool lacks_large;    /* there is no room for the large commands that have begun */
+    bool lacks_large;    /* there is no space for the large commands that have begun */
     struct log_limit large_log_limit;
     struct loop_timer hold_timer;
 

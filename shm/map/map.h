@@ -5,7 +5,7 @@
  * and with LMDB's reader table at MAP_READERS. The writer uses MDB_NOSYNC|MDB_WRITEMAP, because the
  * log provides the durability. A killed process loses nothing. After a crash of the operating
  * system, the map's owner discards it (procs/worker/store.h). With WRITEMAP, a full disk would
- * cause a SIGBUS, so the writer checks for room before each transaction. The database "meta" holds
+ * cause a SIGBUS, so the writer checks for space before each transaction. The database "meta" holds
  * format, kind and applied index, and what else the worker stores there (map_meta_put).
  *
  * A map belongs to one thread, except for the reader of a copy (map_copy.h). Errors are logged
@@ -97,8 +97,8 @@ int map_meta_put_bytes(const struct map *map, MDB_txn *txn, const char *name, co
  * The size is roughly that of a snapshot. E_IO, E_CORRUPT. */
 int map_data_size(const struct map *map, MDB_txn *txn, uint64_t *bytes, uint64_t *records);
 
-/* For the writer: how far the map reaches into its file. The rest of the file takes no room, except
- * for pages that an aborted transaction has written. */
+/* For the writer: how far the map reaches into its file. The rest of the file takes no space,
+ * except for pages that an aborted transaction has written. */
 uint64_t map_end(const struct map *map);
 
 /* For the writer: moves the map's files into another folder of the same file system, and replaces

@@ -16,7 +16,7 @@ struct map_build;
 int map_build_begin(struct map_build **out, const char *path, enum map_kind kind);
 int map_build_add(struct map_build *build, enum map_database database, const MDB_val *key,
                   const MDB_val *data);
-/* Hands all that was added to the file system; end: so many bytes the file has now. */
+/* Hands all that was added to the file system; end: the size of the file now. */
 int map_build_flush(struct map_build *build, uint64_t *end);
 /* The file is complete, though not yet on the disk. */
 int map_build_finish(struct map_build *build, uint64_t *bytes);

@@ -9,7 +9,7 @@
  * maps hold the same, and the new one can take the place of the old one.
  *
  * The pages of the new map are filled to three quarters. Full ones would all split at the next
- * insertions, and the map would take twice the room of its data again.
+ * insertions, and the map would take twice the space of its data again.
  *
  * Everything here belongs to the owner's thread, with no transaction open. E_IO, E_CORRUPT.
  */
@@ -32,8 +32,8 @@ struct map_compaction;
 /* to: a map of the same kind that was made just now; it belongs to the caller. NULL: the walk only
  * measures the state. One at a time. */
 void map_compaction_begin(struct map_compaction **out, struct map *map, struct map *to);
-/* Some 256 KiB, but ends after limit_ns. is_over: both maps hold the same. They continue to do so,
- * until the owner's commits change a large value, which takes further steps. */
+/* Copies about 256 KiB, but ends after limit_ns. is_over: both maps hold the same. They continue to
+ * do so, until the owner's commits change a large value, which takes further steps. */
 int map_compaction_step(struct map_compaction *compaction, uint64_t limit_ns, bool *is_over);
 bool map_compaction_is_over(const struct map_compaction *compaction);
 /* For these bytes of large values, the new map has pages, but the next steps write them. */

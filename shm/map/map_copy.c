@@ -20,7 +20,7 @@
 #define COPY_HEAD_BYTES 16  /* what LMDB adds to a record, roughly */
 #define COPY_SWEEP_FIRST 16 /* records that a transaction removes, and two for each that it keeps */
 #define COPY_SWEEP_NS NS_PER_MS      /* or, when the copy has been read, for this long */
-#define COPY_LOOK_BYTES (1u << 20)   /* kept between two looks for room */
+#define COPY_LOOK_BYTES (1u << 20)   /* kept between two looks for space */
 #define COPY_LEAVES_BYTES (4u << 20) /* of the file system, for the writer's own pages */
 
 struct copy_database { /* as it was at the beginning */
@@ -42,11 +42,11 @@ struct map_copy {
     struct map_place known; /* the writer's, like the next four: `passed` when it last looked */
     uint64_t kept_bytes;
     unsigned to_sweep;  /* in this transaction */
-    uint64_t looked_at; /* kept_bytes at the last look for room */
+    uint64_t looked_at; /* kept_bytes at the last look for space */
     struct map_pinned pinned;
     bool is_released; /* nobody reads any more */
     bool has_kept;
-    atomic_bool is_lost; /* an old record had no room */
+    atomic_bool is_lost; /* an old record had no space */
 };
 
 static uint64_t copy_bytes(const MDB_val *key, const MDB_val *data)
@@ -67,7 +67,7 @@ static bool copy_has_passed(struct map_copy *copy, unsigned database, const MDB_
     return map_place_has_passed(&copy->known, database, key);
 }
 
-/* The writer looks for room for its own pages only, and without room a write to the map would end
+/* The writer looks for space for its own pages only, and without space a write to the map would end
  * the process. */
 static bool copy_has_room(struct map_copy *copy, uint64_t bytes)
 {
@@ -324,8 +324,8 @@ struct copy_step {
     void *arg;
 };
 
-/* What LMDB's cursor has come to. A record that was kept has the database in front of its key. One
- * after the last key of the beginning is new. */
+/* Takes the record at LMDB's cursor. A record that was kept has the database in front of its key.
+ * One after the last key of the beginning is new. */
 static int copy_see(struct copy_step *step, struct copy_source *source, int found)
 {
     const struct copy_database *database = &step->copy->databases[step->database];

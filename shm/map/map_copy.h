@@ -1,10 +1,10 @@
-/* map_copy.h - the state of a map at one commit, read in short steps while its writer goes on.
+/* map_copy.h - the state of a map at one commit, read in short steps while its writer continues.
  *
  * A read transaction that lasts keeps every page that changes meanwhile, so there is none. The
  * reader walks the databases in key order, each step in a transaction of its own. Before the writer
  * changes a record that the walk has not reached, it keeps the old one, or a note that there was
  * none, in the database "before" of the same map and in the same transaction (map_write.h). The
- * walk takes what it finds there instead of what is there now. So what it reads is exactly the
+ * walk takes what it finds there instead of the current record. So what it reads is exactly the
  * state of the beginning. A large old record is kept in pieces (map_pinned.h), so that no write
  * takes long because of it.
  *
@@ -29,17 +29,17 @@ bool map_copy_has_kept(const struct map_copy *copy);
  * however long that takes. Takes a NULL. */
 void map_copy_end(struct map_copy **copy);
 
-/* The owner: when it has changed large records that the copy needs as they were, so many bytes of
+/* The owner: when it has changed large records that the copy needs as they were, this many bytes of
  * them are still to be kept. map_copy_continue copies 256 KiB of these, with no transaction open.
  */
 uint64_t map_copy_missing_bytes(const struct map_copy *copy);
 void map_copy_continue(struct map_copy *copy);
 
-/* The next records, some `bytes` of them, in the order of databases and keys. visit borrows key and
- * data, must not block, and ends the walk with an error of its own. is_over: these were the last
- * ones. There may be none, while the next one is still to be kept (map_copy_missing_bytes). E_IO;
- * E_CORRUPT, also when a database has not as many records as it had. E_BUSY: the writer had no room
- * to keep an old record, and the copy has to end. */
+/* The next records, about `bytes` of them, in the order of databases and keys. visit borrows key
+ * and data, must not block, and ends the walk with an error of its own. is_over: these were the
+ * last ones. There may be none, while the next one is still to be kept (map_copy_missing_bytes).
+ * E_IO; E_CORRUPT, also when a database has not as many records as it had. E_BUSY: the writer had
+ * no space to keep an old record, and the copy has to end. */
 typedef int map_copy_visit_fn(enum map_database database, const MDB_val *key, const MDB_val *data,
                               void *arg);
 int map_copy_read(struct map_copy *copy, uint64_t bytes, map_copy_visit_fn *visit, void *arg,

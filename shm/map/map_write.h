@@ -2,7 +2,7 @@
  * here, so that the map can act on it before it happens.
  *
  * The transaction is the writer's open one. As with LMDB, what was read from the map is borrowed
- * until the next write. Errors are logged, but for E_EXISTS.
+ * until the next write. Errors are logged, except E_EXISTS.
  */
 #ifndef INSI_SHM_MAP_WRITE_H
 #define INSI_SHM_MAP_WRITE_H

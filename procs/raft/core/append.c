@@ -60,7 +60,7 @@ static void raft_append_send(struct raft *raft, struct raft_peer *peer, uint64_t
         raft_peer_time_begin(raft, peer);
 }
 
-/* Of round 0: rule 4. */
+/* Announces the commit index with round 0 (rule 4). */
 static void raft_append_announce(struct raft *raft, struct raft_peer *peer)
 {
     struct raft_message message = raft_append_message(raft, peer, peer->next - 1, 0);

@@ -91,7 +91,7 @@ void raft_conf_truncate(struct raft *raft, uint64_t from)
     if (RAFT_MUTANT(CONF_KEPT)) {
         for (uint32_t i = 1; i < raft->conf_count; i++)
             if (raft->confs[i].index >= from)
-                raft->confs[i].index = from - 1; /* still in effect, although its entry is gone */
+                raft->confs[i].index = from - 1; /* still in effect, although its entry was cut */
         return;
     }
     while (raft->conf_count > 1 && raft_conf(raft)->index >= from) {

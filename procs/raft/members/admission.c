@@ -46,8 +46,8 @@ static enum peer_verdict admission_judge_new(const struct admission *admission,
     return PEER_VERDICT_ACCEPTED;
 }
 
-/* If another change is in progress, this one is refused. The node asks again until it hears from
- * the leader. */
+/* If another change is in progress, this one is refused. The node asks again until the leader
+ * contacts it. */
 static void admission_admit(const struct admission *admission, const struct peer_info *info)
 {
     struct member member;

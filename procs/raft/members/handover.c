@@ -5,7 +5,7 @@
 
 #define HANDOVER_WAIT_NS (NS_PER_S * 13 / 10) /* the supervisor waits 1.9 s */
 #define HANDOVER_LOOK_NS (20 * NS_PER_MS)
-#define HANDOVER_DRIFT_PERCENT 15 /* more than the core's 10: this node heard of the start later */
+#define HANDOVER_DRIFT_PERCENT 15 /* more than the core's 10: this node saw the start later */
 
 /* ---- who can take over ------------------------------------------------------------------------
  */

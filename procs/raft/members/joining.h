@@ -12,7 +12,7 @@
  *      it, it discards its log and joins as a new node.
  *   5. An operator may have founded a new cluster with this cluster's data
  *      (recovery/recovery_id.h). Rule 3 does not apply to such a cluster, which begins with one
- *      node. Members of the replaced one stop serving for good as soon as they hear of it.
+ *      node. Members of the replaced one stop serving for good as soon as they learn of it.
  *
  * The replica reports new leaders and the peers' connections and messages. This module calls hooks
  * for whatever concerns the node as a whole. Everything in the options is borrowed for life.

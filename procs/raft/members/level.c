@@ -84,7 +84,7 @@ static uint32_t level_lead(struct level *level)
     struct buf entry;
     buf_init(&entry, LIMIT_KEY_BYTES);
     entry_encode_raise(&entry, to);
-    if (level->told != to) /* without room in the log, it is proposed again every second */
+    if (level->told != to) /* without space in the log, it is proposed again every second */
         LOG_INFO("level_proposed", LOG_U64("level", to), LOG_U64("from", at));
     level->told = to;
     level->options.propose(level->options.arg, buf_slice(&entry));

@@ -34,7 +34,7 @@ int peer_say_forward_refused(struct peer *peer, const struct peer_forward_refuse
  * leads. */
 int peer_say_forward_again(struct peer *peer);
 
-/* What a follower has no room for (enum room_lack of disk_room.h). The leader refuses that in the
+/* What a follower has no space for (enum room_lack of disk_room.h). The leader refuses that in the
  * meantime. A leader of level 0 knows only DISK, and then accepts no proposals at all. */
 void peer_room_pack(struct pack *pack, uint32_t lacks);
 int peer_room_decode(uint32_t *lacks, struct unpack *body);

@@ -589,5 +589,5 @@ void peer_out_fini(struct peer *peer)
     peer_out_disconnect(peer);
     buf_fini(&peer->out.in);
     buf_fini(&peer->out.open);
-    free(peer->out.lookup); /* its helper is gone, or there never was one */
+    free(peer->out.lookup); /* its helper ended, or there never was one */
 }

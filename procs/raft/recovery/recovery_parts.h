@@ -5,7 +5,7 @@
  * else in it stays as it is, the state hash included, with two exceptions:
  *
  *   - Retained events get higher indexes, too. So subscribers with a position from before get a
- *     gap, and then all events that are there.
+ *     gap, and then all retained events.
  *   - The map of queues notes a new era (shm/eras.h), so that ids of leases do not repeat.
  *
  * Everything blocks. Errors are logged, except faults of a backup.

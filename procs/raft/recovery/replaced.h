@@ -10,7 +10,7 @@
 #include "procs/raft/wal/wal_format.h"
 
 /* Logs that this node stops serving, and stores it. by: the cluster that replaces the one of this
- * node. peer: the node that it was heard from. */
+ * node. peer: the node that reported it. */
 void replaced_note(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_BYTES],
                    const uint8_t by[WAL_CLUSTER_BYTES], const char *peer);
 /* At a start: whether the cluster was replaced. Logged. */

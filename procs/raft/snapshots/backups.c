@@ -1,4 +1,4 @@
-/* backups.c - answers the gateways that wait, when a snapshot is new enough or has no room. */
+/* backups.c - answers the gateways that wait, when a snapshot is new enough or has no space. */
 #include "procs/raft/snapshots/backups.h"
 
 #include "base/clock.h"

@@ -4,7 +4,7 @@
  * Two kinds of nodes get one: those that the core names, because the log no longer holds the
  * entries that they lack, and those that ask because none of their snapshots reaches the beginning
  * of their own log. At most SNAPSHOT_RECIPIENTS_AT_ONCE transfers run; other nodes wait. The core
- * asks again as soon as it hears of a failure, so it hears of it only after a pause, which grows
+ * asks again as soon as a failure is reported, so that happens only after a pause, which grows
  * with each failure in a row. All transfers end with the term in which this node leads.
  *
  * This module owns the transfers and the thread that reads the files. Everything in the options is

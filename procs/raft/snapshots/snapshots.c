@@ -11,8 +11,8 @@
 #include "base/log.h"
 #include "procs/raft/space/disk_guard.h"
 
-#define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if room is short */
-/* If room is short, one part in this many is for the log between two snapshots. */
+#define SNAPSHOTS_RESERVE_BYTES (8ull << 20) /* stays free even if space is short */
+/* If space is short, one part in this many is for the log between two snapshots. */
 #define SNAPSHOTS_ROOM_PART 4
 #define SNAPSHOTS_WORTH_BYTES                                                                      \
     (2ull * WAL_SEGMENT_BYTES) /* verifying is not worth it for less log */
@@ -210,10 +210,10 @@ bool snapshots_add(struct snapshots *snapshots, struct snapshot *snapshot)
     return snapshots_find(snapshots, index) != NULL;
 }
 
-/* ---- room -------------------------------------------------------------------------------------
+/* ---- space ------------------------------------------------------------------------------------
  */
 
-/* There was no room for a snapshot. If nothing else helps, deletes may use the room that was set
+/* There was no space for a snapshot. If nothing else helps, deletes may use the space that was set
  * aside, because they make the data smaller. */
 static void snapshots_note_full(struct snapshots *snapshots)
 {
@@ -409,7 +409,7 @@ static void snapshots_begin(struct snapshots *snapshots)
     struct snapshots_job *step = &snapshots->step;
     snapshots->is_dropped = false;
     snapshots->state = SNAPSHOTS_PREPARING;
-    /* Deletes may have made the data smaller. So if room is short, only the workers check whether
+    /* Deletes may have made the data smaller. So if space is short, only the workers check whether
      * their part fits. */
     step->bytes = newest && snapshots->full_tries == 0 ? snapshot_bytes(newest) : 0;
     step->reserve_bytes = snapshots->full_tries > 0 ? SNAPSHOTS_RESERVE_BYTES : 0;
@@ -515,8 +515,8 @@ static bool snapshots_only_oldest_is_outdated(const struct snapshots *snapshots,
            !snapshots_is_outdated(snapshots, list->items[0], room);
 }
 
-/* The node has to rely on the newest snapshot in three cases: the next one needs room, the log has
- * to be cut although the cluster accepts nothing that a new snapshot could include, or the room of
+/* The node has to rely on the newest snapshot in three cases: the next one needs space, the log has
+ * to be cut although the cluster accepts nothing that a new snapshot could include, or the space of
  * deleted data is needed. */
 static bool snapshots_must_rely(const struct snapshots *snapshots,
                                 const struct snapshots_room *room)
@@ -537,7 +537,7 @@ static uint64_t snapshots_current_period_bytes(const struct snapshots *snapshots
     return room->data_bytes > 0 && half < period ? half : period;
 }
 
-/* When there is room again, a second snapshot is made at once. */
+/* When there is space again, a second snapshot is made at once. */
 static bool snapshots_is_due(const struct snapshots *snapshots, const struct snapshots_room *room)
 {
     const struct snapshot *newest = snapshots_newest(snapshots);

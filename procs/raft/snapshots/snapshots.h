@@ -8,10 +8,10 @@
  *
  * When a good part of the data was deleted since the newest snapshot, the next one is due at once.
  * The node then relies on that one alone and removes the older one. Otherwise deletes would free no
- * room until as much was written again.
+ * space until as much was written again.
  *
- * The disk may have no room for a third snapshot. Then the node verifies the newest one and relies
- * on it alone: it removes the older one and the log before the newest, and sets the room of the
+ * The disk may have no space for a third snapshot. Then the node verifies the newest one and relies
+ * on it alone: it removes the older one and the log before the newest, and sets the space of the
  * older one aside for the next. If the next one does not fit even then, writes that make the data
  * larger are refused until it does. While the disk is nearly full, the node also makes a snapshot
  * now and then, because deletes may have made the data smaller.
@@ -28,7 +28,7 @@
 
 #define SNAPSHOTS_RETRY_MIN_NS (1000000000ull)
 #define SNAPSHOTS_RETRY_MAX_NS (64000000000ull)
-#define SNAPSHOTS_RETRY_ROOM_NS (4000000000ull) /* the longest pause while there is no room */
+#define SNAPSHOTS_RETRY_ROOM_NS (4000000000ull) /* the longest pause while there is no space */
 
 struct snapshots_hooks {
     /* A snapshot is about to be made. Fills out, except the parts. False: not now. */
@@ -74,13 +74,13 @@ struct snapshots {
     uint64_t grown_bytes; /* bytes of log since the newest one was begun */
     uint64_t kept_bytes;  /* those of them since the current one was begun */
     bool is_wanted;       /* make one even if the log has hardly grown: one was damaged */
-    unsigned full_tries;  /* attempts in a row that found no room */
+    unsigned full_tries;  /* attempts in a row that found no space */
     bool relies;          /* the node relies on the newest one alone */
-    uint64_t aside_bytes; /* the room of the older one that was removed for this */
+    uint64_t aside_bytes; /* the space of the older one that was removed for this */
     struct {
         struct loop_timer timer;
         uint64_t wait_ns;
-        bool is_due; /* a new one may free room */
+        bool is_due; /* a new one may free space */
     } hope;
 
     enum snapshots_state state;
@@ -117,14 +117,14 @@ void snapshots_want(struct snapshots *snapshots);
 struct snapshots_room {
     uint64_t free_bytes; /* of a disk that is nearly full; otherwise UINT64_MAX */
     uint64_t log_bytes;  /* of the log, if the disk is nearly full */
-    bool is_full;        /* nothing is written any more, not even what frees room */
+    bool is_full;        /* nothing is written any more, not even what frees space */
     uint64_t data_bytes; /* what the workers' data takes now; 0: not known */
 };
 /* At the end of a turn: begins a snapshot if one is due. */
 void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room *room);
 /* The free space that snapshots need. Looks at files. */
 struct disk_needs snapshots_needs(const struct snapshots *snapshots);
-/* There is no room for a snapshot, and nothing can free enough. */
+/* There is no space for a snapshot, and nothing can free enough. */
 bool snapshots_lack_room(const struct snapshots *snapshots);
 void snapshots_drop(struct snapshots *snapshots); /* abandons the one that is being made */
 

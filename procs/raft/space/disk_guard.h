@@ -2,7 +2,7 @@
  *
  * A full disk would stop the log, and a map that grows would get a SIGBUS. So the node refuses
  * writes before that: below the first floor those that make the data larger, below the second floor
- * all of them (ipc/growth.h). Writes that were accepted earlier still have room. The guard has no
+ * all of them (ipc/growth.h). Writes that were accepted earlier still have space. The guard has no
  * timer. It looks at the disk when a write is proposed, at most every GUARD_LOOK_MS or
  * GUARD_LOOK_BYTES.
  */
@@ -18,7 +18,7 @@
 /* The first floor is a sixteenth of the file system, within these bounds. */
 #define GUARD_FLOOR_MIN (64ull << 20)
 #define GUARD_FLOOR_MAX (256ull << 20)
-/* The second floor has room for the log's next two segments. The maps have the disk reserve
+/* The second floor has space for the log's next two segments. The maps have the disk reserve
  * (base/disk_reserve.h). */
 #define GUARD_LAST_BYTES (16ull << 20)
 /* This part of a map stays free, for deletes, for changes and for writes that are under way. */
@@ -53,11 +53,11 @@ struct disk_guard {
 
 void disk_guard_init(struct disk_guard *guard, const char *folder);
 
-/* The free space that the log needs on this folder's file system. Whoever writes anything else has
- * to leave it free. Blocks no longer than statvfs. */
+/* The free space that the log needs on this folder's file system. All other writers have to
+ * leave it free. Blocks no longer than statvfs. */
 uint64_t disk_guard_reserve(const char *folder);
 
-/* A write of this many bytes is proposed. Returns whether there is room, and logs a change of the
+/* A write of this many bytes is proposed. Returns whether there is space, and logs a change of the
  * state. */
 enum disk_state disk_guard_state(struct disk_guard *guard, uint64_t now_ns, size_t bytes);
 

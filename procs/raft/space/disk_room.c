@@ -30,7 +30,7 @@ static uint32_t disk_room_reported(const struct disk_room *room, uint64_t id)
     return 0;
 }
 
-/* Clients only learn that some node has no room. This line names it. */
+/* Clients only learn that some node has no space. This line names it. */
 static void disk_room_log(const struct disk_room *room, const struct peer_info *from,
                           uint32_t lacks)
 {
@@ -134,7 +134,7 @@ bool disk_room_has_news(const struct disk_room *room)
 }
 
 /* Members report only changes to their leader. If this node leads again, it must not use reports
- * from its earlier term, because another leader may have learned since that there is room. */
+ * from its earlier term, because another leader may have learned since that there is space. */
 void disk_room_on_leader(struct disk_room *room)
 {
     room->said = 0;

@@ -1,7 +1,7 @@
-/* disk_room.h - decides whether proposals have room, on this node and, at the leader, on the
+/* disk_room.h - decides whether proposals fit, on this node and, at the leader, on the
  * followers too. They report once a second.
  *
- * A leader refuses what an active voter has no room for. Otherwise a majority of disks could fill
+ * A leader refuses what an active voter has no space for. Otherwise a majority of disks could fill
  * up, and that would stop the cluster. A node that does not answer stops nobody.
  *
  * Everything in the options is borrowed for life.
@@ -17,7 +17,7 @@
 #include "procs/raft/wal/wal.h"
 #include "shm/board.h"
 
-/* What a node has no room for. These bits travel between nodes, so the numbers must not change. */
+/* What a node has no space for. These bits travel between nodes, so the numbers must not change. */
 enum room_lack {
     ROOM_LACKS_GROWTH = 1, /* entries that may make the data larger (ipc/growth.h) */
     ROOM_LACKS_LOG = 2,    /* any entry except configs and the first of a term */
@@ -41,23 +41,23 @@ struct disk_room {
     struct disk_room_report {
         uint64_t id; /* raft id */
         uint32_t lacks;
-    } reports[RAFT_MEMBERS_MAX]; /* only of nodes that lack room */
+    } reports[RAFT_MEMBERS_MAX]; /* only of nodes that lack space */
     uint32_t report_count;
     uint32_t said; /* what the leader was last told */
 };
 
 void disk_room_init(struct disk_room *room, const struct disk_room_options *options);
 
-/* At the leader: whether there is no room for this encoded entry. */
+/* At the leader: whether there is no space for this encoded entry. */
 bool disk_room_refuses(struct disk_room *room, struct slice entry);
-/* At the leader: whether there is no room even for an entry of this size that frees room. */
+/* At the leader: whether there is no space even for an entry of this size that frees space. */
 bool disk_room_refuses_all(struct disk_room *room, size_t bytes);
 
 /* At a follower: tells the leader what this node lacks, if that has changed or the leader is
  * new. */
 void disk_room_say(struct disk_room *room, struct peer *leader);
 /* Whether the leader must be told now, and not only within a second: large commands are on their
- * way, and a worker has found no room for them, or has room again. */
+ * way, and a worker has found no space for them, or has space again. */
 bool disk_room_has_news(const struct disk_room *room);
 void disk_room_on_leader(struct disk_room *room);
 /* ROOM or DISK. The body is consumed or refused. */

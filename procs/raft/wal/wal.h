@@ -10,7 +10,7 @@
  *
  * If a write or sync fails, the process ends (I1), because the kernel may drop data that it could
  * not write, and report success the next time. Before that, the folder gets the mark "suspect". If
- * the disk is full, no write begins: the thread waits for room, and nothing becomes durable in the
+ * the disk is full, no write begins: the thread waits for space, and nothing becomes durable in the
  * meantime.
  */
 #ifndef INSI_RAFT_WAL_H

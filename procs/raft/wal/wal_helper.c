@@ -71,7 +71,7 @@ void wal_wait_for_room(struct wal *wal)
 }
 
 /* Entries that were accepted must be written, and nobody was told yet that they are. So the writer
- * waits until the disk has room. The core sees a disk that stalls, and hands over (E8). */
+ * waits until the disk has space. The core sees a disk that stalls, and hands over (E8). */
 void wal_take_reserve(struct wal *wal)
 {
     bool tried = false;

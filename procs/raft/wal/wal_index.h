@@ -37,7 +37,7 @@ void wal_index_note(struct wal_index *index, const struct wal_place *place, uint
 bool wal_index_find(const struct wal_index *index, uint64_t entry, struct wal_place *place,
                     uint64_t *end);
 
-void wal_index_drop(struct wal_index *index, uint64_t first_sequence); /* segments below are gone */
+void wal_index_drop(struct wal_index *index, uint64_t first_sequence); /* forgets those before it */
 void wal_index_clear(struct wal_index *index, uint64_t last_index);    /* no entry is left */
 void wal_index_fini(struct wal_index *index);
 
