@@ -261,7 +261,7 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
         request_refuse(request, REPLY_QUEUE_EMPTY, "the client has left");
         return;
     }
-    /* With "count":1 the item is there twice, which may be more than one buffer holds. */
+    /* With "count":1 the answer has the item twice, which may be more than one buffer holds. */
     if (request->write.is_list && request->write.items == 1 && request->call == NULL)
         request->long_answer = long_answer_new(request->http, &request->shared->steps);
     struct buf *out = request_answer(request);

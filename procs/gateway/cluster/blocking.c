@@ -21,7 +21,7 @@ enum waiter_state {
     WAITER_PROPOSED,
     WAITER_WAITING,    /* applied; it waits for an item */
     WAITER_CANCELLING, /* its cancel is proposed; the waiter may or may not be in the log */
-    WAITER_SERVED,     /* it could not be cancelled, because it has its final result */
+    WAITER_SERVED,     /* it could not be cancelled, because it has its deferred result */
 };
 
 struct waiter {

@@ -3,7 +3,7 @@
  * storage. What follows is true for both: read "lock" for "item", and LOCK_... for QUEUE_....
  *
  * Waiters are served in the order of the log. So a waiter is an entry like any other: the worker
- * remembers it (E_QUEUE_WAITING), and the push that serves it gives it its final result, on
+ * remembers it (E_QUEUE_WAITING), and the push that serves it gives it its deferred result, on
  * whichever node that push arrived. The gateway adds the following.
  *
  *   Sessions of their own. A waiter holds its sequence, and with it the floor of its session, for

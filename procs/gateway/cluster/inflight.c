@@ -40,7 +40,7 @@ struct slot {
     uint8_t workers; /* all workers that it concerns */
     bool is_parked, is_lost, is_recalled;
     bool gives_back, may_wait;
-    bool is_waiter; /* it was applied, and waits for its final result */
+    bool is_waiter; /* it was applied, and waits for its deferred result */
     int error;      /* of the first worker that reported one */
     int refusal;    /* of the last REFUSE */
 };
@@ -657,7 +657,7 @@ void inflight_on_worker_up(struct inflight *inflight, enum proc worker)
     inflight_open_session(inflight);
 }
 
-/* The command was applied. It can no longer be lost, and only its final result ends it. */
+/* The command was applied. It can no longer be lost, and only its deferred result ends it. */
 static void slot_begin_to_wait(struct inflight *inflight, struct slot *slot,
                                const struct inflight_outcome *outcome)
 {

@@ -44,8 +44,8 @@
  * effect after the next write of this session.
  *
  * Waiters. E_QUEUE_WAITING is a first result of a pop or an acquisition. It was applied, and gets
- * its final result when it is served or cancelled (blocking.h). Until then it holds its sequence,
- * and with it the floor. So it does not belong in the session of other writes.
+ * its deferred result when it is served or cancelled (blocking.h). Until then it holds its
+ * sequence, and with it the floor. So it does not belong in the session of other writes.
  *
  * Limits: LIMIT_SESSION_WINDOW sequences, INFLIGHT_BYTES of entries, and INFLIGHT_PER_ORIGIN
  * proposals of one connection, because clients that reset their requests leave proposals here. The
@@ -71,7 +71,7 @@
 #define INFLIGHT_LAST_MS 100
 #define INFLIGHT_RECALL_MS 100          /* without a result: ask the worker for it, and again ... */
 #define INFLIGHT_RECALL_MAX_MS 1600     /* ... after twice the time, up to this */
-#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiter, in case its final result was lost */
+#define INFLIGHT_RECALL_WAITING_MS 2000 /* for a waiter, whose deferred result may be lost */
 #define INFLIGHT_OPEN_MIN_MS 250        /* until it tries again to open the session, doubling ... */
 #define INFLIGHT_OPEN_MAX_MS 5000       /* ... up to this */
 
@@ -137,7 +137,7 @@ void inflight_follow(struct inflight *inflight, uint64_t ticket, inflight_done_f
 /* Ends a proposal without calling done, because its owner knows the outcome. */
 void inflight_drop(struct inflight *inflight, uint64_t ticket);
 
-/* For a waiter whose final result exists by now: asks the worker for it, and gives the
+/* For a waiter whose deferred result exists by now: asks the worker for it, and gives the
  * proposal a deadline again. */
 void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t deadline_ns);
 

@@ -22,7 +22,7 @@
  *
  *   Why step 3 compares indexes: a worker may discard its state and rebuild it. As long as its
  *   state only grows, step 3 adds nothing. L.commit_index alone would not be enough. Clients get
- *   results when a worker has applied them, before raft hears of it and announces the index. And
+ *   results when a worker has applied them, before raft learns of it and announces the index. And
  *   while a worker rebuilds its state, the lease may end and return between steps 1 and 5.
  *
  *   What the transaction sees: the board shows an index only after everything up to it was

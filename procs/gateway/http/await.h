@@ -10,9 +10,9 @@
 void http_await(h2o_req_t *request);
 void http_awaited(h2o_req_t *request, bool large);
 
-/* Of a request over HTTP/1 that waits for its answer: calls left when the client has closed its
- * end, or the connection broke. It does not hear of that when the client has sent something before,
- * such as its next request: http_client_has_left tells. (Over HTTP/2 the request is freed.) */
+/* For a request over HTTP/1 that waits for its answer: calls left when the client has closed its
+ * end, or the connection broke. It misses that if the client has sent something before, such as
+ * its next request; http_client_has_left finds it then. (Over HTTP/2 the request is freed.) */
 void http_tell_left(h2o_req_t *request, http_left_fn *left, void *arg);
 
 /* Whether the client of a request that waits has closed its end: costs nothing while nothing came.

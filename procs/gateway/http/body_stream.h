@@ -1,6 +1,6 @@
 /* body_stream.h - the body of a request that its handler takes while it arrives.
  *
- * A route with streams_body gets its request as soon as the head has arrived. The handler checks
+ * A row with ROUTE_STREAMS_BODY gets its request when the head has arrived. The handler checks
  * what it can, and then calls body_stream_start. Only then is the body read, and "100 Continue"
  * sent. About BODY_STREAM_WINDOW_BYTES wait here; the client can send more when the handler has
  * taken some.

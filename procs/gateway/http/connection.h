@@ -108,7 +108,7 @@ struct http_connection { /* a socket's on_close.data */
     http_left_fn *left; /* NULL: nobody wants to know */
     void *left_arg;
     bool discards;      /* nothing follows the present answer */
-    bool is_deaf;       /* something came while a request waits: nothing more is heard */
+    bool is_deaf;       /* input came while a request waits, so reading has stopped */
     h2o_socket_cb read; /* h2o's, for HTTP/1; called with an error, it closes the connection */
     uint64_t idle_since_ns, idle_written; /* http1.c: when, and after how many bytes */
     struct timeval accepted_at;           /* of the TCP connection */

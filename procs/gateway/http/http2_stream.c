@@ -15,7 +15,7 @@
 #define HTTP2_FIELD_EXTRA_BYTES 4 /* ": " and CR LF, as over HTTP/1 */
 
 #define HTTP2_FRAME_HEAD_BYTES 9
-#define HTTP2_WRITE_BYTES (112u << 10) /* no DATA frame is added to so much output */
+#define HTTP2_WRITE_BYTES (112u << 10) /* no DATA frame is added beyond this output */
 #define HTTP2_OWN_FIELDS 4             /* :status, server, date and content-length */
 
 #define HTTP2_CONNECTION_PART 4 /* of the memory of all bodies, for those of one connection */

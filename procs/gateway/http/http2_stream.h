@@ -47,7 +47,7 @@ struct http2_session {
 enum http2_phase {
     HTTP2_HEAD,    /* its fields are arriving */
     HTTP2_BODY,    /* its body is arriving, and the handler wants all of it at once */
-    HTTP2_STARTED, /* it is ready for its handler, or is there */
+    HTTP2_STARTED, /* it is ready for its handler, or the handler has it */
     HTTP2_ANSWER,  /* its answer has begun */
 };
 

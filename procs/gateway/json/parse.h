@@ -62,7 +62,7 @@ struct body {
     char *start, *at, *end;
     char *to;          /* where the string or member that is being read goes: never beyond `at` */
     const char *wrong; /* NULL: nothing so far */
-    uint8_t expected;  /* of body.c: what comes next */
+    uint8_t expected;  /* of parse.c: what comes next */
     bool is_name;      /* of the string that is being read */
     bool is_too_much;
     unsigned depth;   /* brackets that are open */

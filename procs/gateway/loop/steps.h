@@ -4,7 +4,7 @@
  * receives. Work that may take longer does a step of STEP_NS and waits in line for the next one.
  * Each turn of the loop does the first step of the line. It does more of them while all together
  * stay below STEPS_TURN_NS and within the usual duty cycle (base/duty_cycle.h). So all work in line
- * advances at the same pace, also when the loop is busy, and other requests wait for STEPS_TURN_NS
+ * advances at the same rate, also when the loop is busy, and other requests wait for STEPS_TURN_NS
  * at most.
  *
  * Only the loop's thread uses this module.

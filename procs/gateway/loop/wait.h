@@ -12,7 +12,7 @@
 
 struct wait_kind { /* each function gets the arg of wait_begin */
     /* The client has left, and its memory is about to be freed: never call back. The module ends
-     * the wait now, or later if the work goes on without the client. */
+     * the wait now, or later if the work continues without the client. */
     void (*cancel)(void *arg);
     /* The deadline has passed. NULL if the kind has no deadlines. */
     void (*expire)(void *arg);

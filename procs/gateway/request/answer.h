@@ -1,7 +1,7 @@
 /* answer.h - builds the answer to a request, or a refusal, and sends it.
  *
  * Building and sending are separate, because what a look() has built may not leave before its lease
- * was checked again. A handler only builds. Whoever ends a wait also sends.
+ * was checked again. A handler only builds. The callback that ends a wait also sends.
  */
 #ifndef INSI_GATEWAY_ANSWER_H
 #define INSI_GATEWAY_ANSWER_H

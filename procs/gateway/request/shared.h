@@ -55,7 +55,7 @@ static inline struct reads *request_reads(const struct request_shared *shared, e
     return shared->reads[PROC_WORKER_SLOT(worker)];
 }
 
-/* Of events, or the watchers of values and atomics (PROC_STORAGE) or of the cache (PROC_CACHEQ). */
+/* The subscribers of events, or the watchers of the data of storage or of cacheq. */
 static inline struct subscribers *request_subscribers(const struct request_shared *shared,
                                                       enum proc worker)
 {

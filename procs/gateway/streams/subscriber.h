@@ -48,7 +48,7 @@
 /* The bounds of one write; an event that is larger goes alone. */
 #define SUBSCRIBER_WRITE_FRAMES 64
 #define SUBSCRIBER_WRITE_BYTES (64u << 10)
-/* Of one write at most: each frame in pieces, before them a control frame and a ping. */
+/* The most pieces of one write: a control frame, a ping, and those of each frame. */
 #define SUBSCRIBER_WRITE_PIECES (2 + FRAME_STREAM_PIECES * SUBSCRIBER_WRITE_FRAMES)
 
 enum subscriber_code { /* RFC 6455, 7.4; a stream just ends */

@@ -53,7 +53,7 @@ static uint8_t websocket_in_next(struct websocket_in *in)
     return byte;
 }
 
-/* Of the close that is being collected, as far as is known. wslay refuses a wrong head. */
+/* The known length of the close that is being collected. wslay refuses a wrong head. */
 static unsigned websocket_in_close_bytes(const struct websocket_in *in)
 {
     unsigned payload_len = in->close[1] & 0x7fu;

@@ -13,7 +13,7 @@
 
 #define READING_FIRST 64
 #define READING_LOOK 16     /* indexes between two looks at the clock */
-#define MERGE_NS 5000000ull /* reading may take so much longer than a step */
+#define MERGE_NS 5000000ull /* reading may take this much longer than a step */
 #define MERGE_LOOK 16       /* indexes between two looks at the clock */
 #define MERGE_FIRST 64
 #define MERGE_BYTES (16u << 20) /* a frame that is larger gets no further key */
@@ -359,7 +359,7 @@ static int reading_end_index(struct reading *reading)
 
 /* The worker removes expired entries some time after their deadlines, which gives a CHANGE_EXPIRED.
  * Watchers are told at the deadline, so the feed goes through the map's database "deadlines" as
- * time passes. Each reader remembers how far it is there (expired_due). It continues only in a
+ * time passes. Each reader remembers its place in it (expired_due). It continues only in a
  * transaction in which it has read all changes. So the client's map is that of the transaction, and
  * the client was told of every entry whose removal it will not see.
  */
