@@ -29,7 +29,7 @@ extern const struct route routes_tags_check; /* If-Match and If-None-Match of a 
 /* The row of /delete/prefix for each "of", by enum change_of. The table has the first one. */
 extern const struct route routes_prefix_deletes[];
 
-/* The key, still percent-encoded, in the path of a request whose row ROUTE_KEY_IN_PATH. */
+/* The key, still percent-encoded, in the path of a request whose row has ROUTE_KEY_IN_PATH. */
 struct slice routes_key_in_path(const struct route *route, const h2o_req_t *http);
 
 #endif

@@ -11,7 +11,7 @@
  *   4. A node that was removed while it was away learns so, and stays out. When an operator invites
  *      it, it discards its log and joins as a new node.
  *   5. An operator may have founded a new cluster with this cluster's data
- *      (recovery/recovery_id.h). Rule 3 does not apply to such a cluster, which begins with one
+ *      (recovery_id.h). Rule 3 does not apply to such a cluster, which begins with one
  *      node. Members of the replaced one stop serving for good as soon as they learn of it.
  *
  * The replica reports new leaders and the peers' connections and messages. This module calls hooks
