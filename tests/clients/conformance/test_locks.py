@@ -20,11 +20,9 @@ TTL = 4  # where a test waits for renewals; a shorter one is lost on a busy mach
 
 
 def expect_lost(lock):
-    """Somebody else has the lock now, so its last holder must have stopped believing in it."""
-    begun = time.monotonic()
-    if not lock("lock.lost"):
-        until(lambda: lock("lock.lost"), f"{lock} signals its loss", PATIENCE)
-        timing.expect_below(time.monotonic() - begun, 0, f"seconds in which {lock} had a rival")
+    """Somebody else has the lock now, so its last holder must have stopped believing in it. No
+    load excuses a late signal, because a library reads the clock when it is asked."""
+    assert lock("lock.lost") is True, f"{lock} and its rival both believe in their lock"
 
 
 def test_a_lock_has_one_holder_and_a_semaphore_its_limit(db, api):
@@ -110,7 +108,6 @@ def test_a_lock_is_lost_as_soon_as_a_node_says_so(db, api):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 @pytest.mark.parametrize("last_answer", ["/lock/acquire", "/lock/renew"])
 def test_two_holders_never_both_believe_in_their_lock(
     db, name, get_driver, proxy, make_proxy, three, token, last_answer

@@ -172,7 +172,6 @@ def storm(make_cluster, make_proxy, get_driver):
 
 
 @pytest.mark.slow
-@pytest.mark.timing
 @pytest.mark.timeout(900)
 def test_each_effect_happens_once_and_everybody_sees_it(storm):
     _, run = storm
