@@ -40,7 +40,8 @@ lint-clients:
 
 ## make conformance   that suite alone (DRIVERS='python asyncio js go', JOBS=10000, PYTEST_ARGS=)
 conformance: all programs-clients
-	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) $(SUITE) pytest $@ \
+	$(Q)$(CHOSEN_PROGRAMS) $(if $(JOBS),INSI_TEST_JOBS=$(JOBS)) \
+	    INSI_RELEASES="$(abspath $(RELEASE_BUILDS))" $(SUITE) pytest $@ \
 	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
 
 # ---- OpenAPI ----------------------------------------------------------------------------------

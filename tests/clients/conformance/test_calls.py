@@ -25,7 +25,7 @@ def test_values(db, api):
     entry = db("get", key="a")
     assert (entry["key"], entry["value"], entry["index"]) == ("a", "1", api.get("a").index)
 
-    assert db.fails("create", "Conflict", key="a", value="2").reason == "exists"
+    db.fails("create", "Conflict", key="a", value="2")
     db.fails("cas", "Conflict", key="a", old="0", value="2")
     db.fails("cas", "Conflict", key="missing", old="", value="2")
     db("create", key="b", value="new")
@@ -36,6 +36,11 @@ def test_values(db, api):
     db("delete", key="a")
     db("delete", key="a")
     assert reading.values(api) == {"b": "new"}
+
+
+def test_a_conflict_has_its_reason(db):
+    db("set", key="a", value="1")
+    assert db.fails("create", "Conflict", key="a", value="2").reason == "exists"
 
 
 def test_lists_and_deletes_of_a_prefix_hide_their_pages(db, api):
