@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from . import errors
 from ._queue import Tx
-from ._session import Session, backoff
+from ._session import Session, backoff, write_request
 from ._tx import as_insufficient, commit, make_call
 from ._values import Entry, Json, Kind, Value, encode, not_negative, read_entry
 
@@ -19,8 +19,11 @@ class Keys:
         self._session = session
 
     async def _write(self, path: str, key: str, body: Json, ttl: float | None = None) -> int:
-        written = await self._session.write(self._base + path, key=key, ttl=ttl, **body)
-        return int(written["index"])
+        body["key"] = key
+        if ttl is not None:
+            body["ttl"] = ttl
+        reply = await self._session.send(write_request(self._base + path, body))
+        return int(reply.json["index"])
 
     async def get(self, key: str) -> Entry | None:
         """The entry of a key, or None."""

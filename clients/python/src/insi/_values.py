@@ -27,10 +27,11 @@ def to_bytes(value: Value) -> bytes:
 
 def encode(**values: Value) -> Json:
     """The fields of a body for these values. One `encoding` applies to all of them."""
-    if all(isinstance(value, str) for value in values.values()):
-        return values
-    fields = {name: base64.b64encode(to_bytes(value)).decode() for name, value in values.items()}
-    return fields | {"encoding": "base64"}
+    for value in values.values():
+        if not isinstance(value, str):
+            coded = {name: base64.b64encode(to_bytes(one)).decode() for name, one in values.items()}
+            return coded | {"encoding": "base64"}
+    return values
 
 
 def decode(item: Json, name: str = "value") -> Any:
