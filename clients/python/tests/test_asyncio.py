@@ -61,6 +61,34 @@ async def test_a_signal_ends_all_workers_after_their_jobs(db):
     assert signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
 
 
+async def await_a_cancelled_future():
+    future = asyncio.get_running_loop().create_future()
+    future.cancel()
+    await future
+
+
+@with_client
+async def test_a_cancellation_inside_a_handler_fails_only_its_job(db):
+    jobs = db.queue("q", lease=600, max_attempts=1, dead="dead")
+    async with jobs.worker(lambda job: await_a_cancelled_future()):
+        for value in "ab":
+            await jobs.push(value)
+            assert (await db.queue("dead").pop(wait=10)).value == value
+
+
+@with_client
+async def test_a_cancellation_inside_a_task_does_not_end_its_schedule(db):
+    runs = asyncio.Queue()
+
+    async def task():
+        runs.put_nowait(None)
+        await await_a_cancelled_future()
+
+    async with db.every("tick", 0.01, task), asyncio.timeout(10):
+        await runs.get()
+        await runs.get()
+
+
 @with_client
 async def test_a_stream_survives_a_cancelled_read(db):
     async with db.subscribe("t") as events:
@@ -108,6 +136,19 @@ async def test_a_blob_passes_through_little_memory(db):
         tracemalloc.stop()
     assert received == len(chunk) * count
     assert peak < received / 8
+
+
+@with_client
+async def test_a_blob_may_come_from_an_asynchronous_file(db):
+    class File:  # as those of aiofiles
+        async def seekable(self):
+            return True
+
+        async def __aiter__(self):
+            yield b"content"
+
+    await db.blobs.put("b", File())
+    assert await (await db.blobs.get("b")).read() == b"content"
 
 
 @with_client

@@ -6,6 +6,7 @@ import io
 import multiprocessing
 import os
 import pickle
+import pydoc
 import signal
 import sys
 import threading
@@ -36,6 +37,11 @@ def test_both_interfaces_have_the_same_calls():
         assert calls(getattr(insi, name)) == calls(getattr(insi.aio, name)), name
 
 
+def test_help_shows_no_asynchronous_types():
+    for cls in (insi.Client, insi.Cache, insi.Blobs, insi.Admin):
+        assert "AsyncIterator" not in pydoc.render_doc(cls, renderer=pydoc.plaintext)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
@@ -60,6 +66,12 @@ def test_only_text_and_bytes_are_values(db):
     db.set("k", bytearray("é".encode()))
     entry = db.get("k")
     assert (entry.value, entry.text, entry.bytes) == ("é", "é", b"\xc3\xa9")
+
+
+def test_a_key_that_is_not_text_does_not_read_as_missing(db):
+    db.set("k", "v")
+    with pytest.raises(TypeError, match="key must be str, not bytes"):
+        db.get(b"k")
 
 
 def test_an_error_survives_pickling(db):
@@ -87,6 +99,29 @@ def test_a_signal_ends_work_after_the_running_job(db, number):
     db.queue("q").work(handle)
     assert db.get("done").value == "first"
     assert db.queue("q").pop().attempt == 1
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_process_that_a_handler_starts_can_be_terminated(db):
+    forking = multiprocessing.get_context("fork")
+    begun = forking.Event()
+
+    def compute():
+        begun.set()
+        time.sleep(10)
+
+    def handle(job):
+        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        process.start()
+        begun.wait()
+        process.terminate()
+        process.join()
+        db.close()
+
+    process = forking.Process(target=compute)
+    db.queue("q").push("x")
+    db.queue("q").work(handle)
+    assert process.exitcode == -signal.SIGTERM
 
 
 def test_a_handler_may_close_the_client(db):
@@ -144,6 +179,7 @@ def test_a_mirror_that_cannot_follow_raises(db, scope, caplog):
     until(lambda: "a mirror has ended" in caplog.text)
     with pytest.raises(insi.AuthenticationFailed):
         until(lambda: mirror.get("k"))
+    assert repr(mirror) == "Mirror({})"
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")

@@ -24,7 +24,7 @@ def _failure(error: BaseException) -> NetworkError:
 async def _send_once(
     request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
 ) -> aiohttp.ClientResponse:
-    """Hides failures from aiohttp, which would repeat a PUT or DELETE whose response is lost."""
+    """Hides failures from aiohttp, which would repeat all but a POST if its response is lost."""
     try:
         return await send(request)
     except _FAILURES as error:
@@ -130,7 +130,6 @@ class AsyncioRuntime:
             connector=aiohttp.TCPConnector(limit=0, ssl=self._tls or True),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
-            middlewares=[_send_once],
         )
         limit, is_sending = asyncio.timeout(timeout), True
 
@@ -151,7 +150,12 @@ class AsyncioRuntime:
         try:
             async with limit:
                 response = await self._http.request(
-                    method, url, headers=headers, data=data, allow_redirects=False
+                    method,
+                    url,
+                    headers=headers,
+                    data=data,
+                    allow_redirects=False,
+                    middlewares=None if method == "POST" else [_send_once],
                 )
         except _FAILURES as error:
             raise _failure(error) from error
@@ -170,6 +174,14 @@ class AsyncioRuntime:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return _Task(task)
+
+    async def supervise(self, call: Awaitable[object]) -> None:
+        try:
+            await call
+        except asyncio.CancelledError as error:
+            if (task := asyncio.current_task()) and task.cancelling():
+                raise
+            raise RuntimeError("something that it awaited was cancelled") from error
 
     async def offload(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)

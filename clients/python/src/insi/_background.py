@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import os
 import signal
 import threading
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
@@ -157,6 +158,16 @@ def _handle_signal(number: int, frame: object) -> None:
         callback()
 
 
+def _forget_workers() -> None:
+    """The child of a fork has no workers, so signals must end it as usual."""
+    _signal_callbacks.clear()
+    _swap_handlers(install=False)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_forget_workers)
+
+
 @contextlib.contextmanager
 def _on_signal(callback: Callable[[], None]) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
@@ -167,6 +178,7 @@ def _on_signal(callback: Callable[[], None]) -> Iterator[None]:
     try:
         yield
     finally:
-        _signal_callbacks.remove(callback)
+        with contextlib.suppress(ValueError):  # after a fork
+            _signal_callbacks.remove(callback)
         if not _signal_callbacks:
             _swap_handlers(install=False)

@@ -47,7 +47,8 @@ class _Upload:
         self._is_begun = False
         self._error: Exception | None = None
         self._file_lock = threading.Lock()  # the read of a failed attempt may still be running
-        if hasattr(content, "seekable") and content.seekable():
+        has_seek = hasattr(content, "seekable") and not isinstance(content, AsyncIterable)
+        if has_seek and content.seekable():
             self._start = content.tell()
             content.seek(0, io.SEEK_END)
             self.size = max(content.tell() - self._start, 0)
@@ -106,7 +107,7 @@ class Download(Closing):
         self._etag = headers.get("ETag")
         self._session, self._path, self._reply = session, path, reply
         self._received = 0
-        self._rest = b""
+        self._rest = bytearray()
         self._is_closed = False
 
     async def _receive(self) -> bytes:
@@ -137,21 +138,17 @@ class Download(Closing):
 
     async def read(self, size: int = -1) -> bytes:
         """The next `size` bytes, or fewer at the end; by default all that are left."""
-        chunks, length = [self._rest], len(self._rest)
-        try:
-            while (size < 0 or length < size) and (chunk := await self._receive()):
-                chunks.append(chunk)
-                length += len(chunk)
-        finally:  # an interrupted read loses nothing
-            data = self._rest = b"".join(chunks)
-        data, self._rest = (data, b"") if size < 0 else (data[:size], data[size:])
+        while (size < 0 or len(self._rest) < size) and (chunk := await self._receive()):
+            self._rest += chunk  # so an interrupted read loses nothing
+        data = bytes(self._rest if size < 0 else self._rest[:size])
+        del self._rest[: len(data)]
         return data
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> bytes:
-        chunk, self._rest = self._rest or await self._receive(), b""
+        chunk = await self.read(len(self._rest)) or await self._receive()
         if not chunk:
             raise StopAsyncIteration
         return chunk
@@ -204,7 +201,7 @@ class Blobs:
     async def stat(self, key: str) -> BlobInfo | None:
         """Describes a blob, or returns None if it does not exist."""
         # Not HEAD, whose 404 has no body, and so may also stand for a wrong endpoint.
-        found = (await self._session.read("/blobs", prefix=key, limit=1))["data"]
+        found = (await self._session.read("/blobs", prefix=key, limit="1"))["data"]
         return _info(found[0]) if found and found[0]["key"] == key else None
 
     async def delete(self, key: str) -> None:

@@ -152,7 +152,7 @@ class Client(Values, Closing):
                     continue
                 try:
                     if is_ours:
-                        await task()
+                        await self._session.runtime.supervise(task())
                 except Exception:  # noqa: BLE001 (a failed run must not end the schedule)
                     log.exception("a run of %r failed", name)
                 failures, pause = 0, max((slot + step) / 1000 - time.time(), 0)

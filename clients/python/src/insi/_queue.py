@@ -166,7 +166,7 @@ class Queue:
     async def _find_lease(self, session: Session) -> float:
         """Every pop names its lease, because one without may delete the job at once."""
         if not self._lease:
-            found = (await session.read("/queue/list", prefix=self.name, limit=1))["data"]
+            found = (await session.read("/queue/list", prefix=self.name, limit="1"))["data"]
             settings = found[0] if found and found[0]["key"] == self.name else {}
             self._lease = settings.get("lease") or DEFAULT_LEASE
         return self._lease
@@ -280,7 +280,7 @@ class _Worker:
             return
         self._running[job.id] = job
         try:
-            await self._handler(job)
+            await self._session.runtime.supervise(self._handler(job))
             await self._ack(job)
         except Exception:  # noqa: BLE001 (a failed job must not end the worker)
             log.exception("attempt %d of a job of queue %r failed", job.attempt, job.queue)

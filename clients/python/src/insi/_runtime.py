@@ -7,7 +7,7 @@ its beginning to its end in one step of the calling thread.
 
 import logging
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeAlias, TypeVar
 
@@ -93,6 +93,9 @@ class Runtime(Protocol):
     def mailbox(self) -> Mailbox[Any]: ...
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
+
+    async def supervise(self, call: Awaitable[object]) -> None:
+        """Awaits the user's code. A cancellation that was not meant for us becomes an Exception."""
 
     async def offload(self, function: Callable[[], T]) -> T:
         """Calls a function that may block."""

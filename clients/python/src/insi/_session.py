@@ -68,10 +68,14 @@ class Request:
         return not self.writes or "Idempotency-Key" in self.headers
 
 
-def read_request(path: str, **query: Any) -> Request:
-    fields = [f"{name}={quote(str(value))}" for name, value in query.items() if value is not None]
-    path = f"{path}?{'&'.join(fields)}" if fields else path
-    return Request("GET", path, headers={"Prefer": "handling=strict"})
+def read_request(path: str, query: Json) -> Request:
+    fields = []
+    for name, value in query.items():
+        if isinstance(value, str):
+            fields.append(f"{name}={quote(value)}")
+        elif value is not None:
+            raise TypeError(f"{name} must be str, not {type(value).__name__}")
+    return Request("GET", f"{path}?{'&'.join(fields)}" if fields else path)
 
 
 def write_request(path: str, body: Json | bytes, *, idempotent: bool = True) -> Request:
@@ -162,17 +166,17 @@ class Session:
         self.closed.set()
         await self.runtime.close()
 
-    async def read(self, path: str, **query: Any) -> Json:
-        return (await self.send(read_request(path, **query))).json
+    async def read(self, path: str, **query: str | None) -> Json:
+        return (await self.send(read_request(path, query))).json
 
     async def write(self, path: str, **body: Any) -> Json:
         return (await self.send(write_request(path, present(**body)))).json
 
-    async def pages(self, path: str, **query: Any) -> AsyncIterator[Json]:
+    async def pages(self, path: str, **query: str) -> AsyncIterator[Json]:
         """The items of all pages of a list."""
         after = None
         while True:
-            page = await self.read(path, limit=1000, after=after, **query)
+            page = await self.read(path, limit="1000", after=after, **query)
             for item in page["data"]:
                 yield item
             if (after := page.get("next")) is None:
@@ -212,7 +216,7 @@ class Session:
             pause = reserve = 0.0
             timeout = min(attempt_timeout, deadline - began) + extra
             try:
-                outcome = await self._attempt(runtime, request, endpoint, timeout)
+                outcome = await self._attempt(runtime, request, endpoint, began, timeout)
             except NetworkError as failure:
                 error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
                 error.__cause__ = failure.__cause__
@@ -255,9 +259,8 @@ class Session:
         raise errors.Closed("the client is closed") if self.closed.is_set() else error
 
     async def _attempt(
-        self, runtime: Runtime, request: Request, endpoint: str, timeout: float
+        self, runtime: Runtime, request: Request, endpoint: str, sent: float, timeout: float
     ) -> Reply | tuple[errors.Error, Response]:
-        sent = now()
         body = request.source.chunks() if request.source else request.body
         headers = self._headers | request.headers
         response = await runtime.request(

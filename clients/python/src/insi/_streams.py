@@ -96,7 +96,7 @@ class Stream(Closing, Generic[T]):
         self._failures = 0
 
     async def _connect(self) -> None:
-        request = read_request(self._path, after=self.cursor, ping=_PING, **self._query)
+        request = read_request(self._path, self._query | {"after": self.cursor, "ping": str(_PING)})
         request.streams = True
         deadline = now() + self._session.timeout
         reply = await self._session.send_until(request, deadline, stop=self._stop)
@@ -270,7 +270,7 @@ class MirrorView(Mapping[str, Value]):
         return self.snapshot().values()
 
     def __repr__(self) -> str:
-        return f"Mirror({self.snapshot()!r})"
+        return f"Mirror({self._replica().values.copy()!r})"  # also after an error
 
 
 class Mirror(MirrorView, Closing):

@@ -4,7 +4,8 @@ import functools
 import inspect
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Concatenate, Generic, ParamSpec, Self, TypeVar
+from types import GenericAlias
+from typing import Concatenate, Generic, ParamSpec, Self, TypeVar, get_args
 
 from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _queue, _streams
 from ._runtime import Coro, T
@@ -55,6 +56,9 @@ def _iterating(
     def call(self: _Wrapper[Inner_co], /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
         return iterate(method(self._inner, *args, **kwargs))
 
+    (item,) = get_args(method.__annotations__["return"])
+    shown = inspect.signature(method).replace(return_annotation=GenericAlias(Iterator, item))
+    vars(call)["__signature__"] = shown  # for help()
     return call
 
 

@@ -8,7 +8,7 @@ import socket
 import ssl
 import threading
 import weakref
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any, Generic, cast
 from urllib.parse import urlsplit
 
@@ -220,6 +220,9 @@ class ThreadRuntime:
 
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
+
+    async def supervise(self, call: Awaitable[object]) -> None:
+        await call
 
     async def offload(self, function: Callable[[], T]) -> T:
         return function()
