@@ -15,18 +15,14 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/cgroup.h"
 #include "base/path.h"
 
 #define MEMORY_NODES_ENV "INSI_NODES" /* number of nodes that share the memory; unset: 1 */
 
-struct memory_tree {       /* the cgroups of one hierarchy */
-    char leaf[PATH_BYTES]; /* folder of this process's cgroup; "": none */
-    size_t top_len;        /* length of the topmost visible cgroup's folder in leaf */
-};
-
 struct memory_places {
     char machine[PATH_BYTES]; /* path of /proc/meminfo */
-    struct memory_tree v1, v2;
+    struct cgroup_tree v1, v2;
 };
 
 /* root: "" for this system; tests pass a folder with its own proc/ and sys/. */

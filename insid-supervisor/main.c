@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/cores.h"
 #include "base/error.h"
 #include "base/file.h"
 #include "base/memory.h"
@@ -375,6 +376,7 @@ int main(int argc, char **argv)
     umask(077);
     main_fill_standard_streams();
     main_reset_signals();
+    cores_fix();
     switch (options.mode) {
     case INSID_HOST:
         main_stop_early(0);

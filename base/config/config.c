@@ -4,8 +4,8 @@
 #include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "base/cores.h"
 #include "base/error.h"
 
 const struct config_node *config_find_node(const struct config *config, const char *id)
@@ -20,9 +20,8 @@ unsigned config_gateway_count(const struct config *config)
 {
     if (config->gateway.processes > 0)
         return config->gateway.processes;
-    long cores = sysconf(_SC_NPROCESSORS_ONLN);
-    long half = cores / 2;
-    return half < 1 ? 1 : half > LIMIT_GATEWAYS ? LIMIT_GATEWAYS : (unsigned)half;
+    unsigned half = cores_count() / 2;
+    return half < 1 ? 1 : half > LIMIT_GATEWAYS ? LIMIT_GATEWAYS : half;
 }
 
 bool config_is_any_host(const char *host)

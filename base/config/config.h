@@ -168,7 +168,7 @@ void config_fini(struct config *config);
 
 const struct config_node *config_find_node(const struct config *config, const char *id);
 
-/* Returns gateway.processes; if that is 0, half the online cores, at least 1 and at most
+/* Returns gateway.processes; if that is 0, half of cores_count(), at least 1 and at most
  * LIMIT_GATEWAYS. */
 unsigned config_gateway_count(const struct config *config);
 

@@ -1,5 +1,6 @@
-/* How much memory there is, by trees of cgroups as different systems and containers show them. */
+/* The memory and the cores of a node, by trees of cgroups as systems and containers show them. */
 #include <criterion/criterion.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,6 +8,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/config/config.h"
+#include "base/cores.h"
 #include "base/file.h"
 #include "base/memory.h"
 
@@ -28,6 +31,7 @@ static void end(void)
 }
 
 TestSuite(memory, .init = begin, .fini = end, .timeout = 60);
+TestSuite(cores, .init = begin, .fini = end, .timeout = 60);
 
 /* A file of the made-up system. */
 __attribute__((format(printf, 2, 3))) static void put(const char *name, const char *format, ...)
@@ -253,4 +257,41 @@ Test(memory, maps_fit_the_address_space)
     for (unsigned i = 0; i < 5; i++)
         cr_assert_neq(mmap(NULL, memory_map_bytes(), PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0),
                       MAP_FAILED);
+}
+
+Test(cores, of_nested_cgroups_are_the_smallest_quota_rounded_up)
+{
+    cr_assert_eq(cores_quota(root), UINT_MAX);
+    mounts_v2("/");
+    put("proc/self/cgroup", "0::/pod/database\n");
+    put("sys/fs/cgroup/pod/database/cpu.max", "max 100000\n");
+    cr_assert_eq(cores_quota(root), UINT_MAX);
+    put("sys/fs/cgroup/pod/cpu.max", "400000 100000\n");
+    cr_assert_eq(cores_quota(root), 4);
+    put("sys/fs/cgroup/cpu.max", "250000 100000\n");
+    cr_assert_eq(cores_quota(root), 3);
+    put("sys/fs/cgroup/pod/database/cpu.max", "10000 100000\n");
+    cr_assert_eq(cores_quota(root), 1);
+}
+
+Test(cores, of_a_container_with_cgroups_v1)
+{
+    mounts_v1("/docker/a");
+    put("proc/self/cgroup", "5:cpu,cpuacct:/docker/a\n4:cpuset:/other\n");
+    put("sys/fs/cgroup/cpu/cpu.cfs_period_us", "50000\n");
+    put("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "-1\n");
+    cr_assert_eq(cores_quota(root), UINT_MAX);
+    put("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "300000\n");
+    cr_assert_eq(cores_quota(root), 6);
+}
+
+Test(cores, that_the_supervisor_has_fixed_give_the_number_of_gateways)
+{
+    static const struct config config;
+
+    setenv(CORES_ENV, "14", 1);
+    cr_assert_eq(config_gateway_count(&config), 7);
+    setenv(CORES_ENV, "100000", 1);
+    cores_fix();
+    cr_assert(cores_count() >= 1 && cores_count() <= sysconf(_SC_NPROCESSORS_ONLN));
 }
