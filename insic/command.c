@@ -304,7 +304,8 @@ const struct insic_command command_table[] = {
      "Nodes of the file that were removed join again. When all nodes of the file are voters that\n"
      "answer, insic removes the other members. --wait: keep trying for this long. --prepare: the\n"
      "nodes do not run with this file yet, so it is enough that no member has to be removed.\n"
-     "--if-up: do nothing if no node of the file responds, and nothing listens at this URL.",
+     "--if-up: do nothing if no node of the file responds, and nothing listens at this URL,\n"
+     "until --wait ends.",
      .run = command_reconcile},
     {"transfer", "<id>", ADMIN, "make another node the leader", .path = "/admin/cluster/transfer",
      BODY({"id"})},

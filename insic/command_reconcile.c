@@ -21,12 +21,13 @@
 
 struct reconcile {
     struct client *client;
-    bool prepares;                            /* --prepare */
-    const char *any_node;                     /* --if-up; NULL: not given */
-    struct http_answer probes[LIMIT_NODES];   /* of this round, by target */
-    bool was_member[LIMIT_NODES];             /* in any round, by target */
-    bool has_removed;                         /* in this round, so another one follows */
-    char obstacle[RECONCILE_TEXT_BYTES];      /* why this round has not finished */
+    bool prepares;                          /* --prepare */
+    const char *any_node;                   /* --if-up; NULL: not given */
+    struct http_answer probes[LIMIT_NODES]; /* of this round, by target */
+    bool was_member[LIMIT_NODES];           /* in any round, by target */
+    bool is_off;                         /* in this round, --if-up has found nothing that listens */
+    bool has_removed;                    /* in this round, so another one follows */
+    char obstacle[RECONCILE_TEXT_BYTES]; /* why this round has not finished */
     char last_obstacle[RECONCILE_TEXT_BYTES]; /* the one that was reported last */
 };
 
@@ -160,10 +161,7 @@ static int reconcile_without_nodes(struct reconcile *reconcile)
         (void)http_probe(client->http, &target, "/healthz", client->options->timeout_ms, &answer);
         http_answer_fini(&answer);
         free(target.url);
-        if (answer.is_down) {
-            print_note("No node runs, so nothing was changed.");
-            return 0;
-        }
+        reconcile->is_off = answer.is_down;
     }
     return reconcile_wait(reconcile, "%s does not respond: %s", client->targets.list[0].id,
                           reconcile->probes[0].problem);
@@ -193,13 +191,20 @@ static int reconcile_round(struct reconcile *reconcile)
     return error;
 }
 
+/* A cluster counts as off only if every round until the deadline finds it so. In a new pod, name
+ * lookups and network policies may fail at first, which looks the same. */
 static int reconcile_run(struct reconcile *reconcile, uint64_t deadline_ms)
 {
-    for (;;) {
-        reconcile->has_removed = false;
+    for (bool stays_off = true;;) {
+        reconcile->has_removed = reconcile->is_off = false;
         int error = reconcile_round(reconcile);
+        stays_off = stays_off && reconcile->is_off;
         if (reconcile->has_removed)
             continue;
+        if (stays_off && clock_boot_ms() >= deadline_ms) {
+            print_note("No node runs, so nothing was changed.");
+            return 0;
+        }
         if (error != E_BUSY || clock_boot_ms() >= deadline_ms)
             return error;
         if (strcmp(reconcile->obstacle, reconcile->last_obstacle) != 0)

@@ -76,6 +76,14 @@ def test_if_up_tells_a_cluster_that_is_off_from_one_that_may_run(three, reconcil
     assert run.status == 0 and "No node runs" in run.error
 
 
+def test_if_up_gives_the_network_time_until_the_wait_ends(cluster, insic):
+    (node,) = cluster.nodes
+    node.stop()
+    flags = ["--prepare", "--if-up", f"http://127.0.0.1:{node.http_port}", "--wait", "1m"]
+    with insic.start("--config", cluster.config_path, "--root", "reconcile", *flags) as waiting:
+        waiting.wait_error("Waiting: node0 does not respond")
+
+
 def test_what_waiting_cannot_change_ends_it_at_once(cluster, reconcile):
     run = reconcile(cluster, 1, "--wait", "1h", instanceSecret="another secret, long enough")
     assert run.status == 1 and "token" in run.error
