@@ -135,17 +135,25 @@ class Pod:
         self.containers.append(container.start())
 
     def _volume(self, name):
-        """Volumes belong to root, and to the group fsGroup."""
+        """Volumes belong to root, and to the group fsGroup. Files are links into `..data`."""
         volume, group = self.volumes[name], self.spec["securityContext"]["fsGroup"]
         claim = volume.get("persistentVolumeClaim")
         path = self.machines.claim(claim["claimName"]) if claim else self.folder / name
         path.mkdir(parents=True, exist_ok=True)
         os.chown(path, 0, group)
         path.chmod(0o2775)
-        for file, content in self._files(volume).items():
-            (path / file).write_bytes(content)
-            os.chown(path / file, 0, group)
-            (path / file).chmod(volume.get("secret", {}).get("defaultMode", 0o644))
+        if name == "data":
+            (path / "lost+found").mkdir(0o700, exist_ok=True)
+        files = self._files(volume)
+        if files and not (path / "..data").exists():
+            (path / "..first").mkdir()
+            (path / "..first").chmod(0o2755)
+            (path / "..data").symlink_to("..first")
+            for file, content in files.items():
+                (path / file).symlink_to(f"..data/{file}")
+                (path / file).write_bytes(content)
+                os.chown(path / file, 0, group)
+                (path / file).chmod(volume.get("secret", {}).get("defaultMode", 0o644))
         return path
 
     def _files(self, volume):

@@ -37,7 +37,9 @@ def run(make_container, network, volume):
 
 
 def token_as_advised(container):
-    (line,) = re.findall(rf"^  docker exec {container.name} (.*)", container.log.text(), re.MULTILINE)
+    (line,) = re.findall(
+        rf"^  docker exec {container.name} (.*)", container.log.text(), re.MULTILINE
+    )
     return re.search(r"insi_\S+", container.exec(*shlex.split(line)).stdout)[0]
 
 
@@ -76,7 +78,9 @@ def test_a_node_makes_its_secrets_once_and_keeps_its_data(run, network, volume):
 def test_insid_is_an_unprivileged_process_1_that_reaps_orphans(run):
     container = run().wait_healthy()
     status = container.exec("cat", "/proc/1/status").stdout
-    assert re.search(r"^Name:\s+insid$.*^Uid:\s+65532\s.*^CapEff:\s+0+$", status, re.MULTILINE | re.DOTALL)
+    assert re.search(
+        r"^Name:\s+insid$.*^Uid:\s+65532\s.*^CapEff:\s+0+$", status, re.MULTILINE | re.DOTALL
+    )
     assert "Read-only" in container.exec("touch", "/tmp/file", check=False).stderr
     orphan = container.exec("sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $!").stdout.strip()
     container.exec("sh", "-c", f"kill {orphan}; while [ -e /proc/{orphan} ]; do sleep 0.1; done")
