@@ -29,7 +29,7 @@ config:
   watch:
     retention: 64MiB
   gateway:
-    # insid's own default is half the cores of the machine, whatever the pod may use of them.
+    # 0: half of resources.limits.cpu, or without that limit, half the cores of the machine.
     processes: 2
 
 # Cache, queues and events live on a memory volume, which counts for the memory limit. The chart
@@ -76,7 +76,8 @@ backup:
   existingClaim: ""
   size: 20Gi
   storageClass: ""
-  # All pods mount the claim while restore.file is set. With ReadWriteOnce, restore with replicas=1.
+  # All pods mount the claim while restore.file is set. Block storage, the default class of most
+  # clouds, needs ReadWriteOnce. With that, restore with replicas=1.
   accessMode: ReadWriteMany
 
 restore:
