@@ -51,9 +51,7 @@ def test_a_wait_for_a_lock_outlasts_the_timeout_of_a_call(connect, proxy):
     assert waiter.result()["fence"]
 
 
-def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, proxy, name, request):
-    if name in ("python", "asyncio"):
-        request.applymarker(pytest.mark.xfail(strict=True, reason="it ends its waits too late"))
+def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, proxy):
     db("lock", key="l", ttl=300)
     waiter = db.start("lock", key="l", ttl=300, wait=600)
     until(lambda: api.get_path("/lock/get", key="l").json["waiting"], "it waits", PATIENCE, 0.02)

@@ -41,6 +41,19 @@ class Closing:
         await self.close()
 
 
+class Held(Closing):
+    """Something that its client gives back when it closes."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        session.resources[self] = None
+
+    def _move_to(self, session: Session) -> None:
+        if self._session.resources.pop(self, False) is not False:
+            self._session = session
+            session.resources[self] = None
+
+
 class Opening(Generic[R]):
     """Something that is about to be opened. Use it with `await` or `async with`."""
 
@@ -128,9 +141,14 @@ async def close_session(session: Session) -> None:
         _enclosing.set(())
         for task in tasks:  # first, because running jobs may need their locks
             await task.close()
-        for resource in reversed(list(session.resources)):
-            await resource.close()
-        await session.disconnect()
+        locks = [lock for lock in list(session.resources) if isinstance(lock, Held)]
+        last = session.sibling()
+        for lock in locks:
+            lock._move_to(last)
+        await session.disconnect()  # ends our waits, which must not get what is released next
+        for lock in reversed(locks):
+            await lock.close()
+        await last.disconnect()
 
     if any(task in tasks for task in _enclosing.get()):
         session.runtime.spawn(finish())  # a handler cannot wait for its own end

@@ -3,7 +3,7 @@
 import math
 
 from . import errors
-from ._background import Closing
+from ._background import Held
 from ._lease import Lease
 from ._runtime import log, now
 from ._session import Session, write_request
@@ -11,7 +11,7 @@ from ._values import Json, present
 from ._waiting import wait_in_line
 
 
-class Lock(Closing):
+class Lock(Held):
     """A lock that is held, and renewed in the background."""
 
     def __init__(self, session: Session, key: str, fence: int, lease: Lease) -> None:
@@ -20,9 +20,8 @@ class Lock(Closing):
         """Grows with each acquisition. Send it to whatever the lock protects outside of INSI."""
         self.lost = lease.lost
         """Set once the lock is released, or may belong to somebody else."""
-        self._session = session
         self._lease = lease
-        session.resources[self] = None
+        super().__init__(session)
         lease.keep()
 
     async def release(self) -> None:
