@@ -141,7 +141,7 @@ static void queues_answer_item(struct request *request, struct slice key,
     struct buf *out = request_answer(request);
     json_begin(out);
     json_put_string(out, "key", key);
-    if (!long_answer_put_read(request, out, "value", item->data, item->index))
+    if (!request_put_read(request, out, "value", item->data, item->index))
         return;
     json_end(out);
     request_reply(request);
