@@ -76,6 +76,11 @@ def test_selectors_take_the_pods_of_nodes_and_not_of_jobs():
             assert (selector.items() <= labels.items()) == (owner not in jobs)
 
 
+def test_all_numbers_of_replicas_have_the_same_kinds_of_objects():
+    one, three = ([found["kind"] for found in Manifests(replicas=n).objects] for n in (1, 3))
+    assert one == three
+
+
 def test_an_existing_secret_makes_every_rendering_the_same():
     first, second = (Manifests(existingSecret="own", **EVERYTHING) for _ in range(2))
     assert first.objects == second.objects and not first.all("Secret")

@@ -96,7 +96,7 @@ metrics:
     labels: {}
 
 podDisruptionBudget:
-  # Evictions take one node at a time. A single node gets no budget.
+  # Evictions take one node at a time.
   enabled: true
 
 # required: each pod needs a machine of its own. preferred: pods may share one, and fail together.
