@@ -158,12 +158,12 @@ def measure_wake(api, waiter, pool, free):
     """How long after free() or the end of a time to live a waiting acquisition is answered."""
     times = []
     for _ in range(21):
-        begun = time.monotonic()
-        answer = expect(api.acquire("l", ttl=0.1 if free is None else 60), 200).json
+        answer = expect(api.acquire("l", ttl=60), 200).json
         wait = pool.submit(lambda: (waiter.acquire("l", wait=60), time.monotonic()))
         wait_in_line(api, "l", 1)
         if free is None:
-            freed = begun + 0.1
+            freed = time.monotonic() + 0.1
+            expect(api.renew("l", answer["fence"], ttl=0.1), 200)
         else:
             freed = time.monotonic()
             free(answer["fence"])
