@@ -38,7 +38,7 @@ struct bench {
     struct wire_words words;
     struct client_ports ports;
     struct publisher *publishers;
-    unsigned count, ready, in_flight;
+    unsigned count, ready, in_flight, next;
     size_t event_bytes;
     uint64_t interval_ns, due_ns; /* 0: no rate */
     int epoll;
@@ -86,16 +86,17 @@ static bool is_due(struct bench *bench, uint64_t *stamp_ns)
     return true;
 }
 
+/* Connections take turns, or the server would close those that are never used. */
 static void publish_what_is_due(struct bench *bench)
 {
     uint64_t stamp_ns;
 
-    for (unsigned i = 0; i < bench->count && bench->in_flight < bench->count; i++)
-        if (bench->publishers[i].sent_ns == 0) {
-            if (!is_due(bench, &stamp_ns))
-                return;
-            publish(bench, &bench->publishers[i], stamp_ns);
-        }
+    while (bench->in_flight < bench->count && is_due(bench, &stamp_ns)) {
+        while (bench->publishers[bench->next].sent_ns != 0)
+            bench->next = (bench->next + 1) % bench->count;
+        publish(bench, &bench->publishers[bench->next], stamp_ns);
+        bench->next = (bench->next + 1) % bench->count;
+    }
 }
 
 /* Until the next publish is due; NULL: until something happens. */
