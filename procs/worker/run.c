@@ -25,6 +25,7 @@
 #include "procs/worker/worker_compaction.h"
 #include "procs/worker/worker_snapshots.h"
 #include "procs/worker/worker_state.h"
+#include "procs/worker/writeback.h"
 
 #define WORKER_ROOM_WAIT_MS 1000              /* between two looks for space to make a map */
 #define WORKER_STOP_LOOK_NS NS_PER_MS         /* between two looks at the links */
@@ -100,6 +101,8 @@ static void worker_on_sweep_timer(void *arg)
         map_room_refill();
     worker_commit(worker);
     worker_settle(worker);
+    if (!worker->kind->is_volatile)
+        writeback_begin(worker);
     worker_compaction_consider(worker);
 }
 

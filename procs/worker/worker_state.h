@@ -2,7 +2,7 @@
  * it.
  *
  * Each file calls only those before it: worker.c, sweeper.c, results.c, commit.c, then siblings.c,
- * gateways.c, worker_compaction.c, worker_snapshots.c, stream.c, and run.c.
+ * gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c, and run.c.
  */
 #ifndef INSI_PROCS_WORKER_WORKER_STATE_H
 #define INSI_PROCS_WORKER_WORKER_STATE_H
@@ -97,6 +97,16 @@ struct worker_compaction { /* replaces the map by one without free pages */
     uint64_t end; /* the end of that, in the file */
 };
 
+struct worker_writeback { /* writes the changed pages of the map to the disk */
+    struct helper_job job;
+    struct worker *worker;
+    struct helper *helper; /* created when it is first needed */
+    bool is_due;           /* another walk follows the running one */
+    bool is_running;       /* the helper has the fields below */
+    int fd;
+    uint64_t end; /* of the map, in its file */
+};
+
 struct worker_reply { /* a result that is sent after the commit */
     uint64_t session, sequence, index;
     int error;
@@ -141,6 +151,7 @@ struct worker {
     struct worker_making making;
     struct worker_loading loading;
     struct worker_compaction compaction;
+    struct worker_writeback writeback;
 
     /* gateways */
     struct worker_gateway gateways[LIMIT_GATEWAYS];

@@ -1,0 +1,79 @@
+/* writeback.c - the helper's walk through the file of a map. */
+#include "procs/worker/writeback.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/duty_cycle.h"
+#include "procs/worker/worker.h"
+
+/* The kernel does not say where the changed pages are. Random writes spread them evenly, so equal
+ * parts of the file hold equal parts of a second's writes, whatever its size. */
+#define WRITEBACK_STEPS 512
+#define WRITEBACK_PARTS 2           /* its duty cycle */
+#define WRITEBACK_WORK_NS NS_PER_MS /* between two pauses; a step without changes takes no time */
+
+/* A map that was replaced needs no writing, and its space is free only when its file is closed. */
+static bool writeback_is_replaced(int fd)
+{
+    struct stat status;
+
+    return fstat(fd, &status) != 0 || status.st_nlink == 0;
+}
+
+static void writeback_run(struct helper_job *job)
+{
+    const struct worker_writeback *walk = (struct worker_writeback *)job;
+    const uint64_t step_bytes =
+        (walk->end / WRITEBACK_STEPS / SPOOL_BACKGROUND_BYTES + 1) * SPOOL_BACKGROUND_BYTES;
+    uint64_t begun_ns = clock_boot_ns();
+
+    for (uint64_t at = 0; at < walk->end; at += step_bytes) {
+        if (sync_file_range(walk->fd, (off_t)at, (off_t)step_bytes,
+                            SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) != 0)
+            break;
+        const uint64_t work_ns = clock_boot_ns() - begun_ns;
+        if (work_ns < WRITEBACK_WORK_NS)
+            continue;
+        if (writeback_is_replaced(walk->fd))
+            break;
+        duty_cycle_sleep(duty_cycle_pause_ns(work_ns, WRITEBACK_PARTS));
+        begun_ns = clock_boot_ns();
+    }
+    close(walk->fd);
+}
+
+static void writeback_done(struct helper_job *job)
+{
+    struct worker_writeback *walk = (struct worker_writeback *)job;
+
+    walk->is_running = false;
+    worker_check_written(walk->worker);
+    if (walk->is_due)
+        writeback_begin(walk->worker);
+}
+
+void writeback_begin(struct worker *worker)
+{
+    struct worker_writeback *walk = &worker->writeback;
+    char path[PATH_MAX];
+
+    walk->is_due = walk->is_running;
+    if (walk->is_running)
+        return;
+    /* The kernel reports a failed write once for each opening of a file. So the walk has its own,
+     * and leaves that report to the map. */
+    CHECK(map_file(path, sizeof(path), worker->folder, worker->kind->map_kind) == 0);
+    walk->fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (walk->fd < 0)
+        return; /* the kernel writes the pages */
+    if (walk->helper == NULL)
+        walk->helper = helper_new(worker->loop);
+    walk->job = (struct helper_job){.run = writeback_run, .done = writeback_done};
+    walk->worker = worker;
+    walk->end = map_end(worker->map);
+    walk->is_running = true;
+    helper_give(walk->helper, &walk->job);
+}
