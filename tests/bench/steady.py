@@ -47,6 +47,7 @@ class Target:
     token: str
     folder: str
     each_second: Callable[[int], None] = lambda second: None
+    settle: Callable[[], None] = os.sync  # waits for the disk's work of earlier writes
     note: Callable[[], str] = lambda: ""
 
 
@@ -110,13 +111,14 @@ def insi(nodes: int, keys: int, options: argparse.Namespace) -> Iterator[Target]
         if expiry > EXPIRY_SECONDS and second % EXPIRY_SECONDS == EXPIRY_SECONDS // 2:
             kernel.map(write_back, cluster.nodes)
 
-    def settle() -> str:
-        note = "a snapshot is still being made" * any(map(is_making_snapshot, cluster.nodes))
+    def note() -> str:
+        return "a snapshot is still being made" * any(map(is_making_snapshot, cluster.nodes))
+
+    def settle() -> None:
         while backups:
             backups.pop().close()
-        until(lambda: not any(map(is_making_snapshot, cluster.nodes)), "no snapshot", 900, 0.2)
+        until(lambda: not note(), "no snapshot is being made", 900, 0.2)
         os.sync()
-        return note
 
     try:
         for node in cluster.nodes:
@@ -124,12 +126,14 @@ def insi(nodes: int, keys: int, options: argparse.Namespace) -> Iterator[Target]
         token = cluster.start().create_key("bench")
         port = cluster.wait_leader().http_port
         fill(port, token, keys, 1000, lambda db, batch: db.batchset((k, value) for k in batch))
-        settle()
         if options.cold:
+            settle()
             restart_cold(cluster)
         port = cluster.wait_leader().http_port
-        yield Target("watch", port, token, cluster.nodes[0].data, each_second, settle)
+        yield Target("watch", port, token, cluster.nodes[0].data, each_second, settle, note)
     finally:
+        for backup in backups:
+            backup.close()
         kernel.shutdown()
         finish(cluster)
 
@@ -147,7 +151,6 @@ def etcd(nodes: int, keys: int, _options: argparse.Namespace) -> Iterator[Target
     server = Etcd(nodes).start()
     try:
         fill(server.port, None, keys, 128, send)
-        os.sync()
         until(server.find_leader, "etcd has a leader", 30, 0.05)
         yield Target("etcd", server.port, "", server.folder)
     finally:
@@ -163,6 +166,7 @@ def written_bytes(folder: str) -> int:
 
 def measure(target: Target, nodes: int, keys: int, rate: int, seconds: int) -> None:
     arguments = target.wire, target.port, CONNECTIONS, VALUE_BYTES + 2, rate, "k", target.token
+    target.settle()
     writers = Talker("publishers", *arguments, keys)
     before, begin = written_bytes(target.folder), time.monotonic()
     writers.tell("start")
