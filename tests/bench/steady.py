@@ -178,8 +178,8 @@ def measure(target: Target, nodes: int, keys: int, rate: int, seconds: int) -> N
     writers.close()
     data = seen["published"] * (KEY_BYTES + VALUE_BYTES) * nodes
     print(
-        f"  {rate:,} a second: p50 {seen['p50']:.3g}, p99 {seen['p99']:.4g},"
-        f" p99.9 {seen['p999']:.4g}, longest {seen['max']:.0f} ms;"
+        f"  {rate:,} a second: p50 {seen['p50']:.1f}, p99 {seen['p99']:.1f},"
+        f" p99.9 {seen['p999']:.1f}, longest {seen['max']:.0f} ms;"
         f" {seen['published'] / seen['seconds']:,.0f} answered a second, {seen['busy']} refused\n"
         f"    written: {written / seen['seconds'] / 1e6:.0f} MB/s, or {written / data:.1f} bytes"
         " for each byte of keys and values, per node\n"
