@@ -1,6 +1,7 @@
 /* writeback.c - the helper's walk through the file of a map. */
 #include "procs/worker/writeback.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -32,8 +33,13 @@ static void writeback_run(struct helper_job *job)
 
     for (uint64_t at = 0; at < walk->end; at += step_bytes) {
         if (sync_file_range(walk->fd, (off_t)at, (off_t)step_bytes,
-                            SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) != 0)
+                            SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) != 0) {
+            /* A later opening would not hear of the failure. So if this process is killed before it
+             * gives up the map, the next one must distrust it (store.h). */
+            if (errno == EIO || errno == ENOSPC || errno == EDQUOT)
+                board_write_map_token(walk->worker->board, walk->worker->kind->proc, 0);
             break;
+        }
         const uint64_t work_ns = clock_boot_ns() - begun_ns;
         if (work_ns < WRITEBACK_WORK_NS)
             continue;

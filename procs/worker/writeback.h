@@ -4,8 +4,9 @@
  * changed pages for half a minute, and then writes them all at once. Writes to random keys change
  * most of a map in that time, and the syncs of the log would wait behind it for seconds.
  *
- * So a helper walks through the file about once a second while the map changes. It takes at most
- * half of the disk's time. If that is too little, the kernel writes the rest in its own way.
+ * So a helper walks through the file about once a second while the map changes. It pauses after
+ * each step (base/duty_cycle.h). If the disk is too slow, the kernel writes the rest in its own
+ * way.
  */
 #ifndef INSI_PROCS_WORKER_WRITEBACK_H
 #define INSI_PROCS_WORKER_WRITEBACK_H
