@@ -34,6 +34,8 @@ from harness.cluster import Cluster
 
 VALUE = "x" * 100
 CONCURRENCY = 16
+# A worker whose pop waits takes up to a second to stop, which must not count as work.
+SPARE_JOBS = 4 * CONCURRENCY
 RIVALS = {"bullmq": "BullMQ", "rq": "RQ"}
 TRIAL = 300  # calls or jobs, which show how many a program does in a second
 
@@ -93,11 +95,13 @@ def measure_jobs(options, api, run):
     def work(name, count):
         expect(api.queue_new("bench"), 200)
         push = {"call": "/queue/push", "key": "bench", "value": VALUE}
-        for begin in range(0, count, 1000):
-            expect(api.post("/transaction", {"do": [push] * min(1000, count - begin)}), 200)
+        total = count + SPARE_JOBS
+        for begin in range(0, total, 1000):
+            expect(api.post("/transaction", {"do": [push] * min(1000, total - begin)}), 200)
         result = run(name, "work", count, CONCURRENCY)
         left = expect(api.queue_length("bench"), 200).json
-        assert not (left["length"] or left["leased"] or left["delayed"]), f"{name} left {left}"
+        assert left["length"] <= SPARE_JOBS and left["leased"] == left["delayed"] == 0, (name, left)
+        expect(api.queue_delete("bench"), 200)
         return result
 
     server = redis("--appendonly", "yes", "--appendfsync", "always").start()

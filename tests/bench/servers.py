@@ -75,7 +75,7 @@ class Etcd:
 
     def start(self):
         self.ports = Ports()
-        self.folder = tempfile.mkdtemp(prefix="insi-bench-etcd-")
+        self.folder = tempfile.mkdtemp(prefix="insi-bench-etcd-", dir=os.environ.get("INSI_TEST_TMP"))
         self.client_ports = [self.ports.take() for _ in range(self.members)]
         peers = [f"http://127.0.0.1:{self.ports.take()}" for _ in range(self.members)]
         cluster = ",".join(f"member{number}={peer}" for number, peer in enumerate(peers))
