@@ -179,7 +179,7 @@ static int cacheq_expire(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = entries_expire(cacheq, turn, EXPIRE_STEP_ENTRIES, 0, &entries);
     if (error == 0)
         error = waiters_drop_dead(cacheq, turn, EXPIRE_STEP_WAITERS, &waiters);
-    worker_result_add_text(result, (int64_t)(entries + waiters));
+    worker_result_add_text(result, (int64_t)entries + waiters);
     return error;
 }
 

@@ -78,7 +78,7 @@ Test(blocking, a_renewal_that_took_too_long_is_followed_by_the_next_at_once)
     struct client client;
     begin_waiting(&client, 60000);
     pass_ms(BLOCKING_RENEW_MS);
-    pass_ms(2 * BLOCKING_RENEW_MS);
+    pass_ms(2ul * BLOCKING_RENEW_MS);
     cr_assert_eq(count_of(COMMAND_QUEUE_WAIT_RENEW), 1);
     result(find_last(COMMAND_QUEUE_WAIT_RENEW), 0, "");
     pass_ms(0);
