@@ -25,7 +25,8 @@ def command(kind, name, *arguments):
     """Of a driver, shop or bench program. It ends with the thread that starts it."""
     path = os.path.join(PROGRAMS, f"{kind}-{name}")
     assert os.access(path, os.X_OK), f"{path} is missing: make programs-clients"
-    return ["setpriv", "--pdeathsig", "KILL", path, *map(str, arguments)]
+    hears_ctrl_c = ["env", "--default-signal=INT"]  # a shell ignores it for background commands
+    return ["setpriv", "--pdeathsig", "KILL", *hears_ctrl_c, path, *map(str, arguments)]
 
 
 def environment(**variables):
