@@ -22,14 +22,15 @@ from harness.wait import until
 
 (CONNECT,) = scripts("guide/clients.md", "python")
 FILES = 12
-# The first call suspends its whole process, renewals included.
+# The first call suspends its whole process, renewals included. kill(2) would signal the main
+# thread, and the handler's thread could commit before that one runs.
 PRICE_OF = """
 import os, signal
 
 def price_of(number):
     if os.path.exists("hold"):
         os.remove("hold")
-        os.kill(os.getpid(), signal.SIGSTOP)
+        signal.raise_signal(signal.SIGSTOP)
     return int(number) * 10
 """
 REFUSAL = """
