@@ -1,6 +1,6 @@
 # tests.mk - what `make test`, `make check` and `make bench` do (included by the top Makefile).
 
-.PHONY: test test-more test-long test-programs wait-ahead unit units fakes sim sim-short core-pure \
+.PHONY: test test-more test-long test-programs test-ahead unit units fakes sim sim-short core-pure \
 	system system-quick system-more system-long system-san test-upgrade releases wakeups nemesis \
 	soak check check-ahead lint docs-check format format-check tidy cppcheck ruff shellcheck san \
 	san-programs failures-are-found bench bench-apply bench-cacheq bench-publish bench-blobs \
@@ -29,12 +29,13 @@ test: deps
 	$(call suites,unit 'fuzz-short FUZZ_INPUTS=20000' sim-short system-quick)
 
 ## make test-more     all else that must hold before a change lands (.ci/run calls both; as root)
-# AHEAD: a process that runs `make check-ahead`, and must end before the same files are built here.
+# TEST_AHEAD, CHECK_AHEAD: processes that run `make test-ahead` and `make check-ahead`. Each must
+# end before the same files are built here.
 test-more: deps-more
-	$(call suites,system-more $(if $(AHEAD),wait-ahead) test-upgrade wakeups fuzz-short sim lint \
-	    san debian13-start $(CLIENT_SUITES))
-wait-ahead:
-	$(Q)tail --pid=$(AHEAD) -f /dev/null
+	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade $(CLIENT_SUITES) \
+	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short sim lint san debian13-start)
+wait-for-%:
+	$(Q)tail --pid=$* -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
 ##                    sanitizers, long simulation and fuzzing, a soak, containers (about two hours)
@@ -248,8 +249,8 @@ lint: deps-check
 	    $(SUITE) command $$linter $(submake) -k -j $$(nproc) $$linter || status=1; done; exit $$status
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
-check-ahead: releases $(BUILD)/debian13.ok deps-clients programs-clients tidy cppcheck \
-	san-programs $(BUILD)/tests/raft-mutants
+test-ahead: releases deps-clients programs-clients
+check-ahead: $(BUILD)/debian13.ok tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:
