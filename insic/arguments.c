@@ -21,16 +21,15 @@ unsigned arguments_least(const char *usage)
     return count;
 }
 
-bool arguments_are_open(const char *usage)
+bool arguments_have_command(const char *usage)
 {
-    size_t len = strlen(usage);
-    return len > 3 && strcmp(usage + len - 3, "...") == 0;
+    return strstr(usage, "-- ") != NULL;
 }
 
 unsigned arguments_most(const char *usage)
 {
     unsigned count = arguments_least(usage);
-    if (arguments_are_open(usage))
+    if (strstr(usage, "..."))
         return UINT_MAX;
     for (; *usage; usage++)
         count += usage[0] == '[' && usage[1] != '-';
@@ -73,7 +72,7 @@ int arguments_parse(struct arguments *arguments, const char *usage, char *const 
                     unsigned count, unsigned plain_from)
 {
     int error = 0;
-    unsigned least = arguments_are_open(usage) ? UINT_MAX : arguments_least(usage);
+    unsigned least = arguments_have_command(usage) ? UINT_MAX : arguments_least(usage);
     *arguments = (struct arguments){.plain_from = UINT_MAX};
     arguments->list = mem_alloc((count + 1) * sizeof(*arguments->list));
     arguments->flags = mem_alloc((count + 1) * sizeof(*arguments->flags));
@@ -97,17 +96,35 @@ void arguments_fini(struct arguments *arguments)
     *arguments = (struct arguments){0};
 }
 
-int arguments_check_command(const struct arguments *arguments, const char *name)
+static int arguments_refuse_flags(const struct arguments *arguments, const char *name,
+                                  unsigned from, unsigned to)
 {
-    if (arguments->plain_from == 1)
-        return 0;
-    for (unsigned i = 0; i < arguments->count && i < arguments->plain_from; i++)
+    for (unsigned i = from; i < to && i < arguments->plain_from; i++)
         if (strncmp(arguments->list[i], "--", 2) == 0) {
             print_error("Error", "'%s' has no flag '%s'", name, arguments->list[i]);
             return E_USAGE;
         }
-    print_error("Error", "put '--' before the command");
+    return 0;
+}
+
+int arguments_check_command(const struct arguments *arguments, const char *name)
+{
+    if (arguments->plain_from == 1)
+        return 0;
+    if (arguments_refuse_flags(arguments, name, 0, arguments->count) == 0)
+        print_error("Error", "put '--' before the command");
     return E_USAGE;
+}
+
+int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
+                    json_t **out)
+{
+    if (arguments_refuse_flags(arguments, name, from, to) != 0)
+        return E_USAGE;
+    *out = json_array();
+    for (unsigned i = from; i < to; i++) /* command_run checked the text */
+        CHECK(json_array_append_new(*out, json_string(arguments->list[i])) == 0);
+    return 0;
 }
 
 /* The last one counts. */

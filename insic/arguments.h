@@ -24,11 +24,11 @@ struct arguments {
     bool has_read_stdin;
 };
 
-/* How many arguments a usage text asks for, and how many it allows. A text that ends with "..."
- * allows any number: "<key> -- <command>..." */
+/* How many arguments a usage text asks for, and how many it allows. A text with "..." allows any
+ * number: "<key> <job>..." */
 unsigned arguments_least(const char *usage);
 unsigned arguments_most(const char *usage);
-bool arguments_are_open(const char *usage); /* it ends with "..." */
+bool arguments_have_command(const char *usage); /* as in "<key> -- <command>..." */
 
 /* Separates the words into arguments and flags. Words from plain_from on came after "--": they are
  * flags only after all required arguments. Returns E_USAGE after reporting a flag without its
@@ -40,6 +40,11 @@ void arguments_fini(struct arguments *arguments);
 /* For a usage such as "<key> -- <command>...". Returns E_USAGE after reporting words between the
  * key and "--", which are a command without "--", or unknown flags. */
 int arguments_check_command(const struct arguments *arguments, const char *name);
+
+/* The arguments from `from` up to `to` as a new JSON array. Returns E_USAGE after reporting a word
+ * that looks like a flag. name is that of the command. */
+int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
+                    json_t **out);
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);

@@ -313,7 +313,10 @@ static int client_report_unsent(struct client *client, const struct call *call,
     for (unsigned i = 0; i < round->made; i++) {
         if (round->attempts[i].error != E_UPGRADE_PENDING)
             continue;
-        if (call->conditions)
+        if (call->level > 0)
+            print_error("Error", "the cluster cannot do this until all nodes are upgraded; nothing "
+                                 "was written (UPGRADE_PENDING)");
+        else if (call->conditions)
             print_error("Error", "the cluster cannot obey these flags until all nodes are "
                                  "upgraded; nothing was written (UPGRADE_PENDING)");
         else

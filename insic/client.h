@@ -44,6 +44,7 @@ struct call {
     json_t *body;               /* of a POST; the call frees it. NULL: see text */
     const struct buf *text;     /* of a POST, as JSON text; if NULL too: a GET */
     json_t *conditions;         /* of body or text (condition.h); the call frees it. NULL: none */
+    json_int_t level;           /* of a write with fields that a lower level lacks; 0: any */
     const char *method;         /* "DELETE", with an empty text; NULL: as said here */
     const char *header;         /* one more, such as "If-Match: *"; NULL: none */
     struct http_upload *upload; /* of a PUT; --timeout then limits each pause */

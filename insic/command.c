@@ -529,7 +529,7 @@ static int command_run_one(const struct options *options, const struct insic_com
     int error = arguments_parse(&arguments, usage, words, count, plain_from);
     error = error ? error : command_check_count(command, &arguments);
     unsigned own =
-        arguments_are_open(command->arguments) && plain_from < count ? plain_from : count;
+        arguments_have_command(command->arguments) && plain_from < count ? plain_from : count;
     error = error ? error : command_check_text(command, words, own);
     if (error)
         command_print_usage(stderr, command);

@@ -90,7 +90,17 @@ json_t *command_join_body(const struct config_node *node);
  * without newlines. Returns E_IO after reporting an incomplete response. */
 int command_print_popped(json_t *answer, bool raw);
 
-/* Prints all items of a list as a table (print.h). The optional argument is a prefix. */
+/* Adds a page of up to limit items to the rows. The call has the rest of the query. *after: where
+ * the page begins, and then the next one; NULL: the first page, and then no more. The caller frees
+ * it. */
+int command_fetch_page(struct client *client, struct call call, uint64_t limit, json_t *rows,
+                       char **after);
+
+/* Adds all items of a list to the rows. The optional argument is a prefix. */
+int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
+                       json_t *rows);
+
+/* The same, and prints them as a table (print.h). */
 int command_list(struct client *client, const char *path, const struct arguments *arguments,
                  const char *const *members, const char *const *titles);
 

@@ -177,19 +177,18 @@ int command_export(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* Adds the queues of a page to the rows. *after: where the next one begins; NULL: no more. */
-static int list_page(struct client *client, const char *path, const char *prefix, json_t *rows,
-                     char **after)
+int command_fetch_page(struct client *client, struct call call, uint64_t limit, json_t *rows,
+                       char **after)
 {
     struct buf query;
     json_t *answer = NULL;
     buf_init(&query, ITERATE_QUERY_BYTES_MAX);
-    url_add_text(&query, "prefix", prefix);
-    url_add_number(&query, "limit", LIMIT_SCAN_ITEMS);
+    CHECK(buf_append_text(&query, call.query) == 0);
+    url_add_number(&query, "limit", limit < LIMIT_SCAN_ITEMS ? limit : LIMIT_SCAN_ITEMS);
     if (*after)
         url_add_text(&query, "after", *after);
     CHECK(buf_append_byte(&query, '\0') == 0);
-    const struct call call = {.path = path, .query = (const char *)query.data};
+    call.query = (const char *)query.data;
     int error = client_call(client, &call, &answer);
     buf_fini(&query);
     free(*after);
@@ -206,16 +205,25 @@ static int list_page(struct client *client, const char *path, const char *prefix
     return error;
 }
 
+int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
+                       json_t *rows)
+{
+    char *query = url_query("prefix", arguments->count > 0 ? arguments->list[0] : "", NULL);
+    char *after = NULL;
+    int error;
+    do {
+        error = command_fetch_page(client, (struct call){.path = path, .query = query},
+                                   LIMIT_SCAN_ITEMS, rows, &after);
+    } while (!error && after);
+    free(query);
+    return error;
+}
+
 int command_list(struct client *client, const char *path, const struct arguments *arguments,
                  const char *const *members, const char *const *titles)
 {
     json_t *rows = json_array();
-    char *after = NULL;
-    int error;
-    do {
-        error =
-            list_page(client, path, arguments->count > 0 ? arguments->list[0] : "", rows, &after);
-    } while (!error && after);
+    int error = command_fetch_list(client, path, arguments, rows);
     if (!error && !client->options->json)
         print_table(stdout, rows, members, titles);
     json_decref(rows);

@@ -214,32 +214,16 @@ static void api_list_describe(json_t *row)
     }
 }
 
-static bool api_list_has(const json_t *rows, const char *member)
-{
-    for (size_t i = 0; i < json_array_size(rows); i++) {
-        if (json_string_length(json_object_get(json_array_get(rows, i), member)) > 0)
-            return true;
-    }
-    return false;
-}
-
-/* Leaves out the optional columns that would be empty. */
 static void api_list_print(json_t *rows)
 {
-    const char *members[] = {"key_name", "scope",      "created_at",   "id",       "rights",
-                             "prefix",   "expires_at", "last_used_at", "alias_of", NULL};
-    const char *titles[] = {"NAME",   "SCOPE",   "CREATED", "ID",       "RIGHTS",
-                            "PREFIX", "EXPIRES", "USED",    "ALIAS OF", NULL};
-    unsigned count = API_LIST_FIXED_COLUMNS;
+    static const char *const members[] = {"key_name", "scope",  "created_at", "id",
+                                          "rights",   "prefix", "expires_at", "last_used_at",
+                                          "alias_of", NULL};
+    static const char *const titles[] = {"NAME",   "SCOPE",   "CREATED", "ID",       "RIGHTS",
+                                         "PREFIX", "EXPIRES", "USED",    "ALIAS OF", NULL};
     for (size_t i = 0; i < json_array_size(rows); i++)
         api_list_describe(json_array_get(rows, i));
-    for (unsigned i = count; members[i]; i++) {
-        members[count] = members[i];
-        titles[count] = titles[i];
-        count += api_list_has(rows, members[i]);
-    }
-    members[count] = titles[count] = NULL;
-    print_table(stdout, rows, members, titles);
+    print_table_sparse(stdout, rows, members, titles, API_LIST_FIXED_COLUMNS, NULL);
 }
 
 /* Fetches the list page by page. A node of release 0.1.0 sends all keys at once. */

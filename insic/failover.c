@@ -109,6 +109,8 @@ static bool failover_learn_level(const struct failover *failover, struct client_
 /* An older server would ignore "encoding", and store the base64 as text. */
 static json_int_t failover_needed_level(const struct failover *failover)
 {
+    if (failover->call->level > 0)
+        return failover->call->level;
     if (failover->call->conditions)
         return failover->uses_checks ? CONDITION_CHECKS_LEVEL : CONDITION_LEVEL;
     bool has_bytes = failover->call->body && value_is_encoded_in(buf_slice(failover->body));

@@ -13,6 +13,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/utf8.h"
 
 static bool print_is_coloured(int fd)
 {
@@ -20,24 +21,38 @@ static bool print_is_coloured(int fd)
     return isatty(fd) && !(no_color && *no_color) && !(term && strcmp(term, "dumb") == 0);
 }
 
-static void print_printable(FILE *out, const char *text)
+/* Terminals also obey U+0080 to U+009F, and some obey those bytes alone. */
+void print_printable(FILE *out, struct slice text)
 {
-    for (; *text; text++)
-        putc(iscntrl((unsigned char)*text) ? '?' : *text, out);
+    while (text.len > 0) {
+        const uint8_t *at = text.data;
+        size_t len = utf8_sequence(at, text.len);
+        if (len == 0 || at[0] < ' ' || at[0] == 0x7f || (at[0] == 0xc2 && at[1] < 0xa0))
+            putc('?', out);
+        else
+            fwrite(at, 1, len, out);
+        slice_cut(&text, len > 0 ? len : 1);
+    }
 }
 
+/* One write, so that the lines of several processes do not mix. */
 void print_error(const char *word, const char *format, ...)
 {
     va_list args;
-    char *text = NULL;
+    char *text = NULL, *line = NULL;
+    size_t line_len = 0;
     va_start(args, format);
     int len = vasprintf(&text, format, args);
     va_end(args);
-    CHECK(len >= 0);
+    FILE *out = open_memstream(&line, &line_len);
+    CHECK(len >= 0 && out);
+    fprintf(out, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
+    print_printable(out, slice_text(text));
+    putc('\n', out);
+    CHECK(fclose(out) == 0);
     fflush(stdout); /* keeps the order; print_finish reports failures */
-    fprintf(stderr, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
-    print_printable(stderr, text);
-    putc('\n', stderr);
+    fputs(line, stderr);
+    free(line);
     free(text);
 }
 
@@ -87,14 +102,20 @@ void print_bytes(FILE *out, struct slice bytes)
     putc('\n', out);
 }
 
+static char *print_dump(const json_t *value)
+{
+    char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
+    CHECK(text);
+    return text;
+}
+
 void print_json_value(FILE *out, const json_t *value)
 {
     if (json_is_string(value)) {
         fwrite(json_string_value(value), 1, json_string_length(value), out);
         return;
     }
-    char *text = json_dumps(value, JSON_COMPACT | JSON_ENCODE_ANY | JSON_REAL_PRECISION(15));
-    CHECK(text);
+    char *text = print_dump(value);
     fputs(text, out);
     free(text);
 }
@@ -129,12 +150,11 @@ static char *print_cell(const json_t *value)
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
     CHECK(out);
-    if (value && !json_is_null(value))
-        print_json_value(out, value);
+    char *other = !value || json_is_null(value) || json_is_string(value) ? NULL : print_dump(value);
+    print_printable(out, other ? slice_text(other)
+                               : slice_of(json_string_value(value), json_string_length(value)));
     CHECK(fclose(out) == 0);
-    for (size_t i = 0; i < len; i++)
-        if (iscntrl((unsigned char)text[i]))
-            text[i] = '?';
+    free(other);
     return text;
 }
 
@@ -202,6 +222,31 @@ void print_table(FILE *out, const json_t *rows, const char *const *members,
         print_padded(out, titles[i], widths[i], i + 1 == columns);
     putc('\n', out);
     print_rows(out, rows, members, titles);
+}
+
+static bool print_has_column(const json_t *rows, const char *member)
+{
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (json_string_length(json_object_get(json_array_get(rows, i), member)) > 0)
+            return true;
+    return false;
+}
+
+void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
+                        const char *const *titles, size_t fixed, const char *missing)
+{
+    const char *shown[PRINT_COLUMNS_MAX + 1] = {0}, *shown_titles[PRINT_COLUMNS_MAX + 1] = {0};
+    for (size_t i = 0, count = 0; members[i]; i++) {
+        CHECK(i < PRINT_COLUMNS_MAX);
+        if (i >= fixed && !print_has_column(rows, members[i]))
+            continue;
+        shown[count] = members[i];
+        shown_titles[count++] = titles[i];
+        for (size_t row = 0; missing && row < json_array_size(rows); row++)
+            if (!json_object_get(json_array_get(rows, row), members[i]))
+                json_object_set_new(json_array_get(rows, row), members[i], json_string(missing));
+    }
+    print_table(out, rows, shown, shown_titles);
 }
 
 bool print_failed(void)

@@ -29,6 +29,9 @@ void print_progress(uint64_t keys);
 void print_progress_bytes(uint64_t done, uint64_t all); /* all: 0 if it is not known */
 void print_progress_end(void);
 
+/* Text of others, with '?' for each control character and each byte that is not UTF-8. */
+void print_printable(FILE *out, struct slice text);
+
 /* Bytes as they are, and a newline. */
 void print_bytes(FILE *out, struct slice bytes);
 
@@ -46,7 +49,12 @@ void print_members(FILE *out, const json_t *object);
 void print_table(FILE *out, const json_t *rows, const char *const *members,
                  const char *const *titles);
 
-/* The same without the line of titles. */
+/* The same, but a column after the first `fixed` ones appears only if a row has text for it. Rows
+ * that lack its member get `missing` there, unless that is NULL. */
+void print_table_sparse(FILE *out, json_t *rows, const char *const *members,
+                        const char *const *titles, size_t fixed, const char *missing);
+
+/* print_table without the line of titles. */
 void print_rows(FILE *out, const json_t *rows, const char *const *members,
                 const char *const *titles);
 

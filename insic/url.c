@@ -1,6 +1,7 @@
 /* url.c - query strings of requests. */
 #include "insic/url.h"
 
+#include <stdarg.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -32,4 +33,20 @@ void url_add_text(struct buf *query, const char *name, const char *value)
 void url_add_number(struct buf *query, const char *name, unsigned long long value)
 {
     CHECK(buf_printf(query, "%c%s=%llu", query->len ? '&' : '?', name, value) == 0);
+}
+
+char *url_query(const char *name, ...)
+{
+    struct buf query;
+    va_list args;
+    buf_init(&query, SIZE_MAX);
+    va_start(args, name);
+    for (; name; name = va_arg(args, const char *)) {
+        const char *value = va_arg(args, const char *);
+        if (value)
+            url_add_text(&query, name, value);
+    }
+    va_end(args);
+    CHECK(buf_append_byte(&query, '\0') == 0);
+    return (char *)query.data;
 }

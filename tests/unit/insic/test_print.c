@@ -105,6 +105,33 @@ Test(print, an_error_moves_no_cursor)
     free(text);
 }
 
+Test(print, only_printable_characters_are_printed)
+{
+    static const char bytes[] = "a\0\x7f\t|\xc2\x9b|\x9b|\xe2\x82|\xc2\xa0\xe2\x80\x9b\xc2";
+    struct text text;
+    print_printable(text_open(&text), slice_of(bytes, sizeof(bytes) - 1));
+    EXPECT(&text, "a\?\?\?|?|?|\?\?|\xc2\xa0\xe2\x80\x9b?");
+}
+
+Test(print, a_sparse_table_has_only_the_columns_that_a_row_fills)
+{
+    static const char *const names[] = {"a", "b", "c", "d", NULL};
+    struct text text;
+    json_t *rows = json("[{\"b\":\"\",\"c\":\"x\"},{\"d\":\"\\u009b2J\"}]");
+    print_table_sparse(text_open(&text), rows, names, names, 1, "-");
+    EXPECT(&text, "a  c  d\n"
+                  "-  x  -\n"
+                  "-  -  ?2J\n");
+    json_decref(rows);
+}
+
+Test(url, a_query_leaves_out_parameters_without_a_value)
+{
+    char *query = url_query("key", "a b", "job", NULL, "state", "", NULL);
+    cr_expect_str_eq(query, "?key=a%20b&state=");
+    free(query);
+}
+
 Test(url, all_but_the_unreserved_bytes_are_encoded)
 {
     struct buf query;
