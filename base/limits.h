@@ -5,7 +5,8 @@
 
 #define LIMIT_KEY_BYTES 480           /* 400 KEY_TOO_LONG; with the scope it fits LMDB's 511 */
 #define LIMIT_BATCH_ITEMS 1000        /* 400 BATCH_TOO_LARGE */
-#define LIMIT_SCAN_ITEMS 1000         /* iterate; 400 */
+#define LIMIT_SCAN_ITEMS 1000         /* of a page; 400 */
+#define LIMIT_RANGE_ITEMS 10000       /* the same for values, cache entries and counters */
 #define LIMIT_JSON_DEPTH 32           /* 400 BAD_REQUEST */
 #define LIMIT_HEADER_BYTES (16 << 10) /* request line and headers together; 400 BAD_REQUEST */
 #define LIMIT_APIKEY_ALIASES 100

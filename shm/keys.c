@@ -58,11 +58,6 @@ int value_get(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct sl
     return error != 0 ? error : value_view_of(&stored, out);
 }
 
-static bool key_starts_with(const MDB_val *key, const uint8_t *prefix, size_t prefix_len)
-{
-    return key->mv_size >= prefix_len && memcmp(key->mv_data, prefix, prefix_len) == 0;
-}
-
 /* Compares like LMDB: first the bytes, then the length. */
 static int slice_order(struct slice a, struct slice b)
 {
@@ -72,52 +67,104 @@ static int slice_order(struct slice a, struct slice b)
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-/* Visits keys from the cursor's position until the prefix ends or visit stops. It compares the
- * prefix each time, because a prefix of 0xff bytes has no upper bound to seek to. */
-static int key_walk(MDB_cursor *cursor, MDB_val *key, MDB_val *stored, const MDB_val *prefix,
-                    key_visit_fn *visit, void *arg)
-{
-    int error = 0;
+/* A place in the order of the scoped keys. One byte beyond the longest key is enough to compare any
+ * text with any key. */
+struct key_bound {
+    size_t len; /* 0: above all keys of the map */
+    uint8_t bytes[KEY_SCOPED_BYTES + 1];
+};
 
-    while (error == 0 && key_starts_with(key, prefix->mv_data, prefix->mv_size)) {
-        error =
-            visit(slice_of((const uint8_t *)key->mv_data + SCOPE_BYTES, key->mv_size - SCOPE_BYTES),
-                  stored, arg);
-        if (error == 0)
-            error = map_error_of(mdb_cursor_get(cursor, key, stored, MDB_NEXT));
+static void key_bound_set(struct key_bound *bound, const struct scope *scope, struct slice text)
+{
+    bound->len = key_scoped(bound->bytes, scope, slice_cut(&text, LIMIT_KEY_BYTES));
+    if (text.len > 0)
+        bound->bytes[bound->len++] = *(const uint8_t *)text.data;
+}
+
+static bool key_is_below(struct slice key, const struct key_bound *bound)
+{
+    return bound->len == 0 || slice_order(key, slice_of(bound->bytes, bound->len)) < 0;
+}
+
+/* An empty text is no bound. */
+static void key_bound_lower(struct key_bound *high, const struct scope *scope, struct slice text)
+{
+    struct key_bound other;
+
+    key_bound_set(&other, scope, text);
+    if (text.len > 0 && key_is_below(slice_of(other.bytes, other.len), high))
+        *high = other;
+}
+
+/* The keys of the range are those from low on that are below high. */
+static void key_range_bounds(const struct key_range *range, const struct scope *scope,
+                             struct key_bound *low, struct key_bound *high)
+{
+    const struct slice first =
+        slice_order(range->from, range->prefix) > 0 ? range->from : range->prefix;
+    struct slice after = range->after;
+
+    if (!range->is_reverse && after.len > 0 && slice_order(after, first) >= 0) {
+        low->len = key_scoped(low->bytes, scope, slice_cut(&after, LIMIT_KEY_BYTES));
+        low->bytes[low->len++] = 0; /* the least text above it */
+    } else {
+        key_bound_set(low, scope, first);
     }
-    return error == E_CLOSED ? 0 : error;
+
+    key_bound_set(high, scope, range->prefix); /* becomes the least text above all that begin so */
+    while (high->len > 0 && high->bytes[high->len - 1] == UINT8_MAX)
+        high->len--;
+    if (high->len > 0)
+        high->bytes[high->len - 1]++;
+    key_bound_lower(high, scope, range->to);
+    if (range->is_reverse)
+        key_bound_lower(high, scope, range->after);
+}
+
+/* Moves to the first key that is not below the bound, or in reverse to the last one that is. */
+static int key_walk_begin(MDB_cursor *cursor, struct key_bound *bound, bool is_reverse,
+                          MDB_val *key, MDB_val *stored)
+{
+    *key = (MDB_val){bound->len, bound->bytes};
+    int found = bound->len > 0 ? mdb_cursor_get(cursor, key, stored, MDB_SET_RANGE) : MDB_NOTFOUND;
+    if (is_reverse && (found == 0 || found == MDB_NOTFOUND))
+        found = mdb_cursor_get(cursor, key, stored, found == 0 ? MDB_PREV : MDB_LAST);
+    return map_error_of(found);
+}
+
+int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
+                   const struct key_range *range, key_visit_fn *visit, void *arg)
+{
+    const MDB_cursor_op move = range->is_reverse ? MDB_PREV : MDB_NEXT;
+    struct key_bound low, high;
+    MDB_cursor *cursor;
+    MDB_val key, stored;
+
+    key_range_bounds(range, scope, &low, &high);
+    int error = map_error_of(mdb_cursor_open(txn, database, &cursor));
+    if (error != 0)
+        return error;
+    error =
+        key_walk_begin(cursor, range->is_reverse ? &high : &low, range->is_reverse, &key, &stored);
+    while (error == 0) {
+        struct slice found = slice_of(key.mv_data, key.mv_size);
+        if (range->is_reverse ? key_is_below(found, &low) : !key_is_below(found, &high))
+            break;
+        slice_cut(&found, SCOPE_BYTES);
+        error = visit(found, &stored, arg);
+        if (error == 0)
+            error = map_error_of(mdb_cursor_get(cursor, &key, &stored, move));
+    }
+    mdb_cursor_close(cursor);
+    return error == E_NOT_FOUND || error == E_CLOSED ? 0 : error;
 }
 
 int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice prefix,
              struct slice after, key_visit_fn *visit, void *arg)
 {
-    uint8_t prefix_bytes[KEY_SCOPED_BYTES], start_bytes[KEY_SCOPED_BYTES];
-    MDB_cursor *cursor;
-    MDB_val stored;
+    const struct key_range range = {.prefix = prefix, .after = after};
 
-    /* Keys are not longer than this, so none starts with such a prefix or follows such a key within
-     * it. */
-    if (prefix.len > LIMIT_KEY_BYTES)
-        return 0;
-    if (after.len > LIMIT_KEY_BYTES)
-        after.len = LIMIT_KEY_BYTES;
-    const MDB_val scoped_prefix = {key_scoped(prefix_bytes, scope, prefix), prefix_bytes};
-    bool resumes = after.len > 0 && slice_order(after, prefix) >= 0;
-    MDB_val start = {key_scoped(start_bytes, scope, resumes ? after : prefix), start_bytes};
-    MDB_val key = start;
-
-    int error = map_error_of(mdb_cursor_open(txn, database, &cursor));
-    if (error != 0)
-        return error;
-    error = map_error_of(mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE));
-    if (error == 0 && resumes && key.mv_size == start.mv_size &&
-        memcmp(key.mv_data, start_bytes, key.mv_size) == 0)
-        error = map_error_of(mdb_cursor_get(cursor, &key, &stored, MDB_NEXT));
-    if (error == 0)
-        error = key_walk(cursor, &key, &stored, &scoped_prefix, visit, arg);
-    mdb_cursor_close(cursor);
-    return error == E_NOT_FOUND ? 0 : error;
+    return key_scan_range(txn, database, scope, &range, visit, arg);
 }
 
 int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, MDB_val *stored)
@@ -133,32 +180,27 @@ int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, 
 }
 
 struct value_walk {
-    uint64_t offset;
     value_visit_fn *visit;
     void *arg;
 };
 
 static int value_walk_visit(struct slice key, const MDB_val *stored, void *arg)
 {
-    struct value_walk *walk = arg;
+    const struct value_walk *walk = arg;
     struct value_view view;
 
-    if (walk->offset > 0) {
-        walk->offset--;
-        return 0;
-    }
     int error = value_view_of(stored, &view);
     if (error != 0)
         return error;
     return walk->visit(key, &view, walk->arg) ? 0 : E_CLOSED;
 }
 
-int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice prefix,
-               struct slice after, uint64_t offset, value_visit_fn *visit, void *arg)
+int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
+               const struct key_range *range, value_visit_fn *visit, void *arg)
 {
-    struct value_walk walk = {.offset = offset, .visit = visit, .arg = arg};
+    struct value_walk walk = {visit, arg};
 
-    return key_scan(txn, values, scope, prefix, after, value_walk_visit, &walk);
+    return key_scan_range(txn, values, scope, range, value_walk_visit, &walk);
 }
 
 size_t value_stored_len(size_t len)
@@ -223,12 +265,12 @@ static int atomic_walk_visit(struct slice key, const MDB_val *stored, void *arg)
     return walk->visit(key, &atomic, walk->arg) ? 0 : E_CLOSED;
 }
 
-int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice prefix,
-                struct slice after, atomic_visit_fn *visit, void *arg)
+int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope,
+                const struct key_range *range, atomic_visit_fn *visit, void *arg)
 {
     struct atomic_walk walk = {visit, arg};
 
-    return key_scan(txn, atomics, scope, prefix, after, atomic_walk_visit, &walk);
+    return key_scan_range(txn, atomics, scope, range, atomic_walk_visit, &walk);
 }
 
 int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,

@@ -46,11 +46,23 @@ size_t key_scoped(uint8_t out[KEY_SCOPED_BYTES], const struct scope *scope, stru
 int key_find(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice key,
              MDB_val *stored);
 
-/* Visits the keys of a scope that start with prefix, in byte order. If after.len > 0, it begins
- * with the first key after `after`. Keys are passed without their scope. The scan ends when visit
+/* Some keys of a scope, and their order. The texts may have any length; an empty one is no bound.
+ * So a zeroed range has all keys, in byte order. */
+struct key_range {
+    struct slice prefix;
+    struct slice from, to; /* from <= key < to, in both directions */
+    struct slice after;    /* only keys that follow it in the direction of the scan */
+    bool is_reverse;
+};
+
+/* Visits the keys of a range, which are passed without their scope. The scan ends when visit
  * returns a value other than 0, and returns that value; for E_CLOSED it returns 0. Also returns
  * E_IO or E_CORRUPT. */
 typedef int key_visit_fn(struct slice key, const MDB_val *stored, void *arg);
+int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
+                   const struct key_range *range, key_visit_fn *visit, void *arg);
+
+/* The same in byte order, for a range that has only these two bounds. */
 int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct slice prefix,
              struct slice after, key_visit_fn *visit, void *arg);
 
@@ -76,11 +88,10 @@ int value_get(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct sl
 int value_put(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice key,
               const struct value_view *value, bool only_new);
 
-/* Like key_scan, until visit returns false. Skips the first `offset` keys without calling visit.
- * Returns E_IO or E_CORRUPT. */
+/* Like key_scan_range, until visit returns false. Returns E_IO or E_CORRUPT. */
 typedef bool value_visit_fn(struct slice key, const struct value_view *value, void *arg);
-int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct slice prefix,
-               struct slice after, uint64_t offset, value_visit_fn *visit, void *arg);
+int value_scan(MDB_txn *txn, MDB_dbi values, const struct scope *scope,
+               const struct key_range *range, value_visit_fn *visit, void *arg);
 
 struct atomic_view {
     int64_t value; /* never below 0 */
@@ -90,8 +101,8 @@ int atomic_get(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct 
                struct atomic_view *out); /* E_NOT_FOUND (the value is 0), E_IO, E_CORRUPT */
 /* Like value_scan. */
 typedef bool atomic_visit_fn(struct slice key, const struct atomic_view *atomic, void *arg);
-int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice prefix,
-                struct slice after, atomic_visit_fn *visit, void *arg);
+int atomic_scan(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope,
+                const struct key_range *range, atomic_visit_fn *visit, void *arg);
 int atomic_put(MDB_txn *txn, MDB_dbi atomics, const struct scope *scope, struct slice key,
                const struct atomic_view *atomic); /* for the writer; E_IO, E_CORRUPT, logged */
 

@@ -5,24 +5,62 @@
 #include "base/check.h"
 #include "base/error.h"
 
+static int lock_view_of(const MDB_val *stored, struct lock_view *out)
+{
+    const uint8_t *bytes = stored->mv_data;
+
+    if (stored->mv_size < LOCK_HEAD_BYTES)
+        return E_CORRUPT;
+    *out = (struct lock_view){
+        .wake_ms = bytes_get_u64(bytes),
+        .line = bytes_get_u64(bytes + 8),
+        .waiters = bytes_get_u64(bytes + 16),
+        .holders = slice_of(bytes + LOCK_HEAD_BYTES, stored->mv_size - LOCK_HEAD_BYTES),
+    };
+    return 0;
+}
+
 int lock_get(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, struct slice key,
              struct lock_view *out)
 {
     MDB_val stored;
 
     int error = key_find(txn, locks, scope, key, &stored);
+    return error != 0 ? error : lock_view_of(&stored, out);
+}
+
+struct lock_walk {
+    lock_visit_fn *visit;
+    void *arg;
+};
+
+static int lock_walk_visit(struct slice key, const MDB_val *stored, void *arg)
+{
+    const struct lock_walk *walk = arg;
+    struct lock_view lock;
+
+    int error = lock_view_of(stored, &lock);
     if (error != 0)
         return error;
-    if (stored.mv_size < LOCK_HEAD_BYTES)
-        return E_CORRUPT;
-    const uint8_t *bytes = stored.mv_data;
-    *out = (struct lock_view){
-        .wake_ms = bytes_get_u64(bytes),
-        .line = bytes_get_u64(bytes + 8),
-        .waiters = bytes_get_u64(bytes + 16),
-        .holders = slice_of(bytes + LOCK_HEAD_BYTES, stored.mv_size - LOCK_HEAD_BYTES),
-    };
-    return 0;
+    return walk->visit(key, &lock, walk->arg) ? 0 : E_CLOSED;
+}
+
+int lock_scan(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, const struct key_range *range,
+              lock_visit_fn *visit, void *arg)
+{
+    struct lock_walk walk = {visit, arg};
+
+    return key_scan_range(txn, locks, scope, range, lock_walk_visit, &walk);
+}
+
+struct slice lock_waiter_owner(struct slice params)
+{
+    const struct slice head = slice_cut(&params, LOCK_PARAMS_BYTES);
+
+    if (head.len == LOCK_PARAMS_BYTES &&
+        (bytes_get_u32((const uint8_t *)head.data + 8) & LOCK_IDEMPOTENCY_BIT) != 0)
+        slice_cut(&params, LOCK_IDEMPOTENCY_BYTES);
+    return params;
 }
 
 bool lock_holder_next(struct slice *holders, struct lock_holder *out)

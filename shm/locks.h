@@ -6,9 +6,9 @@
  *                                          and idempotency(24) if the highest bit of limit is set
  *     lock_wakes  wake_ms(8) scope(16) key -> nothing; the highest bit of wake_ms is set if nobody
  *                                          waits for the lock
- *     waiters, waiting                  -> see procs/worker/waiting.h (only for the writer)
- *     waiters     line(8) idempotency(16)      -> number(8) of a waiter with an idempotency key;
- *     the
+ *     waiters, waiting                  -> see shm/waiters.h. The parameters of a waiter are
+ *                                          ttl_ms(8) limit(4), idempotency(24) as above, and owner
+ *     waiters     line(8) idempotency(16) -> number(8) of a waiter with an idempotency key; the
  *                                          highest bit of line is set
  *
  * A holder whose deadline is at or before now no longer holds the lock, whether its record was
@@ -22,6 +22,7 @@
 
 #define LOCK_HEAD_BYTES 24
 #define LOCK_HOLDER_BYTES 24 /* without owner and idempotency */
+#define LOCK_PARAMS_BYTES 12 /* of a waiter, without owner and idempotency */
 #define LOCK_IDEMPOTENCY_BYTES 24
 #define LOCK_IDEMPOTENCY_BIT (1u << 31)
 #define LOCK_IDEMPOTENCY_LINE_BIT (1ull << 63)
@@ -46,6 +47,14 @@ struct lock_holder {
 /* Returns E_NOT_FOUND (nobody holds the lock), E_IO or E_CORRUPT. */
 int lock_get(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, struct slice key,
              struct lock_view *out);
+
+/* Like value_scan. It also visits locks whose holders have all expired. */
+typedef bool lock_visit_fn(struct slice key, const struct lock_view *lock, void *arg);
+int lock_scan(MDB_txn *txn, MDB_dbi locks, const struct scope *scope, const struct key_range *range,
+              lock_visit_fn *visit, void *arg);
+
+/* The owner in the parameters of a waiter. */
+struct slice lock_waiter_owner(struct slice params);
 
 /* Takes the next holder from the front of *holders, in the order of their fences. False: there are
  * no more. */

@@ -53,7 +53,7 @@ int cache_get(MDB_txn *txn, MDB_dbi cache, const struct scope *scope, struct sli
 
 struct cache_walk {
     uint64_t now_ms;
-    value_visit_fn *visit;
+    cache_visit_fn *visit;
     cache_gone_fn *on_gone;
     void *arg;
 };
@@ -68,17 +68,16 @@ static int cache_walk_visit(struct slice key, const MDB_val *stored, void *arg)
         return error;
     if (view.deadline_ms <= walk->now_ms)
         return walk->on_gone(key, walk->arg) ? 0 : E_CLOSED;
-    const struct value_view value = {.data = view.data};
-    return walk->visit(key, &value, walk->arg) ? 0 : E_CLOSED;
+    return walk->visit(key, &view, walk->arg) ? 0 : E_CLOSED;
 }
 
-int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope, struct slice prefix,
-               struct slice after, uint64_t now_ms, value_visit_fn *visit, cache_gone_fn *on_gone,
-               void *arg)
+int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope,
+               const struct key_range *range, uint64_t now_ms, cache_visit_fn *visit,
+               cache_gone_fn *on_gone, void *arg)
 {
     struct cache_walk walk = {.now_ms = now_ms, .visit = visit, .on_gone = on_gone, .arg = arg};
 
-    return key_scan(txn, cache, scope, prefix, after, cache_walk_visit, &walk);
+    return key_scan_range(txn, cache, scope, range, cache_walk_visit, &walk);
 }
 
 /* ---- queues ---- */

@@ -60,13 +60,13 @@ struct cache_view { /* borrowed from the map until the transaction ends */
 int cache_get(MDB_txn *txn, MDB_dbi cache, const struct scope *scope, struct slice key,
               uint64_t now_ms, struct cache_view *out);
 
-/* Like value_scan, for the entries that have not expired as of now_ms. The index of visited entries
- * is 0, because cache entries have none. on_gone is called for expired entries that are still in
- * the map; it ends the scan by returning false. */
+/* Like value_scan, for the entries that have not expired as of now_ms. on_gone is called for
+ * expired entries that are still in the map; it ends the scan by returning false. */
+typedef bool cache_visit_fn(struct slice key, const struct cache_view *entry, void *arg);
 typedef bool cache_gone_fn(struct slice key, void *arg);
-int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope, struct slice prefix,
-               struct slice after, uint64_t now_ms, value_visit_fn *visit, cache_gone_fn *on_gone,
-               void *arg);
+int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope,
+               const struct key_range *range, uint64_t now_ms, cache_visit_fn *visit,
+               cache_gone_fn *on_gone, void *arg);
 
 struct queue_view {
     uint64_t id;

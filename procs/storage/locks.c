@@ -4,8 +4,7 @@
  * index of the entry that gave somebody the lock. So an entry gives a lock to one waiter at most;
  * if there is room for another one, the lock is due at once, and a LOCK_WAKE follows.
  *
- * Waiters are served in order (procs/worker/waiting.h). Their parameters are ttl_ms(8) limit(4),
- * idempotency(24) as in the record of a holder, and owner. An acquisition that does not wait comes
+ * Waiters are served in order (procs/worker/waiting.h). An acquisition that does not wait comes
  * after them, too.
  *
  * An acquisition with an idempotency key (LOCK_ACQUIRE_IDEMPOTENT) is remembered as long as it
@@ -23,13 +22,12 @@
 #define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
-#define LOCKS_PARAMS_BYTES 12           /* without idempotency and owner */
 #define LOCKS_OWN_TTL_LEVEL 3           /* from which a renewal always answers with its own ttl */
 #define LOCKS_IDEMPOTENCY_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_IDEMPOTENCY_BYTES))
 
-_Static_assert(LOCKS_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <=
+_Static_assert(LOCK_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES <=
                    WAITING_PARAMS_BYTES,
                "the parameters of a waiter fit");
 
@@ -83,18 +81,18 @@ static struct lock_params locks_params(const struct command *command)
 /* Reads the parameters of a waiter. */
 static int locks_read_params(const uint8_t *params, size_t len, struct lock_params *out)
 {
-    const uint8_t *bytes = params + LOCKS_PARAMS_BYTES;
+    const uint8_t *bytes = params + LOCK_PARAMS_BYTES;
     uint32_t limit = bytes_get_u32(params + 8);
 
     *out = (struct lock_params){
         .ttl_ms = bytes_get_u64(params),
         .limit = limit & ~LOCK_IDEMPOTENCY_BIT,
         .idempotency_len = (limit & LOCK_IDEMPOTENCY_BIT) != 0 ? LOCK_IDEMPOTENCY_BYTES : 0};
-    if (len < LOCKS_PARAMS_BYTES + out->idempotency_len)
+    if (len < LOCK_PARAMS_BYTES + out->idempotency_len)
         return E_CORRUPT;
     memcpy(out->idempotency, bytes, out->idempotency_len);
     out->owner =
-        slice_of(bytes + out->idempotency_len, len - LOCKS_PARAMS_BYTES - out->idempotency_len);
+        slice_of(bytes + out->idempotency_len, len - LOCK_PARAMS_BYTES - out->idempotency_len);
     return 0;
 }
 
@@ -172,8 +170,8 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
                       const struct command *command, const struct lock *lock, uint64_t number)
 {
     const struct lock_params params = locks_params(command);
-    uint8_t bytes[LOCKS_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES];
-    uint8_t *at = bytes + LOCKS_PARAMS_BYTES;
+    uint8_t bytes[LOCK_PARAMS_BYTES + LOCK_IDEMPOTENCY_BYTES + LOCK_OWNER_BYTES];
+    uint8_t *at = bytes + LOCK_PARAMS_BYTES;
 
     bytes_put_u64(bytes, params.ttl_ms);
     bytes_put_u32(bytes + 8,

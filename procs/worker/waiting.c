@@ -9,18 +9,17 @@
 #include "base/error.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
+#include "shm/waiters.h"
 
 #define WAITING_HEAD_BYTES 8
-#define WAITING_KEY_BYTES 16
-#define WAITING_RECORD_BYTES 24 /* of a waiter, before its parameters */
 #define WAITING_SESSIONS_FIRST 16
 
 /* The key of both databases: line and number, or session and sequence. */
-static MDB_val waiting_key(uint8_t bytes[WAITING_KEY_BYTES], uint64_t first, uint64_t second)
+static MDB_val waiting_key(uint8_t bytes[WAITER_KEY_BYTES], uint64_t first, uint64_t second)
 {
     bytes_put_key_u64(bytes, first);
     bytes_put_key_u64(bytes + 8, second);
-    return (MDB_val){WAITING_KEY_BYTES, bytes};
+    return (MDB_val){WAITER_KEY_BYTES, bytes};
 }
 
 /* ---- sessions with waiters, in memory and in the map ---- */
@@ -62,7 +61,7 @@ static int waiting_store_renewal(struct waiting *waiting, const struct worker_tu
 /* Call after removing a waiter of the session: with its last waiter, the session is removed too. */
 static int waiting_forget_if_idle(struct waiting *waiting, MDB_txn *txn, uint64_t session)
 {
-    uint8_t bytes[WAITING_KEY_BYTES];
+    uint8_t bytes[WAITER_KEY_BYTES];
     MDB_val key = waiting_key(bytes, session, 0), stored;
 
     int error = key_seek(txn, waiting->waiting, MDB_SET_RANGE, &key, &stored);
@@ -145,23 +144,23 @@ bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *tu
 int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
                 const struct command *command, uint64_t line, uint64_t number, struct slice params)
 {
-    uint8_t place[WAITING_KEY_BYTES + KEY_SCOPED_BYTES], by_session_bytes[WAITING_KEY_BYTES];
-    uint8_t bytes[WAITING_RECORD_BYTES + WAITING_PARAMS_BYTES];
+    uint8_t place[WAITER_KEY_BYTES + KEY_SCOPED_BYTES], by_session_bytes[WAITER_KEY_BYTES];
+    uint8_t bytes[WAITER_HEAD_BYTES + WAITING_PARAMS_BYTES];
     MDB_val where = waiting_key(place, line, number);
     MDB_val by_session = waiting_key(by_session_bytes, turn->session, turn->sequence);
-    MDB_val stored = {WAITING_RECORD_BYTES + params.len, bytes};
+    MDB_val stored = {WAITER_HEAD_BYTES + params.len, bytes};
 
     CHECK(params.len <= WAITING_PARAMS_BYTES);
     bytes_put_u64(bytes, turn->session);
     bytes_put_u64(bytes + 8, turn->sequence);
     bytes_put_u64(bytes + 16, turn->stamp_ms + command->wait_ms);
     if (params.len > 0)
-        memcpy(bytes + WAITING_RECORD_BYTES, params.data, params.len);
+        memcpy(bytes + WAITER_HEAD_BYTES, params.data, params.len);
     int error = map_put(turn->txn, waiting->waiters, &where, &stored, 0);
     if (error != 0)
         return error;
     stored.mv_size =
-        WAITING_KEY_BYTES + key_scoped(place + WAITING_KEY_BYTES, &command->scope, command->key);
+        WAITER_KEY_BYTES + key_scoped(place + WAITER_KEY_BYTES, &command->scope, command->key);
     stored.mv_data = place;
     error = map_put(turn->txn, waiting->waiting, &by_session, &stored, 0);
     return error != 0 ? error : waiting_store_renewal(waiting, turn);
@@ -170,25 +169,24 @@ int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
 int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uint64_t number,
                  struct waiter *out)
 {
-    uint8_t bytes[WAITING_KEY_BYTES];
+    uint8_t bytes[WAITER_KEY_BYTES];
     MDB_val key = waiting_key(bytes, line, number), stored;
+    struct waiter_view view;
 
     int error = key_seek(txn, waiting->waiters, MDB_SET_RANGE, &key, &stored);
     if (error == 0 && bytes_get_key_u64(key.mv_data) != line)
         error = E_NOT_FOUND;
     if (error != 0)
         return error;
-    if (key.mv_size != WAITING_KEY_BYTES || stored.mv_size < WAITING_RECORD_BYTES ||
-        stored.mv_size > WAITING_RECORD_BYTES + WAITING_PARAMS_BYTES)
+    if (waiter_view_of(&key, &stored, &view) != 0 || view.params.len > WAITING_PARAMS_BYTES)
         return E_CORRUPT;
-    const uint8_t *record = stored.mv_data;
     *out = (struct waiter){.line = line,
-                           .number = bytes_get_key_u64((const uint8_t *)key.mv_data + 8),
-                           .session = bytes_get_u64(record),
-                           .sequence = bytes_get_u64(record + 8),
-                           .deadline_ms = bytes_get_u64(record + 16),
-                           .params_len = stored.mv_size - WAITING_RECORD_BYTES};
-    memcpy(out->params, record + WAITING_RECORD_BYTES, out->params_len);
+                           .number = view.number,
+                           .session = view.session,
+                           .sequence = view.sequence,
+                           .deadline_ms = view.deadline_ms,
+                           .params_len = view.params.len};
+    memcpy(out->params, view.params.data, view.params.len);
     return 0;
 }
 
@@ -199,7 +197,7 @@ int waiting_first(const struct waiting *waiting, MDB_txn *txn, uint64_t line, st
 
 int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *waiter)
 {
-    uint8_t bytes[WAITING_KEY_BYTES], by_session_bytes[WAITING_KEY_BYTES];
+    uint8_t bytes[WAITER_KEY_BYTES], by_session_bytes[WAITER_KEY_BYTES];
     MDB_val where = waiting_key(bytes, waiter->line, waiter->number);
     MDB_val by_session = waiting_key(by_session_bytes, waiter->session, waiter->sequence);
 
@@ -216,9 +214,9 @@ static int waiting_leave(struct waiting *waiting, MDB_txn *txn, const MDB_val *k
                          const MDB_val *stored, struct waiting_place *place)
 {
     const uint8_t *record = stored->mv_data;
-    const size_t head_len = WAITING_KEY_BYTES + SCOPE_BYTES;
+    const size_t head_len = WAITER_KEY_BYTES + SCOPE_BYTES;
 
-    if (key->mv_size != WAITING_KEY_BYTES || stored->mv_size <= head_len ||
+    if (key->mv_size != WAITER_KEY_BYTES || stored->mv_size <= head_len ||
         stored->mv_size > head_len + LIMIT_KEY_BYTES)
         return E_CORRUPT;
     struct waiter waiter;
@@ -230,7 +228,7 @@ static int waiting_leave(struct waiting *waiting, MDB_txn *txn, const MDB_val *k
     place->sequence = waiter.sequence;
     place->line = waiter.line;
     place->key_len = stored->mv_size - head_len;
-    memcpy(place->scope.id, record + WAITING_KEY_BYTES, SCOPE_BYTES);
+    memcpy(place->scope.id, record + WAITER_KEY_BYTES, SCOPE_BYTES);
     memcpy(place->key, record + head_len, place->key_len);
     place->params_len = waiter.params_len;
     memcpy(place->params, waiter.params, waiter.params_len);
@@ -242,7 +240,7 @@ int waiting_cancel(struct waiting *waiting, const struct worker_turn *turn,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left)
 {
-    uint8_t bytes[WAITING_KEY_BYTES];
+    uint8_t bytes[WAITER_KEY_BYTES];
     MDB_val key = waiting_key(bytes, turn->session, command->sequence), stored;
 
     *has_left = false;

@@ -10,14 +10,8 @@
  * command that began to wait or its last renewal, whichever is later. So the commands of a dead
  * gateway soon stop taking anything.
  *
- * In the map (numbers as in shm/keys.h):
- *
- *     waiters   line(8) number(8)      -> session(8) sequence(8) deadline_ms(8) params
- *     waiting   session(8)             -> renewed_ms(8)
- *               session(8) sequence(8) -> line(8) number(8) scope(16) key
- *
- * A line is named by a number that is never used again. Functions return 0, E_IO or E_CORRUPT
- * unless stated otherwise.
+ * shm/waiters.h has the records. A line is named by a number that is never used again. Functions
+ * return 0, E_IO or E_CORRUPT unless stated otherwise.
  */
 #ifndef INSI_PROCS_WORKER_WAITING_H
 #define INSI_PROCS_WORKER_WAITING_H

@@ -211,7 +211,7 @@ def test_a_walk_shows_what_has_not_expired_in_byte_order(api):
     assert walk(prefix="b", values="true") == {"data": [{"key": "b:1", "value": "B:1"}]}
     assert walk(prefix="c") == {"data": []}
     assert walk() == {"data": ["a:1", "a:10", "a:2", "b:1"]}
-    expect(api.get_path("/cache/iterate/prefix", limit=1001), 400, "BAD_REQUEST")
+    expect(api.get_path("/cache/iterate/prefix", limit=10001), 400, "BAD_REQUEST")
 
 
 # ---- limits of the node

@@ -179,7 +179,7 @@ def test_a_prefix_of_the_highest_characters_ends_where_it_should(api, prefix):
         {"limit": "0x10"},
         {"limit": "-1"},
         {"limit": "ten"},
-        {"limit": "1001"},
+        {"limit": "10001"},
         {"limit": ""},
         {"limit": "1.5"},
         {"limit": "99999999999999999999"},

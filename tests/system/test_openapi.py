@@ -142,7 +142,8 @@ def test_each_call_has_the_parameters_of_its_row(operations):
     for call, row in ROWS.items():
         taken = set()
         if row.kind in ("READ", "SUBSCRIBE"):
-            taken = row.names("parameters") | row.names("other_names") | {"consistency"}
+            taken = row.names("parameters") | {"consistency"}
+            taken |= row.names("other_names") if row.method == "GET" else set()
         assert parameters(operations[call], "query") == taken, call
 
 

@@ -36,6 +36,7 @@ BODIES = {
 }
 OTHER_BODIES = {
     "/transaction": {"do": [{"call": "/check", "key": "k", "of": "cache", "exists": True}]},
+    "/batchget": {"keys": ["k"], "of": "cache"},
     "/blob/delete": {"key": "k"},
     "/events/purge": {},
     "/events/shake": {},

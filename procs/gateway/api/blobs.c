@@ -618,8 +618,8 @@ static int blobs_scan(struct request *request, const struct map *map, MDB_txn *t
     if (!page_begin(&page, request))
         return 0;
     page.with_values = false;
-    int error = value_scan(txn, map_database(map, MAP_BLOBS), &request->who.scope, page.prefix,
-                           page.after, 0, visit, &page);
+    int error = value_scan(txn, map_database(map, MAP_BLOBS), &request->who.scope, &page.range,
+                           visit, &page);
     return page_end(&page, request, error);
 }
 

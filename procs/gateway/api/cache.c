@@ -42,15 +42,40 @@ void call_cache_got(struct request *request, const struct inflight_outcome *outc
     cache_answer(request, &entry, 0);
 }
 
+struct cache_list {
+    struct page page; /* first, so that the list is the argument of page_on_gone, too */
+    uint64_t now_ms;
+    const struct cache_view *entry; /* that is being added */
+};
+
+static void cache_put_members(struct buf *out, const void *item)
+{
+    const struct cache_list *list = item;
+    if (list->page.with_values)
+        json_put_value(out, "value", list->entry->data);
+    if (list->page.with_details) {
+        json_put_seconds(out, "ttl", list->entry->deadline_ms - list->now_ms);
+        json_put_uint(out, "bytes", list->entry->data.len);
+    }
+}
+
+static bool cache_list_one(struct slice key, const struct cache_view *entry, void *arg)
+{
+    struct cache_list *list = arg;
+    struct page *page = &list->page;
+    list->entry = entry;
+    return page_add(page, key, page->with_values ? entry->data.len : 0,
+                    page_has_objects(page) ? cache_put_members : NULL, list);
+}
+
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct page page;
-    uint64_t now_ms = board_cluster_time_ms(request->shared->board);
-    if (!page_begin(&page, request))
+    struct cache_list list = {.now_ms = board_cluster_time_ms(request->shared->board)};
+    if (!page_begin(&list.page, request))
         return 0;
-    int error = cache_scan(txn, map_database(map, MAP_CACHE), &request->who.scope, page.prefix,
-                           page.after, now_ms, page_on_key, page_on_gone, &page);
-    return page_end(&page, request, error);
+    int error = cache_scan(txn, map_database(map, MAP_CACHE), &request->who.scope, &list.page.range,
+                           list.now_ms, cache_list_one, page_on_gone, &list);
+    return page_end(&list.page, request, error);
 }
 
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome)

@@ -43,16 +43,25 @@ void call_counters_got(struct request *request, const struct inflight_outcome *o
     request_reply(request);
 }
 
+struct counters_listed {
+    const struct page *page;
+    const struct atomic_view *atomic;
+};
+
 static void counters_put_members(struct buf *out, const void *item)
 {
-    const struct atomic_view *atomic = item;
-    json_put_counter(out, (int64_t)atomic->value);
+    const struct counters_listed *listed = item;
+    if (listed->page->with_values)
+        json_put_counter(out, listed->atomic->value);
+    if (listed->page->with_details)
+        json_put_uint(out, "index", listed->atomic->index);
 }
 
 static bool counters_list_one(struct slice key, const struct atomic_view *atomic, void *arg)
 {
     struct page *page = arg;
-    return page_add(page, key, 0, page->with_values ? counters_put_members : NULL, atomic);
+    const struct counters_listed listed = {page, atomic};
+    return page_add(page, key, 0, page_has_objects(page) ? counters_put_members : NULL, &listed);
 }
 
 int call_counters_iterate(struct request *request, struct map *map, MDB_txn *txn)
@@ -60,8 +69,8 @@ int call_counters_iterate(struct request *request, struct map *map, MDB_txn *txn
     struct page page;
     if (!page_begin(&page, request))
         return 0;
-    int error = atomic_scan(txn, map_database(map, MAP_ATOMICS), &request->who.scope, page.prefix,
-                            page.after, counters_list_one, &page);
+    int error = atomic_scan(txn, map_database(map, MAP_ATOMICS), &request->who.scope, &page.range,
+                            counters_list_one, &page);
     return page_end(&page, request, error);
 }
 

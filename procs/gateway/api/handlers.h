@@ -18,6 +18,10 @@ void call_values_batchdelete(struct request *request);
 void call_delete_prefix(struct request *request); /* also of counters and the cache */
 void call_deleted_prefix(struct request *request, const struct inflight_outcome *outcome);
 
+/* batchget.c */
+void call_batchget(struct request *request);
+int call_batchget_look(struct request *request, struct map *map, MDB_txn *txn);
+
 /* cache.c */
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
@@ -41,6 +45,7 @@ void call_blobs_delete(struct request *request);
 
 /* locks.c */
 int call_locks_get(struct request *request, struct map *map, MDB_txn *txn);
+int call_locks_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_locks_acquire(struct request *request);
 void call_locks_acquired(struct request *request, const struct inflight_outcome *outcome);
 void call_locks_refused(struct request *request, const struct inflight_outcome *outcome);

@@ -4,26 +4,66 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/params.h"
+#include "shm/waiters.h"
 
-int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
+#define LOCKS_WAITERS_SHOWN 100
+
+/* ---- reads: the worker removes what has ended a moment later, so they leave it out ----------- */
+
+struct locks_reading {
+    struct waiters_reader reader;
+    /* Of the lock that was read last. */
+    struct lock_view lock;
+    uint64_t holding, waiting; /* now */
+    uint64_t records;          /* of holders and waiters, also those that have ended */
+    struct buf *line;          /* takes the first waiters as JSON; NULL: they are only counted */
+};
+
+static struct locks_reading locks_begin_reading(const struct request *request,
+                                                const struct map *map, MDB_txn *txn)
 {
-    struct lock_view lock = {0};
+    return (struct locks_reading){
+        .reader = {.txn = txn,
+                   .waiters = map_database(map, MAP_WAITERS),
+                   .waiting = map_database(map, MAP_WAITING),
+                   .now_ms = board_cluster_time_ms(request->shared->board),
+                   .lease_ms = QUEUE_WAIT_LEASE_MS}};
+}
+
+static void locks_on_waiter(const struct waiter_view *waiter, void *arg)
+{
+    struct locks_reading *reading = arg;
+    if (++reading->waiting > LOCKS_WAITERS_SHOWN || reading->line == NULL)
+        return;
+    json_open_object(reading->line, NULL);
+    json_put_string(reading->line, "owner", lock_waiter_owner(waiter->params));
+    json_put_seconds(reading->line, "wait", waiter->deadline_ms - reading->reader.now_ms);
+    json_close_object(reading->line);
+}
+
+static int locks_count(struct locks_reading *reading, const struct lock_view *lock)
+{
     struct lock_holder holder;
-    struct slice key;
-    uint64_t now_ms = board_cluster_time_ms(request->shared->board);
-    if (!params_query_key(request, "key", &key))
-        return 0;
-    int error = lock_get(txn, map_database(map, MAP_LOCKS), &request->who.scope, key, &lock);
-    if (error != 0 && error != E_NOT_FOUND)
-        return error;
-    struct buf *out = request_answer(request);
-    json_begin(out);
-    json_put_string(out, "key", key);
+    reading->lock = *lock;
+    reading->holding = reading->waiting = 0;
+    reading->records = lock->waiters;
+    for (struct slice rest = lock->holders; lock_holder_next(&rest, &holder); reading->records++)
+        reading->holding += holder.deadline_ms > reading->reader.now_ms;
+    return lock->waiters > 0 ? waiters_scan(&reading->reader, lock->line, locks_on_waiter, reading)
+                             : 0;
+}
+
+static void locks_put_members(struct buf *out, const void *item)
+{
+    const struct locks_reading *reading = item;
+    const uint64_t now_ms = reading->reader.now_ms;
+    struct lock_holder holder;
     json_open_array(out, "holders");
-    while (lock_holder_next(&lock.holders, &holder)) {
+    for (struct slice rest = reading->lock.holders; lock_holder_next(&rest, &holder);) {
         if (holder.deadline_ms <= now_ms)
             continue;
         json_open_object(out, NULL);
@@ -33,11 +73,67 @@ int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
         json_close_object(out);
     }
     json_close_array(out);
-    json_put_uint(out, "waiting", lock.waiters);
+    json_put_uint(out, "waiting", reading->waiting);
+}
+
+int call_locks_get(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct locks_reading reading = locks_begin_reading(request, map, txn);
+    struct lock_view lock = {0};
+    struct slice key;
+    bool with_details;
+    if (!params_query_key(request, "key", &key) || !params_flag(request, "details", &with_details))
+        return 0;
+    int error = lock_get(txn, map_database(map, MAP_LOCKS), &request->who.scope, key, &lock);
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    json_put_string(out, "key", key);
+    if (with_details) {
+        json_open_array(out, "waiters");
+        reading.line = out;
+    }
+    error = locks_count(&reading, &lock);
+    if (error != 0)
+        return error;
+    if (with_details)
+        json_close_array(out);
+    locks_put_members(out, &reading);
     json_end(out);
     request_reply(request);
     return 0;
 }
+
+struct locks_list {
+    struct page page;
+    struct locks_reading reading;
+};
+
+static bool locks_list_one(struct slice key, const struct lock_view *lock, void *arg)
+{
+    struct locks_list *list = arg;
+    struct locks_reading *reading = &list->reading;
+    list->page.error = locks_count(reading, lock);
+    if (list->page.error != 0)
+        return false;
+    if (reading->holding + reading->waiting > 0 &&
+        !page_add(&list->page, key, lock->holders.len, locks_put_members, reading))
+        return false;
+    return page_count_records(&list->page, key, reading->records);
+}
+
+int call_locks_list(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct locks_list list = {.reading = locks_begin_reading(request, map, txn)};
+    if (!page_begin(&list.page, request))
+        return 0;
+    int error = lock_scan(txn, map_database(map, MAP_LOCKS), &request->who.scope, &list.page.range,
+                          locks_list_one, &list);
+    return page_end(&list.page, request, error);
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
 
 /* A process that is to end lets nobody wait. */
 void call_locks_acquire(struct request *request)

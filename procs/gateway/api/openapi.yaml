@@ -221,6 +221,25 @@ components:
       in: query
       description: List objects with values instead of keys.
       schema: {type: boolean, default: false}
+    RangeLimit: &RangeLimit {name: limit, in: query, schema: {<<: *page_limit, maximum: 10000}}
+    RangeFrom: &RangeFrom
+      name: from
+      in: query
+      schema: {<<: *Prefix, description: Only this key and those above it. It need not exist.}
+    RangeTo: &RangeTo
+      name: to
+      in: query
+      schema: {<<: *Prefix, description: Only keys below this one. It need not exist.}
+    RangeReverse: &RangeReverse
+      name: reverse
+      in: query
+      description: Begin with the highest key. `after` then continues below its key.
+      schema: {type: boolean, default: false}
+    RangeDetails: &RangeDetails
+      name: details
+      in: query
+      description: List objects with the `index` of each key, or the `ttl` of each cache entry.
+      schema: {type: boolean, default: false}
     Topics: &Topics
       name: topic
       in: query
@@ -337,7 +356,7 @@ components:
     TooLarge: &TooLarge
       description: >-
         The body is larger than `limits.maxBody` (8 MiB by default) or `limits.maxBlob`, or a
-        transaction touches too much data.
+        transaction or `/batchget` touches too much data.
       content: {application/json: {schema: {title: TooLargeError, allOf: [*Error], properties: {
         error_type: {enum: [PAYLOAD_TOO_LARGE]}}}}}
     BadRange: &BadRange
@@ -382,7 +401,8 @@ x-templates:
   - &list_with_values
     <<: *read
     parameters:
-      [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *PageValues, *Consistency, *Prefer]
+      [*PagePrefix, *RangeFrom, *RangeTo, *RangeReverse, *RangeLimit, *PageAfter, *PageOffset,
+       *PageValues, *RangeDetails, *Consistency, *Prefer]
   - &write {security: [token: [write]], parameters: [*IdempotencyKey, *Prefer]}
   - &write_with_tags {<<: *write, parameters: [*IdempotencyKey, *IfMatch, *IfNoneMatch, *Prefer]}
   - &admin {security: [token: [root]], parameters: [*Prefer]}
@@ -448,7 +468,22 @@ paths:
               schema:
                 title: ValuePage
                 allOf: [*Page]
-                properties: {data: {type: array, items: {oneOf: [*Key, *Item]}}}
+                properties:
+                  data:
+                    type: array
+                    items:
+                      oneOf:
+                        - *Key
+                        - title: ListedValue
+                          type: object
+                          required: [key]
+                          properties:
+                            key: *Key
+                            value: *Value
+                            encoding: *Encoding
+                            index: {<<: *Count, description: The last write of a value.}
+                            ttl: {<<: *Seconds, description: The time that a cache entry has left.}
+                            bytes: {<<: *Count, description: The size of the value.}
   /set:
     post:
       <<: *write_with_tags
@@ -786,7 +821,52 @@ paths:
               schema:
                 title: CounterPage
                 allOf: [*Page]
-                properties: {data: {type: array, items: {oneOf: [*Key, *Counter]}}}
+                properties:
+                  data:
+                    type: array
+                    items:
+                      oneOf:
+                        - *Key
+                        - title: ListedCounter
+                          type: object
+                          required: [key]
+                          properties: {key: *Key, value: *Count, text: *text, index: *Index}
+  /batchget:
+    post:
+      <<: *read
+      operationId: getValues
+      tags: [values]
+      summary: Get several values, cache entries or counters at one moment
+      description: It only reads. Each key counts as a request for the rate limits.
+      parameters: [*Consistency, *Prefer]
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {keys: [a, b]}
+            schema:
+              title: BatchGetRequest
+              type: object
+              required: [keys]
+              properties:
+                keys: {type: array, minItems: 1, maxItems: 1000, items: *Key}
+                of: *Kind
+      responses:
+        <<: *post_errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              example: {data: [{data: '1', index: 6}, null]}
+              schema:
+                title: BatchGetResult
+                type: object
+                required: [data]
+                properties:
+                  data:
+                    description: For each key the response of the single read, or null for a 404.
+                    type: array
+                    items: {oneOf: [*StoredValue, *CacheEntry, *Counter, {type: 'null'}]}
   /atomic/add:
     post:
       <<: *write
@@ -927,19 +1007,35 @@ paths:
       operationId: getLock
       tags: [locks]
       summary: Show who holds a lock, and how many wait
+      parameters:
+        - *KeyInQuery
+        - name: details
+          in: query
+          description: Also list the first 100 acquisitions that wait.
+          schema: {type: boolean, default: false}
+        - *Consistency
+        - *Prefer
       responses:
         <<: *errors
         '200':
           <<: *found
           content:
             application/json:
-              schema:
+              schema: &Lock
                 title: Lock
                 type: object
                 required: [key, holders, waiting]
                 properties:
                   key: *Key
                   waiting: *Count
+                  waiters:
+                    description: Only with `details`, in the order of the line.
+                    type: array
+                    items:
+                      title: Waiter
+                      type: object
+                      required: [owner, wait]
+                      properties: {owner: {type: string}, wait: *Seconds}
                   holders:
                     type: array
                     items:
@@ -947,6 +1043,22 @@ paths:
                       type: object
                       required: [owner, fence, ttl]
                       properties: {owner: {type: string}, fence: *Fence, ttl: *Seconds}
+  /lock/list:
+    get:
+      <<: *list
+      operationId: listLocks
+      tags: [locks]
+      summary: List the locks that somebody holds or waits for
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: LockPage
+                allOf: [*Page]
+                properties: {data: {type: array, items: *Lock}}
 
   # ---- queues ----------------------------------------------------------------------------------
   /queue/new:

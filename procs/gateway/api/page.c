@@ -9,6 +9,7 @@
 
 #define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */
 #define PAGE_LIMIT_OTHERWISE 100
+#define PAGE_NS (20 * NS_PER_MS) /* see page.late_ns */
 
 static void page_note_last(struct page *page, struct slice key)
 {
@@ -17,25 +18,41 @@ static void page_note_last(struct page *page, struct slice key)
 }
 
 /* This key was passed over. Returns whether the walk may continue in this step. */
-static bool page_pass(struct page *page, struct slice key)
+static bool page_pass(struct page *page, struct slice key, uint64_t records)
 {
-    if (++page->seen % PAGE_LOOK_KEYS != 0 || clock_boot_ns() < page->until_ns)
+    page->seen += records;
+    if (page->seen < PAGE_LOOK_KEYS)
+        return true;
+    page->seen = 0;
+    if (clock_boot_ns() < page->until_ns)
         return true;
     page_note_last(page, key);
     page->is_unfinished = true;
     return false;
 }
 
-bool page_on_gone(struct slice key, void *arg)
+bool page_count_records(struct page *page, struct slice key, uint64_t records)
 {
-    struct page *page = arg;
     if (page->place.passed < page->offset)
-        return page_pass(page, key);
-    if (++page->gone < PAGE_GONE_MAX)
+        return page_pass(page, key, records);
+    page->unlisted += records;
+    if (page->unlisted < PAGE_UNLISTED_MAX)
         return true;
     page_note_last(page, key);
     page->has_more = true;
     return false;
+}
+
+bool page_on_gone(struct slice key, void *arg)
+{
+    return page_count_records(arg, key, 1);
+}
+
+/* Keys that come from the disk take a thousand times as long as others. */
+static bool page_is_late(const struct page *page)
+{
+    return page->count >= LIMIT_SCAN_ITEMS && page->count % PAGE_LOOK_KEYS == 0 &&
+           clock_boot_ns() >= page->late_ns;
 }
 
 bool page_add(struct page *page, struct slice key, size_t value_bytes, page_members_fn *put_members,
@@ -44,9 +61,9 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
     struct buf *out = page->out;
     if (page->place.passed < page->offset) {
         page->place.passed++;
-        return page_pass(page, key);
+        return page_pass(page, key, 1);
     }
-    if (page->count == page->limit ||
+    if (page->count == page->limit || page_is_late(page) ||
         (page->count > 0 && out->len + key.len + value_bytes > PAGE_BYTES)) {
         page->has_more = true;
         return false;
@@ -65,17 +82,28 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
     return page->error == 0;
 }
 
+struct page_value {
+    const struct page *page;
+    const struct value_view *value;
+};
+
 static void page_put_value(struct buf *out, const void *item)
 {
-    const struct value_view *value = item;
-    json_put_value(out, "value", value->data);
+    const struct page_value *listed = item;
+    if (listed->page->with_values)
+        json_put_value(out, "value", listed->value->data);
+    if (listed->page->with_details) {
+        json_put_uint(out, "index", listed->value->index);
+        json_put_uint(out, "bytes", listed->value->data.len);
+    }
 }
 
 bool page_on_key(struct slice key, const struct value_view *value, void *arg)
 {
     struct page *page = arg;
-    return page->with_values ? page_add(page, key, value->data.len, page_put_value, value)
-                             : page_add(page, key, 0, NULL, NULL);
+    const struct page_value listed = {page, value};
+    return page_add(page, key, page->with_values ? value->data.len : 0,
+                    page_has_objects(page) ? page_put_value : NULL, &listed);
 }
 
 static bool page_take_offset(struct page *page, struct request *request)
@@ -99,25 +127,39 @@ static bool page_take_limit(struct page *page, struct request *request)
     return params_limit(request, PAGE_LIMIT_OTHERWISE, &page->limit);
 }
 
+/* A bound only narrows the list, so it may be outside the token's prefix. */
+static bool page_take_bound(struct request *request, const char *name, struct slice *out)
+{
+    return !query_find(&request->query, name, out) || out->len == 0 ||
+           params_check_form(request, name, *out);
+}
+
+static bool page_take_range(struct page *page, struct request *request)
+{
+    struct key_range *range = &page->range;
+    if (!page_take_bound(request, "prefix", &range->prefix))
+        return false;
+    if (route_has(request->route, ROUTE_PAGES_AS_GO) && range->prefix.len > 0 &&
+        ((const char *)range->prefix.data)[range->prefix.len - 1] == '*')
+        range->prefix.len--;
+    if (!params_narrow(request, "prefix", &range->prefix) ||
+        !page_take_bound(request, "after", &range->after))
+        return false;
+    return !route_has(request->route, ROUTE_RANGES) ||
+           (page_take_bound(request, "from", &range->from) &&
+            page_take_bound(request, "to", &range->to) &&
+            params_flag(request, "reverse", &range->is_reverse) &&
+            params_flag(request, "details", &page->with_details));
+}
+
 static bool page_take_query(struct page *page, struct request *request)
 {
     struct slice unused;
-    page->prefix = page->after = slice_of("", 0);
-    bool resumes = query_find(&request->query, "after", &page->after);
-    if (query_find(&request->query, "prefix", &page->prefix) && page->prefix.len > 0 &&
-        !params_check_form(request, "prefix", page->prefix))
+    if (!page_take_range(page, request) || !page_take_limit(page, request) ||
+        !page_take_offset(page, request) || !params_flag(request, "values", &page->with_values))
         return false;
-    if (route_has(request->route, ROUTE_PAGES_AS_GO) && page->prefix.len > 0 &&
-        ((const char *)page->prefix.data)[page->prefix.len - 1] == '*')
-        page->prefix.len--;
-    if (!params_narrow(request, "prefix", &page->prefix))
-        return false;
-    if (page->after.len > 0 && !params_check_form(request, "after", page->after))
-        return false;
-    if (!page_take_limit(page, request) || !page_take_offset(page, request) ||
-        !params_flag(request, "values", &page->with_values))
-        return false;
-    if (resumes && query_find(&request->query, "offset", &unused)) {
+    if (query_find(&request->query, "after", &unused) &&
+        query_find(&request->query, "offset", &unused)) {
         request_refuse(request, REPLY_BAD_REQUEST, "use either 'after' or 'offset', not both");
         return false;
     }
@@ -135,12 +177,14 @@ static struct page_place *page_places(struct request *request)
 void page_resume(struct page *page, const struct page_place *place)
 {
     page->place.passed = place->passed;
-    page->after = slice_of(place->last, place->last_len);
+    page->range.after = slice_of(place->last, place->last_len);
 }
 
 bool page_begin(struct page *page, struct request *request)
 {
-    *page = (struct page){.out = request_answer(request), .until_ns = clock_boot_ns() + STEP_NS};
+    const uint64_t now_ns = clock_boot_ns();
+    *page = (struct page){
+        .out = request_answer(request), .until_ns = now_ns + STEP_NS, .late_ns = now_ns + PAGE_NS};
     if (!page_take_query(page, request))
         return false;
     if (request->steps > 0)

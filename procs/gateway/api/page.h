@@ -1,5 +1,4 @@
-/* page.h - one page of a list of the keys that begin with a prefix: of values, cache entries,
- * counters, queues or blobs.
+/* page.h - one page of a list of keys: of values, cache entries, counters, locks, queues or blobs.
  *
  * The page itself is read in one transaction. Skipping a large offset takes several steps
  * (steps.h), each in a transaction of its own that continues after the last key of the one before.
@@ -13,7 +12,7 @@
 #include "procs/gateway/request/request.h"
 
 #define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
-#define PAGE_GONE_MAX 20000     /* expired entries that a page passes over: about 1 ms */
+#define PAGE_UNLISTED_MAX 20000 /* records that a page reads besides its items: about 1 ms */
 #define PAGE_LOOK_KEYS 64       /* passed over between two looks at the clock */
 
 struct page_place {  /* how far a walk has come */
@@ -24,15 +23,21 @@ struct page_place {  /* how far a walk has come */
 
 struct page {
     struct buf *out; /* request_answer */
-    struct slice prefix, after;
+    struct key_range range;
     uint64_t offset, limit;
-    bool with_values;
+    bool with_values, with_details;
     uint64_t until_ns; /* boot time: the step ends, unless the offset was reached */
+    uint64_t late_ns;  /* boot time: a page ends that has LIMIT_SCAN_ITEMS items or more */
     struct page_place place;
-    uint64_t seen, gone, count; /* passed over in this step; gone, in the page; in the answer */
+    uint64_t seen, unlisted, count; /* since the last look at the clock; see above; items */
     bool has_more, is_unfinished;
     int error;
 };
+
+static inline bool page_has_objects(const struct page *page)
+{
+    return page->with_values || page->with_details;
+}
 
 /* What the query asks for, and the answer's beginning. False after a refusal. */
 bool page_begin(struct page *page, struct request *request);
@@ -50,8 +55,12 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
 /* page_add for values, as a value_visit_fn; arg: the page. */
 bool page_on_key(struct slice key, const struct value_view *value, void *arg);
 
-/* A cache_gone_fn: the page ends after PAGE_GONE_MAX, and the next one continues after them. It may
- * be that nothing more follows: then the next page is empty. */
+/* This many records were read for the key, such as the waiters of a lock; page_add may have come
+ * before. The page ends after PAGE_UNLISTED_MAX, and the next one continues after this key. It may
+ * be that nothing more follows: then the next page is empty. False: the walk has to end. */
+bool page_count_records(struct page *page, struct slice key, uint64_t records);
+
+/* The same for one expired entry, as a cache_gone_fn; arg: the page. */
 bool page_on_gone(struct slice key, void *arg);
 
 /* Builds the answer of a walk that came to error, or asks for its next step. 0, E_IO, E_CORRUPT. */

@@ -130,8 +130,8 @@ int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
         .who = &request->who, .txn = txn, .queues = map_database(map, MAP_QUEUES)};
     if (!page_begin(&list.page, request))
         return 0;
-    int error = queue_scan(txn, list.queues, &request->who.scope, list.page.prefix, list.page.after,
-                           queues_list_one, &list);
+    int error = queue_scan(txn, list.queues, &request->who.scope, list.page.range.prefix,
+                           list.page.range.after, queues_list_one, &list);
     return page_end(&list.page, request, error);
 }
 

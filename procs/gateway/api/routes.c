@@ -76,7 +76,8 @@
  * (request/unknown_fields.h). */
 #define TAKES(...) .parameters = {__VA_ARGS__}
 #define ALSO(...) .other_names = {__VA_ARGS__}
-#define PAGES TAKES("prefix", "limit", "after", "offset", "values")
+#define RANGES(more_flags) .flags = ROUTE_RANGES | (more_flags), \
+    TAKES("prefix", "limit", "after", "offset", "values"), ALSO("from", "to", "reverse", "details")
 
 /* The JSON fields of the answer. By default it is the index. */
 #define ANSWER(...) .says = {__VA_ARGS__}
@@ -129,7 +130,9 @@ const struct route routes_table[] = {
     {"/watch", "GET", ROUTE_SUBSCRIBE, ROUTE_MAY_READ, VALUES, .handle = call_watch,
      TAKES("prefix", "key", "of", "after", "values"), .worker_of = call_watch_worker,
      .flags = ROUTE_EVENT_STREAM, ALSO("ping")},
-    {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, PAGES},
+    {"/iterate/prefix", READS, VALUES, .look = call_values_iterate, RANGES(0)},
+    {"/batchget", "POST", ROUTE_READ, ROUTE_MAY_READ, UNLIMITED, .flags = ROUTE_BODY_FIRST,
+     .handle = call_batchget, .look = call_batchget_look, ALSO("keys", "of")},
     {"/set", WRITES, VALUES, COMMAND(VALUE_SET, KEY, VALUE), KEEPS, IF_KEY(VALUES, TAGS)},
     {"/delete", WRITES, VALUES, COMMAND(VALUE_DELETE, KEY), IF_KEY(VALUES, TAGS)},
     DELETE_PREFIX(PROC_STORAGE, VALUE_DELETE_PREFIX),
@@ -148,8 +151,7 @@ const struct route routes_table[] = {
 
     {"/cache/get", READS, CACHE, .look = call_cache_look, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY), .applied = call_cache_got, ALSO("key")},
-    {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, PAGES,
-     .flags = ROUTE_NEEDS_TIME},
+    {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
     {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL), IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
     {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL),
@@ -162,7 +164,7 @@ const struct route routes_table[] = {
 
     {"/atomic/get", READS, ATOMICS, .look = call_counters_get, COMMAND(ATOMIC_GET, KEY),
      .applied = call_counters_got, ALSO("key")},
-    {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_counters_iterate, PAGES},
+    {"/atomic/iterate/prefix", READS, ATOMICS, .look = call_counters_iterate, RANGES(0)},
     {"/atomic/add", WRITES, ATOMICS, COMMAND(ATOMIC_ADD, KEY, CHANGE("delta"), EXACT()),
      ANSWER(ITS_KEY, NUMBER("new_value"), TEXT("text"), ITS_INDEX), KEEPS,
      .handle = call_values_bump, BELOW_ZERO, IF_KEY(ATOMICS)},
@@ -180,7 +182,10 @@ const struct route routes_table[] = {
     {"/lock/renew", WRITES, VALUES, COMMAND(LOCK_RENEW, KEY, FENCE, LOCK_TTL),
      .applied = call_locks_renewed},
     {"/lock/release", WRITES, VALUES, COMMAND(LOCK_RELEASE, KEY, FENCE)},
-    {"/lock/get", READS, VALUES, .look = call_locks_get, .flags = ROUTE_NEEDS_TIME, ALSO("key")},
+    {"/lock/get", READS, VALUES, .look = call_locks_get, .flags = ROUTE_NEEDS_TIME,
+     ALSO("key", "details")},
+    {"/lock/list", READS, VALUES, .look = call_locks_list, .flags = ROUTE_NEEDS_TIME,
+     ALSO("prefix", "limit", "after", "offset")},
 
     {"/blobs/", READS, VALUES, .flags = ROUTE_KEY_IN_PATH, .look = call_blobs_get},
     {"/blobs/", "PUT", ROUTE_WRITE, ROUTE_MAY_WRITE, VALUES,

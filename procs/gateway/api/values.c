@@ -83,8 +83,8 @@ int call_values_iterate(struct request *request, struct map *map, MDB_txn *txn)
     struct page page;
     if (!page_begin(&page, request))
         return 0;
-    int error = value_scan(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, page.prefix,
-                           page.after, 0, page_on_key, &page);
+    int error = value_scan(txn, map_database(map, MAP_VALUES_DB), &request->who.scope, &page.range,
+                           page_on_key, &page);
     return page_end(&page, request, error);
 }
 
@@ -111,10 +111,7 @@ static bool batch_item(struct request *request, const struct body_value *item,
         return params_key(request, item, "key", key) &&
                params_value(request, item, "value", value) &&
                unknown_fields_check_item(request, item);
-    if (body_text(item, key))
-        return params_check_key(request, "keys", *key);
-    request_refuse(request, REPLY_BAD_REQUEST, "'keys' must contain only strings");
-    return false;
+    return params_listed_key(request, item, "keys", key);
 }
 
 /* This may take several steps, and the command has to be packed within one. */
@@ -195,14 +192,9 @@ static bool batch_take_prefix(struct request *request, const struct body_value *
 void call_delete_prefix(struct request *request)
 {
     struct command command = {.scope = request->who.scope};
-    enum change_of of = CHANGE_OF_VALUES;
-    struct slice text = slice_of(NULL, 0);
+    enum change_of of;
     const struct body_value *body;
-    if (!params_body(request, REPLY_BAD_REQUEST, &body))
-        return;
-    const struct body_value *named = body_find(body, "of");
-    body_text(named, &text);
-    if ((named != NULL && !params_of(request, text, &of)) ||
+    if (!params_body(request, REPLY_BAD_REQUEST, &body) || !params_body_of(request, body, &of) ||
         !batch_take_prefix(request, body, &command.prefix))
         return;
     const struct route *row = &routes_prefix_deletes[of];

@@ -65,7 +65,7 @@ bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsig
         return true;
     if (calls > limit) /* waiting would not help */
         request_refuse(request, REPLY_BATCH_TOO_LARGE,
-                       "the transaction has more calls than the scope's requests_per_second");
+                       "the request has more calls or keys than the scope's requests_per_second");
     else if (traffic_allow(request->shared->traffic, &request->who.scope, limit, calls - counted,
                            clock_boot_ns(), &wait_ns))
         return true;
@@ -91,7 +91,7 @@ bool admission_pass_limiter(struct request *request, enum rate_class class, unsi
     if (count > 1 && count > limit.burst) /* waiting would not help */
         request_refuse(
             request, REPLY_BATCH_TOO_LARGE,
-            "the transaction has more calls of one kind than the burst of its rate limit");
+            "the request has more calls or keys of one kind than the burst of its rate limit");
     else
         request_refuse_later(request, "rate limit reached for this kind of request", wait_ns);
     return false;

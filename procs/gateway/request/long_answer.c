@@ -10,7 +10,7 @@
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/request.h"
 
-#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* the same for all results of a write together */
+#define LONG_ANSWER_RESULT_BYTES (128u << 10) /* of many values, that are written at once */
 #define LONG_ANSWER_PIECE_BYTES (256u << 10)  /* a step ends when it has this much to send */
 #define LONG_ANSWER_TRIES 4 /* then a value that others keep setting is copied at once */
 
@@ -70,6 +70,14 @@ struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps)
     *answer = (struct long_answer){.steps = steps};
     TAILQ_INIT(&answer->values);
     return answer;
+}
+
+void long_answer_begin(struct request *request)
+{
+    if (request->long_answer == NULL)
+        request->long_answer = long_answer_new(request->http, &request->shared->steps);
+    long_answer_drop_values(request->long_answer);
+    request->long_answer->value_bytes = 0;
 }
 
 void long_answer_begin_part(struct long_answer *answer, size_t offset)

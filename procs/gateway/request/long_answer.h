@@ -21,7 +21,10 @@ struct request;
 bool long_answer_put_read(struct request *request, struct buf *out, const char *name,
                           struct slice value, uint64_t version);
 
-/* ---- for the results of a write, which cannot be refused any more ---- */
+/* ---- for many values: of one look(), or the results of a write ---- */
+
+/* Gives the request an empty long answer. A look() may run again, if its lease has changed. */
+void long_answer_begin(struct request *request);
 
 struct long_answer *long_answer_new(h2o_req_t *http, struct steps *steps);
 

@@ -108,6 +108,15 @@ bool params_of(struct request *request, struct slice text, enum change_of *out)
     return false;
 }
 
+bool params_body_of(struct request *request, const struct body_value *body, enum change_of *out)
+{
+    const struct body_value *named = body_find(body, "of");
+    struct slice text = slice_of(NULL, 0);
+    *out = CHANGE_OF_VALUES;
+    body_text(named, &text);
+    return named == NULL || params_of(request, text, out);
+}
+
 /* ---- data keys, and the prefix of the API key ------------------------------------------------ */
 
 bool params_check_form(struct request *request, const char *name, struct slice key)
@@ -170,6 +179,16 @@ bool params_query_key(struct request *request, const char *name, struct slice *o
         return params_check_key(request, name, *out);
     request_refuse_about(request, REPLY_BAD_REQUEST, "parameter '", slice_text(name),
                          "' is missing");
+    return false;
+}
+
+bool params_listed_key(struct request *request, const struct body_value *item, const char *name,
+                       struct slice *out)
+{
+    if (body_text(item, out))
+        return params_check_key(request, name, *out);
+    request_refuse_about(request, REPLY_BAD_REQUEST, "'", slice_text(name),
+                         "' must contain only strings");
     return false;
 }
 
@@ -464,12 +483,13 @@ bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out)
 {
     char text[128];
     struct slice limit;
+    const unsigned most =
+        route_has(request->route, ROUTE_RANGES) ? LIMIT_RANGE_ITEMS : LIMIT_SCAN_ITEMS;
     if (!query_find(&request->query, "limit", &limit) || !params_parse_number(limit, out) ||
-        *out <= LIMIT_SCAN_ITEMS)
-        return params_number(request, "limit", otherwise, 1, LIMIT_SCAN_ITEMS, out);
+        *out <= most)
+        return params_number(request, "limit", otherwise, 1, most, out);
     snprintf(text, sizeof(text),
-             "'limit' is at most %d: for more, send 'next' of each answer as 'after'",
-             LIMIT_SCAN_ITEMS);
+             "'limit' is at most %u: for more, send 'next' of each answer as 'after'", most);
     request_refuse(request, REPLY_BAD_REQUEST, text);
     return false;
 }

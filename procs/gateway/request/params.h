@@ -26,6 +26,8 @@ const struct body_value *params_array(struct request *request, const struct body
 
 /* Which data the text of "of" names. */
 bool params_of(struct request *request, struct slice text, enum change_of *out);
+/* The same for the member of a body; values if it is missing. */
+bool params_body_of(struct request *request, const struct body_value *body, enum change_of *out);
 
 /* Checks only the form of a key: 1 to LIMIT_KEY_BYTES bytes without NUL. name is the field's. This
  * is for text that gives access to nothing, such as the place at which a list resumes. */
@@ -39,12 +41,15 @@ bool params_check_reach(struct request *request, const char *name, struct slice 
 bool params_narrow(struct request *request, const char *name, struct slice *prefix);
 
 /* A key: both its form and its reach are checked. Every key that a client names comes through one
- * of these three, so a handler needs to know nothing about prefixes. */
+ * of these four, so a handler needs to know nothing about prefixes. */
 bool params_check_key(struct request *request, const char *name, struct slice key);
 bool params_key(struct request *request, const struct body_value *object, const char *name,
                 struct slice *out);
 
 bool params_query_key(struct request *request, const char *name, struct slice *out);
+/* An item of the array `name`. */
+bool params_listed_key(struct request *request, const struct body_value *item, const char *name,
+                       struct slice *out);
 
 /* A write to a queue can move items to its `dead` queue, and from there to the next one. So the
  * token's prefix must cover them all, whoever has set them. Other calls and an empty key always
@@ -104,7 +109,8 @@ bool params_parse_number(struct slice text, uint64_t *out); /* decimal; refuses 
 bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,
                    uint64_t high, uint64_t *out);
 
-/* "limit" of a call that answers in pages: 1 to LIMIT_SCAN_ITEMS. */
+/* "limit" of a call that answers in pages: 1 to LIMIT_SCAN_ITEMS, or to LIMIT_RANGE_ITEMS for a
+ * row with ROUTE_RANGES. */
 bool params_limit(struct request *request, uint64_t otherwise, uint64_t *out);
 
 bool params_flag(struct request *request, const char *name, bool *out); /* true, false; not there */

@@ -4,6 +4,7 @@
  *   2. READ     looks up the token, admits the request, and lets the row's look() read the data.
  *               If token and data are in one map, that is one transaction. A GET ends here.
  *   3. HANDLE   runs the row's handler, if there is no answer yet. A write proposes its command.
+ *               A read with a body parses it here, and then returns to READ.
  *   4. WAIT     for a map that cannot be read now, or for the next step of long work. The request
  *               then starts again at READ, so nothing that was read before a wait is used after it.
  *               A handler may begin a wait of its own instead (hold.h), whose callback answers.
@@ -38,10 +39,20 @@ static void phase_handle(struct request *request);
 static void phase_wait_to_read(struct request *request);
 static void phase_wait_for_step(struct request *request);
 
+static bool request_lacks_body(const struct request *request)
+{
+    return route_has(request->route, ROUTE_BODY_FIRST) && !request->read.looks;
+}
+
 /* From READ on. */
 static void request_run(struct request *request)
 {
     int error = phase_read(request);
+    if (error == 0 && request->verdict == REQUEST_ADMITTED && request_lacks_body(request)) {
+        request->route->handle(request);
+        if (request->verdict == REQUEST_ADMITTED)
+            error = phase_read(request);
+    }
     if (error == E_BUSY) {
         phase_wait_to_read(request);
     } else if (error != 0) {
@@ -70,16 +81,31 @@ static void request_set_deadline(struct request *request, uint64_t now_ns)
         now_ns + (timeout_ms != 0 ? timeout_ms : request_timeout_ms(request)) * NS_PER_MS;
 }
 
+static void request_plan_worker(struct request *request, enum proc worker)
+{
+    const enum route_right right = request->route->right;
+    request->read.worker = worker;
+    if (right == ROUTE_MAY_READ || right == ROUTE_MAY_SUBSCRIBE)
+        request->read.shared_index = board_read_shared(request->shared->board, worker);
+}
+
 /* Decides once, when the request arrives, which state its reads must show. */
 static void request_plan_read(struct request *request)
 {
     const struct route *route = request->route;
     const bool is_linearizable = route->look != NULL || route->kind == ROUTE_SUBSCRIBE;
     request->read.mode = is_linearizable && !request->is_stale ? READ_LINEARIZABLE : READ_STALE;
-    request->read.worker = route->worker_of != NULL ? route->worker_of(request) : route->worker;
-    if (route->right == ROUTE_MAY_READ || route->right == ROUTE_MAY_SUBSCRIBE)
-        request->read.shared_index =
-            board_read_shared(request->shared->board, request->read.worker);
+    request->read.looks = route->look != NULL && !route_has(route, ROUTE_BODY_FIRST);
+    request->read.needs_time = route_has(route, ROUTE_NEEDS_TIME);
+    request_plan_worker(request,
+                        route->worker_of != NULL ? route->worker_of(request) : route->worker);
+}
+
+void request_plan_look(struct request *request, enum proc worker, bool needs_time)
+{
+    request->read.looks = true;
+    request->read.needs_time = needs_time;
+    request_plan_worker(request, worker);
 }
 
 void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_port port,
@@ -229,14 +255,14 @@ static bool request_proposes(const struct request *request)
 
 static bool request_looks_at_storage(const struct request *request)
 {
-    return request->route->look != NULL && request->route->worker != PROC_CACHEQ;
+    return request->read.looks && request->read.worker != PROC_CACHEQ;
 }
 
 static bool request_looks_at_cacheq(const struct request *request)
 {
     const struct route *route = request->route;
-    return route->look != NULL &&
-           (route->worker == PROC_CACHEQ || route_has(route, ROUTE_BOTH_MAPS) ||
+    return request->read.looks &&
+           (request->read.worker == PROC_CACHEQ || route_has(route, ROUTE_BOTH_MAPS) ||
             route_has(route, ROUTE_ALL_MAPS));
 }
 
@@ -244,8 +270,7 @@ static bool request_looks_at_cacheq(const struct request *request)
 static int request_look(struct map *map, MDB_txn *txn, void *arg)
 {
     struct request *request = arg;
-    if (route_has(request->route, ROUTE_NEEDS_TIME) &&
-        !board_has_cluster_time(request->shared->board))
+    if (request->read.needs_time && !board_has_cluster_time(request->shared->board))
         return E_BUSY;
     return request->route->look(request, map, txn);
 }
@@ -427,12 +452,12 @@ static void phase_wait_to_read(struct request *request)
     }
     const bool needs_level = request->verdict == REQUEST_ADMITTED && request_proposes(request);
     struct read_wait *wait = &request_retry(request)->read;
-    *wait = (struct read_wait){.wake = request_on_readable,
-                               .arg = request,
-                               .deadline_ns = request->deadline_ns,
-                               .needs_time = route_has(request->route, ROUTE_NEEDS_TIME) ||
-                                             request->who.expires || needs_level,
-                               .needs_level = needs_level};
+    *wait =
+        (struct read_wait){.wake = request_on_readable,
+                           .arg = request,
+                           .deadline_ns = request->deadline_ns,
+                           .needs_time = read->needs_time || request->who.expires || needs_level,
+                           .needs_level = needs_level};
     /* If the worker has yet to show its part of a transaction, a read index cannot help. */
     const bool lacks_part =
         read->obstacle == read->worker &&

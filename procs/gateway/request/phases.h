@@ -13,6 +13,9 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
  * deadline. Not from within the function that begins the wait. */
 void request_resume(struct request *request);
 
+/* Ends the handle() of a row with ROUTE_BODY_FIRST: its look() follows, in this worker's map. */
+void request_plan_look(struct request *request, enum proc worker, bool needs_time);
+
 /* ---- the calls of a transaction ---- */
 
 void request_init_call(struct request *call, const struct request *request,

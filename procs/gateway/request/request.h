@@ -30,6 +30,8 @@ struct request_read { /* how the maps are read for it (cluster/reads.h) */
     uint64_t index;        /* of READ_AT_INDEX; otherwise 0 */
     enum proc worker;      /* whose data it reads */
     uint64_t shared_index; /* the last transaction that this data must show */
+    bool looks;            /* the row has a look(), and it is known which map that reads */
+    bool needs_time;       /* look() compares deadlines */
     enum proc obstacle;    /* whose map could not be read last time */
 };
 

@@ -49,14 +49,16 @@ enum route_flag {
     ROUTE_KEEPS_FOR_EVER = 1 << 6, /* the data never expires, so a time to live is refused */
     ROUTE_OWN_FIELDS = 1 << 7,     /* the handler refuses each field that it does not know */
     ROUTE_PAGES_AS_GO = 1 << 8,    /* a list ignores a limit of 0, and a '*' after its prefix */
+    ROUTE_RANGES = 1 << 9,         /* a list takes "from", "to", "reverse" and "details" */
     /* What look() reads. */
-    ROUTE_BOTH_MAPS = 1 << 9,   /* storage's and cacheq's, to show that both can be read now */
-    ROUTE_ALL_MAPS = 1 << 10,   /* the map of each worker in turn, until it answers */
-    ROUTE_NEEDS_TIME = 1 << 11, /* it compares deadlines */
+    ROUTE_BODY_FIRST = 1 << 10, /* handle() runs before it, and says which map: request_plan_look */
+    ROUTE_BOTH_MAPS = 1 << 11,  /* storage's and cacheq's, to show that both can be read now */
+    ROUTE_ALL_MAPS = 1 << 12,   /* the map of each worker in turn, until it answers */
+    ROUTE_NEEDS_TIME = 1 << 13, /* it compares deadlines */
     /* The answer. */
-    ROUTE_EVENT_STREAM = 1 << 12,   /* Server-Sent Events, unless the client wants a WebSocket */
-    ROUTE_REVOKES = 1 << 13,        /* it waits until no gateway trusts the API key any more */
-    ROUTE_CHANGES_CLUSTER = 1 << 14 /* a write that calls raft, and proposes no command */
+    ROUTE_EVENT_STREAM = 1 << 14,   /* Server-Sent Events, unless the client wants a WebSocket */
+    ROUTE_REVOKES = 1 << 15,        /* it waits until no gateway trusts the API key any more */
+    ROUTE_CHANGES_CLUSTER = 1 << 16 /* a write that calls raft, and proposes no command */
 };
 
 /* What the JSON field holds, and the type of its place in struct command. */

@@ -116,7 +116,8 @@ static void unknown_fields_list_parameters(const struct route *route,
     if (route->kind != ROUTE_READ && route->kind != ROUTE_SUBSCRIBE)
         return;
     unknown_fields_add(taken, route->parameters);
-    unknown_fields_add(taken, route->other_names);
+    if (!route_has(route, ROUTE_BODY_FIRST))
+        unknown_fields_add(taken, route->other_names);
     unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("consistency"));
     if (route->kind == ROUTE_SUBSCRIBE)
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("token"));

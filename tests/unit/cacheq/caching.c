@@ -260,11 +260,11 @@ static bool pass_over(struct slice key, void *arg)
     return true;
 }
 
-static bool list_one(struct slice key, const struct value_view *value, void *arg)
+static bool list_one(struct slice key, const struct cache_view *entry, void *arg)
 {
     size_t len = strlen(text);
     (void)arg;
-    cr_assert_eq(value->index, 0);
+    cr_assert_gt(entry->deadline_ms, now_ms);
     if (to_pass > 0) {
         to_pass--;
         return true;
@@ -281,8 +281,8 @@ const char *list(const char *prefix, const char *after, uint64_t offset)
     cr_assert_eq(map_write_begin(map, &txn), 0);
     text[0] = '\0';
     to_pass = offset;
-    cr_assert_eq(cache_scan(txn, cacheq.cache, &scope, slice_text(prefix), slice_text(after),
-                            now_ms, list_one, pass_over, NULL),
+    const struct key_range range = {.prefix = slice_text(prefix), .after = slice_text(after)};
+    cr_assert_eq(cache_scan(txn, cacheq.cache, &scope, &range, now_ms, list_one, pass_over, NULL),
                  0);
     map_write_abort(map);
     return text;

@@ -94,8 +94,8 @@ static unsigned walk(struct page *page, struct rng *rng, MDB_txn **txn)
         *page = next;
         if (steps > 1)
             page_resume(page, &place);
-        cr_assert_eq(value_scan(*txn, map_database(map, MAP_VALUES_DB), &scope, page->prefix,
-                                page->after, 0, page_on_key, page),
+        cr_assert_eq(value_scan(*txn, map_database(map, MAP_VALUES_DB), &scope, &page->range,
+                                page_on_key, page),
                      0);
         cr_assert_eq(page->error, 0);
         if (!page->is_unfinished)
@@ -161,8 +161,7 @@ static unsigned try_seed(uint64_t seed)
     cr_assert_eq(map_write_begin(map, &txn), 0);
     fill(txn, &rng);
     struct page page = {.out = &out,
-                        .prefix = slice_text("p/"),
-                        .after = slice_of("", 0),
+                        .range = {.prefix = slice_text("p/")},
                         .offset = rng_below(&rng, KEYS),
                         .limit =
                             1 + rng_below(&rng, 100)}; /* until_ns: each step is over at once */

@@ -396,9 +396,9 @@ Test(services, a_page_passes_over_so_many_entries_that_are_gone_and_no_more)
     char last[32], query[64], page[96];
     fake_start(&fake, NULL);
     put_entry(&scope, "a", "v", now_ms() + 60000);
-    put_gone(&scope, PAGE_GONE_MAX + 5);
+    put_gone(&scope, PAGE_UNLISTED_MAX + 5);
     put_entry(&scope, "z", "v", now_ms() + 60000);
-    snprintf(last, sizeof(last), "k%07u", PAGE_GONE_MAX - 1);
+    snprintf(last, sizeof(last), "k%07u", PAGE_UNLISTED_MAX - 1);
     snprintf(query, sizeof(query), "after=%s", last);
     snprintf(page, sizeof(page), "{\"data\":[],\"next\":\"%s\"}", last);
     expect_page("prefix=k", page);

@@ -126,18 +126,18 @@ static bool visit_one(struct slice key, const struct value_view *value, void *ar
     return --visit->left > 0;
 }
 
-static struct visit scan_bytes(struct slice prefix, struct slice after, uint64_t offset,
-                               unsigned limit)
+static struct visit scan_bytes(struct slice prefix, struct slice after, unsigned limit)
 {
     struct visit visit = {.left = limit};
-    cr_assert_eq(value_scan(txn, values, &scope, prefix, after, offset, visit_one, &visit), 0);
+    const struct key_range range = {.prefix = prefix, .after = after};
+    cr_assert_eq(value_scan(txn, values, &scope, &range, visit_one, &visit), 0);
     return visit;
 }
 
-static const char *scan(const char *prefix, const char *after, uint64_t offset, unsigned limit)
+static const char *scan(const char *prefix, const char *after, unsigned limit)
 {
     static struct visit visit;
-    visit = scan_bytes(slice_text(prefix), slice_text(after), offset, limit);
+    visit = scan_bytes(slice_text(prefix), slice_text(after), limit);
     return visit.text;
 }
 
@@ -153,36 +153,33 @@ static void put_letters(void)
 Test(keys, a_scan_walks_the_prefix_in_byte_order)
 {
     put_letters();
-    cr_assert_str_eq(scan("", "", 0, 100), "a aa ab abc abd b ba c ");
-    cr_assert_str_eq(scan("a", "", 0, 100), "a aa ab abc abd ");
-    cr_assert_str_eq(scan("ab", "", 0, 100), "ab abc abd ");
-    cr_assert_str_eq(scan("abc", "", 0, 100), "abc ");
-    cr_assert_str_eq(scan("abcd", "", 0, 100), "");
-    cr_assert_str_eq(scan("c", "", 0, 100), "c ");
-    cr_assert_str_eq(scan("d", "", 0, 100), "");
+    cr_assert_str_eq(scan("", "", 100), "a aa ab abc abd b ba c ");
+    cr_assert_str_eq(scan("a", "", 100), "a aa ab abc abd ");
+    cr_assert_str_eq(scan("ab", "", 100), "ab abc abd ");
+    cr_assert_str_eq(scan("abc", "", 100), "abc ");
+    cr_assert_str_eq(scan("abcd", "", 100), "");
+    cr_assert_str_eq(scan("c", "", 100), "c ");
+    cr_assert_str_eq(scan("d", "", 100), "");
 }
 
 Test(keys, after_names_the_last_key_that_was_had)
 {
     put_letters();
-    cr_assert_str_eq(scan("a", "ab", 0, 100), "abc abd ");
-    cr_assert_str_eq(scan("a", "abb", 0, 100), "abc abd "); /* no such key */
-    cr_assert_str_eq(scan("a", "abd", 0, 100), "");
-    cr_assert_str_eq(scan("ab", "a", 0, 100), "ab abc abd "); /* before the prefix begins */
-    cr_assert_str_eq(scan("ab", "ab", 0, 100), "abc abd ");
-    cr_assert_str_eq(scan("ab", "b", 0, 100), ""); /* behind its end */
-    cr_assert_str_eq(scan("", "c", 0, 100), "");
+    cr_assert_str_eq(scan("a", "ab", 100), "abc abd ");
+    cr_assert_str_eq(scan("a", "abb", 100), "abc abd "); /* no such key */
+    cr_assert_str_eq(scan("a", "abd", 100), "");
+    cr_assert_str_eq(scan("ab", "a", 100), "ab abc abd "); /* before the prefix begins */
+    cr_assert_str_eq(scan("ab", "ab", 100), "abc abd ");
+    cr_assert_str_eq(scan("ab", "b", 100), ""); /* behind its end */
+    cr_assert_str_eq(scan("", "c", 100), "");
 }
 
-Test(keys, offset_passes_keys_over_and_the_visitor_ends_the_walk)
+Test(keys, the_visitor_ends_the_walk)
 {
     put_letters();
-    cr_assert_str_eq(scan("a", "", 2, 100), "ab abc abd ");
-    cr_assert_str_eq(scan("a", "", 5, 100), "");
-    cr_assert_str_eq(scan("a", "", UINT64_MAX, 100), "");
-    cr_assert_str_eq(scan("a", "", 1, 2), "aa ab ");
-    cr_assert_str_eq(scan("a", "aa", 1, 1), "abc ");
-    struct visit visit = scan_bytes(slice_text(""), slice_text(""), 0, 1);
+    cr_assert_str_eq(scan("a", "a", 2), "aa ab ");
+    cr_assert_str_eq(scan("a", "ab", 1), "abc ");
+    struct visit visit = scan_bytes(slice_text(""), slice_text(""), 1);
     cr_assert_eq(visit.calls, 1);
 }
 
@@ -193,11 +190,11 @@ Test(keys, prefixes_of_the_highest_bytes_have_an_end_too)
     put_in(&scope, slice_of(ff, 1), "1", 1);
     put_in(&scope, slice_of(ff, 3), "3", 1);
     put_in(&behind, slice_of(ff, 4), "not ours", 1);
-    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(NULL, 0), 0, 10).calls, 2);
-    cr_assert_eq(scan_bytes(slice_of(ff, 2), slice_of(NULL, 0), 0, 10).calls, 1);
-    cr_assert_eq(scan_bytes(slice_of(ff, 4), slice_of(NULL, 0), 0, 10).calls, 0);
-    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(ff, 1), 0, 10).calls, 1);
-    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(ff, 3), 0, 10).calls, 0);
+    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(NULL, 0), 10).calls, 2);
+    cr_assert_eq(scan_bytes(slice_of(ff, 2), slice_of(NULL, 0), 10).calls, 1);
+    cr_assert_eq(scan_bytes(slice_of(ff, 4), slice_of(NULL, 0), 10).calls, 0);
+    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(ff, 1), 10).calls, 1);
+    cr_assert_eq(scan_bytes(slice_of(ff, 1), slice_of(ff, 3), 10).calls, 0);
 }
 
 Test(keys, the_highest_scope_ends_where_the_map_ends)
@@ -205,9 +202,7 @@ Test(keys, the_highest_scope_ends_where_the_map_ends)
     struct visit visit = {.left = 10};
     put("a");
     put_in(&highest, slice_text("z"), "z", 1);
-    cr_assert_eq(value_scan(txn, values, &highest, slice_of(NULL, 0), slice_of(NULL, 0), 0,
-                            visit_one, &visit),
-                 0);
+    cr_assert_eq(value_scan(txn, values, &highest, &(struct key_range){0}, visit_one, &visit), 0);
     cr_assert_str_eq(visit.text, "z ");
 }
 
@@ -217,10 +212,10 @@ Test(keys, no_prefix_and_no_after_of_any_length_leaves_the_scope_or_the_buffer)
     memset(longest, 'k', sizeof(longest));
     put_in(&scope, slice_of(longest, LIMIT_KEY_BYTES), "v", 1);
     put("l");
-    cr_assert_eq(scan_bytes(slice_of(longest, LIMIT_KEY_BYTES), slice_of(NULL, 0), 0, 9).calls, 1);
-    cr_assert_eq(scan_bytes(slice_of(longest, sizeof(longest)), slice_of(NULL, 0), 0, 9).calls, 0);
-    cr_assert_eq(scan_bytes(slice_text(""), slice_of(longest, sizeof(longest)), 0, 9).calls, 1);
-    cr_assert_eq(scan_bytes(slice_text("k"), slice_of(longest, sizeof(longest)), 0, 9).calls, 0);
+    cr_assert_eq(scan_bytes(slice_of(longest, LIMIT_KEY_BYTES), slice_of(NULL, 0), 9).calls, 1);
+    cr_assert_eq(scan_bytes(slice_of(longest, sizeof(longest)), slice_of(NULL, 0), 9).calls, 0);
+    cr_assert_eq(scan_bytes(slice_text(""), slice_of(longest, sizeof(longest)), 9).calls, 1);
+    cr_assert_eq(scan_bytes(slice_text("k"), slice_of(longest, sizeof(longest)), 9).calls, 0);
 }
 
 Test(keys, a_scan_that_meets_a_corrupt_record_says_so)
@@ -229,9 +224,8 @@ Test(keys, a_scan_that_meets_a_corrupt_record_says_so)
     struct visit visit = {.left = 10};
     put("a");
     put_raw(values, bytes, key_scoped(bytes, &scope, slice_text("b")), "", 0);
-    cr_assert_eq(
-        value_scan(txn, values, &scope, slice_text(""), slice_text(""), 0, visit_one, &visit),
-        E_CORRUPT);
+    cr_assert_eq(value_scan(txn, values, &scope, &(struct key_range){0}, visit_one, &visit),
+                 E_CORRUPT);
 }
 
 /* ---- API keys ---- */

@@ -84,10 +84,10 @@ Test(volatile_map, what_is_due_at_the_same_time_is_in_the_order_of_the_log)
     cr_assert_eq(cache_due_deadline_ms(cache_due(UINT64_MAX, 0)), UINT64_MAX >> 16);
 }
 
-static bool count_one(struct slice key, const struct value_view *value, void *arg)
+static bool count_one(struct slice key, const struct cache_view *entry, void *arg)
 {
     (void)key;
-    (void)value;
+    (void)entry;
     ++*(unsigned *)arg;
     return true;
 }
@@ -105,8 +105,8 @@ Test(volatile_map, an_entry_without_a_head_is_corrupt)
     unsigned count = 0;
     put_scoped(MAP_CACHE, "k", "short", 5);
     cr_assert_eq(get("k", 0, &view), E_CORRUPT);
-    cr_assert_eq(cache_scan(txn, map_database(map, MAP_CACHE), &scope, slice_of(NULL, 0),
-                            slice_of(NULL, 0), 0, count_one, pass_over, &count),
+    cr_assert_eq(cache_scan(txn, map_database(map, MAP_CACHE), &scope, &(struct key_range){0}, 0,
+                            count_one, pass_over, &count),
                  E_CORRUPT);
     cr_assert_eq(count, 0);
 }

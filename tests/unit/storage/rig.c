@@ -439,8 +439,8 @@ unsigned rig_count_keys(const struct scope *scope)
     unsigned count = 0;
     MDB_txn *txn;
     struct map *map = open_map(&txn);
-    cr_assert_eq(value_scan(txn, map_database(map, MAP_VALUES_DB), scope, slice_of(NULL, 0),
-                            slice_of(NULL, 0), 0, count_one, &count),
+    cr_assert_eq(value_scan(txn, map_database(map, MAP_VALUES_DB), scope, &(struct key_range){0},
+                            count_one, &count),
                  0);
     map_read_end(map);
     map_close(&map);

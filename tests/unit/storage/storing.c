@@ -173,8 +173,7 @@ unsigned count_keys(const struct scope *where)
     MDB_txn *txn;
     storing_commit();
     cr_assert_eq(map_write_begin(map, &txn), 0);
-    cr_assert_eq(value_scan(txn, storage.values, where, slice_of(NULL, 0), slice_of(NULL, 0), 0,
-                            count_one, &count),
+    cr_assert_eq(value_scan(txn, storage.values, where, &(struct key_range){0}, count_one, &count),
                  0);
     map_write_abort(map);
     return count;
