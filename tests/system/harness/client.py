@@ -212,6 +212,28 @@ class Client:
     def queue_peek(self, key, **parameters):
         return self.get_path("/queue/peek", key=key, **parameters)
 
+    def queue_items(self, key, **parameters):
+        return self.get_path("/queue/items", key=key, **parameters)
+
+    def all_items(self, key, limit=1000, **parameters):
+        """The items of all pages."""
+        found, after = [], {}
+        while True:
+            page = expect(self.queue_items(key, limit=limit, **after, **parameters), 200).json
+            found.extend(page["data"])
+            if "next" not in page:
+                return found
+            after = {"after": page["next"]}
+
+    def queue_move(self, key, **fields):
+        return self.post("/queue/move", {"key": key} | fields)
+
+    def queue_remove(self, key, jobs):
+        return self.post("/queue/remove", {"key": key, "jobs": jobs})
+
+    def queue_purge(self, key):
+        return self.post("/queue/purge", {"key": key})
+
     # events
     def publish(self, topic, data):
         return self.post("/events", {"topic": topic, "data": data})
