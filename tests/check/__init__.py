@@ -5,6 +5,7 @@
     linear.py     the search for an order (Wing and Gong, Lowe), key by key
     witness.py    the same question by the log indexes in the answers, fast enough for any history
     journal.py    whether journal and events of a bank agree with what its clients were told
+    job_accounts.py   whether every job that was pushed is gone for a reason, or in one queue
     random_history.py   histories that are right, and ways to spoil them
 
     PYTHONPATH=tests /usr/bin/python3 -m check history.jsonl     judges a recorded history again"""

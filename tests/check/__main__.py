@@ -2,7 +2,7 @@
 
 import sys
 
-from . import deadlines, linear, witness
+from . import deadlines, job_accounts, linear, witness
 from .history import FAIL, OK, UNKNOWN, History
 
 SLACK = 2.0  # seconds that a deadline may be off by
@@ -14,7 +14,8 @@ def main(paths):
         history = History.read(path)
         counts = ", ".join(f"{history.count(outcome)} {outcome}" for outcome in (OK, FAIL, UNKNOWN))
         print(f"{path}: {counts}")
-        for problem in witness.problems(history) + deadlines.problems(history, SLACK):
+        found = witness.problems(history) + deadlines.problems(history, SLACK)
+        for problem in found + job_accounts.problems(history):
             bad += 1
             print(problem)
         for (space, key), verdict in linear.check(history).items():

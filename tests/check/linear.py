@@ -6,7 +6,7 @@ Operations of unknown outcome may take effect at any time after their call, or n
 tried with one only where something behind it needs it: else it may as well come later, or not at
 all."""
 
-from . import deadlines
+from . import deadlines, job_accounts
 from .history import FAIL, OK, UNKNOWN
 from .models import MODELS, READS, REFUSALS, step
 
@@ -152,10 +152,10 @@ def check_key(model, operations, limit=STEPS):
 
 def check(history, limit=STEPS):
     """{(space, key): verdict} of the keys whose operations are not linearizable, or undecided.
-    deadlines.py judges cache entries."""
+    deadlines.py judges cache entries, and job_accounts.py the jobs that move between queues."""
     found = {}
     for place, operations in history.keys().items():
-        if place[0] == deadlines.SPACE:
+        if place[0] in (deadlines.SPACE, job_accounts.SPACE):
             continue
         verdict = check_key(MODELS[place[0]], operations, limit)
         if not verdict:

@@ -211,7 +211,8 @@ class Banks:
               the target, or CONFLICT or EMPTY. `place` is its place in the journal, if known.
     turn      pops a coin and pushes it again. Result: the coins of the queue, or EMPTY.
     audit     reads all the books in one transaction. Result: their numbers as text.
-    read      is a plain read of one of these numbers."""
+    read      is a plain read of one of these numbers.
+    batchget  reads several of them at one moment. Result: these numbers as text."""
 
     initial = Books()
 
@@ -241,10 +242,15 @@ class Banks:
     def read(books, of):
         return getattr(books, of), books
 
+    @staticmethod
+    def batchget(books, of):
+        return " ".join(str(getattr(books, name)) for name in of), books
+
 
 MODELS = {"": Values, "atomic": Counters, "queue": Queues, "job": Jobs, "bank": Banks}
 READS = {"get", "atomic/get", "queue/length", "queue/peek", "cache/get", "job/length"}
-READS |= {"bank/turn", "bank/audit", "bank/read"}
+READS |= {"bank/turn", "bank/audit", "bank/read", "bank/batchget"}
+READS |= {"jobs/pop", "jobs/count", "jobs/items", "jobs/stock"}  # a leased job stays in its queue
 
 
 def step(model, state, operation):
