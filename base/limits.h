@@ -25,6 +25,7 @@
 #define LIMIT_BLOB_MAX (64ull << 30)   /* largest valid limits.maxBlob */
 #define LIMIT_BULK_RATE_MIN (1u << 20) /* of limits.bulkRate; less would let transfers time out */
 #define LIMIT_BLOB_TYPE_BYTES 255      /* Content-Type; 400 BAD_REQUEST */
+#define LIMIT_BLOB_HEADER_BYTES 255    /* Content-Disposition, Cache-Control; 400 BAD_REQUEST */
 #define LIMIT_BLOB_TAGS 32             /* in If-Match or If-None-Match; 400 BAD_REQUEST */
 
 #define LIMIT_COMMAND_BYTES (2 * LIMIT_BODY_MAX + (1u << 20)) /* two values, sent in pieces */

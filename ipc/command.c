@@ -23,8 +23,10 @@
     X(BLOB_BYTES,           U64,   blob_bytes,           0, LIMIT_BLOB_MAX)                        \
     X(BLOB_PIECE,           BYTES, value,                0, COMMAND_PIECE_BYTES)                   \
     X(BODY_HASH,            U64,   body_hash,            0, UINT64_MAX)                            \
+    X(CACHE_CONTROL,        BYTES, cache_control,        0, LIMIT_BLOB_HEADER_BYTES)               \
     X(CALLS,                BYTES, calls,                0, LIMIT_COMMAND_BYTES)                   \
     X(CONDITIONS,           U64,   conditions,           1, COMMAND_CONDITIONS)                    \
+    X(CONTENT_DISPOSITION,  BYTES, content_disposition,  0, LIMIT_BLOB_HEADER_BYTES)               \
     X(CONTENT_TYPE,         BYTES, content_type,         1, LIMIT_BLOB_TYPE_BYTES)                 \
     X(COUNT,                U64,   count,                1, LIMIT_BATCH_ITEMS)                     \
     X(CREATED_MS,           U64,   created_ms,           0, UINT64_MAX)                            \

@@ -155,6 +155,7 @@ struct command {
     uint64_t total_bytes; /* of the command that the pieces make */
     uint64_t offset;      /* of a piece in it */
     struct slice content_type;
+    struct slice content_disposition, cache_control; /* without NUL; empty: none */
     uint64_t blob_bytes; /* BLOB_BEGIN: the announced length; otherwise where the piece ends */
 
     uint64_t level; /* to raise to */
@@ -175,7 +176,7 @@ enum command_copies {
     COMMAND_COPIES_ITEM
 };
 
-#define COMMAND_OPERANDS_MAX 8
+#define COMMAND_OPERANDS_MAX 10
 
 struct command_row {
     const char *name;

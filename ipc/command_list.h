@@ -163,7 +163,13 @@
     X(BLOB_DROP,               113, 2, ANY,  FINAL, KEEPS, NO,   NO,   NO,    PIECES)              \
     X(BLOB_DELETE,             114, 2, LIVE, FINAL, KEEPS, NO,   NO,   NO,                         \
         KEY, IF_MATCH, IF_NONE_MATCH)                                                              \
-    X(BLOB_SWEEP,              115, 2, ANY,  FINAL, KEEPS, NO,   NO,   NO,    NOTHING)
+    X(BLOB_SWEEP,              115, 2, ANY,  FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(BLOB_BEGIN_HEADERS,      116, 3, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH, CONTENT_TYPE, BLOB_BYTES, TTL_MS,                            \
+        CONTENT_DISPOSITION, CACHE_CONTROL)                                                        \
+    X(BLOB_PUT_HEADERS,        117, 3, LIVE, FINAL, GROWS, ASKS, NO,   NO,                         \
+        KEY, IF_MATCH, IF_NONE_MATCH, CONTENT_TYPE, PIECES, BLOB_BYTES, BLOB_PIECE,                \
+        CONTENT_DISPOSITION, CACHE_CONTROL)
 /* clang-format on */
 
 #endif

@@ -9,20 +9,46 @@
 #include "shm/map/map_write.h"
 
 #define BLOB_HEAD_BYTES 16
+#define BLOB_RECORD_BYTES                                                                          \
+    (BLOB_HEAD_BYTES + LIMIT_BLOB_TYPE_BYTES + 2 * (1 + LIMIT_BLOB_HEADER_BYTES))
 #define BLOB_PIECE_KEY_BYTES (BLOB_CONTENT_KEY_BYTES + 8)
+
+static bool blob_headers_fit(const struct blob_view *blob)
+{
+    return blob->type.len <= LIMIT_BLOB_TYPE_BYTES &&
+           blob->disposition.len <= LIMIT_BLOB_HEADER_BYTES &&
+           blob->cache_control.len <= LIMIT_BLOB_HEADER_BYTES;
+}
+
+/* Returns the end of what it has written. */
+static uint8_t *blob_append_header(uint8_t *at, struct slice header)
+{
+    *at++ = '\0';
+    return header.len > 0 ? mempcpy(at, header.data, header.len) : at;
+}
+
+/* Removes the next header and the NUL after it, and returns the header. */
+static struct slice blob_cut_header(struct slice *headers)
+{
+    const struct slice header = slice_cut(headers, strnlen(headers->data, headers->len));
+    slice_cut(headers, 1);
+    return header;
+}
 
 int blob_view_of(const struct value_view *record, struct blob_view *out)
 {
     const uint8_t *bytes = record->data.data;
     size_t len = record->data.len;
 
-    if (len < BLOB_HEAD_BYTES || len > BLOB_HEAD_BYTES + LIMIT_BLOB_TYPE_BYTES)
+    if (len < BLOB_HEAD_BYTES)
         return E_CORRUPT;
-    *out = (struct blob_view){.index = record->index,
-                              .content = bytes_get_u64(bytes),
-                              .bytes = bytes_get_u64(bytes + 8),
-                              .type = slice_of(bytes + BLOB_HEAD_BYTES, len - BLOB_HEAD_BYTES)};
-    return 0;
+    struct slice headers = slice_of(bytes + BLOB_HEAD_BYTES, len - BLOB_HEAD_BYTES);
+    *out = (struct blob_view){
+        .index = record->index, .content = bytes_get_u64(bytes), .bytes = bytes_get_u64(bytes + 8)};
+    out->type = blob_cut_header(&headers);
+    out->disposition = blob_cut_header(&headers);
+    out->cache_control = headers;
+    return blob_headers_fit(out) ? 0 : E_CORRUPT;
 }
 
 int blob_get(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice key,
@@ -38,14 +64,17 @@ int blob_get(const struct map *map, MDB_txn *txn, const struct scope *scope, str
 int blob_put(const struct map *map, MDB_txn *txn, const struct scope *scope, struct slice key,
              const struct blob_view *blob)
 {
-    uint8_t bytes[BLOB_HEAD_BYTES + LIMIT_BLOB_TYPE_BYTES];
+    uint8_t bytes[BLOB_RECORD_BYTES];
 
-    CHECK(blob->type.len > 0 && blob->type.len <= LIMIT_BLOB_TYPE_BYTES);
+    CHECK(blob->type.len > 0 && blob_headers_fit(blob));
     bytes_put_u64(bytes, blob->content);
     bytes_put_u64(bytes + 8, blob->bytes);
-    memcpy(bytes + BLOB_HEAD_BYTES, blob->type.data, blob->type.len);
-    const struct value_view record = {slice_of(bytes, BLOB_HEAD_BYTES + blob->type.len),
-                                      blob->index};
+    uint8_t *end = mempcpy(bytes + BLOB_HEAD_BYTES, blob->type.data, blob->type.len);
+    if (blob->disposition.len > 0 || blob->cache_control.len > 0) {
+        end = blob_append_header(end, blob->disposition);
+        end = blob_append_header(end, blob->cache_control);
+    }
+    const struct value_view record = {slice_of(bytes, (size_t)(end - bytes)), blob->index};
     return value_put(txn, map_database(map, MAP_BLOBS), scope, key, &record, false);
 }
 

@@ -1,7 +1,10 @@
 /* blobs.h - blobs in values.mdb (numbers as in shm/keys.h).
  *
- *   blobs        scope(16) key(1..480)        -> index(8) content(8) bytes(8) content type
+ *   blobs        scope(16) key(1..480)        -> index(8) content(8) bytes(8) headers
  *   blob_pieces  scope(16) content(8) end(8)  -> the bytes before the offset `end`
+ *
+ * The headers are the content type. From level 3 on, NUL, Content-Disposition, NUL and
+ * Cache-Control follow if the blob has one of these two.
  *
  * A content is one version of a blob. It is named by the log index at which its upload began, and
  * its pieces never change. So a reader may take each piece in a transaction of its own: it gets the
@@ -28,6 +31,7 @@ struct blob_view {
     uint64_t index; /* of the write that set it: its ETag */
     uint64_t content, bytes;
     struct slice type;
+    struct slice disposition, cache_control; /* empty: it has none */
 };
 
 /* The record of a blob has the layout of a value, so value_scan lists blobs. */

@@ -4,6 +4,8 @@
  * now, and charges the announced length to the scope. BLOB_PIECE adds pieces in any order, and
  * renews the upload's time to live. BLOB_PUT brings the last piece, decides the conditions, and
  * gives the content to the key. A blob of one piece needs only BLOB_PUT.
+ *
+ * BLOB_BEGIN_HEADERS and BLOB_PUT_HEADERS do the same for a blob with stored headers.
  */
 #include "procs/storage/blobs.h"
 
@@ -32,7 +34,20 @@ static int blobs_charge(const struct worker_turn *turn, const struct scope *scop
 /* What a blob counts for its scope's limit. */
 static uint64_t blobs_cost(struct slice key, const struct blob_view *blob)
 {
-    return blob->index == 0 ? 0 : BLOBS_RECORD_BYTES + key.len + blob->type.len + blob->bytes;
+    const size_t headers = blob->type.len + blob->disposition.len + blob->cache_control.len;
+    return blob->index == 0 ? 0 : BLOBS_RECORD_BYTES + key.len + headers + blob->bytes;
+}
+
+/* The blob that the command would store. */
+static struct blob_view blobs_describe(const struct worker_turn *turn,
+                                       const struct command *command, uint64_t content)
+{
+    return (struct blob_view){.index = turn->index,
+                              .content = content,
+                              .bytes = command->blob_bytes,
+                              .type = command->content_type,
+                              .disposition = command->content_disposition,
+                              .cache_control = command->cache_control};
 }
 
 /* Finds the blob that the command would replace or delete. E_PRECONDITION. */
@@ -66,8 +81,7 @@ static int blobs_find_upload(const struct storage *storage, MDB_txn *txn,
 static int blobs_begin(struct storage *storage, const struct worker_turn *turn,
                        const struct command *command)
 {
-    const struct blob_view blob = {turn->index, turn->index, command->blob_bytes,
-                                   command->content_type};
+    const struct blob_view blob = blobs_describe(turn, command, turn->index);
     const struct loose upload = {.content = {command->scope, turn->index},
                                  .state = LOOSE_UPLOAD,
                                  .due_ms = turn->stamp_ms + command->ttl_ms,
@@ -116,8 +130,7 @@ static int blobs_put(struct storage *storage, const struct worker_turn *turn,
         return error;
     if (upload.bytes + command->value.len != command->blob_bytes)
         return E_PIECES_LOST;
-    const struct blob_view blob = {turn->index, upload.content.id, command->blob_bytes,
-                                   command->content_type};
+    const struct blob_view blob = blobs_describe(turn, command, upload.content.id);
     const struct blob_content replaced = {command->scope, old.content};
     error =
         blobs_charge(turn, &command->scope, upload.charged_bytes + blobs_cost(command->key, &old),
@@ -165,10 +178,12 @@ static int blobs_run(struct storage *storage, const struct worker_turn *turn,
 {
     switch (command->operation) {
     case COMMAND_BLOB_BEGIN:
+    case COMMAND_BLOB_BEGIN_HEADERS:
         return blobs_begin(storage, turn, command);
     case COMMAND_BLOB_PIECE:
         return blobs_add_piece(storage, turn, command);
     case COMMAND_BLOB_PUT:
+    case COMMAND_BLOB_PUT_HEADERS:
         return blobs_put(storage, turn, command);
     case COMMAND_BLOB_DROP:
         return blobs_drop(storage, turn, command);
@@ -200,6 +215,8 @@ const struct storage_command blobs_commands[] = {
     {COMMAND_BLOB_DROP, blobs_apply},
     {COMMAND_BLOB_DELETE, blobs_apply},
     {COMMAND_BLOB_SWEEP, blobs_apply},
+    {COMMAND_BLOB_BEGIN_HEADERS, blobs_apply},
+    {COMMAND_BLOB_PUT_HEADERS, blobs_apply},
     {0, NULL},
 };
 

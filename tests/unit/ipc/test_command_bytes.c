@@ -111,6 +111,12 @@ static const struct {
     {COMMAND_BLOB_DROP, 2, "9371" SCOPE "10"},
     {COMMAND_BLOB_DELETE, 2, "9572" SCOPE "c4016bc4083820627974657321c408616e6f746865722e"},
     {COMMAND_BLOB_SWEEP, 2, "9273" SCOPE},
+    {COMMAND_BLOB_BEGIN_HEADERS, 3,
+     "9a74" SCOPE "c4016bc4083820627974657321c408616e6f746865722ec403612f621503c406696e6c69"
+     "6e65c4067075626c6963"},
+    {COMMAND_BLOB_PUT_HEADERS, 3,
+     "9b75" SCOPE "c4016bc4083820627974657321c408616e6f746865722ec403612f621015c40176c40669"
+     "6e6c696e65c4067075626c6963"},
 };
 
 /* No two operands are equal, except flags. */
@@ -155,6 +161,8 @@ static struct command sample(enum command_operation operation)
         .if_match = slice_text("8 bytes!"),
         .if_none_match = slice_text("another."),
         .content_type = slice_text("a/b"),
+        .content_disposition = slice_text("inline"),
+        .cache_control = slice_text("public"),
         .apikey_hash = slice_text("32 bytes, as long as a SHA-256.."),
         .name = slice_text("name"),
         .owner = slice_text("owner"),
