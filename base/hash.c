@@ -6,6 +6,7 @@
 #include <limits.h>
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/hmac.h>
 #include <pthread.h>
@@ -30,12 +31,30 @@ void hash_sha256(struct slice data, uint8_t out[SHA256_BYTES])
     CHECK(EVP_Digest(data.data, data.len, out, NULL, hash_algorithm, NULL));
 }
 
-struct hash_sum *hash_sum_begin(void)
+static struct hash_sum *hash_sum_begin_with(const EVP_MD *algorithm)
 {
     EVP_MD_CTX *context = EVP_MD_CTX_new();
     CHECK(context != NULL);
-    CHECK(EVP_DigestInit_ex(context, EVP_sha256(), NULL));
+    CHECK(EVP_DigestInit_ex(context, algorithm, NULL));
     return (struct hash_sum *)context;
+}
+
+struct hash_sum *hash_sum_begin(void)
+{
+    return hash_sum_begin_with(EVP_sha256());
+}
+
+/* "-fips" also allows a provider without approval, because the sum protects no secret. */
+struct hash_sum *hash_sum_begin_md5(void)
+{
+    EVP_MD *algorithm = EVP_MD_fetch(NULL, "MD5", "-fips");
+    if (algorithm == NULL) {
+        ERR_clear_error(); /* SSL_get_error would take it for the error of a connection */
+        return NULL;
+    }
+    struct hash_sum *sum = hash_sum_begin_with(algorithm);
+    EVP_MD_free(algorithm); /* the sum has a reference of its own */
+    return sum;
 }
 
 void hash_sum_add(struct hash_sum *sum, const void *data, size_t len)

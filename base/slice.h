@@ -41,6 +41,17 @@ static inline struct slice slice_cut(struct slice *from, size_t len)
     return front;
 }
 
+/* Whether a byte is a control character of ASCII. */
+static inline bool slice_has_control(struct slice text)
+{
+    const unsigned char *bytes = text.data;
+    for (size_t i = 0; i < text.len; i++) {
+        if (bytes[i] < ' ' || bytes[i] == 0x7f)
+            return true;
+    }
+    return false;
+}
+
 /* Whether all bytes are ASCII, and none is a control character. */
 static inline bool slice_is_printable(struct slice text)
 {

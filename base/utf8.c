@@ -85,3 +85,15 @@ size_t utf8_boundary(struct slice text, size_t place)
         place--;
     return place;
 }
+
+struct slice utf8_of_latin1(struct slice text, uint8_t *out)
+{
+    const uint8_t *bytes = text.data;
+    size_t len = 0;
+    for (size_t i = 0; i < text.len; i++) {
+        if (bytes[i] >= 0x80)
+            out[len++] = 0xc0 | bytes[i] >> 6;
+        out[len++] = bytes[i] >= 0x80 ? 0x80 | (bytes[i] & 0x3f) : bytes[i];
+    }
+    return slice_of(out, len);
+}

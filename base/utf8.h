@@ -35,4 +35,7 @@ bool utf8_is_valid(struct slice text);
  * it is valid exactly if both parts are. */
 size_t utf8_boundary(struct slice text, size_t place);
 
+/* Converts text in ISO 8859-1. `out` has room for twice its length, and the result is in it. */
+struct slice utf8_of_latin1(struct slice text, uint8_t *out);
+
 #endif

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness.blobs import PIECE
+from harness.blobs import PIECE, digest
 from harness.client import expect
 from harness.raw import Raw, request
 
@@ -55,6 +55,16 @@ def test_a_bad_form_names_its_fault_and_stores_nothing(api):
     expect(post(api, KEY + BLOB + END, **{"Content-Type": "text/plain"}), 400)
     expect(post(api, KEY + BLOB + END, **{"If-None-Match": "*"}), 400)
     assert api.get_path("/blobs").data == []
+
+
+def test_a_digest_is_that_of_the_whole_form(api):
+    content = os.urandom(3 * PIECE)
+    body = b"preamble\r\n" + field("blob", content) + KEY + END + b"epilogue"
+    expect(post(api, body, **{"Content-Digest": digest(content)}), 400)
+    expect(api.blob("GET", "k"), 404)
+    expect(post(api, body, **{"Content-Digest": digest(body), "Cache-Control": "max-age=0"}), 200)
+    got = api.blob("GET", "k")
+    assert (got.body, got.headers["cache-control"]) == (content, "private, no-cache")
 
 
 def test_a_form_that_is_too_large_is_refused_at_once(shared, token):

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness import http2
-from harness.blobs import PIECE, Download, Upload, stored, wait_stored
+from harness.blobs import PIECE, Download, Upload, digest, stored, wait_stored
 from harness.certificates import Authority
 from harness.client import BASE, expect
 from harness.disk import Disk, Unavailable, slow_syncs
@@ -49,6 +49,7 @@ def test_a_blob_comes_back_as_it_was_stored(api, size):
         assert got.headers["content-type"] == "text/html"
         assert got.headers["content-security-policy"] == "sandbox"
         assert got.headers["x-content-type-options"] == "nosniff"
+        assert got.headers["referrer-policy"] == "no-referrer"
     expect(api.get("k"), 404)
     for _ in range(2):
         expect(api.blob("DELETE", "k"), 200)
@@ -212,6 +213,12 @@ def test_downloads_over_http_2(make_cluster, tmp_path):
         download.communicate(timeout=30)
     assert download.returncode != 0
 
+    upload = [*curl, "-T", "-", "-w", "%{http_code}", "-H", f"Content-Digest: {digest(CONTENT)}"]
+    for content, status, left in ((CONTENT[1:], b"400", (0, 0, 0)), (CONTENT, b"200", (1, 16, 0))):
+        sent = subprocess.run(upload, input=content, stdout=subprocess.PIPE, check=False)
+        assert sent.stdout.endswith(status)
+        wait_stored(node, *left)
+
 
 @pytest.mark.parametrize("size", [PIECE, PIECE + 1, 64 << 10, (64 << 10) + 1])
 def test_a_short_download_survives_an_overwrite(make_cluster, tmp_path, size):
@@ -292,6 +299,9 @@ def test_pages_of_other_origins(make_cluster):
         headers = expect(client.blob(method, "k", origin=origin), 200).headers
         assert headers["access-control-allow-origin"] == origin
         assert "content-range, etag" in headers["access-control-expose-headers"]
+        assert "content-disposition" in headers["access-control-expose-headers"]
+        assert headers.get_all("vary") == ["Authorization, Origin"]
+    assert client.blob("GET", "k").headers["vary"] == "Authorization, Origin"  # as for an <img>
 
 
 def test_an_upload_shares_the_slow_syncs_of_writers(make_cluster):

@@ -133,7 +133,7 @@ def test_it_has_every_row_and_nothing_else(operations):
 def test_each_call_needs_the_rights_of_its_row(operations):
     for call, row in ROWS.items():
         needs = [{} if ROLES[row.right] is None else {"token": ROLES[row.right]}]
-        if row.kind == "SUBSCRIBE" and row.right != "ROOT":
+        if row.has("APIKEY_IN_QUERY") or (row.kind == "SUBSCRIBE" and row.right != "ROOT"):
             needs.append({"queryToken": ROLES[row.right]})
         assert (operations[call]["security"] or [{}]) == needs, call
 
@@ -159,6 +159,10 @@ def test_each_write_has_the_headers_of_its_row(operations):
             taken.add("Idempotency-Key")
         if ".takes_tags" in row.text:
             taken |= {"If-Match", "If-None-Match"}
+        if row.has("STREAMS_BODY"):
+            taken |= {"Content-Digest", "Content-MD5"}
+        if row.method == "PUT":
+            taken |= {"Content-Disposition", "Cache-Control"}
         assert headers == taken, call
 
 

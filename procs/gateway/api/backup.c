@@ -25,6 +25,7 @@
 #include "ipc/helper.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/http/await.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/response_stream.h"
 #include "procs/gateway/request/hold.h"
 
@@ -249,6 +250,7 @@ static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, cons
                    H2O_STRLIT("application/octet-stream"));
     h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_CACHE_CONTROL, NULL,
                    H2O_STRLIT("no-store"));
+    http_vary(http, "Authorization");
     response_stream_begin(&stream->response, http, backup_stream_next, stream);
     /* Not at once: the last write may free the request, which request_rpc still looks at. */
     h2o_socket_read_start(stream->source, backup_stream_on_readable);

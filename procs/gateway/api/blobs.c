@@ -13,6 +13,7 @@
 #include "procs/gateway/http/body_stream.h"
 #include "procs/gateway/http/conditions.h"
 #include "procs/gateway/http/cors.h"
+#include "procs/gateway/http/digests.h"
 #include "procs/gateway/http/form.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/response_stream.h"
@@ -57,20 +58,73 @@ static bool blobs_take_type(struct request *request, struct slice type, struct c
     return false;
 }
 
+/* Takes a header that the blob keeps. Only a list may have several lines, which become one. */
+static bool blobs_take_header(struct request *request, const char *name, bool is_list,
+                              struct slice *out)
+{
+    struct slice line;
+    for (ssize_t at = -1; http_next_header(request->http, name, &at, &line);) {
+        const bool is_further = out->len > 0 && line.len > 0;
+        if (is_further) {
+            const h2o_iovec_t joined =
+                h2o_concat(&request->http->pool, h2o_iovec_init(out->data, out->len),
+                           h2o_iovec_init(H2O_STRLIT(", ")), h2o_iovec_init(line.data, line.len));
+            *out = slice_of(joined.base, joined.len);
+        } else if (line.len > 0) {
+            *out = line;
+        }
+        if ((is_further && !is_list) || out->len > LIMIT_BLOB_HEADER_BYTES ||
+            slice_has_control(line)) {
+            request_refuse_about(
+                request, REPLY_BAD_REQUEST, "the header ", slice_text(name),
+                " must be one value of up to 255 bytes without control characters");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Programs send these headers to 0.3.0, which ignores them. So they must not fail below the level
+ * that keeps them, unless the request is strict. */
+static bool blobs_take_headers(struct request *request, struct command *blob)
+{
+    struct slice disposition = {0}, cache_control = {0};
+    if (!blobs_take_header(request, "content-disposition", false, &disposition) ||
+        !blobs_take_header(request, "cache-control", true, &cache_control))
+        return false;
+    if (board_level(request->shared->board) >= command_level(COMMAND_BLOB_PUT_HEADERS)) {
+        blob->content_disposition = disposition;
+        blob->cache_control = cache_control;
+    } else if (request->is_strict && disposition.len + cache_control.len > 0) {
+        request_refuse(request, REPLY_UPGRADE_PENDING,
+                       "blobs keep Content-Disposition and Cache-Control only when all nodes are "
+                       "upgraded; nothing was written");
+        return false;
+    }
+    return true;
+}
+
 void call_blobs_stored(struct request *request, const struct inflight_outcome *outcome)
 {
     write_answer(request, outcome);
     request->reply.etag = outcome->index;
 }
 
-struct blob_put {          /* request->own, or its first member */
-    struct upload *upload; /* valid while the request waits for it */
-    uint64_t bytes;        /* that were pushed to it */
+struct blob_put {            /* request->own, or its first member */
+    struct upload *upload;   /* valid while the request waits for it */
+    uint64_t bytes;          /* that were pushed to it */
+    struct digests *digests; /* of the body */
 };
 
 static struct upload *blob_put_upload(const struct request *request)
 {
     return ((const struct blob_put *)request->own)->upload;
+}
+
+static bool blob_put_refuse(struct request *request, const char *message)
+{
+    request_refuse(request, REPLY_BAD_REQUEST, message);
+    return false;
 }
 
 /* The outcome of the upload becomes the answer. `ready` gets the request. */
@@ -82,6 +136,9 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
         .blob = *blob,
         .owner = {request_timeout_ms(request), write_on_outcome, request},
         .ready = ready};
+    const char *wrong = digests_begin(request->http, request->is_strict, &put->digests);
+    if (wrong != NULL)
+        return blob_put_refuse(request, wrong);
     if (!write_is_possible(request, PROC_STORAGE))
         return false;
     request->may_wait = true;
@@ -130,6 +187,26 @@ static bool blob_put_push(struct request *request, struct slice bytes, size_t *t
     return true;
 }
 
+/* Removes bytes that were handled from the front of the body. */
+static void blob_put_take(struct request *request, size_t len)
+{
+    const struct blob_put *put = request->own;
+    struct body_stream *body_stream = body_stream_of(request->http);
+    digests_add(put->digests, slice_of(body_stream_peek(body_stream).data, len));
+    body_stream_take(body_stream, len);
+}
+
+/* Gives the content to the key, unless a digest is wrong. The whole body was taken. */
+static bool blob_put_finish(struct request *request)
+{
+    const struct blob_put *put = request->own;
+    const char *wrong = digests_end(put->digests);
+    if (wrong != NULL)
+        return blob_put_refuse(request, wrong);
+    blob_upload_finish(put->upload);
+    return true;
+}
+
 static bool blob_put_check_body(struct request *request)
 {
     const struct body_stream_fault *fault = body_stream_fault(body_stream_of(request->http));
@@ -156,9 +233,10 @@ static void blob_put_on_ready(void *arg)
         blob_put_abandon(request);
         return;
     }
-    body_stream_take(body_stream, taken);
-    if (body_stream_is_complete(body_stream) && body_stream_peek(body_stream).len == 0)
-        blob_upload_finish(blob_put_upload(request));
+    blob_put_take(request, taken);
+    if (body_stream_is_complete(body_stream) && body_stream_peek(body_stream).len == 0 &&
+        !blob_put_finish(request))
+        blob_put_abandon(request);
 }
 
 /* Such a body is not the content, and would be stored as if it were. */
@@ -181,7 +259,8 @@ void call_blobs_put(struct request *request)
     *put = (struct blob_put){0};
     request->own = put;
     if (!blobs_take(request, &blob) || !blob_put_is_plain(request) ||
-        !blobs_take_type(request, http_header(request->http, "content-type"), &blob))
+        !blobs_take_type(request, http_header(request->http, "content-type"), &blob) ||
+        !blobs_take_headers(request, &blob))
         return;
     if (body_stream_length(body_stream) != BODY_STREAM_UNKNOWN_LENGTH)
         blob.blob_bytes = body_stream_length(body_stream);
@@ -209,12 +288,6 @@ struct blob_form { /* request->own */
     char key[LIMIT_KEY_BYTES + 1]; /* a key that fills it is too long */
 };
 
-static bool blob_form_refuse(struct request *request, const char *message)
-{
-    request_refuse(request, REPLY_BAD_REQUEST, message);
-    return false;
-}
-
 static bool blob_form_begin_field(struct request *request, const struct form_item *item)
 {
     struct blob_form *own = request->own;
@@ -223,7 +296,7 @@ static bool blob_form_begin_field(struct request *request, const struct form_ite
         return unknown_fields_check_field(request, item->name);
     bool *has_field = is_key ? &own->has_key : &own->has_blob;
     if (*has_field)
-        return blob_form_refuse(request, "the form has 'key' or 'blob' twice");
+        return blob_put_refuse(request, "the form has 'key' or 'blob' twice");
     *has_field = true;
     own->field = is_key ? BLOB_FORM_KEY : BLOB_FORM_BLOB;
     if (is_key)
@@ -242,7 +315,7 @@ static bool blob_form_end_field(struct request *request)
     if (!is_key)
         return true;
     return params_check_key(request, "key", own->blob.key) &&
-           (utf8_is_valid(own->blob.key) || blob_form_refuse(request, "'key' must be UTF-8"));
+           (utf8_is_valid(own->blob.key) || blob_put_refuse(request, "'key' must be UTF-8"));
 }
 
 static void blob_form_add_to_key(struct blob_form *own, struct slice bytes)
@@ -264,9 +337,9 @@ static bool blob_form_take(struct request *request, struct slice input, size_t *
         return blob_put_push(request, bytes, taken);
     own->other_bytes += item.len;
     if (own->other_bytes > BLOB_FORM_OTHER_BYTES)
-        return blob_form_refuse(request, "the form has more than 64 KiB besides the field 'blob'");
+        return blob_put_refuse(request, "the form has more than 64 KiB besides the field 'blob'");
     if (item.kind == FORM_MALFORMED)
-        return blob_form_refuse(request, item.wrong);
+        return blob_put_refuse(request, item.wrong);
     if (item.kind == FORM_FIELD)
         return blob_form_begin_field(request, &item);
     if (item.kind == FORM_CONTENT && own->field == BLOB_FORM_KEY)
@@ -279,14 +352,13 @@ static bool blob_form_finish(struct request *request)
     const struct blob_form *own = request->own;
     size_t taken;
     if (own->form.state != FORM_ENDED)
-        return blob_form_refuse(request, "the form ends before its last boundary");
+        return blob_put_refuse(request, "the form ends before its last boundary");
     if (!own->has_key || !own->has_blob)
-        return blob_form_refuse(request, "the form needs the fields 'key' and 'blob'");
+        return blob_put_refuse(request, "the form needs the fields 'key' and 'blob'");
     if (!blob_put_push(request, slice_text(""), &taken)) /* the token may have ended meanwhile */
         return false;
     blob_upload_name(blob_put_upload(request), own->blob.key, own->blob.content_type);
-    blob_upload_finish(blob_put_upload(request));
-    return true;
+    return blob_put_finish(request);
 }
 
 static bool blob_form_pump(struct request *request)
@@ -297,7 +369,7 @@ static bool blob_form_pump(struct request *request)
     do {
         if (!blob_form_take(request, body_stream_peek(body_stream), &taken, &is_dry))
             return false;
-        body_stream_take(body_stream, taken);
+        blob_put_take(request, taken);
     } while (taken > 0);
     return !is_dry || !body_stream_is_complete(body_stream) || blob_form_finish(request);
 }
@@ -316,8 +388,7 @@ static bool blob_form_check_head(struct request *request, struct form *form)
 {
     uint64_t length = body_stream_length(body_stream_of(request->http));
     if (!form_begin(form, http_header(request->http, "content-type")))
-        return blob_form_refuse(request,
-                                "Content-Type must be multipart/form-data with a boundary");
+        return blob_put_refuse(request, "Content-Type must be multipart/form-data with a boundary");
     return length == BODY_STREAM_UNKNOWN_LENGTH || length <= BLOB_FORM_OTHER_BYTES ||
            blob_put_fits(request, length - BLOB_FORM_OTHER_BYTES);
 }
@@ -356,6 +427,7 @@ struct download { /* in the request's memory, and freed with it */
     uint64_t offset, end; /* of the bytes that are not sent yet */
     uint64_t ahead;       /* the disk was asked for everything before this offset */
     char range[DOWNLOAD_RANGE_BYTES];
+    const char *disposition, *cache_control; /* NULL: the blob has none */
     uint8_t *bytes;
     size_t len; /* of the bytes at `offset` that were copied */
 };
@@ -494,10 +566,21 @@ static void download_begin(struct request *request)
     request->reply.closes = request->shared->process->stopping;
     reply_describe(&request->reply, http);
     download_add_header(http, "accept-ranges", "bytes");
-    download_add_header(http, "cache-control", "private, no-cache");
-    /* A page that a tenant has stored must not run with the origin of the console. */
+    download_add_header(http, "cache-control",
+                        download->cache_control != NULL ? download->cache_control
+                                                        : "private, no-cache");
+    /* A 304 has only what guides caches (RFC 9110, section 15.4.5). */
+    if (download->disposition != NULL && request->reply.status != 304)
+        download_add_header(http, "content-disposition", download->disposition);
+    /* The copy that an <img> has got lacks the headers of CORS, so it must not serve a fetch. */
+    if (request->reply.origin.len == 0 &&
+        request->shared->process->config.cors.allowed_origins.count > 0)
+        http_vary(http, "Origin");
+    /* A page that a tenant has stored must not run with the origin of the console, or pass on its
+     * address, which may have a token. */
     download_add_header(http, "content-security-policy", "sandbox");
     download_add_header(http, "x-content-type-options", "nosniff");
+    download_add_header(http, "referrer-policy", "no-referrer");
     http_awaited(http, download->end - download->offset > HTTP_ONE_WRITE_BYTES);
     request_count(request, request->reply.status, download->end - download->offset);
     response_stream_begin(&download->stream, http, download_on_more, download);
@@ -541,6 +624,12 @@ static bool download_select(struct download *download, const struct blob_view *b
     return range == CONDITIONS_PART;
 }
 
+/* Copies a header from the map into the request's memory. NULL: it is empty. */
+static const char *download_keep_header(h2o_req_t *http, struct slice value)
+{
+    return value.len > 0 ? h2o_strdup(&http->pool, value.data, value.len).base : NULL;
+}
+
 static int download_prepare(struct request *request, const struct blob_view *blob, bool is_cached,
                             const struct map *map, MDB_txn *txn)
 {
@@ -548,13 +637,14 @@ static int download_prepare(struct request *request, const struct blob_view *blo
     struct download *download = h2o_mem_alloc_pool(&http->pool, sizeof(*download));
     *download = (struct download){.step = {.run = download_on_step, .arg = download},
                                   .request = request,
-                                  .content = {request->who.scope, blob->content}};
+                                  .content = {request->who.scope, blob->content},
+                                  .disposition = download_keep_header(http, blob->disposition),
+                                  .cache_control = download_keep_header(http, blob->cache_control)};
     request->own = download;
-    request->reply =
-        (struct reply){.status = is_cached ? 304 : 200,
-                       .body.len = blob->bytes,
-                       .type = h2o_strdup(&http->pool, blob->type.data, blob->type.len).base,
-                       .etag = blob->index};
+    request->reply = (struct reply){.status = is_cached ? 304 : 200,
+                                    .body.len = blob->bytes,
+                                    .type = download_keep_header(http, blob->type),
+                                    .etag = blob->index};
     if (!is_cached && !http_is_head(http) && !download_select(download, blob))
         return 0;
     request_pause(request, download_begin);
@@ -595,12 +685,22 @@ void call_blobs_delete(struct request *request)
         write_propose(request, &command);
 }
 
+/* JSON must be UTF-8. Clients such as Python's send other text in headers as Latin-1. */
+static void blobs_put_header(struct buf *out, const char *name, struct slice value)
+{
+    uint8_t text[2 * LIMIT_BLOB_HEADER_BYTES];
+    if (value.len > 0)
+        json_put_string(out, name, utf8_is_valid(value) ? value : utf8_of_latin1(value, text));
+}
+
 static void blobs_put_members(struct buf *out, const void *item)
 {
     const struct blob_view *blob = item;
     json_put_uint(out, "bytes", blob->bytes);
     json_put_string(out, "content_type", blob->type);
     json_put_uint(out, "index", blob->index);
+    blobs_put_header(out, "content_disposition", blob->disposition);
+    blobs_put_header(out, "cache_control", blob->cache_control);
 }
 
 static bool blobs_on_record(struct slice key, const struct value_view *record, void *arg)

@@ -54,7 +54,9 @@ components:
       type: apiKey
       in: query
       name: token
-      description: The same token, for a WebSocket or an EventSource in a browser.
+      description: >-
+        The same token, for a WebSocket, an EventSource or an image in a browser. Blobs do not take
+        the root token here.
 
   schemas:
     Key: &Key
@@ -191,6 +193,23 @@ components:
       in: header
       description: Send the whole blob instead of the range, unless it has this ETag.
       schema: {type: string}
+    ContentDigest: &ContentDigest
+      name: Content-Digest
+      in: header
+      description: '`sha-256=:<base64>:` (RFC 9530). A body with another digest gets 400.'
+      schema: {type: string}
+    ContentMd5: &ContentMd5
+      name: Content-MD5
+      in: header
+      description: The MD5 of the body in base64. A body with another digest gets 400.
+      schema: {type: string}
+    KeptDisposition: &KeptDisposition
+      name: Content-Disposition
+      in: header
+      description: &kept From level 3 on, the blob keeps it, and downloads return it.
+      schema: &blob_header {type: string, maxLength: 255, pattern: '^[^\x00-\x1f\x7f]*$'}
+    KeptCacheControl: &KeptCacheControl
+      {name: Cache-Control, in: header, description: *kept, schema: *blob_header}
     LastEventId: &LastEventId
       name: Last-Event-ID
       in: header
@@ -270,6 +289,11 @@ components:
       required: true
       schema: {type: string, pattern: '^"[0-9]+"$'}
     ContentRange: &ContentRange {required: true, schema: {type: string}}
+    ContentDisposition: &ContentDisposition {description: That of the PUT., schema: {type: string}}
+    CacheControl: &CacheControl
+      description: That of the PUT, or else `private, no-cache`.
+      required: true
+      schema: {type: string}
     PingInterval: &PingInterval
       {description: Seconds between two pings., required: true, schema: *Seconds}
 
@@ -1565,7 +1589,7 @@ paths:
         description: Percent-encoded. Slashes may stand for themselves.
         schema: *Key
     get:
-      <<: *read
+      security: &downloader [token: [read], queryToken: [read]]
       operationId: getBlob
       tags: [blobs]
       summary: Download a blob, or a range of it
@@ -1574,18 +1598,20 @@ paths:
         <<: *errors
         '200':
           description: The blob, with the `Content-Type` of its upload.
-          headers: &blob_headers {<<: *read_headers, ETag: *ETag}
+          headers: &blob_headers
+            <<: &cache_headers {<<: *read_headers, ETag: *ETag, Cache-Control: *CacheControl}
+            Content-Disposition: *ContentDisposition
           content: &blob {application/octet-stream: {schema: *bytes}, '*/*': {schema: *bytes}}
         '206':
           description: The range.
           headers: {<<: *blob_headers, Content-Range: *ContentRange}
           content: *blob
-        '304': &cached {description: The ETag is in `If-None-Match`., headers: *blob_headers}
+        '304': &cached {description: The ETag is in `If-None-Match`., headers: *cache_headers}
         '404': *NotFound
         '412': *WrongTag
         '416': *BadRange
     head:
-      <<: *read
+      security: *downloader
       operationId: statBlob
       tags: [blobs]
       summary: Get the ETag, `Content-Length` and `Content-Type` of a blob
@@ -1601,13 +1627,14 @@ paths:
       tags: [blobs]
       summary: Upload a blob
       description: The blob keeps the `Content-Type` of the request, up to 255 characters.
-      parameters: [*IfMatch, *IfNoneMatch, *Prefer]
+      parameters: [*IfMatch, *IfNoneMatch, *ContentDigest, *ContentMd5, *KeptDisposition,
+                   *KeptCacheControl, *Prefer]
       requestBody:
         description: Up to `limits.maxBlob` bytes (1 GiB by default), of any type.
         content: {application/octet-stream: {schema: *bytes}}
       responses:
         <<: *unkeyed_results
-        '200': &uploaded {<<: *Written, headers: *blob_headers}
+        '200': &uploaded {<<: *Written, headers: {<<: *read_headers, ETag: *ETag}}
         '412': *WrongTag
     delete:
       <<: *write
@@ -1639,7 +1666,8 @@ paths:
                       type: object
                       required: [key, bytes, content_type, index]
                       properties:
-                        {key: *Key, bytes: *Count, content_type: {type: string}, index: *Index}
+                        {key: *Key, bytes: *Count, content_type: {type: string}, index: *Index,
+                         content_disposition: {type: string}, cache_control: {type: string}}
 
   # ---- API keys and limits ---------------------------------------------------------------------
   /admin/api/create:
@@ -2233,7 +2261,8 @@ paths:
       operationId: goUploadBlob
       tags: [compatibility]
       summary: Upload a blob in a form
-      parameters: [*Prefer]
+      description: A digest is that of the whole form.
+      parameters: [*ContentDigest, *ContentMd5, *Prefer]
       requestBody:
         required: true
         content:
@@ -2242,7 +2271,7 @@ paths:
       responses: {<<: *unkeyed_results, '200': *uploaded}
   /blob/get:
     get:
-      <<: *read
+      security: *downloader
       operationId: goGetBlob
       tags: [compatibility]
       summary: Download a blob, or a range of it

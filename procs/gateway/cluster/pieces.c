@@ -496,14 +496,24 @@ static enum upload_step blob_upload_next(struct upload *super)
     return upload->has_more ? UPLOAD_PIECE : UPLOAD_WAIT;
 }
 
+/* A blob without stored headers keeps the commands of level 2, so it works during an upgrade. */
+static enum command_operation blob_upload_operation(const struct command *blob,
+                                                    enum upload_step step)
+{
+    const bool has_headers = blob->content_disposition.len > 0 || blob->cache_control.len > 0;
+    if (step == UPLOAD_OPEN)
+        return has_headers ? COMMAND_BLOB_BEGIN_HEADERS : COMMAND_BLOB_BEGIN;
+    if (step == UPLOAD_COMMIT)
+        return has_headers ? COMMAND_BLOB_PUT_HEADERS : COMMAND_BLOB_PUT;
+    return COMMAND_BLOB_PIECE;
+}
+
 static int blob_upload_send(struct upload *super, enum upload_step step)
 {
     struct blob_upload *upload = blob_upload_of(super);
     const size_t bytes = step == UPLOAD_PIECE || step == UPLOAD_COMMIT ? upload->piece.len : 0;
     struct command command = upload->blob;
-    command.operation = step == UPLOAD_OPEN     ? COMMAND_BLOB_BEGIN
-                        : step == UPLOAD_COMMIT ? COMMAND_BLOB_PUT
-                                                : COMMAND_BLOB_PIECE;
+    command.operation = blob_upload_operation(&upload->blob, step);
     command.pieces = upload->content;
     command.value = slice_of(upload->piece.data, bytes);
     command.ttl_ms = BLOB_UPLOAD_TTL_TIMES * super->owner.timeout_ms;

@@ -115,8 +115,9 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
 #define BLOB_UPLOAD_TTL_TIMES 4
 
 struct blob_upload_params {
-    /* Scope, key, content_type, if_match and if_none_match, borrowed as long as the upload is
-     * valid. blob_bytes: the length that the client has announced, or 0. */
+    /* Scope, key, content_type, content_disposition, cache_control, if_match and if_none_match,
+     * borrowed as long as the upload is valid. blob_bytes: the length that the client has
+     * announced, or 0. */
     struct command blob;
     struct upload_owner owner; /* a failure may come at any time */
     /* The cluster has accepted the upload, or it takes bytes again. Gets owner.arg. */

@@ -31,7 +31,7 @@ static void body_memory_refuse(struct http *http, h2o_req_t *request)
 {
     static const char head[] =
         "HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\n"
-        "Retry-After: 1\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n";
+        "Vary: Authorization\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: %zu\r\n\r\n";
     h2o_socket_t *socket = http_socket_of(request);
     struct buf *answer = http->answer;
     char text[sizeof(head) + 20];

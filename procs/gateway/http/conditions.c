@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "base/bytes.h"
+#include "procs/gateway/http/http_request.h"
 #include "shm/blobs.h"
 
 #define CONDITIONS_HUGE (UINT64_MAX / 16) /* above any size and any index */
@@ -89,31 +90,20 @@ static void conditions_skip_blanks(struct slice *text)
         continue;
 }
 
-/* Skips the rest of an element of a list, and its comma. A quoted string may have commas, too. */
-static void conditions_skip_element(struct slice *text)
-{
-    bool is_quoted = false;
-    while (text->len > 0 && (is_quoted || !conditions_take(text, ","))) {
-        if (conditions_take(text, "\""))
-            is_quoted = !is_quoted;
-        else
-            slice_cut(text, is_quoted && *(const char *)text->data == '\\' ? 2 : 1);
-    }
-}
-
 enum conditions_handling conditions_handling(struct slice text)
 {
-    for (; text.len > 0; conditions_skip_element(&text)) {
-        conditions_skip_blanks(&text);
-        bool is_handling = conditions_take(&text, "handling");
-        conditions_skip_blanks(&text);
-        if (!is_handling || !conditions_take(&text, "="))
+    while (text.len > 0) {
+        struct slice element;
+        (void)http_cut_element(&text, &element);
+        bool is_handling = conditions_take(&element, "handling");
+        conditions_skip_blanks(&element);
+        if (!is_handling || !conditions_take(&element, "="))
             continue;
-        conditions_skip_blanks(&text);
-        bool is_strict = conditions_take(&text, "strict") || conditions_take(&text, "\"strict\"");
-        conditions_skip_blanks(&text);
-        bool has_ended =
-            text.len == 0 || conditions_take(&text, ",") || conditions_take(&text, ";");
+        conditions_skip_blanks(&element);
+        bool is_strict =
+            conditions_take(&element, "strict") || conditions_take(&element, "\"strict\"");
+        conditions_skip_blanks(&element);
+        bool has_ended = element.len == 0 || conditions_take(&element, ";");
         return is_strict && has_ended ? CONDITIONS_STRICT : CONDITIONS_LENIENT;
     }
     return CONDITIONS_UNNAMED;

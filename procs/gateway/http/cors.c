@@ -121,11 +121,12 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods)
         return;
     h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_ACCESS_CONTROL_ALLOW_ORIGIN, NULL,
                    origin.data, origin.len);
-    h2o_add_header(&http->pool, &http->res.headers, H2O_TOKEN_VARY, NULL, H2O_STRLIT("origin"));
+    http_vary(http, "Origin");
     if (methods == NULL) {
-        cors_add(http, "access-control-expose-headers",
-                 slice_text("accept-ranges, allow, content-range, etag, idempotency-replayed, "
-                            "ping-interval, preference-applied, retry-after"));
+        cors_add(
+            http, "access-control-expose-headers",
+            slice_text("accept-ranges, allow, content-disposition, content-range, etag, "
+                       "idempotency-replayed, ping-interval, preference-applied, retry-after"));
         return;
     }
     struct slice headers = http_header(http, "access-control-request-headers");

@@ -54,6 +54,13 @@ static inline bool http_has_tags(const h2o_req_t *request)
            h2o_find_header(&request->headers, H2O_TOKEN_IF_NONE_MATCH, -1) != -1;
 }
 
+/* Tells caches that the response depends on this header of the request. Call it once for each name.
+ * All names share one line of Vary, because some caches read only one. */
+static inline void http_vary(h2o_req_t *request, const char *name)
+{
+    h2o_set_header_token(&request->pool, &request->res.headers, H2O_TOKEN_VARY, name, strlen(name));
+}
+
 /* The pieces of one write, for h2o. out has max items. */
 static inline void http_pieces(h2o_iovec_t *out, unsigned max, const struct slice *pieces,
                                unsigned count)
@@ -82,6 +89,37 @@ static inline struct slice http_trim(struct slice text)
         blanks++;
     slice_cut(&text, blanks);
     return text;
+}
+
+/* Walks the headers of this name, in lower case. *at begins as -1. *value is borrowed, and has no
+ * blanks at its ends. False: there are no more. */
+static inline bool http_next_header(const h2o_req_t *request, const char *name, ssize_t *at,
+                                    struct slice *value)
+{
+    *at = h2o_find_header_by_str(&request->headers, name, strlen(name), *at);
+    if (*at == -1)
+        return false;
+    const h2o_iovec_t found = request->headers.entries[*at].value;
+    *value = http_trim(slice_of(found.base, found.len));
+    return true;
+}
+
+/* Moves the next element of a list from *text to *element, without its blanks and its comma. A
+ * quoted string may have commas, too. False: such a string has no end. */
+static inline bool http_cut_element(struct slice *text, struct slice *element)
+{
+    const char *at = text->data;
+    bool is_quoted = false;
+    size_t len = 0;
+    for (; len < text->len && (is_quoted || at[len] != ','); len++) {
+        if (at[len] == '"')
+            is_quoted = !is_quoted;
+        else if (is_quoted && at[len] == '\\')
+            len++;
+    }
+    *element = http_trim(slice_cut(text, len));
+    slice_cut(text, 1);
+    return !is_quoted;
 }
 
 /* Moves what precedes the mark from *text to *front, and drops the mark. False: there is none. */

@@ -148,12 +148,11 @@ static void reply_add_number(h2o_req_t *http, const h2o_token_t *name, uint64_t 
 
 bool reply_apply_preference(h2o_req_t *http)
 {
-    const h2o_headers_t *headers = &http->headers;
     enum conditions_handling handling = CONDITIONS_UNNAMED;
-    for (ssize_t at = -1; handling == CONDITIONS_UNNAMED &&
-                          (at = h2o_find_header_by_str(headers, H2O_STRLIT("prefer"), at)) != -1;)
-        handling = conditions_handling(
-            slice_of(headers->entries[at].value.base, headers->entries[at].value.len));
+    struct slice text;
+    for (ssize_t at = -1;
+         handling == CONDITIONS_UNNAMED && http_next_header(http, "prefer", &at, &text);)
+        handling = conditions_handling(text);
     if (handling == CONDITIONS_STRICT)
         h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("preference-applied"), 0,
                               NULL, H2O_STRLIT("handling=strict"));
@@ -174,6 +173,7 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     reply_add_header(http, H2O_TOKEN_CONTENT_TYPE, reply->is_stream ? REPLY_STREAM_TYPE : type);
     if (reply->is_stream)
         reply_add_header(http, H2O_TOKEN_CACHE_CONTROL, "no-store");
+    http_vary(http, "Authorization"); /* all tenants use the same addresses */
     cors_describe(http, reply->origin, reply->methods);
     reply_apply_preference(http);
     if (reply->allow != NULL)

@@ -14,11 +14,10 @@ static bool admission_needs_token(const struct request *request)
            !(request->route->right == ROUTE_ROOT_OR_ADMIN && request->port == HTTP_ADMIN);
 }
 
-/* Browsers cannot set headers on a WebSocket, so the query of a subscription may have the token. */
 static bool admission_has_token_in_query(struct request *request)
 {
     struct slice token;
-    if (request->route->kind != ROUTE_SUBSCRIBE || !query_find(&request->query, "token", &token) ||
+    if (!route_takes_query_token(request->route) || !query_find(&request->query, "token", &token) ||
         token.len == 0)
         return false;
     token_apikey_hash(token, request->token_hash);
@@ -39,9 +38,17 @@ static bool admission_has_token(struct request *request)
 
 bool admission_take_token(struct request *request)
 {
-    if (!admission_needs_token(request) || admission_has_token(request))
+    if (!admission_needs_token(request))
         return true;
-    request_refuse_token(request);
+    if (!admission_has_token(request))
+        request_refuse_token(request);
+    else if (route_has(request->route, ROUTE_APIKEY_IN_QUERY) &&
+             h2o_find_header(&request->http->headers, H2O_TOKEN_AUTHORIZATION, -1) == -1 &&
+             auth_is_root(&request->shared->auth, request->token_hash))
+        request_refuse(request, REPLY_AUTHENTICATION_FAILED,
+                       "'token' must be an API key; the root token belongs in the header");
+    else
+        return true;
     return false;
 }
 

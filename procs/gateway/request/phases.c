@@ -235,15 +235,14 @@ static bool phase_check(struct request *request, const char *allow)
     }
     if (!request_check_sizes(request))
         return false;
-    switch (request->route->kind) {
-    case ROUTE_READ:
-        return admission_take_token(request) && request_take_query(request);
-    case ROUTE_SUBSCRIBE: /* its query may hold the token */
+    if (route_takes_query_token(request->route))
         return request_take_query(request) && admission_take_token(request);
-    default:
-        return admission_take_token(request) && request_check_unused_query(request) &&
-               request_check_tags(request) && idempotency_key_take(request);
-    }
+    if (!admission_take_token(request))
+        return false;
+    if (request->route->kind == ROUTE_READ || request->route->kind == ROUTE_SUBSCRIBE)
+        return request_take_query(request);
+    return request_check_unused_query(request) && request_check_tags(request) &&
+           idempotency_key_take(request);
 }
 
 /* ---- 2. READ --------------------------------------------------------------------------------- */

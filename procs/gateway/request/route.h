@@ -44,21 +44,22 @@ enum route_flag {
     ROUTE_CONSOLE = 1 << 2,      /* the row stands for the console's files, outside /db/api/v1 */
     ROUTE_ALSO_AT_ROOT = 1 << 3, /* also without /db/api/v1 */
     /* The body and the query. */
-    ROUTE_TWO_VALUES = 1 << 4,     /* the body may have twice limits.maxBody */
-    ROUTE_STREAMS_BODY = 1 << 5,   /* the handler runs before the body has arrived */
-    ROUTE_KEEPS_FOR_EVER = 1 << 6, /* the data never expires, so a time to live is refused */
-    ROUTE_OWN_FIELDS = 1 << 7,     /* the handler refuses each field that it does not know */
-    ROUTE_PAGES_AS_GO = 1 << 8,    /* a list ignores a limit of 0, and a '*' after its prefix */
-    ROUTE_RANGES = 1 << 9,         /* a list takes "from", "to", "reverse" and "details" */
+    ROUTE_TWO_VALUES = 1 << 4,       /* the body may have twice limits.maxBody */
+    ROUTE_STREAMS_BODY = 1 << 5,     /* the handler runs before the body has arrived */
+    ROUTE_KEEPS_FOR_EVER = 1 << 6,   /* the data never expires, so a time to live is refused */
+    ROUTE_OWN_FIELDS = 1 << 7,       /* the handler refuses each field that it does not know */
+    ROUTE_PAGES_AS_GO = 1 << 8,      /* a list ignores a limit of 0, and a '*' after its prefix */
+    ROUTE_RANGES = 1 << 9,           /* a list takes "from", "to", "reverse" and "details" */
+    ROUTE_APIKEY_IN_QUERY = 1 << 10, /* a read takes ?token=, but not the root token */
     /* What look() reads. */
-    ROUTE_BODY_FIRST = 1 << 10, /* handle() runs before it, and says which map: request_plan_look */
-    ROUTE_BOTH_MAPS = 1 << 11,  /* storage's and cacheq's, to show that both can be read now */
-    ROUTE_ALL_MAPS = 1 << 12,   /* the map of each worker in turn, until it answers */
-    ROUTE_NEEDS_TIME = 1 << 13, /* it compares deadlines */
+    ROUTE_BODY_FIRST = 1 << 11, /* handle() runs before it, and says which map: request_plan_look */
+    ROUTE_BOTH_MAPS = 1 << 12,  /* storage's and cacheq's, to show that both can be read now */
+    ROUTE_ALL_MAPS = 1 << 13,   /* the map of each worker in turn, until it answers */
+    ROUTE_NEEDS_TIME = 1 << 14, /* it compares deadlines */
     /* The answer. */
-    ROUTE_EVENT_STREAM = 1 << 14,   /* Server-Sent Events, unless the client wants a WebSocket */
-    ROUTE_REVOKES = 1 << 15,        /* it waits until no gateway trusts the API key any more */
-    ROUTE_CHANGES_CLUSTER = 1 << 16 /* a write that calls raft, and proposes no command */
+    ROUTE_EVENT_STREAM = 1 << 15,   /* Server-Sent Events, unless the client wants a WebSocket */
+    ROUTE_REVOKES = 1 << 16,        /* it waits until no gateway trusts the API key any more */
+    ROUTE_CHANGES_CLUSTER = 1 << 17 /* a write that calls raft, and proposes no command */
 };
 
 /* What the JSON field holds, and the type of its place in struct command. */
@@ -154,6 +155,14 @@ struct route {
 static inline bool route_has(const struct route *route, enum route_flag flag)
 {
     return (route->flags & flag) != 0;
+}
+
+/* Whether the query may have the token, because browsers cannot set a header for this call. A call
+ * that needs the root token never takes it there. */
+static inline bool route_takes_query_token(const struct route *route)
+{
+    return route_has(route, ROUTE_APIKEY_IN_QUERY) ||
+           (route->kind == ROUTE_SUBSCRIBE && route->right != ROUTE_ROOT);
 }
 
 /* Never NULL. */

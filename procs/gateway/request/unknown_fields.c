@@ -119,7 +119,7 @@ static void unknown_fields_list_parameters(const struct route *route,
     if (!route_has(route, ROUTE_BODY_FIRST))
         unknown_fields_add(taken, route->other_names);
     unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("consistency"));
-    if (route->kind == ROUTE_SUBSCRIBE)
+    if (route_takes_query_token(route))
         unknown_fields_add(taken, UNKNOWN_FIELDS_LIST("token"));
 }
 

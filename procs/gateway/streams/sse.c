@@ -136,6 +136,7 @@ static void sse_describe(h2o_req_t *http, struct slice origin)
     /* Tells proxies that support it to pass events on at once. */
     h2o_add_header_by_str(&http->pool, headers, H2O_STRLIT("x-accel-buffering"), 0, NULL,
                           H2O_STRLIT("no"));
+    http_vary(http, "Authorization");
     cors_describe(http, origin, NULL);
 }
 

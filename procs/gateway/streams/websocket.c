@@ -521,5 +521,6 @@ void websocket_open(h2o_req_t *http, struct subscriber *subscriber)
                    H2O_STRLIT("websocket"));
     h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("sec-websocket-accept"), 0,
                           NULL, accept, WEBSOCKET_ACCEPT_BYTES - 1);
+    http_vary(http, "Authorization");
     h2o_http1_upgrade(http, NULL, 0, websocket_on_upgraded, websocket);
 }

@@ -35,7 +35,7 @@ def manifest_of(backup):
 
 
 def fill(client):
-    expect(client.blob("PUT", "blob", BLOB), 200)
+    expect(client.blob("PUT", "blob", BLOB, cache_control="public"), 200)
     expect(client.set("value", "1"), 200)
     expect(client.atomic_add("counter", 7), 200)
     expect(client.cache_set("cache", "2", 3600), 200)
@@ -46,7 +46,8 @@ def fill(client):
 
 
 def check(client):
-    assert expect(client.blob("GET", "blob"), 200).body == BLOB
+    blob = expect(client.blob("GET", "blob"), 200)
+    assert (blob.body, blob.headers["cache-control"]) == (BLOB, "public")
     assert expect(client.get("value"), 200).data == "1"
     assert expect(client.atomic_get("counter"), 200).json["value"] == 7
     assert expect(client.cache_get("cache"), 200).data == "2"

@@ -1,5 +1,7 @@
 """Transfers of blobs that stop halfway, and what a node's map holds of blobs."""
 
+import base64
+import hashlib
 import socket
 
 from .client import expect
@@ -8,6 +10,11 @@ from .raw import Raw, request
 from .wait import until
 
 PIECE = (64 << 10) - 16
+
+
+def digest(content):
+    """The value of Content-Digest."""
+    return f"sha-256=:{base64.b64encode(hashlib.sha256(content).digest()).decode()}:"
 
 
 def stored(node):

@@ -63,7 +63,7 @@ Test(pages, answers_and_errors_name_a_listed_origin)
     static const char allowed[] = "access-control-allow-origin: https://app.example.org\r\n";
     fake_start(&fake, LISTED);
     expect(ask("GET " BASE "/ping", PAGE), 200, allowed, true);
-    expect(ask("GET " BASE "/ping", PAGE), 200, "vary: origin\r\n", true);
+    expect(ask("GET " BASE "/ping", PAGE), 200, "vary: Authorization, Origin\r\n", true);
     expect(ask("GET " BASE "/get?key=a", PAGE), 404, allowed, true);
     expect(ask("POST " BASE "/set", PAGE "Content-Length: 999999999\r\n"), 413, allowed, true);
     expect(ask("GET " BASE "/ping", ""), 200, "access-control", false);
