@@ -162,14 +162,17 @@ const struct insic_command command_table[] = {
      "'insic holders' shows the fence. The holder loses the lock, and 'insic lock' ends its "
      "command.",
      .path = "/lock/release", BODY(KEY_FIELD, {"fence", COMMAND_INTEGER})},
-    {"blob put", "<key> <file> [--type TYPE]", TOKEN,
+    {"blob put", "<key> <file> [--type TYPE] [--disposition TEXT] [--cache-control TEXT]", TOKEN,
      "store a file as a blob\n"
-     "'-' stands for stdin. --type: its Content-Type, instead of application/octet-stream.",
+     "'-' stands for stdin. --type: its Content-Type, instead of application/octet-stream.\n"
+     "--disposition, --cache-control: the Content-Disposition and Cache-Control of downloads.",
      .run = command_blob_put, .conditions = "[--if-index N] [--if-absent]"},
     {"blob get", "<key> [file]", TOKEN,
      "save a blob in a file, or print it\n"
      "The file changes only when all of the blob has arrived. '-' stands for stdout.",
      .run = command_blob_get},
+    {"blob stat", "<key>", TOKEN, "show the size, index and headers of a blob",
+     .run = command_blob_stat},
     {"blob delete", "<key>", TOKEN, "delete a blob", .run = command_blob_delete,
      .conditions = "[--if-index N]"},
     {"blob list", "[prefix]", TOKEN, "list blobs with their sizes and types",

@@ -122,6 +122,7 @@ int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
 int command_blob_put(struct client *client, struct arguments *arguments);
 int command_blob_get(struct client *client, struct arguments *arguments);
+int command_blob_stat(struct client *client, struct arguments *arguments);
 int command_blob_delete(struct client *client, struct arguments *arguments);
 int command_blob_list(struct client *client, struct arguments *arguments);
 int command_lock(struct client *client, struct arguments *arguments);

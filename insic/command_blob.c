@@ -1,13 +1,16 @@
 /* command_blob.c - stores files as blobs, fetches them, and lists them. */
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/base64.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "base/file.h"
+#include "base/hash.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/download.h"
@@ -19,7 +22,9 @@
 #define BLOB_URL_BYTES_MAX (1u << 20)
 #define BLOB_IF_ABSENT "If-None-Match: *"
 #define BLOB_HEADER_BYTES 64
-#define BLOB_AHEAD_BYTES (4u << 20) /* enough to earn the longest pause that a node allows */
+#define BLOB_AHEAD_BYTES (4u << 20)  /* enough to earn the longest pause that a node allows */
+#define BLOB_DIGEST_BYTES (64 << 20) /* a larger file is not read twice */
+#define BLOB_HEADERS_LEVEL 3 /* from which on a blob keeps --disposition and --cache-control */
 
 /* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
 static const char *blob_encode_key(struct buf *out, const char *key)
@@ -61,6 +66,39 @@ static int blob_measure(struct http_upload *upload)
     return 0;
 }
 
+/* A digest has to precede the content. So only what is in memory, or quickly read, gets one. It is
+ * written to `text`. */
+static int blob_add_digest(struct http_upload *upload, struct buf *text)
+{
+    char piece[1 << 16];
+    uint8_t digest[SHA256_BYTES];
+    int64_t offset = 0;
+    ssize_t got;
+    if (upload->length < 0 || upload->length > BLOB_DIGEST_BYTES)
+        return 0;
+    struct hash_sum *sum = hash_sum_begin();
+    for (; (got = http_upload_read(upload, offset, piece, sizeof(piece))) > 0; offset += got)
+        hash_sum_add(sum, piece, (size_t)got);
+    int error = got < 0 ? print_file_error("read", upload->name) : 0;
+    hash_sum_end(&sum, digest);
+    buf_append_text(text, "sha-256=:");
+    base64_append(text, slice_of(digest, sizeof(digest)));
+    CHECK(buf_append(text, ":", sizeof(":")) == 0);
+    upload->digest = (const char *)text->data;
+    return error;
+}
+
+/* Takes the flag of a header that the blob keeps. False: it has reported an error. */
+static bool blob_take_header(const struct arguments *arguments, const char *flag, const char **out)
+{
+    *out = arguments_flag(arguments, flag);
+    if (!*out || (strlen(*out) <= LIMIT_BLOB_HEADER_BYTES && !slice_has_control(slice_text(*out))))
+        return true;
+    print_error("Error", "%s must be up to %d bytes without control characters", flag,
+                LIMIT_BLOB_HEADER_BYTES);
+    return false;
+}
+
 /* The header for --if-index or --if-absent; "": none. Every release with blobs obeys it. */
 static int blob_take_condition(struct arguments *arguments, char out[BLOB_HEADER_BYTES])
 {
@@ -100,18 +138,27 @@ int command_blob_put(struct client *client, struct arguments *arguments)
         return E_USAGE;
     }
     char header[BLOB_HEADER_BYTES];
-    if (blob_take_condition(arguments, header) != 0)
+    struct http_upload upload = {.name = is_stdin ? "stdin" : file, .type = type, .length = -1};
+    if (!blob_take_header(arguments, "--disposition", &upload.disposition) ||
+        !blob_take_header(arguments, "--cache-control", &upload.cache_control) ||
+        blob_take_condition(arguments, header) != 0)
         return E_USAGE;
-    struct http_upload upload = {
-        .fd = file_open_input(file), .name = is_stdin ? "stdin" : file, .type = type, .length = -1};
+    upload.fd = file_open_input(file);
     if (upload.fd < 0)
         return print_file_error("read", file);
+    struct buf digest;
+    buf_init(&digest, BLOB_HEADER_BYTES);
     buf_init(&upload.ahead, BLOB_AHEAD_BYTES);
     int error = blob_measure(&upload);
     error = error ? error : blob_read_ahead(&upload);
-    const struct call call = {.upload = &upload, .header = header[0] ? header : NULL};
+    error = error ? error : blob_add_digest(&upload, &digest);
+    const struct call call = {
+        .upload = &upload,
+        .header = header[0] ? header : NULL,
+        .level = upload.disposition || upload.cache_control ? BLOB_HEADERS_LEVEL : 0};
     error = error ? error : blob_send(client, arguments->list[0], call);
     buf_fini(&upload.ahead);
+    buf_fini(&digest);
     close(upload.fd);
     return error;
 }
@@ -136,6 +183,51 @@ int command_blob_get(struct client *client, struct arguments *arguments)
     else
         puts("OK");
     return 0;
+}
+
+static int blob_print_stat(const struct client *client, const char *key, json_t *blob)
+{
+    const char *name, *found = json_string_value(json_object_get(blob, "key"));
+    json_t *value;
+    if (!found || strcmp(found, key) != 0) {
+        if (client->options->json)
+            puts("{\"error_type\":\"NOT_FOUND\",\"message\":\"no such blob\",\"reason\":\"key\"}");
+        print_error("Error", "blob '%s' does not exist (NOT_FOUND)", key);
+        return E_NOT_FOUND;
+    }
+    if (client->options->json) {
+        print_json_value(stdout, blob);
+        putchar('\n');
+        return 0;
+    }
+    json_object_foreach(blob, name, value)
+    {
+        printf("%s: ", name);
+        print_json_value(stdout, value);
+        putchar('\n');
+    }
+    return 0;
+}
+
+/* A key is the first in the list of which it is the prefix. Unlike HEAD, a list explains its
+ * refusals, and tells a stored Cache-Control from the default. */
+int command_blob_stat(struct client *client, struct arguments *arguments)
+{
+    const char *key = arguments->list[0];
+    struct buf query;
+    json_t *rows = json_array();
+    char *after = NULL;
+    buf_init(&query, BLOB_URL_BYTES_MAX);
+    url_add_text(&query, "prefix", key);
+    CHECK(buf_append_byte(&query, '\0') == 0);
+    const struct call call = {
+        .path = "/blobs", .query = (const char *)query.data, .keep_quiet = true};
+    int error = command_fetch_page(client, call, 1, rows, &after);
+    error = error ? error : blob_print_stat(client, key, json_array_get(rows, 0));
+    free(after);
+    json_decref(rows);
+    buf_fini(&query);
+    return error;
 }
 
 /* Only DELETE takes a condition, and only the POST an idempotency key. */

@@ -186,7 +186,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     struct client *client = failover->client;
     const struct call *call = failover->call;
     char path[CLIENT_PATH_BYTES];
-    if (failover->body && !failover_prepare_write(failover, attempt, left))
+    if ((failover->body || call->level > 0) && !failover_prepare_write(failover, attempt, left))
         return;
     CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API,
                            failover->uses_checks ? "/transaction" : call->path) < sizeof(path));
@@ -197,7 +197,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         .token = call->token ? call->token : client->token,
         .method = call->method,
         .header = call->header,
-        .is_strict = call->body != NULL,
+        .is_strict = call->body != NULL || (call->upload && call->level > 0),
         .body = failover->uses_checks ? &failover->checks->body : failover->body,
         .upload = call->upload,
         .key = client->has_keys && failover->key[0] ? failover->key : NULL};

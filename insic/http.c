@@ -118,6 +118,20 @@ static struct curl_slist *http_append_named(struct curl_slist *list, const char 
     return http_append(list, header);
 }
 
+static struct curl_slist *http_describe_upload(struct curl_slist *headers,
+                                               const struct http_upload *upload)
+{
+    if (upload->type)
+        headers = http_append_named(headers, "Content-Type", upload->type);
+    if (upload->disposition)
+        headers = http_append_named(headers, "Content-Disposition", upload->disposition);
+    if (upload->cache_control)
+        headers = http_append_named(headers, "Cache-Control", upload->cache_control);
+    if (upload->digest)
+        headers = http_append_named(headers, "Content-Digest", upload->digest);
+    return headers;
+}
+
 static struct curl_slist *http_headers(const struct http_request *request,
                                        const struct http_stream *stream)
 {
@@ -128,8 +142,8 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append(headers, authorization);
     if (request->body)
         headers = http_append(headers, "Content-Type: application/json");
-    if (request->upload && request->upload->type)
-        headers = http_append_named(headers, "Content-Type", request->upload->type);
+    if (request->upload)
+        headers = http_describe_upload(headers, request->upload);
     if (request->upload || (request->body && request->body->len > HTTP_EXPECT_BYTES))
         headers = http_append(headers, "Expect: 100-continue");
     if (stream)
@@ -447,23 +461,23 @@ static void http_set_body(struct insic_http *http, const struct buf *body)
     HTTP_SET(http, CURLOPT_READDATA, &http->rest);
 }
 
-static ssize_t http_read_upload(const struct http_upload *upload, char *out, size_t len)
+ssize_t http_upload_read(const struct http_upload *upload, int64_t offset, char *out, size_t len)
 {
     struct slice ahead = buf_slice(&upload->ahead);
-    slice_cut(&ahead, (size_t)upload->taken);
+    slice_cut(&ahead, (size_t)offset);
     if (ahead.len > 0)
         return (ssize_t)http_on_send(out, 1, len, &ahead);
     if (upload->length < 0)
         return read(upload->fd, out, len);
-    size_t left = (size_t)(upload->length - upload->taken);
-    return left > 0 ? pread(upload->fd, out, len < left ? len : left, upload->taken) : 0;
+    size_t left = (size_t)(upload->length - offset);
+    return left > 0 ? pread(upload->fd, out, len < left ? len : left, offset) : 0;
 }
 
 static size_t http_on_upload(char *out, size_t size, size_t count, void *arg)
 {
     struct http_upload *upload = arg;
     bool has_length = upload->length >= 0;
-    ssize_t got = http_read_upload(upload, out, size * count);
+    ssize_t got = http_upload_read(upload, upload->taken, out, size * count);
     if (got < 0 || (got == 0 && upload->taken < upload->length)) {
         upload->error = got < 0 ? errno : ENODATA; /* the file has shrunk */
         return CURL_READFUNC_ABORT;

@@ -10,6 +10,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "base/buf.h"
 #include "base/missing.h"
@@ -31,14 +32,18 @@ void http_free(struct insic_http **http);
 
 struct http_upload { /* the body of a PUT, which is read while it is sent */
     int fd;
-    const char *name; /* for messages */
-    const char *type; /* NULL: none */
+    const char *name;                                        /* for messages */
+    const char *type, *disposition, *cache_control, *digest; /* its headers; NULL: none */
     struct buf ahead; /* its first bytes, if they were read from fd before the request */
     int64_t length;   /* -1: not known; then fd can be read only once */
     int64_t taken;    /* by the last request */
     bool has_ended;   /* that request has taken all of it */
     int error;        /* errno of a failed read */
 };
+
+/* Reads up to len bytes of an upload at this offset. Without a length, it can only continue where
+ * the last read ended. Returns what read(2) does. */
+ssize_t http_upload_read(const struct http_upload *upload, int64_t offset, char *out, size_t len);
 
 struct http_request {
     const struct target *target;

@@ -53,6 +53,8 @@ def test_a_blob_comes_back_whole_and_in_part(shell, tmp_path):
     assert "image/png" in shell.run("insic blob list img/")
     assert (tmp_path / "copy.png").read_bytes() == cat
     assert (tmp_path / "rest").read_bytes() == cat[100:]
+    assert (tmp_path / "shown.png").read_bytes() == cat
+    assert "max-age=3600" in shell.run("insic blob stat public/cat.png")
 
 
 def test_a_subscriber_gets_retained_events(shell):

@@ -8,6 +8,7 @@ import stat
 import pytest
 
 from fake_server import HOLD, NO_LEADER, Answer, FakeServer, three
+from harness.blobs import digest
 from test_insic_usage import on_a_terminal
 
 CONTENT = os.urandom(3 << 20)
@@ -50,6 +51,34 @@ def test_a_pipe_is_read_before_a_node_has_to_wait_for_it(insic):
     for server in servers[:2]:
         assert server.last.headers["content-length"] == str(len(CONTENT))
         assert server.last.body == CONTENT
+        assert server.last.headers["content-digest"] == digest(CONTENT)
+
+
+def test_a_file_goes_with_its_digest(insic):
+    insic.write("in", CONTENT)
+    with FakeServer(Answer()) as server:
+        assert insic.at(server, "blob", "put", "k", "in").text == "OK\n"
+    assert (server.last.headers["content-digest"], server.last.body) == (digest(CONTENT), CONTENT)
+
+
+def test_stat_shows_what_put_has_stored(insic, flags, blob):
+    name = 'attachment; filename="ä"'
+    assert blob("put", "key", "in", "--disposition", name, "--cache-control", "public").status == 0
+    shown = json.loads(insic(*flags, "-o", "json", "blob", "stat", "key").out)
+    assert shown == {
+        "key": "key",
+        "bytes": len(CONTENT),
+        "content_type": "application/octet-stream",
+        "index": shown["index"],
+        "content_disposition": name,
+        "cache_control": "public",
+    }
+    assert blob("stat", "key").text == "".join(f"{one}: {shown[one]}\n" for one in shown)
+    for key in ("k", "other"):
+        missing = blob("stat", key)
+        assert (missing.status, missing.error) == (1, blob("get", key).error)
+    assert "--disposition must be" in blob("put", "k", "in", "--disposition", "a\r\nb: c").error
+    assert "--cache-control must be" in blob("put", "k", "in", "--cache-control", "x" * 256).error
 
 
 def test_errors_name_their_cause(blob, tmp_path):

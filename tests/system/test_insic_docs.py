@@ -16,6 +16,7 @@ MASKS = [  # what differs from run to run
     (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", "<time>"),
     (r"uptime: \S+", "uptime: <uptime>"),
     (r'"index":\d+', '"index":<index>'),
+    (r"^index: \d+", "index: <index>"),
     (r"\(http://[^)]+\)", "(<url>)"),
     (r"127\.0\.0\.1:\d+ +", "<address> "),
     (r"RAFT +HTTP +", "RAFT HTTP "),
