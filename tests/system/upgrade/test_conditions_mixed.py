@@ -31,6 +31,12 @@ def test_level_2_holds_or_refuses_each_condition(make_old):
         for path, body, headers in OF_LEVEL_3:
             expect(client.call("POST", path, body, headers), 503, "UPGRADE_PENDING")
 
+        # New reads need no level.
+        expect(client.set("a", "1"), 200)
+        assert client.iterate(reverse="true").data == ["k", "a"]
+        assert client.post("/batchget", {"keys": ["k"], "of": "cache"}).data[0]["data"] == "3"
+        assert [lock["key"] for lock in client.get_path("/lock/list").data] == ["l"]
+
         # These have another result at level 3.
         swap = {"key": "none", "old_value": "", "new_value": ""}
         for path in ("/cas", "/cache/cas", "/delete"):

@@ -199,7 +199,7 @@ Test(calls, a_page_of_large_values_ends_early_and_leaves_nothing_out)
 Test(calls, bad_pages_are_refused)
 {
     static const char *const bad[] = {
-        "limit=0",         "limit=1001",          "limit=-1",    "limit=x",
+        "limit=0",         "limit=10001",         "limit=-1",    "limit=x",
         "limit=",          "offset=-1",           "offset=1.5",  "values=yes",
         "values=",         "prefix=%ff",          "after=a%00",  "after=a&offset=1",
         "limit=1&limit=2", "consistency=perhaps", "consistency="};
@@ -594,7 +594,8 @@ Test(calls, quoted_numbers_and_a_limit_beyond_a_page_are_explained)
                    "'overwrite' must be true or false, without quotes");
     expect_message(post(BASE "/lock/release", "{\"key\":\"k\",\"fence\":\"7\"}"),
                    "'fence' must be a number, without quotes");
-    expect_message(get(BASE "/iterate/prefix?limit=1001"), "send 'next' of each answer as 'after'");
+    expect_message(get(BASE "/iterate/prefix?limit=10001"),
+                   "send 'next' of each answer as 'after'");
     expect_message(get(BASE "/admin/api/list?limit=5000"), "send 'next' of each answer as 'after'");
-    expect_message(get(BASE "/iterate/prefix?limit=0"), "from 1 to 1000");
+    expect_message(get(BASE "/iterate/prefix?limit=0"), "from 1 to 10000");
 }

@@ -183,3 +183,23 @@ Test(page, an_offset_in_steps_passes_over_as_many_keys_as_it_says)
     }
     cr_assert_gt(most, 10, "the steps were not small enough to try anything");
 }
+
+static uint64_t fill_page(uint64_t late_ns)
+{
+    struct buf out;
+    buf_init(&out, 1 << 20);
+    cr_assert_eq(buf_append_text(&out, "["), 0);
+    struct page page = {.out = &out, .limit = LIMIT_RANGE_ITEMS, .late_ns = late_ns};
+    while (page_add(&page, slice_text("k"), 0, NULL, NULL))
+        continue;
+    cr_assert(page.has_more);
+    buf_fini(&out);
+    return page.count;
+}
+
+Test(page, only_a_large_page_ends_when_it_is_late)
+{
+    cr_assert_eq(fill_page(UINT64_MAX), LIMIT_RANGE_ITEMS);
+    cr_assert_geq(fill_page(0), LIMIT_SCAN_ITEMS);
+    cr_assert_leq(fill_page(0), LIMIT_SCAN_ITEMS + PAGE_LOOK_KEYS);
+}

@@ -288,6 +288,34 @@ Test(services, an_entry_waits_for_cacheq_also_when_storage_is_there_already)
     }
 }
 
+#define BATCH_OF_CACHE "{\"keys\":[\"key\"],\"of\":\"cache\"}"
+
+static void expect_batch(struct answer answer, int status, const char *text)
+{
+    answer_expect(&answer, status, NULL);
+    cr_assert_not_null(strstr(answer.body, text), "%s", answer.body);
+    answer_fini(&answer);
+}
+
+Test(services, a_batchget_waits_for_the_map_that_its_body_names_unless_it_is_stale)
+{
+    const struct scope scope = root_scope();
+    fake_start(&fake, NULL);
+    fake_set_lease(&fake, false);
+    fake.cacheq_is_behind = true;
+    const uint64_t index = ++fake.index;
+    board_write_applied(fake.board, PROC_STORAGE, index);
+    int fd = begin("POST", BASE "/batchget", fake_root(), BATCH_OF_CACHE);
+    FAKE_WAIT(&fake, fake.awaited_there >= index);
+    expect_batch(
+        client_call(&fake, "POST", BASE "/batchget?consistency=stale", fake_root(), BATCH_OF_CACHE),
+        200, "[null]");
+    put_entry(&scope, "key", "there", now_ms() + 600000);
+    fake.cacheq_is_behind = false;
+    fake_reach_cacheq(&fake);
+    expect_batch(finish(fd), 200, "there");
+}
+
 Test(services, a_stale_read_waits_for_nothing)
 {
     const struct scope scope = root_scope();
@@ -378,6 +406,12 @@ Test(services, who_waits_for_cluster_time_in_vain_is_told_so)
                        answer.body);
     answer_fini(&answer);
     expect_get("/readyz", NULL, 503, "NO_LEADER");
+    expect_get(BASE "/lock/list", fake_root(), 503, "NO_LEADER");
+    expect_batch(client_call(&fake, "POST", BASE "/batchget", fake_root(), BATCH_OF_CACHE), 503,
+                 "NO_LEADER");
+    expect_batch(client_call(&fake, "POST", BASE "/batchget?consistency=stale", fake_root(),
+                             "{\"keys\":[\"key\"]}"),
+                 200, "[null]");
 }
 
 static void expect_page(const char *query, const char *body)
@@ -408,4 +442,7 @@ Test(services, a_page_passes_over_so_many_entries_that_are_gone_and_no_more)
     expect_page("", page);
     expect_page("prefix=z", "{\"data\":[\"z\"]}");
     expect_page("offset=2", "{\"data\":[]}"); /* an offset may cost more */
+    expect_page("reverse=true", "{\"data\":[\"z\"],\"next\":\"k0000005\"}");
+    expect_page("reverse=true&after=k0000005", "{\"data\":[\"a\"]}");
+    expect_page("reverse=true&offset=2", "{\"data\":[]}");
 }

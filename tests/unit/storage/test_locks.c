@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "shm/locks.h"
+#include "shm/waiters.h"
 #include "storing.h"
 
 #define SESSION 0xa000
@@ -541,4 +542,44 @@ Test(locks, the_same_log_comes_to_the_same_state_whatever_is_restarted)
         memset(sequences, 0, sizeof(sequences));
         begin();
     }
+}
+
+static void count_waiter(const struct waiter_view *waiter, void *arg)
+{
+    (void)waiter;
+    ++*(unsigned *)arg;
+}
+
+/* As a gateway counts them at this time. */
+static unsigned count_live(const char *key, uint64_t at_ms)
+{
+    struct waiters_reader reader = {.waiters = storage.waiting.waiters,
+                                    .waiting = storage.waiting.waiting,
+                                    .now_ms = at_ms,
+                                    .lease_ms = QUEUE_WAIT_LEASE_MS};
+    struct lock_view lock;
+    unsigned live = 0;
+    storing_commit();
+    cr_assert_eq(map_write_begin(applier.map, &reader.txn), 0);
+    cr_assert_eq(lock_get(reader.txn, storage.locks, &scope, slice_text(key), &lock), 0);
+    cr_assert_eq(waiters_scan(&reader, lock.line, count_waiter, &live), 0);
+    map_write_abort(applier.map);
+    return live;
+}
+
+Test(locks, readers_leave_out_waiters_that_have_ended_but_are_not_removed_yet)
+{
+    const uint64_t began_ms = now_ms;
+    acquire("l", 60000, 1, "");
+    acquire("other", 60000, 1, "");
+    wait_for(SESSION, "l", 1, 500);
+    wait_for(DEAD_SESSION, "l", 1, 60000);
+    now_ms += 100;
+    wait_for(SESSION, "l", 1, 60000);
+    wait_for(SESSION, "other", 1, 60000);
+    cr_assert_eq(count_live("l", began_ms + 499), 3);
+    cr_assert_eq(count_live("l", began_ms + 500), 2);
+    cr_assert_eq(count_live("l", began_ms + QUEUE_WAIT_LEASE_MS), 1);
+    cr_assert_eq(count_live("l", now_ms + QUEUE_WAIT_LEASE_MS), 0);
+    cr_assert_eq(count_live("other", now_ms), 1);
 }
