@@ -211,7 +211,7 @@ static int client_report_refusal(const struct call *call, const struct target *t
 
 static bool client_is_write(const struct call *call)
 {
-    return call->body || call->text || call->upload;
+    return !call->is_read && (call->body || call->text || call->upload);
 }
 
 /* Reports a response that no INSI server sends. A proxy may still have passed a write on. */
@@ -313,7 +313,12 @@ static int client_report_unsent(struct client *client, const struct call *call,
     for (unsigned i = 0; i < round->made; i++) {
         if (round->attempts[i].error != E_UPGRADE_PENDING)
             continue;
-        if (call->level > 0)
+        if (call->needs_strict)
+            print_error(
+                "Error",
+                "%s is too old for these flags; ask a node that is upgraded (UPGRADE_PENDING)",
+                round->attempts[i].target->name);
+        else if (call->level > 0)
             print_error("Error", "the cluster cannot do this until all nodes are upgraded; nothing "
                                  "was written (UPGRADE_PENDING)");
         else if (call->conditions)

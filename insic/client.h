@@ -58,11 +58,13 @@ struct call {
     /* Time for which the request keeps its place in a line, if that is more than hold_ms. insic
      * then gives up, and the outcome is unknown. */
     uint64_t line_ms;
-    bool is_urgent;  /* the caller soon tries again, so the call waits for nothing but responses */
-    bool is_leased;  /* a pop with a lease, which takes an idempotency key */
-    bool raw;        /* print the member without a newline */
-    bool is_text;    /* the response is text: a JSON string in *out, never printed */
-    bool keep_quiet; /* do not print the response with -o json, unless it is a refusal */
+    bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
+    bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
+    bool needs_strict; /* a read with parameters that older servers ignore; they are passed over */
+    bool is_leased;    /* a pop with a lease, which takes an idempotency key */
+    bool raw;          /* print the member without a newline */
+    bool is_text;      /* the response is text: a JSON string in *out, never printed */
+    bool keep_quiet;   /* do not print the response with -o json, unless it is a refusal */
 };
 
 /* Returns 0 with the response in *out; the caller decrefs it. Otherwise it has reported the error:

@@ -26,6 +26,8 @@
     "server."
 #define EXACT_HELP "--exact: a sum below 0 is a conflict, and changes nothing."
 
+#define RANGE_FLAGS .more_flags = "[--from KEY] [--to KEY] [--reverse] [--details]"
+
 #define DELETE_USAGE "<key> [--prefix] [--all]"
 #define DELETE_HELP                                                                                \
     "This also succeeds if the key does not exist.\n"                                              \
@@ -69,8 +71,17 @@ const struct insic_command command_table[] = {
      "Prints one key per line, in byte order. The prefix '' stands for all keys. Without a limit\n"
      "insic prints 100 keys, and reports on stderr if more follow. --values: print each key, a "
      "tab\n"
-     "and its value.",
-     .run = command_iterate},
+     "and its value.\n"
+     "--from KEY: only this key and those above it. --to KEY: only keys below this one.\n"
+     "--reverse: begin with the highest key.\n"
+     "--details: print a tab after each key, and the index of its last write; in the cache, the\n"
+     "seconds that it has left.",
+     .run = command_iterate, RANGE_FLAGS},
+    {"batchget", "<key>...", TOKEN,
+     "print several values, all from one moment\n"
+     "Prints each of up to 1000 keys, a tab and its value. A key that does not exist is an error,\n"
+     "but insic still prints the others.",
+     .run = command_batchget},
     {"batchset", "<file.json>", TOKEN,
      "set many keys in one write: all or none\n"
      "The file (or stdin, for '-') has [{\"key\":\"a\",\"value\":\"1\"}, ...], or one such object "
@@ -118,7 +129,10 @@ const struct insic_command command_table[] = {
     {"cache iterate", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the keys of cache entries\n"
      "The arguments are those of 'iterate prefix'.",
-     .run = command_cache_iterate},
+     .run = command_cache_iterate, RANGE_FLAGS},
+    {"cache batchget", "<key>...", TOKEN,
+     "print several cache entries\nThe arguments are those of 'batchget'.",
+     .run = command_cache_batchget},
     {"cache delete", DELETE_USAGE, TOKEN, "delete a cache entry\n" DELETE_HELP,
      .path = "/cache/delete", BODY(KEY_FIELD), OF_KEY, .conditions = IF_ENTRY},
     {"atomic new", "<key> [true|false] [--value N]", TOKEN,
@@ -139,9 +153,15 @@ const struct insic_command command_table[] = {
     {"atomic iterate", "<prefix> [offset] [limit] [--values]", TOKEN,
      "print the names of counters\n"
      "The arguments are those of 'iterate prefix'.",
-     .run = command_atomic_iterate},
+     .run = command_atomic_iterate, RANGE_FLAGS},
+    {"atomic batchget", "<key>...", TOKEN,
+     "print several counters\nA counter that does not exist counts as 0.",
+     .run = command_atomic_batchget},
     {"atomic delete", DELETE_USAGE, TOKEN, "delete a counter\n" DELETE_HELP,
      .path = "/atomic/delete", BODY(KEY_FIELD), OF_COUNTER, .conditions = IF_ANY},
+    {"lock list", "[prefix]", TOKEN,
+     "list locks with their holders\nEach holder has a line. TTL is in seconds.",
+     .run = command_lock_list},
     {"lock", "<key> [--ttl 30s] [--wait 10s] -- <command>...", TOKEN,
      "run a command while holding a lock\n"
      "insic renews the lock, and releases it when the command has ended. If it cannot renew the "
@@ -394,6 +414,14 @@ void command_print_help(FILE *out, const struct insic_command *command)
             fprintf(out, "  %s\n", command_conditions[i].help);
 }
 
+/* No command has both. */
+static const char *command_more_usage(const struct insic_command *command)
+{
+    if (command->conditions)
+        return command->conditions;
+    return command->more_flags ? command->more_flags : "";
+}
+
 void command_print_overview(FILE *out)
 {
     fputs("insic - the command line of INSI\n"
@@ -408,8 +436,8 @@ void command_print_overview(FILE *out)
             width = 0;
         }
         fprintf(out, "%*s%.*s\n", 44 - width, "", (int)strcspn(command->help, "\n"), command->help);
-        if (command->conditions)
-            fprintf(out, "      %s\n", command->conditions);
+        if (command_more_usage(command)[0])
+            fprintf(out, "      %s\n", command_more_usage(command));
     }
     fputs("  help [command]                            explain one command\n"
           "\n"
@@ -528,7 +556,7 @@ static int command_run_one(const struct options *options, const struct insic_com
     plain_from = plain_from > name_words ? plain_from - name_words : 0;
     char usage[COMMAND_USAGE_BYTES];
     CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s", command->arguments,
-                           command->conditions ? command->conditions : "") < sizeof(usage));
+                           command_more_usage(command)) < sizeof(usage));
     int error = arguments_parse(&arguments, usage, words, count, plain_from);
     error = error ? error : command_check_count(command, &arguments);
     unsigned own =
@@ -577,6 +605,8 @@ int command_run(const struct options *options)
     if (strcmp(words[0], "help") == 0)
         return command_help(words + 1, count - 1);
     const struct insic_command *command = command_find(words, count, &used);
+    if (command && command->run == command_lock_list && options->plain_from != UINT_MAX)
+        command = command_find(words, 1, &used); /* "lock list -- make" takes the lock "list" */
     if (command && command_asks_for_help(words + used, count - used))
         return command_help(words, used);
     if (!command && command_is_group(words[0]) && command_asks_for_help(words + 1, count - 1))

@@ -40,6 +40,7 @@ struct insic_command {
      * the command is one call of the API, described by the members below (command_call). */
     int (*run)(struct client *client, struct arguments *arguments);
     const char *alone;      /* a flag with which the command needs no server; client is NULL then */
+    const char *more_flags; /* that do not fit on the line of the usage text; NULL: none */
     const char *conditions; /* more of the usage text: the flags of condition.h; NULL: none */
 
     const char *path;                                /* "/set" */
@@ -113,6 +114,9 @@ int command_cache_iterate(struct client *client, struct arguments *arguments);
 int command_atomic_iterate(struct client *client, struct arguments *arguments);
 int command_export(struct client *client, struct arguments *arguments);
 int command_import(struct client *client, struct arguments *arguments);
+int command_batchget(struct client *client, struct arguments *arguments);
+int command_cache_batchget(struct client *client, struct arguments *arguments);
+int command_atomic_batchget(struct client *client, struct arguments *arguments);
 int command_batchset(struct client *client, struct arguments *arguments);
 int command_batchdelete(struct client *client, struct arguments *arguments);
 int command_queue_new(struct client *client, struct arguments *arguments);
@@ -126,6 +130,7 @@ int command_blob_stat(struct client *client, struct arguments *arguments);
 int command_blob_delete(struct client *client, struct arguments *arguments);
 int command_blob_list(struct client *client, struct arguments *arguments);
 int command_lock(struct client *client, struct arguments *arguments);
+int command_lock_list(struct client *client, struct arguments *arguments);
 int command_holders(struct client *client, struct arguments *arguments);
 int command_publish(struct client *client, struct arguments *arguments);
 int command_subscribe(struct client *client, struct arguments *arguments);

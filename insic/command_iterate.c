@@ -20,6 +20,9 @@
 struct iteration {
     const char *path, *prefix;
     uint64_t offset, limit, printed;
+    const char *from, *to; /* NULL: no bound */
+    const char *detail;    /* the member of each item that --details prints; NULL: none */
+    bool reverse;
     bool values;  /* print them, too */
     bool exports; /* print each item as a line of JSON */
     char *after;  /* where the next page begins; NULL: the first page, or no more keys */
@@ -46,13 +49,26 @@ static void iterate_print_item(const struct iteration *iteration, const json_t *
         putchar('\n');
         return;
     }
-    if (iteration->values) {
-        print_json_value(stdout, json_object_get(item, "key"));
+    print_json_value(stdout, json_is_string(item) ? item : json_object_get(item, "key"));
+    if (iteration->detail) {
         putchar('\t');
-        item = json_object_get(item, "value");
+        print_json_value(stdout, json_object_get(item, iteration->detail));
     }
-    print_json_value(stdout, item);
+    if (iteration->values) {
+        putchar('\t');
+        print_json_value(stdout, json_object_get(item, "value"));
+    }
     putchar('\n');
+}
+
+static bool iterate_is_item(const struct iteration *iteration, const json_t *item)
+{
+    if (!iteration->values && !iteration->detail)
+        return json_is_string(item);
+    const json_t *value = json_object_get(item, "value");
+    return json_is_string(json_object_get(item, "key")) &&
+           (!iteration->values || json_is_string(value) || json_is_integer(value)) &&
+           (!iteration->detail || json_is_number(json_object_get(item, iteration->detail)));
 }
 
 /* Checks the items, and decodes their values unless they are printed as JSON. */
@@ -62,11 +78,7 @@ static bool iterate_read_items(const struct iteration *iteration, const json_t *
     json_t *item;
     json_array_foreach(items, index, item)
     {
-        const json_t *value = json_object_get(item, "value");
-        bool good = iteration->values ? json_is_string(json_object_get(item, "key")) &&
-                                            (json_is_string(value) || json_is_integer(value))
-                                      : json_is_string(item);
-        if (!good || (!iteration->exports && !value_decode(item)))
+        if (!iterate_is_item(iteration, item) || (!iteration->exports && !value_decode(item)))
             return false;
     }
     return json_is_array(items);
@@ -84,6 +96,19 @@ static void iterate_take_page(struct iteration *iteration, const json_t *answer,
     iteration->after = next ? mem_copy_string(next) : NULL;
 }
 
+/* The parameters that servers before 0.4.0 ignore. */
+static void iterate_add_range(struct buf *query, const struct iteration *iteration)
+{
+    if (iteration->from)
+        url_add_text(query, "from", iteration->from);
+    if (iteration->to)
+        url_add_text(query, "to", iteration->to);
+    if (iteration->reverse)
+        url_add_text(query, "reverse", "true");
+    if (iteration->detail)
+        url_add_text(query, "details", "true");
+}
+
 /* Fetches and prints one page. */
 static int iterate_page(struct client *client, struct iteration *iteration)
 {
@@ -92,6 +117,9 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     uint64_t left = iteration->limit - iteration->printed;
     buf_init(&query, ITERATE_QUERY_BYTES_MAX);
     url_add_text(&query, "prefix", iteration->prefix);
+    const size_t plain_len = query.len;
+    iterate_add_range(&query, iteration);
+    const bool has_range = query.len > plain_len;
     if (iteration->after)
         url_add_text(&query, "after", iteration->after);
     else
@@ -102,6 +130,7 @@ static int iterate_page(struct client *client, struct iteration *iteration)
     CHECK(buf_append_byte(&query, '\0') == 0);
     const struct call call = {.path = iteration->path,
                               .query = (const char *)query.data,
+                              .needs_strict = has_range,
                               .keep_quiet = iteration->exports};
     int error = client_call(client, &call, &answer);
     buf_fini(&query);
@@ -130,12 +159,33 @@ static int iterate_pages(struct client *client, struct iteration *iteration)
     return error;
 }
 
+/* The offset is only right with the same range and order. */
+static void iterate_note_more(const struct iteration *iteration, const char *command)
+{
+    struct buf flags;
+    buf_init(&flags, ITERATE_QUERY_BYTES_MAX);
+    if (iteration->from)
+        buf_printf(&flags, " --from '%s'", iteration->from);
+    if (iteration->to)
+        buf_printf(&flags, " --to '%s'", iteration->to);
+    if (iteration->reverse)
+        buf_append_text(&flags, " --reverse");
+    CHECK(buf_append_byte(&flags, '\0') == 0);
+    print_note("Note: more keys follow; continue with: insic %s '%s' %" PRIu64 "%s", command,
+               iteration->prefix, iteration->offset + iteration->printed, (const char *)flags.data);
+    buf_fini(&flags);
+}
+
 static int iterate_run(struct client *client, struct arguments *arguments, const char *path,
-                       const char *command)
+                       const char *command, const char *detail)
 {
     struct iteration iteration = {.path = path,
                                   .prefix = arguments->list[0],
                                   .limit = ITERATE_LIMIT_DEFAULT,
+                                  .from = arguments_flag(arguments, "--from"),
+                                  .to = arguments_flag(arguments, "--to"),
+                                  .detail = arguments_flag(arguments, "--details") ? detail : NULL,
+                                  .reverse = arguments_flag(arguments, "--reverse"),
                                   .values = arguments_flag(arguments, "--values")};
     unsigned count = arguments->count;
     if (count > 1 && iterate_number(&iteration.offset, arguments->list[1], "offset", 0) != 0)
@@ -144,25 +194,24 @@ static int iterate_run(struct client *client, struct arguments *arguments, const
         return E_USAGE;
     int error = iterate_pages(client, &iteration);
     if (!error && iteration.after && count < 3)
-        print_note("Note: more keys follow; continue with: insic %s '%s' %" PRIu64, command,
-                   iteration.prefix, iteration.offset + iteration.printed);
+        iterate_note_more(&iteration, command);
     free(iteration.after);
     return error;
 }
 
 int command_iterate(struct client *client, struct arguments *arguments)
 {
-    return iterate_run(client, arguments, "/iterate/prefix", "iterate prefix");
+    return iterate_run(client, arguments, "/iterate/prefix", "iterate prefix", "index");
 }
 
 int command_cache_iterate(struct client *client, struct arguments *arguments)
 {
-    return iterate_run(client, arguments, "/cache/iterate/prefix", "cache iterate");
+    return iterate_run(client, arguments, "/cache/iterate/prefix", "cache iterate", "ttl");
 }
 
 int command_atomic_iterate(struct client *client, struct arguments *arguments)
 {
-    return iterate_run(client, arguments, "/atomic/iterate/prefix", "atomic iterate");
+    return iterate_run(client, arguments, "/atomic/iterate/prefix", "atomic iterate", "index");
 }
 
 int command_export(struct client *client, struct arguments *arguments)

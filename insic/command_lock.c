@@ -357,3 +357,31 @@ int command_holders(struct client *client, struct arguments *arguments)
     json_decref(answer);
     return error;
 }
+
+/* Adds a row for each holder, or one without a holder if the lock has only waiters. */
+static void lock_add_rows(json_t *rows, json_t *lock)
+{
+    const json_t *holders = json_object_get(lock, "holders");
+    if (json_array_size(holders) == 0)
+        json_array_append(rows, lock);
+    for (size_t i = 0; i < json_array_size(holders); i++) {
+        json_t *row = json_copy(json_array_get(holders, i));
+        json_object_update(row, lock);
+        json_array_append_new(rows, row);
+    }
+}
+
+int command_lock_list(struct client *client, struct arguments *arguments)
+{
+    static const char *const members[] = {"key", "waiting", "fence", "ttl", "owner", NULL};
+    static const char *const titles[] = {"KEY", "WAITING", "FENCE", "TTL", "OWNER", NULL};
+    json_t *locks = json_array(), *rows = json_array();
+    int error = command_fetch_list(client, "/lock/list", arguments, locks);
+    for (size_t i = 0; i < json_array_size(locks); i++)
+        lock_add_rows(rows, json_array_get(locks, i));
+    if (!error && !client->options->json)
+        print_table(stdout, rows, members, titles);
+    json_decref(rows);
+    json_decref(locks);
+    return error;
+}

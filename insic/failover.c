@@ -35,6 +35,11 @@ struct failover {
     bool is_repeated; /* the write may have happened, so its request must stay the same */
 };
 
+static bool failover_writes_body(const struct failover *failover)
+{
+    return failover->body && !failover->call->is_read;
+}
+
 static uint64_t failover_least(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
@@ -168,7 +173,7 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     uint64_t first_ms = FAILOVER_FIRST_SHARE(failover->timeout_ms);
     request->timeout_ms = failover_rest_ms(failover);
     request->connect_ms = share_ms;
-    request->stall_ms = !request->body && left > 1 ? share_ms : 0;
+    request->stall_ms = !failover_writes_body(failover) && left > 1 ? share_ms : 0;
     if (call->line_ms > 0) {
         request->timeout_ms = call->hold_ms + failover->timeout_ms;
         request->end_ms = failover->deadline_ms;
@@ -186,7 +191,8 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     struct client *client = failover->client;
     const struct call *call = failover->call;
     char path[CLIENT_PATH_BYTES];
-    if ((failover->body || call->level > 0) && !failover_prepare_write(failover, attempt, left))
+    if ((failover_writes_body(failover) || call->level > 0) &&
+        !failover_prepare_write(failover, attempt, left))
         return;
     CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API,
                            failover->uses_checks ? "/transaction" : call->path) < sizeof(path));
@@ -197,7 +203,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         .token = call->token ? call->token : client->token,
         .method = call->method,
         .header = call->header,
-        .is_strict = call->body != NULL || (call->upload && call->level > 0),
+        .is_strict = call->body != NULL || call->needs_strict || (call->upload && call->level > 0),
         .body = failover->uses_checks ? &failover->checks->body : failover->body,
         .upload = call->upload,
         .key = client->has_keys && failover->key[0] ? failover->key : NULL};
@@ -209,6 +215,9 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     attempt->error = http_send(client->http, &request, &attempt->answer);
     if (!attempt->error && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);
+    if (!attempt->error && attempt->answer.status == 200 && call->needs_strict &&
+        !attempt->answer.is_strict)
+        attempt->error = E_UPGRADE_PENDING;
 }
 
 /* After a NO_LEADER that took long, there is no time for a second one, and the outcome of the write
@@ -217,7 +226,7 @@ static bool failover_is_worth_trying(const struct failover *failover,
                                      const struct failover_round *round,
                                      struct client_attempt *attempt, unsigned left)
 {
-    if (!round->counts || !failover->body || failover->is_repeated ||
+    if (!round->counts || !failover_writes_body(failover) || failover->is_repeated ||
         failover_rest_ms(failover) > FAILOVER_FIRST_SHARE(failover->timeout_ms))
         return true;
     failover_probe(failover, CLIENT_API "/readyz", attempt, left);
@@ -247,7 +256,8 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
             client->first = index;
             break;
         }
-        if (attempt->error && (failover->body || failover->call->upload) && attempt->answer.sent) {
+        if (attempt->error && (failover_writes_body(failover) || failover->call->upload) &&
+            attempt->answer.sent) {
             round->counts = attempt;
             client->first = (index + 1) % count;
             break;
@@ -323,7 +333,7 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
         begin_ms + (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
-    if (failover_takes_key(call, body)) {
+    if (!call->is_read && failover_takes_key(call, body)) {
         uint8_t bytes[FAILOVER_KEY_BYTES];
         token_random(bytes, sizeof(bytes));
         hash_hex(bytes, sizeof(bytes), failover.key);

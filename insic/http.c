@@ -186,13 +186,15 @@ static void http_copy_header(struct insic_http *http, const char *name, char *ou
 
 static void http_take_headers(struct insic_http *http, struct http_answer *answer)
 {
-    char retry[2] = "";
+    char retry[2] = "", preference[32] = "";
     curl_off_t retry_s = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
     http_copy_header(http, "Retry-After", retry, sizeof(retry));
     if (answer->status == 429 && retry[0] && retry_s < INT_MAX / 1000)
         answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
+    http_copy_header(http, "Preference-Applied", preference, sizeof(preference));
+    answer->is_strict = strstr(preference, "handling=strict") != NULL;
     http_copy_header(http, "Insi-Node", answer->node, sizeof(answer->node));
     http_copy_header(http, "Insi-Absent", answer->absent, sizeof(answer->absent));
 }

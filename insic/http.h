@@ -73,6 +73,7 @@ struct http_answer {
     bool sent;         /* without a response: a part of the request may have reached the server */
     bool is_down;      /* without a response: the name is unknown, or the connection failed */
     char problem[512]; /* without a response: the reason */
+    bool is_strict;    /* the server confirms that it has ignored no field or parameter */
     uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
     /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */

@@ -84,7 +84,9 @@ Test(command, no_name_stands_twice_or_hides_another)
     for (const struct insic_command *a = command_table; a->name; a++)
         for (const struct insic_command *b = command_table; b < a; b++) {
             cr_expect_str_neq(a->name, b->name);
-            cr_expect_not(command_is_group(a->name) || command_is_group(b->name));
+            const size_t len = strlen(b->name); /* the first row that fits is taken */
+            cr_expect_not(strncmp(a->name, b->name, len) == 0 && a->name[len] == ' ', "%s",
+                          a->name);
         }
 }
 
