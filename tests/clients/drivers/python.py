@@ -130,12 +130,20 @@ def add_calls(tx, calls):
     return tx
 
 
+BLOB = ("size", "content_type", "content_disposition", "cache_control")
+LENGTH = ("ready", "leased", "delayed", "oldest", "paused")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
     "Job": ("value", "attempt"),
     "Lock": ("fence",),
     "RateLimit": ("allowed", "remaining", "retry_after"),
-    "BlobInfo": ("key", "size", "content_type"),
+    "BlobInfo": ("key", "index", *BLOB),
+    "Download": BLOB,
+    "QueueLength": LENGTH,
+    "QueueInfo": ("name", "lease", "max_attempts", "dead", *LENGTH),
+    "Item": ("id", "value", "attempts", "age", "due", "error", "origin"),
+    "LockInfo": ("key", "holders", "waiting"),
+    "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),
 }
 
@@ -144,8 +152,8 @@ def show(thing):
     if isinstance(thing, list):
         return [show(item) for item in thing]
     if names := SHOWN.get(type(thing).__name__):
-        return {name: getattr(thing, name) for name in names}
-    return thing if isinstance(thing, str | int | dict) else None
+        return {name: show(getattr(thing, name)) for name in names}
+    return thing if isinstance(thing, str | bytes | int | float | dict) else None
 
 
 def items_of(item):
@@ -183,13 +191,17 @@ async def perform(request, on, op, arguments):
         case "connect":
             return (insi.aio if IS_ASYNC else insi).connect(**arguments)
         case "update":
-            change = callback(lambda value: ask(request, value=value))
+            change = callback(lambda entry: ask(request, value=entry and entry.value))
             return await done(on.update(arguments["key"], change))
         case "tx":
             commit = await done(add_calls(on.tx(), arguments["calls"]).commit())
-            pairs = zip(arguments["calls"], commit.results, strict=True)
-            reads = [show(result) for call, result in pairs if call["op"] == "get"]
-            return {"index": commit.index, "reads": reads}
+            pairs = list(zip(arguments["calls"], commit.results, strict=True))
+            return {
+                "index": commit.index,
+                "reads": [show(result) for call, result in pairs if call["op"] == "get"],
+                "ids": [result for call, result in pairs if call["op"] == "push"],
+                "numbers": [str(result) for call, result in pairs if call["op"] == "counter_get"],
+            }
         case "subscribe" | "watch":
             stream = await done(getattr(on, op)(**arguments))
             on_stop(request, stream.close)
@@ -205,6 +217,8 @@ async def perform(request, on, op, arguments):
             on_stop(request, asyncio.current_task().cancel)
             with contextlib.suppress(asyncio.CancelledError):
                 await on.work(handler, **arguments)
+        case "job.id":
+            return on.id
         case "lock.lost":
             return on.lost.is_set()
         case "mirror.read":
@@ -213,9 +227,10 @@ async def perform(request, on, op, arguments):
             with open(arguments.pop("file"), "rb") as file:  # noqa: ASYNC230
                 await done(on.blobs.put(content=file, **arguments))
         case "blobs.get":
-            if download := await done(on.blobs.get(arguments["key"])):
-                await save(download, arguments["file"])
-            return bool(download)
+            path = arguments.pop("file")
+            if download := await done(on.blobs.get(**arguments)):
+                await save(download, path)
+            return download
         case "admin.backup":
             await save(await done(on.admin.backup()), arguments["file"])
         case "admin.list_keys":
@@ -223,10 +238,10 @@ async def perform(request, on, op, arguments):
         case _:
             if group == "counter":
                 on = on.counter(arguments.pop("key"))
-            elif group in ("cache", "blobs", "admin"):
+            elif group in ("cache", "counters", "blobs", "admin"):
                 on = getattr(on, group)
             result = await done(getattr(on, name)(**arguments))
-            if name == "list":
+            if name in ("list", "items", "queues", "locks"):
                 return [item async for item in each(result)]
             return str(result) if group == "counter" or op == "cache.add" else result
 

@@ -13,6 +13,7 @@ from ._sync import (
     Cache,
     Client,
     Counter,
+    Counters,
     Download,
     Job,
     Lock,
@@ -24,7 +25,7 @@ from ._sync import (
     connect,
 )
 from ._tx import Commit
-from ._values import Entry, RateLimit, Value
+from ._values import Entry, Holder, Item, LockInfo, QueueInfo, QueueLength, RateLimit, Value
 from .errors import (
     ApiKeyNotFound,
     AuthenticationFailed,
@@ -91,6 +92,7 @@ __all__ = [
     "Commit",
     "Conflict",
     "Counter",
+    "Counters",
     "Deleted",
     "Download",
     "Entry",
@@ -98,13 +100,16 @@ __all__ = [
     "Event",
     "Forbidden",
     "Gap",
+    "Holder",
     "Insufficient",
     "Internal",
+    "Item",
     "Job",
     "KeyReused",
     "KeyTooLong",
     "LeaseLost",
     "Lock",
+    "LockInfo",
     "LockLost",
     "Lost",
     "MethodNotAllowed",
@@ -118,6 +123,8 @@ __all__ = [
     "PreconditionFailed",
     "Queue",
     "QueueEmpty",
+    "QueueInfo",
+    "QueueLength",
     "QueueNotFound",
     "QuotaExceeded",
     "RangeNotSatisfiable",

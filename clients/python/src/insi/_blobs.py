@@ -1,6 +1,8 @@
 """Blobs, which pass through memory one chunk at a time."""
 
+import base64
 import io
+import re
 import threading
 from collections.abc import AsyncIterable, AsyncIterator, Iterable
 from dataclasses import dataclass
@@ -25,10 +27,17 @@ class BlobInfo:
     size: int
     content_type: str
     index: int
+    content_disposition: str | None = None
+    cache_control: str | None = None
 
 
 def _info(item: Json) -> BlobInfo:
-    return BlobInfo(item["key"], item["bytes"], item["content_type"], item["index"])
+    stored = item.get("content_disposition"), item.get("cache_control")
+    return BlobInfo(item["key"], item["bytes"], item["content_type"], item["index"], *stored)
+
+
+def _if_match(index: int | None) -> dict[str, str]:
+    return {} if index is None else {"If-Match": f'"{index}"'}
 
 
 def _path(key: str) -> str:
@@ -102,22 +111,28 @@ class Download(Closing):
         if "Content-Length" not in headers:  # without it, a truncated body would look complete
             reply.response.close()
             raise errors.BadResponse(f"{reply.endpoint} sent a download without its length")
-        self.size = int(headers["Content-Length"])
+        length = int(headers["Content-Length"])
+        part = re.fullmatch(r"bytes (\d+)-\d+/(\d+)", headers.get("Content-Range", ""))
+        self.size = int(part[2]) if part else length
+        """The size of the whole blob, also if this is a part of it."""
         self.content_type = headers.get("Content-Type", "")
+        self.content_disposition = headers.get("Content-Disposition")
+        self.cache_control = headers.get("Cache-Control")
         self._etag = headers.get("ETag")
         self._session, self._path, self._reply = session, path, reply
-        self._received = 0
+        self._offset = int(part[1]) if part else 0
+        self._end = self._offset + length
         self._rest = bytearray()
         self._is_closed = False
 
     async def _receive(self) -> bytes:
         resumes = 0
-        while self._received < self.size:
+        while self._offset < self._end:
             if self._is_closed:
                 raise errors.Closed("the download is closed")
             try:
                 if chunk := await self._reply.response.read(2 * ATTEMPT_TIMEOUT):
-                    self._received += len(chunk)
+                    self._offset += len(chunk)
                     return chunk
             except NetworkError:
                 pass
@@ -126,9 +141,9 @@ class Download(Closing):
             resumes += 1
             if not self._etag or resumes > _RESUMES_WITHOUT_PROGRESS:
                 raise errors.Unavailable(
-                    f"the download ended at {self._received} of {self.size} bytes"
+                    f"the download ended at {self._offset} of {self.size} bytes"
                 )
-            headers = {"Range": f"bytes={self._received}-", "If-Match": self._etag}
+            headers = {"Range": f"bytes={self._offset}-{self._end - 1}", "If-Match": self._etag}
             request = Request("GET", self._path, headers=headers, streams=True)
             self._reply = await self._session.send(request)
             if self._reply.response.status != 206:
@@ -171,32 +186,64 @@ class Blobs:
         content: Content | AsyncIterable[bytes],
         *,
         content_type: str = "application/octet-stream",
+        content_disposition: str | None = None,
+        cache_control: str | None = None,
+        sha256: bytes | None = None,
         if_absent: bool = False,
         if_index: int | None = None,
     ) -> int:
         """Stores bytes, a binary file or chunks of bytes, and returns the blob's index.
 
-        Raises PreconditionFailed if `if_absent` or `if_index` does not hold.
+        Downloads get `content_disposition` and `cache_control` as headers. Raises BadRequest unless
+        the content arrives with the digest `sha256`, and PreconditionFailed if `if_absent` or
+        `if_index` does not hold.
         """
+        digest = None if sha256 is None else f"sha-256=:{base64.b64encode(sha256).decode()}:"
         upload = _Upload(self._session.runtime, content)
-        headers = {
+        optional = {
             "Content-Type": content_type,
+            "Content-Disposition": content_disposition,
+            "Cache-Control": cache_control,
+            "Content-Digest": digest,
             "Content-Length": None if upload.size is None else str(upload.size),
             "If-None-Match": "*" if if_absent else None,
-            "If-Match": None if if_index is None else f'"{if_index}"',
         }
-        request = Request("PUT", _path(key), None, present(**headers), upload, writes=True)
+        headers = present(**optional) | _if_match(if_index)
+        for name, text in headers.items():
+            if not (text.isascii() and text.isprintable()):
+                raise ValueError(f"{name} must be printable ASCII: {text!r}")
+        if content_disposition or cache_control or digest:
+            await self._session.need_level_3("a blob with a digest or stored headers")
+        request = Request("PUT", _path(key), None, headers, upload, writes=True)
         return int((await self._session.send(request)).json["index"])
 
-    async def get(self, key: str) -> Download | None:
-        """Begins a download, or returns None if the blob does not exist."""
+    async def get(self, key: str, *, offset: int = 0, length: int | None = None) -> Download | None:
+        """Begins a download, or returns None if the blob does not exist.
+
+        It has up to `length` bytes from `offset` on. A part without any raises RangeNotSatisfiable.
+        """
+        if offset < 0 or (length is not None and length < 1):
+            raise ValueError(f"offset must be at least 0, and length 1: {offset}, {length}")
+        request = Request("GET", _path(key), streams=True)
+        if offset or length:
+            request.headers["Range"] = f"bytes={offset}-{offset + length - 1 if length else ''}"
         try:
-            reply = await self._session.send(Request("GET", _path(key), streams=True))
+            reply = await self._session.send(request)
         except errors.NotFound as error:
             if error.reason == "path":
                 raise
             return None
+        if request.headers and reply.response.status != 206:
+            reply.response.close()
+            raise errors.BadResponse(f"{reply.endpoint} has ignored the range")
         return Download(self._session, _path(key), reply)
+
+    def url(self, key: str, token: str) -> str:
+        """The address of a blob for a web page, without any I/O.
+
+        Whoever sees it has `token`, so pass an API key that may only read, within a prefix.
+        """
+        return f"{self._session.endpoint}{_path(key)}?token={quote(token, safe='')}"
 
     async def stat(self, key: str) -> BlobInfo | None:
         """Describes a blob, or returns None if it does not exist."""
@@ -204,9 +251,10 @@ class Blobs:
         found = (await self._session.read("/blobs", prefix=key, limit="1"))["data"]
         return _info(found[0]) if found and found[0]["key"] == key else None
 
-    async def delete(self, key: str) -> None:
-        """Deletes a blob, if it exists."""
-        await self._session.send(Request("DELETE", _path(key), writes=True))
+    async def delete(self, key: str, *, if_index: int | None = None) -> None:
+        """Deletes a blob, if it exists. Raises PreconditionFailed if `if_index` does not hold."""
+        request = Request("DELETE", _path(key), headers=_if_match(if_index), writes=True)
+        await self._session.send(request)
 
     async def list(self, prefix: str = "") -> AsyncIterator[BlobInfo]:
         """The blobs whose keys begin with `prefix`, in byte order."""

@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from typing import Any, Self
 from urllib.parse import parse_qsl, quote
 
@@ -10,14 +10,25 @@ from . import _lock, _streams, errors
 from ._admin import Admin
 from ._background import FATAL, Background, Closing, Opening, OpeningStream, close_session
 from ._blobs import Blobs
-from ._data import Cache, Counter, Values
+from ._data import Cache, Counter, Counters, Values
 from ._lock import Lock
 from ._queue import Queue
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
 from ._streams import Changes, Event, Gap, Mirror, Stream
 from ._tx import event_body
-from ._values import Json, Kind, RateLimit, Value, encode, present
+from ._values import (
+    Holder,
+    Json,
+    Kind,
+    LockInfo,
+    QueueInfo,
+    RateLimit,
+    Value,
+    encode,
+    length_fields,
+    present,
+)
 
 # The server ignores an idempotency key here, so the client must not repeat these.
 _WITHOUT_IDEMPOTENCY = ("/admin/", "/alias/", "/blob", "/join")
@@ -30,6 +41,7 @@ class Client(Values, Closing):
     def __init__(self, session: Session) -> None:
         super().__init__(session)
         self.cache = Cache(session)
+        self.counters = Counters(session)
         self.blobs = Blobs(session)
         self.admin = Admin(session)
 
@@ -57,6 +69,12 @@ class Client(Values, Closing):
             self._session, name, present(lease=lease, max_attempts=max_attempts, dead=dead)
         )
 
+    async def queues(self, prefix: str = "") -> AsyncIterator[QueueInfo]:
+        """The queues whose names begin with `prefix`."""
+        async for queue in self._session.pages("/queue/list", prefix=prefix):
+            settings: Json = {name: queue.get(name) for name in ("lease", "max_attempts", "dead")}
+            yield QueueInfo(*length_fields(queue), name=queue["key"], **settings)
+
     def lock(
         self,
         key: str,
@@ -73,6 +91,12 @@ class Client(Values, Closing):
         """
         return Opening(lambda: _lock.acquire(self._session, key, ttl, wait, owner, limit))
 
+    async def locks(self, prefix: str = "") -> AsyncIterator[LockInfo]:
+        """The locks whose keys begin with `prefix`, and that somebody holds or waits for."""
+        async for lock in self._session.pages("/lock/list", prefix=prefix):
+            holders = [Holder(one["owner"], one["fence"], one["ttl"]) for one in lock["holders"]]
+            yield LockInfo(lock["key"], holders, lock["waiting"])
+
     async def publish(self, topic: str, data: Any) -> int:
         """Publishes bytes, or anything that JSON can hold. Returns the event's index."""
         reply = await self._session.send(write_request("/events", event_body(topic, data)))
@@ -85,10 +109,15 @@ class Client(Values, Closing):
         return OpeningStream(lambda: _streams.subscribe(self._session, topic, after))
 
     def watch(
-        self, prefix: str = "", *, of: Kind = "values", after: str | int | None = None
+        self,
+        prefix: str = "",
+        *,
+        of: Kind = "values",
+        exact: bool = False,
+        after: str | int | None = None,
     ) -> OpeningStream[Stream[Changes], Changes]:
-        """The keys that begin with `prefix`, and then every change of them."""
-        return OpeningStream(lambda: _streams.watch(self._session, prefix, of, after))
+        """The keys that begin with `prefix`, or with `exact` that one key, and their changes."""
+        return OpeningStream(lambda: _streams.watch(self._session, prefix, of, after, exact))
 
     def mirror(self, prefix: str = "", *, of: Kind = "values") -> Opening[Mirror]:
         """Loads the keys that begin with `prefix` into a mapping that stays current."""

@@ -1,22 +1,65 @@
 """Values, cache entries and counters."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+import builtins
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
 from . import errors
 from ._queue import Tx
 from ._session import Session, backoff, write_request
 from ._tx import as_insufficient, commit, make_call
-from ._values import Entry, Json, Kind, Value, encode, not_negative, read_entry
+from ._values import Entry, Json, Kind, Value, as_list, encode, kind_name, not_negative, read_entry
 
 
-class Keys:
-    """The calls that values and the cache have in common."""
+class Space:
+    """The calls for many keys, which values, the cache and counters have in common."""
 
     _kind: Kind
     _base: str
 
     def __init__(self, session: Session) -> None:
         self._session = session
+
+    async def get_many(self, keys: Iterable[str]) -> builtins.list[Entry | None]:
+        """The entry or None for each of up to 1000 keys, all of one moment."""
+        if not (keys := as_list(keys)):
+            return []
+        body = {"keys": keys, "of": kind_name(self._kind)}
+        request = write_request("/batchget", body, idempotent=False)
+        request.writes = False
+        pairs = zip(keys, (await self._session.send(request)).json["data"], strict=True)
+        return [item and read_entry(key, item, self._kind) for key, item in pairs]
+
+    async def list(
+        self,
+        prefix: str = "",
+        *,
+        start: str | None = None,
+        end: str | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+    ) -> AsyncIterator[Entry]:
+        """The entries whose keys begin with `prefix`, in byte order. This is not a snapshot.
+
+        `start <= key < end` narrows the list, also in `reverse`. It ends after `limit` entries.
+        """
+        bounds = {"from": start, "to": end, "reverse": "true" if reverse else None}
+        if any(bounds.values()):
+            await self._session.need_level_3("a list with start, end or reverse")
+        query = bounds | {"prefix": prefix, "values": "true", "details": "true"}
+        async for item in self._session.pages(self._base + "/iterate/prefix", limit, **query):
+            yield read_entry(item["key"], item, self._kind)
+
+    async def delete_prefix(self, prefix: str, *, all: bool = False) -> int:
+        """Deletes the keys that begin with `prefix`, in steps, and returns their number.
+
+        An empty prefix needs `all=True`.
+        """
+        body = {"prefix": prefix, "of": kind_name(self._kind), "all": all or None}
+        return await self._session.write_in_steps("/delete/prefix", "deleted", [body])
+
+
+class Keys(Space):
+    """The calls for one key that values and the cache have in common."""
 
     async def _write(self, path: str, key: str, body: Json, ttl: float | None = None) -> int:
         body["key"] = key
@@ -38,31 +81,6 @@ class Keys:
     async def delete(self, key: str) -> int:
         """Deletes a key, if it exists."""
         return await self._write("/delete", key, {})
-
-    async def list(self, prefix: str = "") -> AsyncIterator[Entry]:
-        """The entries whose keys begin with `prefix`, in byte order. This is not a snapshot."""
-        path = self._base + "/iterate/prefix"
-        async for item in self._session.pages(path, prefix=prefix, values="true"):
-            yield read_entry(item["key"], item, self._kind)
-
-    async def delete_prefix(self, prefix: str, *, all: bool = False) -> int:
-        """Deletes the keys that begin with `prefix`, in steps, and returns their number.
-
-        An empty prefix needs `all=True`.
-        """
-        deleted = 0
-        while True:
-            try:
-                step = await self._session.write(
-                    "/delete/prefix", prefix=prefix, of=self._kind, all=all or None
-                )
-            except errors.Unavailable as error:
-                if not deleted:
-                    raise
-                raise errors.OutcomeUnknown(f"deleted only {deleted} keys: {error}") from error
-            deleted += int(step["deleted"])
-            if not step["more"]:
-                return deleted
 
 
 class Values(Keys):
@@ -94,9 +112,9 @@ class Values(Keys):
         return self.tx().check(entry) if entry else self.tx().check(key, exists=False)
 
     async def update(
-        self, key: str, change: Callable[[Value | None], Value | None | Awaitable[Value | None]]
+        self, key: str, change: Callable[[Entry | None], Value | None | Awaitable[Value | None]]
     ) -> Entry | None:
-        """Replaces a value by `change(value)`, and returns the new entry.
+        """Replaces a value by `change(entry)`, and returns the new entry.
 
         None stands for a missing key, in both directions. `change` is called again whenever
         somebody else has written the key in between.
@@ -104,7 +122,7 @@ class Values(Keys):
         conflicts = 0
         while True:
             old = await self.get(key)
-            value = change(old.value if old else None)
+            value = change(old)
             if isinstance(value, Awaitable):
                 value = await value
             tx = self._unchanged(key, old)
@@ -153,6 +171,12 @@ class Cache(Keys):
         return int(
             (await self._session.write("/cache/bump", key=key, value=amount, ttl=ttl))["value"]
         )
+
+
+class Counters(Space):
+    """All counters. The value of an entry is the number's digits; `get_many` has no None."""
+
+    _kind, _base = "counters", "/atomic"
 
 
 class Counter:

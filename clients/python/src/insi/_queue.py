@@ -1,8 +1,9 @@
 """Queues, their jobs, and the worker that runs them."""
 
 import contextlib
-from collections.abc import Awaitable, Callable
-from typing import TypeAlias
+import traceback
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from typing import Literal, TypeAlias
 
 from . import errors
 from ._background import FATAL, OUTAGE, Background
@@ -11,14 +12,26 @@ from ._lock import Lock
 from ._runtime import Flag, Mailbox, log, now
 from ._session import Reply, Session, backoff, write_request
 from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call, with_queues
-from ._values import HasValue, Json, Value, decode, encode
+from ._values import (
+    HasValue,
+    Item,
+    Json,
+    QueueLength,
+    Value,
+    as_list,
+    decode,
+    encode,
+    length_fields,
+    read_item,
+)
 from ._waiting import wait_in_line
 
 DEFAULT_LEASE = 30.0
 
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
-_MAX_POP_COUNT = 1000
+_MAX_JOBS_A_CALL = 1000
+_MAX_ERROR_BYTES = 1024
 
 Handler: TypeAlias = Callable[["Job"], Awaitable[object]]
 
@@ -34,13 +47,14 @@ class Job(HasValue):
 
     def __init__(self, session: Session, queue: str, item: Json, lease: float, sent: float) -> None:
         self.queue = queue
-        self.id: str = item["id"]
-        """Names this attempt."""
+        self.id: str | None = item.get("job")
+        """What `push` has returned. It stays the same through all attempts and moves."""
         self.value = decode(item)
         self.attempt: int = item["attempt"]
         """1 for the first attempt."""
         self._session = session
-        self._name = {"key": queue, "id": self.id}
+        self._attempt_id: str = item["id"]
+        self._name = {"key": queue, "id": self._attempt_id}
         expiry = sent + min(item["lease"], lease)
         self._lease = Lease(session, "/queue/extend", self._name, "lease", lease, expiry)
         self.lost = self._lease.lost
@@ -71,11 +85,15 @@ class Job(HasValue):
         self._calls.clear()
         self._lease.end()
 
-    async def nack(self, delay: float | None = None) -> None:
-        """Returns the job to the queue as a failed attempt. `tx` is dropped."""
+    async def nack(self, delay: float | None = None, *, error: str | None = None) -> None:
+        """Returns the job to the queue as a failed attempt. `tx` is dropped.
+
+        The job keeps the first KiB of `error`, which `items` shows.
+        """
+        error = error and error.encode(errors="replace")[:_MAX_ERROR_BYTES].decode(errors="ignore")
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
-        await self._session.write("/queue/nack", delay=delay, **self._name)
+        await self._session.write("/queue/nack", delay=delay, error=error, **self._name)
 
     async def extend(self, lease: float | None = None) -> None:
         """Lets the lease end this many seconds from now. A worker does this by itself."""
@@ -92,7 +110,10 @@ class Job(HasValue):
 
 
 class Queue:
-    """A queue of jobs. The first push or pop creates it, and so does one after it was deleted."""
+    """A queue of jobs. The first push or pop creates it, and so does one after it was deleted.
+
+    Calls that show or steer jobs create nothing. Except for `length` they raise QueueNotFound.
+    """
 
     def __init__(self, session: Session, name: str, settings: Json) -> None:
         self.name = name
@@ -100,14 +121,18 @@ class Queue:
         self._spec = QueueSpec(name, settings)
         self._lease: float | None = settings.get("lease")
 
-    async def push(self, value: Value, *, delay: float | None = None) -> None:
-        """Adds a job, which can be popped after `delay` seconds."""
+    async def push(self, value: Value, *, delay: float | None = None) -> str | None:
+        """Adds a job, which can be popped after `delay` seconds.
+
+        Returns its id, or None while the cluster has a node before 0.4.0.
+        """
         session, body = self._session, encode(value=value)
-        await with_queues(
+        pushed = await with_queues(
             session,
             [self._spec],
             lambda: session.write("/queue/push", key=self.name, delay=delay, **body),
         )
+        return pushed.get("job")
 
     async def pop(self, wait: float = 0) -> Job | None:
         """Leases the next job, or returns None if none comes within `wait` seconds."""
@@ -132,12 +157,61 @@ class Queue:
                 await job._lease.confirm()
                 return job
 
-    async def length(self) -> int:
-        """The number of jobs that can be popped now, without leased and delayed ones."""
+    async def length(self) -> QueueLength:
+        """Counts the jobs. A queue that does not exist has none."""
         try:
-            return int((await self._session.read("/queue/length", key=self.name))["length"])
+            found = await self._session.read("/queue/length", key=self.name)
         except errors.QueueNotFound:
-            return 0
+            return QueueLength()
+        return QueueLength(*length_fields(found))
+
+    async def items(
+        self, state: Literal["ready", "leased", "delayed"] = "ready", *, values: bool = True
+    ) -> AsyncIterator[Item]:
+        """The jobs of a state, in the order in which they will come. This is not a snapshot."""
+        query = {"key": self.name, "state": state, "values": None if values else "false"}
+        async for item in self._session.pages("/queue/items", **query):
+            yield read_item(item)
+
+    async def retry(self, ids: Iterable[str] | None = None) -> int:
+        """Moves dead letters back to the queues that they came from, as `move` does."""
+        return await self._steer("/queue/move", "moved", None if ids is None else as_list(ids))
+
+    async def move(self, to: str, ids: Iterable[str] | None = None) -> int:
+        """Moves these jobs, or all ready ones, to the end of another queue, and counts them.
+
+        Their attempts start again. Many jobs take several steps.
+        """
+        return await self._steer("/queue/move", "moved", None if ids is None else as_list(ids), to)
+
+    async def remove(self, ids: Iterable[str]) -> int:
+        """Deletes these jobs in whichever state, and counts those that the queue had."""
+        return await self._steer("/queue/remove", "removed", as_list(ids))
+
+    async def _steer(
+        self, path: str, counted: str, ids: list[str] | None, to: str | None = None
+    ) -> int:
+        body, most = {"key": self.name, "to": to}, _MAX_JOBS_A_CALL
+        bodies: list[Json] = [body]
+        if ids is not None:
+            bodies = [body | {"jobs": ids[at : at + most]} for at in range(0, len(ids), most)]
+        return await self._session.write_in_steps(path, counted, bodies)
+
+    async def purge(self) -> None:
+        """Deletes all jobs at once. The settings stay."""
+        await self._session.write("/queue/purge", key=self.name)
+
+    async def pause(self) -> None:
+        """Hands out no jobs until `resume`. Pushes continue, and running jobs finish."""
+        await self._set_paused(True)
+
+    async def resume(self) -> None:
+        """Ends a pause."""
+        await self._set_paused(False)
+
+    async def _set_paused(self, paused: bool) -> None:
+        await self._session.need_level_3("pausing and resuming")
+        await self._session.write("/queue/new", key=self.name, paused=paused, create=False)
 
     async def delete(self) -> None:
         """Deletes the queue with all its jobs."""
@@ -183,7 +257,7 @@ class _Worker:
         self._stop = stop
         self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
         self._idle: Mailbox[None] = self._session.runtime.mailbox()
-        self._running: dict[str, Job] = {}
+        self._running: set[Job] = set()
 
     async def run(self, concurrency: int) -> None:
         runtime = self._session.runtime
@@ -220,7 +294,7 @@ class _Worker:
                 await self._idle.get()
                 idle += 1
             try:
-                jobs = [] if self._stop.is_set() else await self._pop(min(idle, _MAX_POP_COUNT))
+                jobs = [] if self._stop.is_set() else await self._pop(min(idle, _MAX_JOBS_A_CALL))
             except errors.Error as error:
                 if self._stop.is_set():
                     return
@@ -254,7 +328,7 @@ class _Worker:
     async def _keep_leases(self, finished: Flag) -> None:
         """Most jobs end long before their first renewal, and never need a task for it."""
         while not await finished.wait(min((self._queue._lease or 1) / 6, 1)):
-            for job in list(self._running.values()):
+            for job in self._running.copy():
                 job._lease.keep()
 
     async def _run_jobs(self) -> None:
@@ -266,7 +340,7 @@ class _Worker:
                 except errors.Error as error:
                     log.warning("cannot settle a job of queue %r: %r", job.queue, error)
                 finally:
-                    self._running.pop(job.id, None)
+                    self._running.discard(job)
                     job._lease.end()
                 self._idle.put(None)
         finally:  # also after a handler has called sys.exit()
@@ -278,15 +352,18 @@ class _Worker:
         if self._stop.is_set():
             await job._give_back()
             return
-        self._running[job.id] = job
+        self._running.add(job)
         try:
             await self._session.runtime.supervise(self._handler(job))
             await self._ack(job)
-        except Exception:  # noqa: BLE001 (a failed job must not end the worker)
+        except Exception as error:  # noqa: BLE001 (a failed job must not end the worker)
             log.exception("attempt %d of a job of queue %r failed", job.attempt, job.queue)
             if not job._is_settled:
+                cause = "".join(traceback.format_exception_only(error)).strip()
                 with contextlib.suppress(errors.LeaseLost):
-                    await job.nack(round(backoff(job.attempt, first=1, longest=300), 3))
+                    await job.nack(
+                        round(backoff(job.attempt, first=1, longest=300), 3), error=cause
+                    )
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""

@@ -3,6 +3,7 @@
 import copy
 import functools
 import json
+import math
 import os
 import random
 import ssl
@@ -119,6 +120,7 @@ class Session:
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
         }
         self._current = self.endpoints[:1]  # a list, so that siblings share it
+        self._has_level_3 = False
         tls = ca if isinstance(ca, ssl.SSLContext) else None
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
@@ -150,6 +152,11 @@ class Session:
         self._notice_fork()
         return self._resources
 
+    @property
+    def endpoint(self) -> str:
+        """The node that calls go to."""
+        return self._current[0]
+
     def leave(self, endpoint: str) -> None:
         """Moves to the next node, unless another call has done so already."""
         following = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
@@ -172,15 +179,47 @@ class Session:
     async def write(self, path: str, **body: Any) -> Json:
         return (await self.send(write_request(path, present(**body)))).json
 
-    async def pages(self, path: str, **query: str) -> AsyncIterator[Json]:
-        """The items of all pages of a list."""
-        after = None
-        while True:
-            page = await self.read(path, limit="1000", after=after, **query)
+    async def pages(
+        self, path: str, limit: int | None = None, /, **query: str | None
+    ) -> AsyncIterator[Json]:
+        """The items of all pages of a list, up to `limit`."""
+        after, left = None, math.inf if limit is None else limit
+        while left:
+            page = await self.read(path, limit=str(min(left, 1000)), after=after, **query)
             for item in page["data"]:
                 yield item
+            left -= len(page["data"])
             if (after := page.get("next")) is None:
                 return
+
+    async def write_in_steps(self, path: str, counted: str, bodies: Iterable[Json]) -> int:
+        """Sends each body until the server has no more to do. Sums up the field `counted`."""
+        total = 0
+        for body in bodies:
+            step: Json = {"more": True}
+            while step.get("more"):
+                try:
+                    step = await self.write(path, **body)
+                except errors.Unavailable as error:
+                    if not total:
+                        raise
+                    raise errors.OutcomeUnknown(f"{counted} only {total}: {error}") from error
+                total += step[counted]
+        return total
+
+    async def need_level_3(self, what: str) -> None:
+        """Waits until the cluster has no node before 0.4.0, which would ignore `what`."""
+        deadline, failures = now() + self.timeout, 0
+        while not self._has_level_3:
+            reply = await self.send(read_request("/healthz", {}))
+            if reply.json.get("level", 0) >= 3:
+                self._has_level_3 = True
+                return
+            self.leave(reply.endpoint)  # another node may know better
+            failures += 1
+            if now() + (pause := backoff(failures)) >= deadline:
+                raise errors.UpgradePending(f"{what} needs release 0.4.0 on all nodes")
+            await self.closed.wait(pause)
 
     async def send(self, request: Request) -> Reply:
         """Sends an ordinary call."""
@@ -212,7 +251,7 @@ class Session:
         error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
         failures, untrusted = 0, set()
         while not self.closed.is_set() and (began := now()) < deadline:
-            endpoint = self._current[0]
+            endpoint = self.endpoint
             pause = reserve = 0.0
             timeout = min(attempt_timeout, deadline - began) + extra
             try:

@@ -187,7 +187,7 @@ async def subscribe(session: Session, topic: str, after: str | int | None) -> St
 
 
 async def watch(
-    session: Session, prefix: str, of: Kind, after: str | int | None
+    session: Session, prefix: str, of: Kind, after: str | int | None, exact: bool = False
 ) -> Stream[Changes]:
     def convert(frame: Json, cursor: str) -> Changes:
         changes = [
@@ -198,7 +198,8 @@ async def watch(
         ]
         return Changes(frame.get("reset", False), changes, frame.get("index"))
 
-    stream = Stream(session, "/watch", {"prefix": prefix, "of": kind_name(of)}, after, convert)
+    query = {"key" if exact else "prefix": prefix, "of": kind_name(of)}
+    stream = Stream(session, "/watch", query, after, convert)
     await stream._connect()
     return stream
 

@@ -126,6 +126,7 @@ class Job(_Wrapper[_queue.Job], HasValue):
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
         self.value, self.lost = inner.value, Lost(inner.lost)
         self.tx = Tx(inner._calls, inner._commit)
+        self._attempt_id = inner._attempt_id
 
     ack = _blocking(_queue.Job.ack)
     nack = _blocking(_queue.Job.nack)
@@ -140,6 +141,13 @@ class Queue(_Wrapper[_queue.Queue]):
 
     push = _blocking(_queue.Queue.push)
     length = _blocking(_queue.Queue.length)
+    items = _iterating(_queue.Queue.items)
+    retry = _blocking(_queue.Queue.retry)
+    move = _blocking(_queue.Queue.move)
+    remove = _blocking(_queue.Queue.remove)
+    purge = _blocking(_queue.Queue.purge)
+    pause = _blocking(_queue.Queue.pause)
+    resume = _blocking(_queue.Queue.resume)
     delete = _blocking(_queue.Queue.delete)
 
     @_like(_queue.Queue.pop)
@@ -203,6 +211,8 @@ class Download(_Closing[_blobs.Download]):
     def __init__(self, inner: _blobs.Download) -> None:
         super().__init__(inner)
         self.size, self.content_type = inner.size, inner.content_type
+        self.content_disposition = inner.content_disposition
+        self.cache_control = inner.cache_control
 
     read = _blocking(_blobs.Download.read)
 
@@ -218,9 +228,13 @@ class Blobs(_Wrapper[_blobs.Blobs]):
     list = _iterating(_blobs.Blobs.list)
 
     @_like(_blobs.Blobs.get)
-    def get(self, key: str) -> Download | None:
-        download = run(self._inner.get(key))
+    def get(self, key: str, *, offset: int = 0, length: int | None = None) -> Download | None:
+        download = run(self._inner.get(key, offset=offset, length=length))
         return Download(download) if download else None
+
+    @_like(_blobs.Blobs.url)
+    def url(self, key: str, token: str) -> str:
+        return self._inner.url(key, token)
 
 
 @_like(_admin.Admin)
@@ -244,6 +258,7 @@ class Admin(_Wrapper[_admin.Admin]):
 @_like(_data.Cache)
 class Cache(_Wrapper[_data.Cache]):
     get = _blocking(_data.Cache.get)
+    get_many = _blocking(_data.Cache.get_many)
     set = _blocking(_data.Cache.set)
     create = _blocking(_data.Cache.create)
     cas = _blocking(_data.Cache.cas)
@@ -252,6 +267,13 @@ class Cache(_Wrapper[_data.Cache]):
     add = _blocking(_data.Cache.add)
     list = _iterating(_data.Cache.list)
     delete_prefix = _blocking(_data.Cache.delete_prefix)
+
+
+@_like(_data.Counters)
+class Counters(_Wrapper[_data.Counters]):
+    get_many = _blocking(_data.Counters.get_many)
+    list = _iterating(_data.Counters.list)
+    delete_prefix = _blocking(_data.Counters.delete_prefix)
 
 
 @_like(_data.Counter)
@@ -272,10 +294,12 @@ class Client(_Closing[_client.Client]):
     def __init__(self, inner: _client.Client) -> None:
         super().__init__(inner)
         self.cache = Cache(inner.cache)
+        self.counters = Counters(inner.counters)
         self.blobs = Blobs(inner.blobs)
         self.admin = Admin(inner.admin)
 
     get = _blocking(_client.Client.get)
+    get_many = _blocking(_client.Client.get_many)
     set = _blocking(_client.Client.set)
     create = _blocking(_client.Client.create)
     cas = _blocking(_client.Client.cas)
@@ -283,12 +307,14 @@ class Client(_Closing[_client.Client]):
     append = _blocking(_client.Client.append)
     list = _iterating(_client.Client.list)
     delete_prefix = _blocking(_client.Client.delete_prefix)
+    queues = _iterating(_client.Client.queues)
+    locks = _iterating(_client.Client.locks)
     publish = _blocking(_client.Client.publish)
     rate_limit = _blocking(_client.Client.rate_limit)
     call = _blocking(_client.Client.call)
 
     @_like(_client.Client.update)
-    def update(self, key: str, change: Callable[[Value | None], Value | None]) -> Entry | None:
+    def update(self, key: str, change: Callable[[Entry | None], Value | None]) -> Entry | None:
         return run(self._inner.update(key, change))
 
     @_like(_client.Client.tx)
@@ -328,9 +354,14 @@ class Client(_Closing[_client.Client]):
 
     @_like(_client.Client.watch)
     def watch(
-        self, prefix: str = "", *, of: Kind = "values", after: str | int | None = None
+        self,
+        prefix: str = "",
+        *,
+        of: Kind = "values",
+        exact: bool = False,
+        after: str | int | None = None,
     ) -> Stream[Changes]:
-        return Stream(_open(self._inner.watch(prefix, of=of, after=after)))
+        return Stream(_open(self._inner.watch(prefix, of=of, exact=exact, after=after)))
 
     @_like(_client.Client.mirror)
     def mirror(self, prefix: str = "", *, of: Kind = "values") -> Mirror:

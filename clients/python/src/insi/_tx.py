@@ -1,14 +1,24 @@
 """Transactions."""
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 from . import errors
 from ._runtime import Coro, T
 from ._session import Session, dumps, write_request
-from ._values import Entry, Json, Kind, Value, encode, kind_name, not_negative, present, read_entry
+from ._values import (
+    Entry,
+    Json,
+    Value,
+    as_list,
+    encode,
+    kind_name,
+    not_negative,
+    present,
+    read_entry,
+)
 
 
 @dataclass(slots=True)
@@ -48,8 +58,8 @@ class Call:
     """Names the call in errors."""
     data: bytes
     queue: QueueSpec | None = None
-    reads: tuple[str, Kind] | None = None
-    counts: bool = False
+    result: Callable[[Any], Any] = lambda body: body
+    takes: bool = False
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
@@ -62,8 +72,8 @@ class Commit:
 
     index: int
     results: list[Any]
-    """One for each call: an Entry or None for `get`; the new number for `add` and `take`; for
-    all others, the server's JSON."""
+    """One for each call: an Entry or None for `get`; the number for `add`, `take` and
+    `counter_get`; the job's id for `push`; for all others, the server's JSON."""
 
 
 async def commit(session: Session, calls: Sequence[Call], first: Call | None = None) -> Commit:
@@ -80,13 +90,13 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
         if error.call is None:
             raise
         call = everything[error.call]
-        if call.counts and isinstance(error, errors.Conflict):
+        if call.takes and isinstance(error, errors.Conflict):
             error = as_insufficient(error)
         error.call = None if call is first else error.details["call"] - hidden
         error.args = (f"{call.label}: {error}",)
         raise error from None
-    results = reply.json["results"][hidden:]
-    return Commit(reply.json["index"], list(map(_result, calls, results)))
+    pairs = zip(calls, reply.json["results"][hidden:], strict=True)
+    return Commit(reply.json["index"], [call.result(body) for call, body in pairs])
 
 
 def as_insufficient(error: errors.Conflict) -> errors.Error:
@@ -94,10 +104,8 @@ def as_insufficient(error: errors.Conflict) -> errors.Error:
     return errors.Error.from_response({**error.details, "reason": "below_zero"})
 
 
-def _result(call: Call, result: Any) -> Any:
-    if call.reads:
-        return result and read_entry(call.reads[0], result, call.reads[1])
-    return result["new_value"] if call.counts else result
+def _number(body: Json | None) -> int:
+    return int(body["text"]) if body else 0
 
 
 class _Queue(Protocol):
@@ -111,7 +119,7 @@ class _Lock(Protocol):
 
 class _Job(Protocol):
     queue: str
-    id: str
+    _attempt_id: str
 
 
 QueueT = TypeVar("QueueT", bound=_Queue)
@@ -132,7 +140,9 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def get(self, key: str) -> Self:
         """Reads a value into the results."""
-        return self._add("get", "/get", key, {}, reads=(key, "values"))
+        return self._add(
+            "get", "/get", key, {}, result=lambda it: it and read_entry(key, it, "values")
+        )
 
     def set(self, key: str, value: Value) -> Self:
         return self._add("set", "/set", key, encode(value=value))
@@ -148,23 +158,51 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
     def delete(self, key: str) -> Self:
         return self._add("delete", "/delete", key, {})
 
+    def delete_prefix(self, prefix: str) -> Self:
+        """Deletes all values with this prefix, or refuses with PayloadTooLarge if they are many."""
+        label = f"delete_prefix({prefix!r})"
+        self._calls.append(make_call(label, "/delete/prefix", {"prefix": prefix}))
+        return self
+
     def append(self, key: str, value: Value) -> Self:
         return self._add("append", "/append", key, encode(value=value))
 
     def add(self, key: str, amount: int) -> Self:
         """Adds to a counter."""
-        return self._add("add", "/atomic/add", key, {"delta": amount}, counts=True)
+        return self._add("add", "/atomic/add", key, {"delta": amount}, result=_number)
 
     def take(self, key: str, amount: int) -> Self:
         """Takes from a counter, or refuses with Insufficient if it has less."""
         body = {"delta": -not_negative(amount), "exact": True}
-        return self._add("take", "/atomic/add", key, body, counts=True)
+        return self._add("take", "/atomic/add", key, body, result=_number, takes=True)
+
+    def counter_get(self, key: str) -> Self:
+        """Reads a counter into the results."""
+        return self._add("counter_get", "/atomic/get", key, {}, result=_number)
 
     def push(self, queue: QueueT | str, value: Value, *, delay: float | None = None) -> Self:
         """Adds a job. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
         body = encode(value=value) | present(delay=delay)
-        return self._add("push", "/queue/push", spec.name, body, queue=spec)
+        return self._add(
+            "push", "/queue/push", spec.name, body, queue=spec, result=lambda it: it.get("job")
+        )
+
+    def _steer(self, name: str, path: str, queue: QueueT | str, **body: Any) -> Self:
+        return self._add(name, path, queue if isinstance(queue, str) else queue._spec.name, body)
+
+    def retry(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
+        """Returns these dead letters to the queues that they came from."""
+        return self._steer("retry", "/queue/move", queue, jobs=as_list(ids))
+
+    def move(self, queue: QueueT | str, to: str, ids: Iterable[str]) -> Self:
+        return self._steer("move", "/queue/move", queue, to=to, jobs=as_list(ids))
+
+    def remove(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
+        return self._steer("remove", "/queue/remove", queue, jobs=as_list(ids))
+
+    def purge(self, queue: QueueT | str) -> Self:
+        return self._steer("purge", "/queue/purge", queue)
 
     def publish(self, topic: str, data: Any) -> Self:
         """Publishes an event. `data` is bytes, or anything that JSON can hold."""
@@ -173,6 +211,10 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def cache_set(self, key: str, value: Value, ttl: float | None = None) -> Self:
         return self._add("cache_set", "/cache/set", key, encode(value=value) | present(ttl=ttl))
+
+    def cache_touch(self, key: str, ttl: float) -> Self:
+        """Gives an entry a new time to live, or refuses with NotFound."""
+        return self._add("cache_touch", "/cache/touch", key, {"ttl": ttl})
 
     def cache_delete(self, key: str) -> Self:
         return self._add("cache_delete", "/cache/delete", key, {})
@@ -199,7 +241,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def ack(self, job: JobT) -> Self:
         """Acknowledges a job, or refuses with LeaseLost. `job.tx` does this by itself."""
-        return self._add("ack", "/queue/ack", job.queue, {"id": job.id})
+        return self._add("ack", "/queue/ack", job.queue, {"id": job._attempt_id})
 
     def call(self, path: str, body: Json) -> Self:
         """Adds any other call of the HTTP API."""

@@ -2,6 +2,7 @@
 
 import base64
 import builtins
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias
 
@@ -49,6 +50,12 @@ def not_negative(amount: int) -> int:
     return amount
 
 
+def as_list(names: Iterable[str]) -> list[str]:
+    if isinstance(names, str):  # it would count as its characters
+        raise TypeError(f"expected a list, not the single string {names!r}")
+    return list(names)
+
+
 class HasValue:
     __slots__ = ()
     value: Value
@@ -91,3 +98,68 @@ class RateLimit:
 
     def __bool__(self) -> bool:
         return self.allowed
+
+
+@dataclass(frozen=True, slots=True)
+class Item:
+    """A job as a list shows it."""
+
+    id: str
+    value: Value | None
+    """None with `values=False`."""
+    attempts: int
+    age: float | None
+    """Seconds since the push; None for a job of a release before 0.4.0."""
+    due: float | None
+    """Seconds until the lease or delay ends."""
+    error: str | None
+    """Why the last attempt has failed."""
+    origin: str | None
+    """The queue that a dead letter came from."""
+
+
+def read_item(item: Json) -> Item:
+    value = decode(item) if "value" in item else None
+    optional = (item.get(name) for name in ("age", "due", "error", "from"))
+    return Item(item.get("job", ""), value, item["attempts"], *optional)
+
+
+@dataclass(frozen=True, slots=True)
+class QueueLength:
+    """The jobs of a queue by their state."""
+
+    ready: int = 0
+    leased: int = 0
+    delayed: int = 0
+    oldest: float | None = 0
+    """Seconds for which the first ready job has been ready; None if that is not known."""
+    paused: bool = False
+
+
+def length_fields(queue: Json) -> tuple[int, int, int, float | None, bool]:
+    counts = queue["length"], queue["leased"], queue["delayed"]
+    return *counts, queue.get("oldest"), queue.get("paused", False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueInfo(QueueLength):
+    """A queue with the settings that it has."""
+
+    name: str
+    lease: float | None
+    max_attempts: int | None
+    dead: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Holder:
+    owner: str
+    fence: int
+    ttl: float
+
+
+@dataclass(frozen=True, slots=True)
+class LockInfo:
+    key: str
+    holders: list[Holder]
+    waiting: int

@@ -5,7 +5,7 @@ from ._asyncio import AsyncioRuntime
 from ._background import Background, Opening, OpeningStream
 from ._blobs import Blobs, Download
 from ._client import Client
-from ._data import Cache, Counter
+from ._data import Cache, Counter, Counters
 from ._lease import Lost
 from ._lock import Lock
 from ._queue import Job, Queue, Tx
@@ -19,6 +19,7 @@ __all__ = [
     "Cache",
     "Client",
     "Counter",
+    "Counters",
     "Download",
     "Job",
     "Lock",

@@ -14,7 +14,7 @@ from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from . import errors
 from ._runtime import T, log
 from ._sync import Client, Tx, connect
-from ._values import Value, decode
+from ._values import Value
 
 _MAX_KEY_BYTES = 480
 _LONGEST_TTL = 87600 * 3600  # the highest cache.maxTTL that a server accepts
@@ -44,6 +44,20 @@ def _dump(value: Any) -> Value:
 
 def _load(value: Value) -> Any:
     return int(value) if isinstance(value, str) else pickle.loads(value)
+
+
+def _in_parts(keys: Sequence[str], call: Callable[[Sequence[str]], list[T]]) -> list[T]:
+    """Makes a call for all keys, in as few parts as the server's limits allow."""
+    if not keys:
+        return []
+    if len(keys) <= _BATCH:
+        try:
+            return call(keys)
+        except (errors.BatchTooLarge, errors.PayloadTooLarge):
+            if len(keys) == 1:
+                raise
+    half = len(keys) // 2
+    return _in_parts(keys[:half], call) + _in_parts(keys[half:], call)
 
 
 class Cache(BaseCache):
@@ -90,21 +104,14 @@ class Cache(BaseCache):
                 self._cluster.refused_ttl = ttl
         return write(self._max_ttl)
 
-    def _batch(self, keys: Sequence[str], add: Callable[[Tx, str], object]) -> list[Any]:
-        """Makes a call for each key, in as few transactions as the server's limits allow."""
-        if not keys:
-            return []
-        if len(keys) <= _BATCH:
+    def _batch(self, keys: Sequence[str], add: Callable[[Tx, str], object]) -> None:
+        def commit(part: Sequence[str]) -> list[Any]:
             tx = self._db.tx()
-            for key in keys:
+            for key in part:
                 add(tx, key)
-            try:
-                return tx.commit().results
-            except (errors.BatchTooLarge, errors.PayloadTooLarge):
-                if len(keys) == 1:
-                    raise
-        half = len(keys) // 2
-        return self._batch(keys[:half], add) + self._batch(keys[half:], add)
+            return tx.commit().results
+
+        _in_parts(keys, commit)
 
     def _check(self, key: str) -> Tx:
         return self._db.tx().call("/check", {"key": key, "of": "cache", "exists": True})
@@ -167,9 +174,11 @@ class Cache(BaseCache):
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._key(key, version): key for key in keys}
-        found = self._batch(list(names), lambda tx, name: tx.call("/cache/get", {"key": name}))
-        pairs = zip(names.values(), found, strict=True)
-        return {key: _load(decode(item, "data")) for key, item in pairs if item}
+        try:
+            found = _in_parts(list(names), self._db.cache.get_many)
+        except errors.NotFound:  # a node before 0.4.0 does not know the call
+            found = [self._db.cache.get(name) for name in names]
+        return {names[entry.key]: _load(entry.value) for entry in found if entry}
 
     def set_many(
         self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
