@@ -1,8 +1,8 @@
 import { OutcomeUnknown, Unavailable, UnexpectedResponse } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isTransient } from "./failures.js";
-import type { CallOptions, Policy, Transport } from "./transport.js";
-import { bytesOf, isBytes, type Value } from "./value.js";
+import { withQuery, type CallOptions, type Policy, type Transport } from "./transport.js";
+import { base64, bytesOf, isBytes, type Value } from "./value.js";
 
 /** A stream is read once, so its upload is not repeated after it has begun. */
 export type BlobSource = Value | Blob | ReadableStream<Uint8Array> | AsyncIterable<Uint8Array>;
@@ -11,13 +11,21 @@ export interface BlobInfo {
   key: string;
   size: number;
   contentType: string;
+  contentDisposition: string | undefined;
+  cacheControl: string | undefined;
   /** The index of the upload, which names this version. */
   index: number;
 }
 
 export interface Download extends BlobInfo {
-  /** The content. Read it to its end or cancel it, since it holds a connection. */
+  /** The content, or its part. Read it to its end or cancel it, since it holds a connection. */
   body: ReadableStream<Uint8Array>;
+}
+
+export interface GetOptions extends CallOptions {
+  /** Only up to `length` bytes from `offset` on. A part without any throws RangeNotSatisfiable. */
+  offset?: number | undefined;
+  length?: number | undefined;
 }
 
 export interface BlobConditions extends CallOptions {
@@ -28,6 +36,11 @@ export interface BlobConditions extends CallOptions {
 export interface PutOptions extends BlobConditions {
   /** Default: the type of a Blob, or else `application/octet-stream`. */
   contentType?: string | undefined;
+  /** Downloads get these two as headers. */
+  contentDisposition?: string | undefined;
+  cacheControl?: string | undefined;
+  /** Throws BadRequest unless the content arrives with this digest. */
+  sha256?: Uint8Array | ArrayBuffer | undefined;
   /** Throws PreconditionFailed if the blob exists. */
   ifAbsent?: boolean | undefined;
 }
@@ -36,6 +49,8 @@ interface BlobBody {
   key: string;
   bytes: number;
   content_type: string;
+  content_disposition?: string;
+  cache_control?: string;
   index: number;
 }
 
@@ -48,15 +63,30 @@ function pathOf(key: string): string {
   return `/blobs/${encodeURIComponent(key)}`;
 }
 
-function conditions({ ifIndex, ifAbsent }: PutOptions): Record<string, string> {
-  return {
-    ...(ifIndex !== undefined && { "if-match": `"${ifIndex}"` }),
-    ...(ifAbsent && { "if-none-match": "*" }),
-  };
+function headersOf(options: PutOptions): Record<string, string> {
+  const { sha256, ifIndex, ifAbsent } = options;
+  const headers: Record<string, string> = {};
+  for (const [name, text] of Object.entries({
+    "content-type": options.contentType,
+    "content-disposition": options.contentDisposition,
+    "cache-control": options.cacheControl,
+    "content-digest":
+      sha256 === undefined ? undefined : `sha-256=:${base64(new Uint8Array(sha256))}:`,
+    "if-match": ifIndex === undefined ? undefined : `"${ifIndex}"`,
+    "if-none-match": ifAbsent ? "*" : undefined,
+  })) {
+    if (text === undefined) continue;
+    // fetch would report this as a broken connection.
+    if (/[^ -~]/.test(text)) throw new TypeError(`${name} must be printable ASCII`);
+    headers[name] = text;
+  }
+  return headers;
 }
 
 function infoOf(body: BlobBody): BlobInfo {
-  return { key: body.key, size: body.bytes, contentType: body.content_type, index: body.index };
+  const { key, bytes: size, content_type: contentType, index } = body;
+  const { content_disposition: contentDisposition, cache_control: cacheControl } = body;
+  return { key, size, contentType, contentDisposition, cacheControl, index };
 }
 
 /** A stream that is being uploaded. It reads its source only when fetch asks for more. */
@@ -114,17 +144,16 @@ export class Blobs {
     const transport = this.#transport;
     const { signal } = options;
     const path = pathOf(key);
+    const headers = headersOf(options);
     const content = typeof source === "string" ? bytesOf(source) : source;
     const whole = isBytes(content) || content instanceof Blob ? content : undefined;
     const upload = whole ? undefined : new Upload(content as AsyncIterable<Uint8Array>);
     const size = whole instanceof Blob ? whole.size : (whole?.length ?? 0);
-    const headers = conditions(options);
-    if (options.contentType !== undefined) {
-      headers["content-type"] = options.contentType;
-      new Headers(headers); // throws now what fetch would report as a broken connection
-    }
     const mayRepeat = () => !upload || upload.state === "unread";
     try {
+      if ([options.contentDisposition, options.cacheControl, options.sha256].some(Boolean)) {
+        await transport.needLevel3("a blob with a digest or stored headers", options);
+      }
       return await transport.retry({ effect: "once", signal, mayRepeat }, async (node) => {
         const exchange = new Exchange(node, transport.closed, signal);
         // A node slows uploads down while it serves others, so silence means less here.
@@ -147,18 +176,34 @@ export class Blobs {
   }
 
   /** Begins a download, or resolves to undefined. A download that breaks off resumes by itself. */
-  async get(key: string, options?: CallOptions): Promise<Download | undefined> {
-    const opening = download(this.#transport, pathOf(key), { signal: options?.signal });
+  async get(key: string, options: GetOptions = {}): Promise<Download | undefined> {
+    const { offset = 0, length, signal } = options;
+    if (!Number.isSafeInteger(offset + (length ?? 0)) || offset < 0 || (length ?? 1) < 1) {
+      throw new RangeError("offset must be an integer of at least 0, and length of at least 1");
+    }
+    const opening = download(this.#transport, pathOf(key), { signal }, offset, length);
     const opened = await this.#transport.orMissing(opening, options);
     if (!opened) return undefined;
     const { headers, body } = opened;
     return {
       key,
-      size: Number(headers.get("content-length") ?? NaN),
+      size: Number(
+        headers.get("content-range")?.split("/")[1] ?? headers.get("content-length") ?? NaN,
+      ),
       contentType: headers.get("content-type") ?? "",
+      contentDisposition: headers.get("content-disposition") ?? undefined,
+      cacheControl: headers.get("cache-control") ?? undefined,
       index: Number(/\d+/.exec(headers.get("etag") ?? "")?.[0]),
       body,
     };
+  }
+
+  /**
+   * The address of a blob for a web page. Whoever sees it has the token, so pass an API key that
+   * may only read, within a prefix.
+   */
+  url(key: string, token: string): string {
+    return withQuery(this.#transport.node + pathOf(key), { token });
   }
 
   async stat(key: string, options?: CallOptions): Promise<BlobInfo | undefined> {
@@ -170,7 +215,7 @@ export class Blobs {
 
   /** Deletes a blob, which need not exist. */
   async delete(key: string, options: BlobConditions = {}): Promise<void> {
-    const request = { method: "DELETE", path: pathOf(key), headers: conditions(options) };
+    const request = { method: "DELETE", path: pathOf(key), headers: headersOf(options) };
     await this.#transport.send(request, { effect: "once", signal: options.signal });
   }
 
@@ -186,15 +231,23 @@ export async function download(
   transport: Transport,
   path: string,
   { signal, patience = transport.patience }: Pick<Policy, "signal" | "patience">,
+  offset = 0,
+  length?: number,
 ): Promise<{ headers: Headers; body: ReadableStream<Uint8Array> }> {
   let exchange: Exchange;
-  const open = (headers: Record<string, string>) =>
-    transport.retry({ effect: "none", signal }, (node) => {
+  const cancelled = new AbortController();
+  async function open(skipped: number, headers: Record<string, string> = {}): Promise<Response> {
+    const [first, last] = [offset + skipped, length && offset + length - 1];
+    if (first > 0 || length) headers.range = `bytes=${first}-${last ?? ""}`;
+    const response = await transport.retry({ effect: "none", signal }, (node) => {
       exchange = new Exchange(node, transport.closed, signal, cancelled.signal);
       return transport.start(exchange, { method: "GET", path, headers }, patience);
     });
-  const cancelled = new AbortController();
-  const { headers } = await open({});
+    if (!headers.range || response.status === 206) return response;
+    exchange.close();
+    throw new UnexpectedResponse("a proxy has ignored the range of a download");
+  }
+  const { headers } = await open(0);
   const etag = headers.get("etag");
   let [received, resumedAt] = [0, -1];
 
@@ -210,10 +263,8 @@ export async function download(
       }
     }
     resumedAt = received;
-    const { status } = await open({ "if-match": etag, range: `bytes=${received}-` });
-    if (status === 206) return read();
-    exchange.close();
-    throw new UnexpectedResponse("the download broke off, and a proxy does not resume it");
+    await open(received, { "if-match": etag });
+    return read();
   }
 
   const source: UnderlyingDefaultSource<Uint8Array> = {

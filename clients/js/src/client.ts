@@ -3,9 +3,9 @@ import { Blobs } from "./blobs.js";
 import { Context } from "./context.js";
 import { Conflict } from "./errors.js";
 import { subscribe, type Gap, type TopicEvent } from "./events.js";
-import { Cache, Counter, Keys } from "./keys.js";
-import { acquire, type Lock, type LockOptions } from "./lock.js";
-import { Queue, type QueueOptions } from "./queue.js";
+import { Cache, Counter, Keys, Space } from "./keys.js";
+import { acquire, type Lock, type LockInfo, type LockOptions } from "./lock.js";
+import { listQueues, Queue, type QueueInfo, type QueueOptions } from "./queue.js";
 import { every, rateLimit, register } from "./recipes.js";
 import type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
 import { settingsOf, type ConnectOptions } from "./settings.js";
@@ -27,6 +27,8 @@ export function connect(options: ConnectOptions = {}): Client {
 /** A client of one cluster, for a whole program. Its own calls for keys work on durable values. */
 export class Client extends Keys<CallOptions> implements AsyncDisposable {
   readonly cache: Cache;
+  /** All counters. The value of an entry is the number's digits, and a missing counter is 0. */
+  readonly counters: Space;
   readonly blobs: Blobs;
   readonly admin: Admin;
   readonly #context: Context;
@@ -38,6 +40,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     this.#context = context;
     this.#transport = context.transport;
     this.cache = new Cache(context.transport);
+    this.counters = new Space(context.transport, "counters");
     this.blobs = new Blobs(context.transport);
     this.admin = new Admin(context.transport);
   }
@@ -75,9 +78,19 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return new Queue(this.#context, name, options);
   }
 
+  /** The queues whose names begin with the prefix. */
+  queues(prefix = "", options?: CallOptions): AsyncGenerator<QueueInfo, void> {
+    return listQueues(this.#transport, prefix, options);
+  }
+
   /** Waits for a lock. The signal cancels only the wait. */
   lock(key: string, options: LockOptions = {}): Promise<Lock> {
     return acquire(this.#context, key, options);
+  }
+
+  /** The locks whose keys begin with the prefix, and that somebody holds or waits for. */
+  locks(prefix = "", options?: CallOptions): AsyncGenerator<LockInfo, void> {
+    return this.#transport.pages("/lock/list", { prefix }, options);
   }
 
   tx(): Transaction {

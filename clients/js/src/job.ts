@@ -7,6 +7,7 @@ import { decode, Payload } from "./value.js";
 /** An item in the response of a pop. */
 export interface JobBody {
   id: string;
+  job?: string;
   value: string;
   encoding?: string;
   attempt: number;
@@ -16,12 +17,33 @@ export interface JobBody {
 export interface NackOptions extends CallOptions {
   /** The seconds until the job can be popped again. */
   delay?: number | undefined;
+  /** Why the attempt has failed. The job keeps the first KiB of its text, which `items` shows. */
+  error?: unknown;
+}
+
+const LONGEST_ERROR = 1024;
+
+/** The text of anything that can be thrown, cut at a character. */
+function describe(error: unknown): string | undefined {
+  let text: string | undefined;
+  try {
+    text =
+      typeof error === "string" || error instanceof Error ? String(error) : JSON.stringify(error);
+  } catch {
+    // A value without a text must not prevent the nack.
+  }
+  if (text === undefined) return undefined;
+  const bytes = new Uint8Array(LONGEST_ERROR);
+  const { written } = new TextEncoder().encodeInto(text, bytes);
+  return new TextDecoder().decode(bytes.subarray(0, written));
 }
 
 /** One attempt at an item of a queue. The item returns to the queue unless it is acknowledged. */
 export class Job extends Payload {
-  /** Names this attempt. */
-  readonly id: string;
+  /** What `push` has resolved to. It stays the same through all attempts and moves. */
+  readonly id: string | undefined;
+  /** @internal */
+  readonly attemptId: string;
   /** Counts from 1. */
   readonly attempt: number;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
@@ -40,7 +62,8 @@ export class Job extends Payload {
     sentAt: number,
   ) {
     super(decode(body.value, body.encoding));
-    this.id = body.id;
+    this.id = body.job;
+    this.attemptId = body.id;
     this.attempt = body.attempt;
     this.tx = new Transaction(transport).ack(this);
     this.#transport = transport;
@@ -71,7 +94,8 @@ export class Job extends Payload {
   async nack(options?: NackOptions): Promise<void> {
     this.settle();
     this.#wasReturned = true; // the cluster would still take an ack
-    await this.#send("/queue/nack", { delay: options?.delay }, options);
+    const fields = { delay: options?.delay, error: describe(options?.error) };
+    await this.#send("/queue/nack", fields, options);
   }
 
   /** Lets the lease end this many seconds from now. */
@@ -102,7 +126,7 @@ export class Job extends Payload {
    */
   async giveBack(): Promise<void> {
     this.settle();
-    const request = post("/queue/nack", { key: this.queue, id: this.id, counts: false });
+    const request = post("/queue/nack", { key: this.queue, id: this.attemptId, counts: false });
     const mayRepeat = (error: unknown) => !(error instanceof UpgradePending);
     try {
       await this.#transport.send(request, { effect: "keyed", mayRepeat });
@@ -114,7 +138,11 @@ export class Job extends Payload {
 
   async #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
     try {
-      await this.#transport.write(path, { key: this.queue, id: this.id, ...fields }, options);
+      await this.#transport.write(
+        path,
+        { key: this.queue, id: this.attemptId, ...fields },
+        options,
+      );
     } catch (error) {
       if (error instanceof LeaseLost) this.#lease.lose(error);
       throw error;

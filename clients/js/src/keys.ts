@@ -2,26 +2,83 @@
 
 import { Conflict, Insufficient, NotFound } from "./errors.js";
 import { Transaction, takeFields } from "./transaction.js";
-import type { CallOptions, Transport } from "./transport.js";
-import { decode, digits, encode, Entry, entryOf } from "./value.js";
-import type { Amount, EntryBody, Value } from "./value.js";
+import { post, type CallOptions, type Transport } from "./transport.js";
+import { digits, encode, entryOf, kindName } from "./value.js";
+import type { Amount, Entry, EntryBody, Kind, Value } from "./value.js";
 
 export interface CacheOptions extends CallOptions {
   /** The seconds until the entry expires. Default: the cluster's `cache.defaultTTL`. */
   ttl?: number | undefined;
 }
 
-/** The calls that values and the cache have in common. A write resolves to its index in the log. */
-export abstract class Keys<WriteOptions extends CallOptions> {
+export interface ListOptions extends CallOptions {
+  /** Only keys with `start <= key < end`, also in reverse. */
+  start?: string | undefined;
+  end?: string | undefined;
+  /** Begins with the highest key. */
+  reverse?: boolean | undefined;
+  /** Ends after this many entries. */
+  limit?: number | undefined;
+}
+
+const BASES = { values: "", cache: "/cache", counters: "/atomic" };
+
+/** The calls for many keys, which values, the cache and counters have in common. */
+export class Space {
   readonly #transport: Transport;
-  readonly #of: Entry["of"];
+  readonly #of: Kind;
+
+  /** @internal */
+  constructor(transport: Transport, of: Kind) {
+    this.#transport = transport;
+    this.#of = of;
+  }
+
+  /** The entry or undefined for each of up to 1000 keys, all of one moment. */
+  async getMany(keys: readonly string[], options?: CallOptions): Promise<(Entry | undefined)[]> {
+    if (keys.length === 0) return [];
+    const asked = keys.slice(); // the caller may change them meanwhile
+    const request = post("/batchget", { keys, of: kindName(this.#of) }, { keyed: false });
+    const policy = { effect: "none", signal: options?.signal } as const;
+    const { body } = await this.#transport.send<{ data: (EntryBody | null)[] }>(request, policy);
+    return asked.map((key, at) =>
+      body.data[at] ? entryOf(this.#of, key, body.data[at]) : undefined,
+    );
+  }
+
+  /** The entries whose keys begin with the prefix, in byte order. This is not a snapshot. */
+  async *list(prefix = "", options: ListOptions = {}): AsyncGenerator<Entry, void> {
+    const { start, end, reverse, limit } = options;
+    if ([start, end, reverse].some(Boolean)) {
+      await this.#transport.needLevel3("a list with start, end or reverse", options);
+    }
+    const path = `${BASES[this.#of]}/iterate/prefix`;
+    const query = { prefix, from: start, to: end, reverse, values: true, details: true };
+    type Item = EntryBody & { key: string };
+    for await (const item of this.#transport.pages<Item>(path, query, options, limit)) {
+      yield entryOf(this.#of, item.key, item);
+    }
+  }
+
+  /** Deletes the keys with this prefix in steps, and counts them. An empty prefix needs `all`. */
+  deletePrefix(prefix: string, options?: CallOptions & { all?: boolean }): Promise<number> {
+    const fields = { prefix, of: kindName(this.#of), all: options?.all };
+    return this.#transport.writeInSteps("/delete/prefix", "deleted", [fields], options);
+  }
+}
+
+/** The calls that values and the cache have in common. A write resolves to its index in the log. */
+export abstract class Keys<WriteOptions extends CallOptions> extends Space {
+  readonly #transport: Transport;
+  readonly #of: Kind;
   readonly #base: string;
 
   /** @internal */
-  constructor(transport: Transport, of: Entry["of"]) {
+  constructor(transport: Transport, of: Kind) {
+    super(transport, of);
     this.#transport = transport;
     this.#of = of;
-    this.#base = of === "cache" ? "/cache" : "";
+    this.#base = BASES[of];
   }
 
   /** The entry, or undefined if the key does not exist. */
@@ -48,30 +105,6 @@ export abstract class Keys<WriteOptions extends CallOptions> {
   /** Deletes a key, which need not exist. */
   async delete(key: string, options?: CallOptions): Promise<number> {
     return (await this.#transport.write(`${this.#base}/delete`, { key }, options)).index;
-  }
-
-  /** The entries whose keys begin with the prefix, in byte order. */
-  async *list(prefix = "", options?: CallOptions): AsyncGenerator<Entry, void> {
-    type Item = { key: string; value: string; encoding?: string };
-    const path = `${this.#base}/iterate/prefix`;
-    for await (const item of this.#transport.pages<Item>(path, { prefix, values: true }, options)) {
-      yield new Entry(this.#of, item.key, decode(item.value, item.encoding));
-    }
-  }
-
-  /** Deletes the keys with this prefix in steps, and counts them. An empty prefix needs `all`. */
-  async deletePrefix(prefix: string, options?: CallOptions & { all?: boolean }): Promise<number> {
-    const fields = { prefix, of: this.#of, all: options?.all };
-    for (let count = 0; ;) {
-      type Body = { deleted: number; more: boolean };
-      const { deleted, more } = await this.#transport.write<Body>(
-        "/delete/prefix",
-        fields,
-        options,
-      );
-      count += deleted;
-      if (!more) return count;
-    }
   }
 
   async #store(path: string, key: string, values: Record<string, Value>, options?: CacheOptions) {

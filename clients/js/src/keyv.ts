@@ -1,6 +1,7 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
-import { Conflict, connect, type Client, type ConnectOptions } from "./index.js";
+import { BatchTooLarge, Conflict, connect, NotFound, PayloadTooLarge } from "./index.js";
+import type { Client, ConnectOptions } from "./index.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
   /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
@@ -30,6 +31,21 @@ export class KeyvInsi {
 
   async get(key: string): Promise<string | undefined> {
     return (await this.client.cache.get(this.#base + key))?.text;
+  }
+
+  /** Reads in as few calls as the server's limits allow. */
+  async getMany(keys: string[]): Promise<(string | undefined)[]> {
+    try {
+      const entries = await this.client.cache.getMany(keys.map((key) => this.#base + key));
+      return entries.map((entry) => entry?.text);
+    } catch (error) {
+      // A node before 0.4.0 does not know the call.
+      if (error instanceof NotFound) return Promise.all(keys.map((key) => this.get(key)));
+      const isTooMuch = error instanceof BatchTooLarge || error instanceof PayloadTooLarge;
+      if (!isTooMuch || keys.length === 1) throw error;
+    }
+    const half = keys.length >> 1;
+    return (await this.getMany(keys.slice(0, half))).concat(await this.getMany(keys.slice(half)));
   }
 
   /** Keyv counts `ttl` in milliseconds. */

@@ -17,6 +17,13 @@ export interface LockOptions extends CallOptions {
   limit?: number | undefined;
 }
 
+/** A lock as a list shows it. */
+export interface LockInfo {
+  key: string;
+  holders: { owner: string; fence: number; ttl: number }[];
+  waiting: number;
+}
+
 /** A lock that this client holds, and renews until it is released or lost. */
 export class Lock implements AsyncDisposable {
   readonly #context: Context;

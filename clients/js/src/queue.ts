@@ -3,8 +3,8 @@ import { LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
 import { Job, type JobBody } from "./job.js";
 import { waitInLine } from "./line.js";
 import { checkDuration, now } from "./time.js";
-import type { CallOptions } from "./transport.js";
-import { encode, type Value } from "./value.js";
+import type { CallOptions, Transport } from "./transport.js";
+import { decode, encode, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
 
 export interface QueueOptions {
@@ -25,9 +25,69 @@ export interface PopOptions extends CallOptions {
   wait?: number | undefined;
 }
 
+export interface ItemsOptions extends CallOptions {
+  /** `false` leaves the values out. */
+  values?: boolean | undefined;
+}
+
+/** A job as a list shows it. */
+export interface Item {
+  id: string;
+  value: Value | undefined;
+  attempts: number;
+  /** The seconds since the push. A job of a release before 0.4.0 has none. */
+  age: number | undefined;
+  /** The seconds until the lease or delay ends. */
+  due: number | undefined;
+  /** Why the last attempt has failed. */
+  error: string | undefined;
+  /** The queue that a dead letter came from. */
+  origin: string | undefined;
+}
+
+/** The jobs of a queue by their state. */
+export interface QueueLength {
+  ready: number;
+  leased: number;
+  delayed: number;
+  /** The seconds for which the first ready job has been ready, if that is known. */
+  oldest: number | undefined;
+  paused: boolean;
+}
+
+/** A queue with the settings that it has. */
+export interface QueueInfo extends QueueLength, QueueOptions {
+  name: string;
+}
+
+type ItemBody = Item & { job?: string; value?: string; encoding?: string; from?: string };
+type QueueBody = Omit<QueueInfo, "paused"> & {
+  key: string;
+  length: number;
+  paused?: boolean;
+  max_attempts?: number;
+};
+
 const DEFAULT_LEASE = 30;
 
-/** A queue of jobs. Its first use creates it with its settings, and again after it was deleted. */
+/** The server's limit for `jobs`. */
+const MOST_IDS = 1000;
+
+function lengthOf({ length, leased, delayed, oldest, paused = false }: QueueBody): QueueLength {
+  return { ready: length, leased, delayed, oldest, paused };
+}
+
+export async function* listQueues(transport: Transport, prefix: string, options?: CallOptions) {
+  for await (const body of transport.pages<QueueBody>("/queue/list", { prefix }, options)) {
+    const { key: name, lease, max_attempts: maxAttempts, dead } = body;
+    yield { name, ...lengthOf(body), lease, maxAttempts, dead };
+  }
+}
+
+/**
+ * A queue of jobs. A push or pop creates it with its settings, and again after it was deleted. Calls
+ * that show or steer jobs create nothing. Except for `length` they throw QueueNotFound.
+ */
 export class Queue {
   readonly #context: Context;
   readonly #settings: object;
@@ -47,9 +107,12 @@ export class Queue {
     this.#isPrepared = (lease ?? maxAttempts ?? dead) === undefined;
   }
 
-  async push(value: Value, options?: PushOptions): Promise<void> {
+  /** Resolves to the job's id, or to undefined while the cluster has a node before 0.4.0. */
+  async push(value: Value, options?: PushOptions): Promise<string | undefined> {
+    const { transport } = this.#context;
     const fields = { key: this.name, ...encode({ value }), delay: options?.delay };
-    await this.#use(options, () => this.#context.transport.write("/queue/push", fields, options));
+    const push = () => transport.write<{ job?: string }>("/queue/push", fields, options);
+    return (await this.#use(options, push)).job;
   }
 
   /** The next job, or undefined if there is none. Unlike `work`, this does not renew the lease. */
@@ -68,17 +131,66 @@ export class Queue {
     }
   }
 
-  /** The number of jobs that can be popped now. */
-  async length(options?: CallOptions): Promise<number> {
+  /** Counts the jobs. A queue that does not exist has none. */
+  async length(options?: CallOptions): Promise<QueueLength> {
     const { transport } = this.#context;
     try {
-      return (
-        await transport.read<{ length: number }>("/queue/length", { key: this.name }, options)
-      ).length;
+      return lengthOf(await transport.read("/queue/length", { key: this.name }, options));
     } catch (error) {
-      if (error instanceof QueueNotFound) return 0;
-      throw error;
+      if (!(error instanceof QueueNotFound)) throw error;
+      return { ready: 0, leased: 0, delayed: 0, oldest: 0, paused: false };
     }
+  }
+
+  /** The jobs of a state, in the order in which they will come. This is not a snapshot. */
+  async *items(
+    state: "ready" | "leased" | "delayed" = "ready",
+    options?: ItemsOptions,
+  ): AsyncGenerator<Item, void> {
+    const query = { key: this.name, state, values: options?.values };
+    for await (const body of this.#context.transport.pages<ItemBody>(
+      "/queue/items",
+      query,
+      options,
+    )) {
+      const { job: id = "", attempts, age, due, error, from: origin } = body;
+      const value = body.value && decode(body.value, body.encoding);
+      yield { id, value, attempts, age, due, error, origin };
+    }
+  }
+
+  /** Moves dead letters back to the queues that they came from, as `move` does. */
+  async retry(ids?: readonly string[], options?: CallOptions): Promise<number> {
+    return this.#context.transport.writeInSteps("/queue/move", "moved", this.#bodies(ids), options);
+  }
+
+  /**
+   * Moves these jobs, or all ready ones, to the end of another queue, and counts them. Their
+   * attempts start again. Many jobs take several steps.
+   */
+  async move(to: string, ids?: readonly string[], options?: CallOptions): Promise<number> {
+    const bodies = this.#bodies(ids).map((body) => ({ ...body, to }));
+    return this.#context.transport.writeInSteps("/queue/move", "moved", bodies, options);
+  }
+
+  /** Deletes these jobs in whichever state, and counts those that the queue had. */
+  async remove(ids: readonly string[], options?: CallOptions): Promise<number> {
+    const bodies = this.#bodies(ids);
+    return this.#context.transport.writeInSteps("/queue/remove", "removed", bodies, options);
+  }
+
+  /** Deletes all jobs at once. The settings stay. */
+  async purge(options?: CallOptions): Promise<void> {
+    await this.#context.transport.write("/queue/purge", { key: this.name }, options);
+  }
+
+  /** Hands out no jobs until `resume`. Pushes continue, and running jobs finish. */
+  pause(options?: CallOptions): Promise<void> {
+    return this.#setPaused(true, options);
+  }
+
+  resume(options?: CallOptions): Promise<void> {
+    return this.#setPaused(false, options);
   }
 
   /** Deletes the queue with all its jobs. */
@@ -110,6 +222,22 @@ export class Queue {
     const fields = { key: this.name, ...this.#settings };
     await this.#context.transport.prepare("/queue/new", fields, options);
     this.#isPrepared = true;
+  }
+
+  /** The requests for these jobs, or the one for all. */
+  #bodies(ids: readonly string[] | undefined): object[] {
+    if (ids === undefined) return [{ key: this.name }];
+    if (!Array.isArray(ids)) throw new TypeError("ids must be an array");
+    return Array.from({ length: Math.ceil(ids.length / MOST_IDS) }, (_, part) => ({
+      key: this.name,
+      jobs: ids.slice(part * MOST_IDS, (part + 1) * MOST_IDS),
+    }));
+  }
+
+  async #setPaused(paused: boolean, options: CallOptions | undefined): Promise<void> {
+    const { transport } = this.#context;
+    await transport.needLevel3("pausing and resuming", options);
+    await transport.write("/queue/new", { key: this.name, paused, create: false }, options);
   }
 
   async #take(count: number, wait: number, signal: AbortSignal | undefined): Promise<Job[]> {

@@ -3,15 +3,15 @@ import type { Job } from "./job.js";
 import type { Lock } from "./lock.js";
 import type { Queue } from "./queue.js";
 import type { CallOptions, Transport } from "./transport.js";
-import { digits, encode, entryOf, eventFields } from "./value.js";
+import { digits, encode, entryOf, eventFields, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Value } from "./value.js";
 
 export interface Committed {
   /** The place of the transaction in the cluster's log. */
   index: number;
   /**
-   * One result for each call: an Entry or undefined for `get`, the new number for `add` and `take`,
-   * and the server's JSON for all others.
+   * One result for each call: an Entry or undefined for `get`, the number for `add`, `take` and
+   * `counterGet`, the job's id for `push`, and the server's JSON for all others.
    */
   results: unknown[];
 }
@@ -25,7 +25,9 @@ interface Step {
   job?: Job;
 }
 
-const sum = (body: { text: string }) => BigInt(body.text);
+const sum = (body: { text: string } | null) => BigInt(body?.text ?? 0);
+
+const nameOf = (queue: Queue | string) => (typeof queue === "string" ? queue : queue.name);
 
 /** The fields of `/atomic/add` that take an amount, or fail. */
 export function takeFields(key: string, amount: Amount): object {
@@ -86,6 +88,11 @@ export class Transaction {
     return this.#add("delete", key, "/delete", { key });
   }
 
+  /** Deletes all values with this prefix, or refuses with PayloadTooLarge if they are many. */
+  deletePrefix(prefix: string): this {
+    return this.#add("deletePrefix", prefix, "/delete/prefix", { prefix });
+  }
+
   append(key: string, value: Value): this {
     return this.#add("append", key, "/append", { key, ...encode({ value }) });
   }
@@ -100,11 +107,33 @@ export class Transaction {
     return this.#add("take", key, "/atomic/add", takeFields(key, amount), { result: sum });
   }
 
+  counterGet(key: string): this {
+    return this.#add("counterGet", key, "/atomic/get", { key }, { result: sum });
+  }
+
   /** Pushes a job, which can be popped after `delay` seconds. Creates a queue that is missing. */
   push(queue: Queue | string, value: Value, options?: { delay?: number | undefined }): this {
-    const key = typeof queue === "string" ? queue : queue.name;
+    const key = nameOf(queue);
     const fields = { key, ...encode({ value }), delay: options?.delay };
-    return this.#add("push", key, "/queue/push", fields, { queue });
+    const result = (body: { job?: string }) => body.job;
+    return this.#add("push", key, "/queue/push", fields, { queue, result });
+  }
+
+  /** Returns these dead letters to the queues that they came from. */
+  retry(queue: Queue | string, ids: readonly string[]): this {
+    return this.#steer("retry", "/queue/move", queue, { jobs: ids.slice() });
+  }
+
+  move(queue: Queue | string, to: string, ids: readonly string[]): this {
+    return this.#steer("move", "/queue/move", queue, { to, jobs: ids.slice() });
+  }
+
+  remove(queue: Queue | string, ids: readonly string[]): this {
+    return this.#steer("remove", "/queue/remove", queue, { jobs: ids.slice() });
+  }
+
+  purge(queue: Queue | string): this {
+    return this.#steer("purge", "/queue/purge", queue, {});
   }
 
   publish(topic: string, data: unknown): this {
@@ -116,6 +145,11 @@ export class Transaction {
   cacheSet(key: string, value: Value, options?: { ttl?: number | undefined }): this {
     const fields = { key, ...encode({ value }), ttl: options?.ttl };
     return this.#add("cacheSet", key, "/cache/set", fields);
+  }
+
+  /** Gives an entry a new time to live, or refuses the transaction with NotFound. */
+  cacheTouch(key: string, ttl: number): this {
+    return this.#add("cacheTouch", key, "/cache/touch", { key, ttl });
   }
 
   cacheDelete(key: string): this {
@@ -130,8 +164,8 @@ export class Transaction {
     const [key, entry] = read.length === 1 ? [read[0].key, read[0]] : read;
     let condition: object = { exists: false };
     if (entry?.index !== undefined) condition = { index: entry.index };
-    else if (entry) condition = { of: entry.of, ...encode({ value: entry.value }) };
-    return this.#add("check", key, "/check", { key, ...condition });
+    else if (entry) condition = encode({ value: entry.value });
+    return this.#add("check", key, "/check", { key, of: kindName(entry?.of), ...condition });
   }
 
   /** Refuses the transaction with LockLost unless the lock is still held. */
@@ -141,7 +175,13 @@ export class Transaction {
 
   /** Completes a job, or refuses the transaction with LeaseLost. */
   ack(job: Job): this {
-    return this.#add("ack", job.queue, "/queue/ack", { key: job.queue, id: job.id }, { job });
+    return this.#add(
+      "ack",
+      job.queue,
+      "/queue/ack",
+      { key: job.queue, id: job.attemptId },
+      { job },
+    );
   }
 
   /** Adds any call of the HTTP API, such as `call("/cache/get", { key })`. */
@@ -193,6 +233,10 @@ export class Transaction {
     this.#checkOpen();
     this.#steps.push({ label: `${method}('${subject}')`, body: { ...fields, call }, ...more });
     return this;
+  }
+
+  #steer(method: string, call: string, queue: Queue | string, fields: object): this {
+    return this.#add(method, nameOf(queue), call, { key: nameOf(queue), ...fields });
   }
 
   #checkOpen(): void {

@@ -1,6 +1,7 @@
 // Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
-import { InsiError, NotFound, OutcomeUnknown, RateLimited, Unavailable } from "./errors.js";
+import { InsiError, NotFound, OutcomeUnknown, RateLimited } from "./errors.js";
+import { Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type HttpRequest } from "./exchange.js";
 import { isTransient, isVerdict, Untrusted } from "./failures.js";
 import type { Settings } from "./settings.js";
@@ -64,6 +65,7 @@ export class Transport {
   readonly #settings: Settings;
   #current = 0;
   #hasRightPath = false;
+  #hasLevel3 = false;
 
   constructor(
     settings: Settings,
@@ -101,15 +103,59 @@ export class Transport {
     await this.send(post(path, fields), { signal: options?.signal, effect: "none" });
   }
 
-  /** The items of all pages of a list. */
-  async *pages<Item>(path: string, query: Query, options?: CallOptions): AsyncGenerator<Item> {
-    let after: string | undefined;
-    do {
+  /** The items of all pages of a list, up to `limit`. */
+  async *pages<Item>(
+    path: string,
+    query: Query,
+    options?: CallOptions,
+    limit = Infinity,
+  ): AsyncGenerator<Item, void> {
+    for (let after: string | undefined; limit !== 0;) {
       type Page = { data: Item[]; next?: string };
-      const page = await this.read<Page>(path, { ...query, limit: 1000, after }, options);
+      const page = await this.read<Page>(
+        path,
+        { ...query, limit: Math.min(limit, 1000), after },
+        options,
+      );
       yield* page.data;
-      after = page.next;
-    } while (after !== undefined);
+      limit -= page.data.length;
+      if ((after = page.next) === undefined) return;
+    }
+  }
+
+  /** Sends each body until the server has no more to do. Sums up the field `counted`. */
+  async writeInSteps(
+    path: string,
+    counted: "deleted" | "moved" | "removed",
+    bodies: object[],
+    options?: CallOptions,
+  ): Promise<number> {
+    type Step = Record<typeof counted, number> & { more?: boolean };
+    let total = 0;
+    try {
+      for (const body of bodies) {
+        let step: Step;
+        do {
+          step = await this.write<Step>(path, body, options);
+          total += step[counted];
+        } while (step.more);
+      }
+      return total;
+    } catch (error) {
+      if (total === 0 || !isTransient(error)) throw error;
+      throw new OutcomeUnknown(`${counted} only ${total}: ${error.message}`, { cause: error });
+    }
+  }
+
+  /** Waits until the cluster has no node before 0.4.0, which would ignore `what`. */
+  async needLevel3(what: string, { signal }: CallOptions = {}): Promise<void> {
+    if (this.#hasLevel3) return;
+    const request = { method: "GET", path: "/healthz" };
+    await this.retry({ effect: "none", signal }, async (node) => {
+      const { level = 0 } = (await this.ask<{ level?: number }>(node, request, { signal })).body;
+      if (level < 3) throw new UpgradePending(`${what} needs release 0.4.0 on all nodes`);
+    });
+    this.#hasLevel3 = true;
   }
 
   /** The result of a read, or undefined if its key does not exist. */

@@ -4,6 +4,12 @@ export type Value = string | Uint8Array;
 /** A 64-bit integer. A number must be a safe integer. */
 export type Amount = number | bigint;
 
+/** A kind of keys. The same key may exist in each. */
+export type Kind = "values" | "cache" | "counters";
+
+/** The server's name for a kind of keys. */
+export const kindName = (of: Kind | undefined) => (of === "counters" ? "atomics" : of);
+
 /** A value that was read. */
 export class Payload {
   constructor(readonly value: Value) {}
@@ -23,10 +29,10 @@ export class Payload {
 /** A key with its value. */
 export class Entry extends Payload {
   constructor(
-    readonly of: "values" | "cache",
+    readonly of: Kind,
     readonly key: string,
     value: Value,
-    /** The index of the write that set the value. Only `get` of a value knows it. */
+    /** The index of the write that set the value. A cache entry has none. */
     readonly index?: number,
     /** The seconds that a cache entry has left. */
     readonly ttl?: number,
@@ -35,16 +41,19 @@ export class Entry extends Payload {
   }
 }
 
-/** The response of `/get` and `/cache/get`. */
+/** What a read says of a key. It has the value in `data`, `text` or `value`. */
 export interface EntryBody {
-  data: string;
+  data?: string;
+  text?: string;
+  value: string;
   encoding?: string;
   index?: number;
   ttl?: number;
 }
 
-export function entryOf(of: Entry["of"], key: string, body: EntryBody): Entry {
-  return new Entry(of, key, decode(body.data, body.encoding), body.index, body.ttl);
+export function entryOf(of: Kind, key: string, body: EntryBody): Entry {
+  const value = decode(body.data ?? body.text ?? body.value, body.encoding);
+  return new Entry(of, key, value, body.index, body.ttl);
 }
 
 export function bytesOf(value: Value): Uint8Array {
@@ -63,14 +72,18 @@ export function encode(fields: Record<string, Value>): Record<string, Value> {
   for (const [name, value] of Object.entries(fields)) {
     const bytes = bytesOf(value);
     if (!isBytes(bytes)) throw new TypeError("a value must be a string or a Uint8Array");
-    let binary = "";
-    // A call takes only so many arguments.
-    for (let at = 0; at < bytes.length; at += 8192) {
-      binary += Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + 8192)) as string;
-    }
-    encoded[name] = btoa(binary);
+    encoded[name] = base64(bytes);
   }
   return encoded;
+}
+
+export function base64(bytes: Uint8Array): string {
+  let binary = "";
+  // A call takes only so many arguments.
+  for (let at = 0; at < bytes.length; at += 8192) {
+    binary += Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + 8192)) as string;
+  }
+  return btoa(binary);
 }
 
 export function decode(value: string, encoding: string | undefined): Value {

@@ -2,11 +2,13 @@ import { Closed } from "./errors.js";
 import { Stream, type StreamOptions } from "./stream.js";
 import { onAbort } from "./time.js";
 import type { CallOptions, Transport } from "./transport.js";
-import { decode, type Value } from "./value.js";
+import { decode, kindName, type Kind, type Value } from "./value.js";
 
 export interface WatchOptions extends StreamOptions {
   /** The kind of keys. The value of a counter is its digits. Default: `values`. */
-  of?: "values" | "cache" | "counters" | undefined;
+  of?: Kind | undefined;
+  /** Watches one key instead of a prefix. */
+  exact?: boolean | undefined;
 }
 
 export interface Change {
@@ -47,8 +49,8 @@ function parse(frame: Frame, cursor: string | undefined): Update {
 }
 
 export function watch(transport: Transport, prefix: string, options: WatchOptions) {
-  const of = options.of === "counters" ? "atomics" : options.of;
-  return new Stream(transport, "/watch", { prefix, of }, options, parse);
+  const query = { [options.exact ? "key" : "prefix"]: prefix, of: kindName(options.of) };
+  return new Stream(transport, "/watch", query, options, parse);
 }
 
 /**

@@ -60,7 +60,7 @@ export function work(context: Context, take: Take, handler: Handler, options: Wo
         await complete(job, stop);
       } catch (error) {
         report(error, job);
-        if (!job.isSettled) await job.nack({ delay: retryDelay(job) }).catch(unlessGone);
+        if (!job.isSettled) await job.nack({ delay: retryDelay(job), error }).catch(unlessGone);
       }
     } catch (error) {
       report(error, job);

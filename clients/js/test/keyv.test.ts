@@ -37,6 +37,18 @@ test("clear removes its own namespace and nothing else, also without Keyv's pref
   expect(await client.cache.get("foreign")).toBeDefined();
 });
 
+test("getMany reads more keys than one call takes, and works with nodes of 0.3.0", async () => {
+  const calls: string[] = [];
+  const current = new KeyvInsi({ fetch: (url, init) => (calls.push(url), fetch(url, init)) });
+  const old = new KeyvInsi({ fetch: (url, init) => fetch(url.replace("batchget", "none"), init) });
+  await old.set("1000", "x");
+  const keys = Array.from({ length: 1001 }, (_, number) => String(number));
+  expect(await current.getMany(keys)).toEqual([...Array<undefined>(1000), "x"]);
+  expect(calls.length).toBeLessThan(4);
+  expect(await old.getMany(["0", "1000"])).toEqual([undefined, "x"]);
+  await Promise.all([current.disconnect(), old.disconnect()]);
+});
+
 test("disconnect closes only a client of the store's own", async () => {
   const [own, shared] = [new KeyvInsi(), store()];
   await Promise.all([own.disconnect(), shared.disconnect()]);

@@ -17,8 +17,9 @@ const valueOut = (value) => (typeof value === "string" ? value : base64(value));
 const eventIn = (args) => ("base64" in args ? valueIn(args) : args.data);
 const entryOut = (entry) => entry && { ...entry, value: valueOut(entry.value) };
 const jobOut = (job) => job && { value: valueOut(job.value), attempt: job.attempt };
-const blobOut = (blob) =>
-  blob && { key: blob.key, size: blob.size, content_type: blob.contentType };
+const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+const recordOut = (record) =>
+  record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
 
 async function collect(items, convert) {
   const all = [];
@@ -65,6 +66,13 @@ const TX_CALLS = {
   cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), { ttl: a.ttl }),
   cache_delete: (tx, a) => tx.cacheDelete(a.key),
   push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), { delay: a.delay }),
+  cache_touch: (tx, a) => tx.cacheTouch(a.key, a.ttl),
+  counter_get: (tx, a) => tx.counterGet(a.key),
+  delete_prefix: (tx, a) => tx.deletePrefix(a.prefix),
+  retry: (tx, a) => tx.retry(objects.get(a.queue), a.ids),
+  move: (tx, a) => tx.move(objects.get(a.queue), a.to, a.ids),
+  remove: (tx, a) => tx.remove(objects.get(a.queue), a.ids),
+  purge: (tx, a) => tx.purge(objects.get(a.queue)),
   check: (tx, a) => tx.check(a.key, objects.get(a.entry)),
   holds: (tx, a) => tx.holds(objects.get(a.lock)),
   ack: (tx, a) => tx.ack(objects.get(a.job)),
@@ -76,7 +84,7 @@ function addCalls(tx, calls) {
   return tx;
 }
 
-/** The operations of values and of the cache. */
+/** The operations of values and of the cache. Counters have the last three. */
 function keyOperations(prefix, keysOf) {
   const operations = {
     async get(keys, a, id) {
@@ -87,7 +95,8 @@ function keyOperations(prefix, keysOf) {
     create: (keys, a) => keys.create(a.key, valueIn(a.value), { ttl: a.ttl }),
     cas: (keys, a) => keys.cas(a.key, valueIn(a.old), valueIn(a.value), { ttl: a.ttl }),
     delete: (keys, a) => keys.delete(a.key),
-    list: (keys, a) => collect(keys.list(a.prefix), entryOut),
+    get_many: async (keys, a) => (await keys.getMany(a.keys)).map(entryOut),
+    list: (keys, a) => collect(keys.list(a.prefix, a), entryOut),
     delete_prefix: (keys, a) => keys.deletePrefix(a.prefix),
   };
   return Object.fromEntries(
@@ -106,6 +115,7 @@ const OPERATIONS = {
 
   ...keyOperations("", (db) => db),
   ...keyOperations("cache.", (db) => db.cache),
+  ...keyOperations("counters.", (db) => db.counters),
   append: (db, a) => db.append(a.key, valueIn(a.value)),
   async update(db, a, id) {
     await db.update(a.key, async (entry) => {
@@ -121,7 +131,9 @@ const OPERATIONS = {
   "counter.delete": (db, a) => db.counter(a.key).delete(),
   async tx(db, { calls }) {
     const { index, results } = await addCalls(db.tx(), calls).commit();
-    return { index, reads: results.filter((_, at) => calls[at].op === "get").map(entryOut) };
+    const of = (op) => results.filter((_, at) => calls[at].op === op);
+    const numbers = of("counter_get").map(String);
+    return { index, reads: of("get").map(entryOut), ids: of("push"), numbers };
   },
 
   queue: (db, a, id) => keep(id, db.queue(a.name, { ...a, maxAttempts: a.max_attempts })),
@@ -131,9 +143,22 @@ const OPERATIONS = {
     return keep(id, job, jobOut(job));
   },
   "queue.length": (queue) => queue.length(),
+  "queue.items": (queue, a) =>
+    collect(queue.items(a.state, a), (item) => ({
+      ...item,
+      value: item.value && valueOut(item.value),
+    })),
+  "queue.retry": (queue, a) => queue.retry(a.ids),
+  "queue.move": (queue, a) => queue.move(a.to, a.ids),
+  "queue.remove": (queue, a) => queue.remove(a.ids),
+  "queue.purge": (queue) => queue.purge(),
+  "queue.pause": (queue) => queue.pause(),
+  "queue.resume": (queue) => queue.resume(),
+  queues: (db, a) => collect(db.queues(a.prefix), recordOut),
   "queue.delete": (queue) => queue.delete(),
   "queue.work": (queue, a, id) =>
     queue.work((job) => ask(id, jobOut(job), job), { ...a, signal: signalOf(id) }),
+  "job.id": (job) => job.id,
   "job.ack": (job) => job.ack(),
   "job.nack": (job, a) => job.nack(a),
   "job.extend": (job, a) => job.extend(a.lease),
@@ -142,6 +167,7 @@ const OPERATIONS = {
     const lock = await db.lock(a.key, a);
     return keep(id, lock, { fence: lock.fence });
   },
+  locks: (db, a) => collect(db.locks(a.prefix), recordOut),
   "lock.lost": (lock) => lock.lost.aborted,
   "lock.release": (lock) => lock.release(),
 
@@ -157,7 +183,7 @@ const OPERATIONS = {
     }
   },
   async watch(db, a, id) {
-    for await (const { reset, changes } of db.watch(a.prefix, { signal: signalOf(id) })) {
+    for await (const { reset, changes } of db.watch(a.prefix, { ...a, signal: signalOf(id) })) {
       if (reset) write({ id, item: { reset } });
       for (const { key, value } of changes) {
         const change = value === undefined ? { deleted: true } : { value: valueOut(value) };
@@ -177,16 +203,23 @@ const OPERATIONS = {
   "registration.close": (registration) => registration.close(),
   every: (db, a, id) => db.every(a.name, a.interval, () => ask(id, {}), { signal: signalOf(id) }),
 
-  "blobs.put": (db, { key, file, content_type: contentType, if_absent: ifAbsent }) =>
-    db.blobs.put(key, createReadStream(file), { contentType, ifAbsent }),
+  "blobs.put": (db, a) =>
+    db.blobs.put(a.key, createReadStream(a.file), {
+      contentType: a.content_type,
+      contentDisposition: a.content_disposition,
+      cacheControl: a.cache_control,
+      sha256: a.sha256 && valueIn(a.sha256),
+      ifAbsent: a.if_absent,
+    }),
   async "blobs.get"(db, a) {
-    const blob = await db.blobs.get(a.key);
+    const blob = await db.blobs.get(a.key, a);
     if (blob) await pipeline(blob.body, createWriteStream(a.file));
-    return blob !== undefined;
+    return recordOut(blob);
   },
-  "blobs.stat": async (db, a) => blobOut(await db.blobs.stat(a.key)),
-  "blobs.delete": (db, a) => db.blobs.delete(a.key),
-  "blobs.list": (db, a) => collect(db.blobs.list(a.prefix), blobOut),
+  "blobs.stat": async (db, a) => recordOut(await db.blobs.stat(a.key)),
+  "blobs.delete": (db, a) => db.blobs.delete(a.key, { ifIndex: a.if_index }),
+  "blobs.list": (db, a) => collect(db.blobs.list(a.prefix), recordOut),
+  "blobs.url": (db, a) => db.blobs.url(a.key, a.token),
 
   "admin.create_key": (db, { name, ...options }) => db.admin.createKey(name, options),
   "admin.list_keys": (db) => collect(db.admin.listKeys(), (key) => key.id),
