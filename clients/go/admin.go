@@ -53,7 +53,7 @@ func (a Admin) CreateKey(ctx context.Context, name string, options KeyOptions) (
 
 // ListKeys yields the API keys, oldest first. An error is the last item.
 func (a Admin) ListKeys(ctx context.Context) iter.Seq2[APIKey, error] {
-	return pages[APIKey](ctx, a.client, "/admin/api/list", nil)
+	return pages[APIKey](ctx, a.client, "/admin/api/list", nil, 0)
 }
 
 // RevokeKey ends an API key, and keeps its data.

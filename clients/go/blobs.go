@@ -2,6 +2,7 @@ package insi
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"io/fs"
@@ -22,17 +23,45 @@ func (c *Client) Blobs() Blobs { return Blobs{c} }
 
 // A Blob describes one version of a blob.
 type Blob struct {
-	Key         string `json:"key"`
-	Size        int64  `json:"bytes"`
-	ContentType string `json:"content_type"`
-	Index       uint64 `json:"index"` // of its upload
+	Key                string `json:"key"`
+	Size               int64  `json:"bytes"`
+	ContentType        string `json:"content_type"`
+	ContentDisposition string `json:"content_disposition"`
+	CacheControl       string `json:"cache_control"`
+	Index              uint64 `json:"index"` // of its upload
 }
 
 // PutOptions are the options of [Blobs.Put]. A condition that fails gives [ErrPreconditionFailed].
 type PutOptions struct {
-	ContentType string // application/octet-stream by default
-	IfAbsent    bool   // the blob must not exist
-	IfIndex     uint64 // the blob must be this version
+	ContentType        string // application/octet-stream by default
+	ContentDisposition string // a header of its downloads
+	CacheControl       string // a header of its downloads
+	SHA256             []byte // the content must arrive with this digest, or Put returns ErrBadRequest
+	IfAbsent           bool   // the blob must not exist
+	IfIndex            uint64 // the blob must be this version
+}
+
+func (o PutOptions) header() (http.Header, error) {
+	header := http.Header{}
+	for name, text := range map[string]string{
+		"Content-Type": o.ContentType, "Content-Disposition": o.ContentDisposition, "Cache-Control": o.CacheControl,
+	} {
+		if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+			return nil, fmt.Errorf("%w: the %s %q is not printable ASCII", ErrBadRequest, name, text)
+		} else if text != "" {
+			header.Set(name, text)
+		}
+	}
+	if o.SHA256 != nil {
+		header.Set("Content-Digest", "sha-256=:"+base64.StdEncoding.EncodeToString(o.SHA256)+":")
+	}
+	if o.IfAbsent {
+		header.Set("If-None-Match", "*")
+	}
+	if o.IfIndex != 0 {
+		header.Set("If-Match", etag(o.IfIndex))
+	}
+	return header, nil
 }
 
 // Put stores the rest of content as a blob. If it fails, the old blob stays.
@@ -42,18 +71,13 @@ type PutOptions struct {
 // never returns during a read of content, even if ctx ends.
 func (b Blobs) Put(ctx context.Context, key string, content io.Reader, options PutOptions) (index uint64, err error) {
 	r := &request{method: http.MethodPut, path: blobPath(key), effect: writesOnce, isBulk: true}
-	r.header = http.Header{}
-	if strings.ContainsFunc(options.ContentType, func(r rune) bool { return r < ' ' || r > '~' }) {
-		return 0, fmt.Errorf("%w: the content type %q is not printable ASCII", ErrBadRequest, options.ContentType)
+	if r.header, err = options.header(); err != nil {
+		return 0, err
 	}
-	if options.ContentType != "" {
-		r.header.Set("Content-Type", options.ContentType)
-	}
-	if options.IfAbsent {
-		r.header.Set("If-None-Match", "*")
-	}
-	if options.IfIndex != 0 {
-		r.header.Set("If-Match", etag(options.IfIndex))
+	if options.ContentDisposition != "" || options.CacheControl != "" || options.SHA256 != nil {
+		if err := b.client.needLevel3(ctx, "a blob with a digest or stored headers"); err != nil {
+			return 0, err
+		}
 	}
 	if r.upload, err = newUpload(content); err != nil {
 		return 0, err
@@ -72,6 +96,12 @@ func (b Blobs) Get(ctx context.Context, key string) (*BlobReader, error) {
 	return r, nil
 }
 
+// URL returns the address of a blob for a web page. Whoever sees it has the token, so pass an API
+// key that may only read, within a prefix.
+func (b Blobs) URL(key, token string) string {
+	return b.client.endpoint(b.client.moves.Load()) + blobPath(key) + "?token=" + url.QueryEscape(token)
+}
+
 // Stat describes a blob, or returns [ErrNotFound].
 func (b Blobs) Stat(ctx context.Context, key string) (Blob, error) {
 	// The 404 of a HEAD would not tell a missing blob from a wrong endpoint.
@@ -86,14 +116,22 @@ func (b Blobs) Stat(ctx context.Context, key string) (Blob, error) {
 }
 
 // Delete removes a blob. It need not exist.
-func (b Blobs) Delete(ctx context.Context, key string) error {
-	_, err := b.client.do(ctx, &request{method: http.MethodDelete, path: blobPath(key), effect: writesOnce}, nil)
+func (b Blobs) Delete(ctx context.Context, key string) error { return b.delete(ctx, key, nil) }
+
+// DeleteIfIndex removes a blob, or returns [ErrPreconditionFailed] unless it is this version.
+func (b Blobs) DeleteIfIndex(ctx context.Context, key string, index uint64) error {
+	return b.delete(ctx, key, http.Header{"If-Match": {etag(index)}})
+}
+
+func (b Blobs) delete(ctx context.Context, key string, header http.Header) error {
+	r := &request{method: http.MethodDelete, path: blobPath(key), header: header, effect: writesOnce}
+	_, err := b.client.do(ctx, r, nil)
 	return err
 }
 
 // List yields the blobs whose keys begin with prefix, as [Client.List] does.
 func (b Blobs) List(ctx context.Context, prefix string) iter.Seq2[Blob, error] {
-	return pages[Blob](ctx, b.client, "/blobs", url.Values{"prefix": {prefix}})
+	return pages[Blob](ctx, b.client, "/blobs", url.Values{"prefix": {prefix}}, 0)
 }
 
 // blobPath escapes slashes and dots, so that no proxy turns a/../b into b.
@@ -123,7 +161,8 @@ func (r *BlobReader) open() error {
 	return r.client.send(r.ctx, req, func(resp *response) error {
 		index, err := strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64)
 		if r.Index == 0 && err == nil && resp.ContentLength >= 0 {
-			r.Blob = Blob{r.Key, resp.ContentLength, resp.Header.Get("Content-Type"), index}
+			r.Blob = Blob{r.Key, resp.ContentLength, resp.Header.Get("Content-Type"),
+				resp.Header.Get("Content-Disposition"), resp.Header.Get("Cache-Control"), index}
 		} else if err != nil || index != r.Index || resp.ContentLength != r.Size-r.offset {
 			resp.Body.Close()
 			return fmt.Errorf("%w: the response lacks the blob's ETag or length", ErrUnexpected)

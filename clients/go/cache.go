@@ -53,9 +53,14 @@ func (c Cache) Delete(ctx context.Context, key string) error {
 	return c.client.post(ctx, "/cache/delete", fields{"key": key}, nil)
 }
 
+// GetMany reads entries at one moment, as [Client.GetMany] does.
+func (c Cache) GetMany(ctx context.Context, keys ...string) ([]Entry, error) {
+	return c.client.getMany(ctx, OfCache, keys)
+}
+
 // List yields the entries whose keys begin with prefix, as [Client.List] does.
-func (c Cache) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
-	return c.client.listEntries(ctx, "/cache/iterate/prefix", OfCache, prefix)
+func (c Cache) List(ctx context.Context, prefix string, options ListOptions) iter.Seq2[Entry, error] {
+	return c.client.listEntries(ctx, "/cache/iterate/prefix", OfCache, prefix, options)
 }
 
 // DeletePrefix removes the entries whose keys begin with prefix, as [Client.DeletePrefix] does.

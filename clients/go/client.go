@@ -73,6 +73,7 @@ func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log 
 type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
+	hasLevel3     atomic.Bool
 	authorization []string
 	timeout       time.Duration
 	log           *slog.Logger
@@ -224,6 +225,29 @@ func (c *Client) Call(ctx context.Context, path string, body, result any) error 
 	r.wait = min(max(time.Duration(options.Wait), 0), time.Minute)
 	_, err = c.do(ctx, r, result)
 	return err
+}
+
+// needLevel3 waits until the cluster has no node before 0.4.0, which would ignore what.
+func (c *Client) needLevel3(ctx context.Context, what string) error {
+	deadline := time.Now().Add(c.timeout)
+	for failures := 1; !c.hasLevel3.Load(); failures++ {
+		var health struct{ Level int }
+		node := c.moves.Load()
+		if err := c.get(ctx, "/healthz", nil, &health); err != nil {
+			return err
+		}
+		if health.Level >= 3 {
+			c.hasLevel3.Store(true)
+			break
+		}
+		c.leave(node) // another node may know better
+		pause := backoff(failures, firstPause, time.Second)
+		if time.Until(deadline) <= pause || !c.sleep(ctx, pause) {
+			err := fmt.Errorf("%w: %s needs release 0.4.0 on all nodes", ErrUpgradePending, what)
+			return giveUp(false, c.interrupted(ctx), err)
+		}
+	}
+	return nil
 }
 
 // report logs an error that no caller can receive.

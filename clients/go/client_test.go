@@ -45,7 +45,7 @@ func TestStringsThatAreNotUTF8AreRefused(t *testing.T) {
 	wantErr(t, err, insi.ErrBadRequest)
 	_, err = db.Tx().Set("a", nil).Publish("topic", "\xff").Commit(ctx)
 	wantErr(t, err, insi.ErrBadRequest)
-	for entry := range db.List(ctx, "") {
+	for entry := range db.List(ctx, "", insi.ListOptions{}) {
 		t.Errorf("%q was written", entry.Key)
 	}
 }
@@ -95,7 +95,7 @@ func TestWatchOneCounter(t *testing.T) {
 		must(db.Tx().Check(batch.Changes[0].Entry).Commit(ctx))
 		break
 	}
-	want(t, string(must(db.MirrorCounters(ctx, "n")).Snapshot()["nn"]), "1")
+	want(t, string(must(db.Counters().Mirror(ctx, "n")).Snapshot()["nn"]), "1")
 }
 
 func TestSecondLoopContinuesASubscription(t *testing.T) {
@@ -150,7 +150,7 @@ func TestPanicOfAHandlerReturnsTheJob(t *testing.T) {
 	db := connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	wantErr(t, db.Queue("q").Push(ctx, nil))
+	must(db.Queue("q").Push(ctx, nil))
 	wantErr(t, db.Queue("q").Work(ctx, 2, func(ctx context.Context, job *insi.Job) error {
 		job.Tx.Add("runs", 1)
 		if job.Attempt == 1 {
@@ -169,7 +169,7 @@ func TestPanicOfAHandlerReturnsTheJob(t *testing.T) {
 func TestContextOfAJobEndsWithItsLease(t *testing.T) {
 	t.Parallel()
 	ctx, db := t.Context(), connect(t)
-	wantErr(t, db.Queue("q", insi.WithLease(time.Hour)).Push(ctx, nil))
+	must(db.Queue("q", insi.WithLease(time.Hour)).Push(ctx, nil))
 	job := must(db.Queue("q").Pop(ctx, 0))
 	wantErr(t, job.Extend(ctx, 100*time.Millisecond))
 	<-job.Context().Done()
@@ -214,7 +214,7 @@ func TestContextBoundsOnlyTheWaitForALock(t *testing.T) {
 func TestCloseLeavesNothingBehind(t *testing.T) {
 	token := insi.WithToken(newKey().Token)
 	ctx, other := t.Context(), connect(t, token)
-	wantErr(t, other.Queue("q").Push(ctx, nil))
+	must(other.Queue("q").Push(ctx, nil))
 	before := runtime.NumGoroutine()
 
 	db := connect(t, token)

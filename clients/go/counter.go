@@ -2,6 +2,7 @@ package insi
 
 import (
 	"context"
+	"iter"
 	"net/url"
 )
 
@@ -58,4 +59,25 @@ func (n Counter) add(ctx context.Context, body fields) (int64, error) {
 		return 0, err
 	}
 	return sum.number()
+}
+
+// Counters has the calls for many counters. The value of an entry is a decimal number.
+type Counters struct{ client *Client }
+
+// Counters returns all counters.
+func (c *Client) Counters() Counters { return Counters{c} }
+
+// GetMany reads counters at one moment, as [Client.GetMany] does. A missing one is 0.
+func (c Counters) GetMany(ctx context.Context, keys ...string) ([]Entry, error) {
+	return c.client.getMany(ctx, OfCounters, keys)
+}
+
+// List yields the counters whose keys begin with prefix, as [Client.List] does.
+func (c Counters) List(ctx context.Context, prefix string, options ListOptions) iter.Seq2[Entry, error] {
+	return c.client.listEntries(ctx, "/atomic/iterate/prefix", OfCounters, prefix, options)
+}
+
+// DeletePrefix removes the counters whose keys begin with prefix, as [Client.DeletePrefix] does.
+func (c Counters) DeletePrefix(ctx context.Context, prefix string) (int, error) {
+	return c.client.deletePrefix(ctx, OfCounters, prefix)
 }

@@ -19,11 +19,14 @@ func (c Code) Error() string {
 	return "insi: " + strings.ToLower(strings.ReplaceAll(string(c), "_", " "))
 }
 
+// Is makes [ErrInsufficient] match [ErrConflict], too.
+func (c Code) Is(target error) bool { return c == ErrInsufficient && target == ErrConflict }
+
 // These codes come from the library.
 const (
 	ErrUnavailable    Code = "UNAVAILABLE"     // the call gave up, and has written nothing
 	ErrOutcomeUnknown Code = "OUTCOME_UNKNOWN" // the call gave up, and its write may happen or not
-	ErrInsufficient   Code = "INSUFFICIENT"    // a counter has less than Take asked for
+	ErrInsufficient   Code = "INSUFFICIENT"    // a counter has less than Take asked for; also an ErrConflict
 	ErrNoSuchCall     Code = "NO_SUCH_CALL"    // the endpoint is wrong, or the node is too old
 	ErrUnexpected     Code = "UNEXPECTED"      // the response is not one of an INSI node
 	ErrClosed         Code = "CLOSED"          // the client was closed

@@ -54,9 +54,9 @@ func ExampleError() {
 	_, err := db.Tx().Set("seat:4", []byte("ada")).Take("seats", 1).Commit(ctx)
 	var refusal *insi.Error
 	if errors.As(err, &refusal) {
-		fmt.Println(refusal.Call, refusal.Path, errors.Is(err, insi.ErrInsufficient))
+		fmt.Println(refusal.Call, refusal.Path, errors.Is(err, insi.ErrInsufficient), errors.Is(err, insi.ErrConflict))
 	}
-	// Output: 1 /atomic/add true
+	// Output: 1 /atomic/add true true
 }
 
 func ExampleClient_List() {
@@ -64,7 +64,7 @@ func ExampleClient_List() {
 	defer db.Close()
 	must(db.Tx().Set("user:ada", []byte("London")).Set("user:bob", []byte("Paris")).Commit(ctx))
 
-	for entry, err := range db.List(ctx, "user:") {
+	for entry, err := range db.List(ctx, "user:", insi.ListOptions{}) {
 		if err != nil {
 			log.Fatal(err)
 		}

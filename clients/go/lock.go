@@ -3,7 +3,9 @@ package insi
 import (
 	"cmp"
 	"context"
+	"iter"
 	"math"
+	"net/url"
 	"time"
 )
 
@@ -103,3 +105,36 @@ func (l *Lock) Lost() bool { return l.lease.err() != nil }
 // Release gives the lock up. It returns [ErrLockLost] if the lock was lost before. It takes no
 // context, so that it works in a defer after a cancellation, and lasts for the ttl at most.
 func (l *Lock) Release() error { return l.stop() }
+
+// A LockInfo is a lock as a list shows it.
+type LockInfo struct {
+	Key     string
+	Holders []Holder
+	Waiting int
+}
+
+// A Holder is one acquisition of a lock.
+type Holder struct {
+	Owner string
+	Fence uint64
+	TTL   time.Duration // what it has left
+}
+
+// Locks yields the locks whose keys begin with prefix, and that somebody holds or waits for.
+func (c *Client) Locks(ctx context.Context, prefix string) iter.Seq2[LockInfo, error] {
+	type listed struct {
+		LockInfo
+		Holders []struct {
+			Holder
+			TTL seconds
+		}
+	}
+	locks := pages[listed](ctx, c, "/lock/list", url.Values{"prefix": {prefix}}, 0)
+	return convert(locks, func(lock listed) (LockInfo, error) {
+		info := lock.LockInfo
+		for _, one := range lock.Holders {
+			info.Holders = append(info.Holders, Holder{one.Owner, one.Fence, time.Duration(one.TTL)})
+		}
+		return info, nil
+	})
+}

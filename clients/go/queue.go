@@ -6,8 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"time"
+)
+
+const (
+	maxJobsPerCall = 1000
+	maxErrorBytes  = 1024
 )
 
 // A QueueOption is a setting of a queue. One that is left out stays as the cluster has it.
@@ -39,8 +45,8 @@ type Queue struct {
 	lease     atomic.Int64 // as the cluster has it; 0 until it is needed
 }
 
-// Queue returns the queue of a name. It does no I/O: the first use creates the queue, and so does
-// a use after it was deleted.
+// Queue returns the queue of a name. It does no I/O: the first push or pop creates the queue, and
+// so does one after it was deleted. Calls that show or steer jobs create nothing.
 func (c *Client) Queue(name string, options ...QueueOption) *Queue {
 	q := &Queue{client: c, name: name}
 	for _, option := range options {
@@ -52,15 +58,19 @@ func (c *Client) Queue(name string, options ...QueueOption) *Queue {
 // Name returns the name of the queue.
 func (q *Queue) Name() string { return q.name }
 
-// Push adds a job.
-func (q *Queue) Push(ctx context.Context, value []byte) error { return q.PushAfter(ctx, value, 0) }
+// Push adds a job, and returns its id, which is empty while the cluster has a node before 0.4.0.
+func (q *Queue) Push(ctx context.Context, value []byte) (id string, err error) {
+	return q.PushAfter(ctx, value, 0)
+}
 
-// PushAfter adds a job that becomes available after a delay.
-func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration) error {
-	return q.use(ctx, func() error {
+// PushAfter is Push for a job that becomes available after a delay.
+func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration) (id string, err error) {
+	var result struct{ Job string }
+	err = q.use(ctx, func() error {
 		body := fields{"key": q.name, "value": value}.with("delay", delay)
-		return q.client.post(ctx, "/queue/push", body, nil)
+		return q.client.post(ctx, "/queue/push", body, &result)
 	})
+	return result.Job, err
 }
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
@@ -74,22 +84,6 @@ func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
 		return nil, err
 	}
 	return jobs[0], nil
-}
-
-// A QueueLength counts the jobs of a queue.
-type QueueLength struct {
-	Ready   int `json:"length"`  // can be popped now
-	Leased  int `json:"leased"`  // are held by consumers
-	Delayed int `json:"delayed"` // become available later
-}
-
-// Length counts the jobs. A queue that does not exist has none.
-func (q *Queue) Length(ctx context.Context) (length QueueLength, err error) {
-	err = q.client.get(ctx, "/queue/length", url.Values{"key": {q.name}}, &length)
-	if errors.Is(err, ErrQueueNotFound) {
-		err = nil
-	}
-	return length, err
 }
 
 // Delete removes the queue with its jobs. It need not exist.
@@ -137,12 +131,7 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 	if known := cmp.Or(q.settings.lease, time.Duration(q.lease.Load())); known != 0 {
 		return known, nil
 	}
-	var list struct {
-		Data []struct {
-			Key   string
-			Lease seconds
-		}
-	}
+	var list struct{ Data []listedQueue }
 	query := url.Values{"prefix": {q.name}, "limit": {"1"}}
 	if err := q.client.get(ctx, "/queue/list", query, &list); err != nil {
 		return 0, err
@@ -159,7 +148,7 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job, error) {
 	type leased struct {
 		item
-		ID      string
+		ID, Job string
 		Attempt int
 		Lease   seconds
 	}
@@ -191,8 +180,8 @@ func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job,
 		if err != nil {
 			return nil, err
 		}
-		job := &Job{Value: entry.Value, Attempt: one.Attempt, queue: q, id: one.ID, sent: sent,
-			left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
+		job := &Job{ID: one.Job, Value: entry.Value, Attempt: one.Attempt, queue: q, attemptID: one.ID,
+			sent: sent, left: time.Duration(one.Lease), lease: lease{lost: ErrLeaseLost, ttl: ttl}}
 		job.Tx = &Tx{client: q.client, job: job}
 		jobs = append(jobs, job)
 	}
@@ -201,17 +190,18 @@ func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job,
 
 // A Job is an item of a queue that this consumer has leased.
 type Job struct {
+	ID      string // what Push has returned; it stays the same through all attempts and moves
 	Value   []byte
 	Attempt int // from 1
 	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
 	Tx *Tx
 
-	queue  *Queue
-	id     string
-	sent   time.Time     // of the pop
-	left   time.Duration // of the lease, as the pop has returned it
-	lease  lease
-	isDone atomic.Bool
+	queue     *Queue
+	attemptID string
+	sent      time.Time     // of the pop
+	left      time.Duration // of the lease, as the pop has returned it
+	lease     lease
+	isDone    atomic.Bool
 }
 
 // Text returns the value as a string.
@@ -236,10 +226,16 @@ func (j *Job) Ack(ctx context.Context) error {
 }
 
 // Nack returns the job to its queue, as a failed attempt. It is available again after the delay.
-func (j *Job) Nack(ctx context.Context, delay time.Duration) error {
+// The job keeps the first KiB of the text of cause, which may be nil; [Queue.Items] shows it.
+func (j *Job) Nack(ctx context.Context, delay time.Duration, cause error) error {
+	body := j.fields().with("delay", delay)
+	if cause != nil {
+		text := strings.ToValidUTF8(fmt.Sprint(cause), "?")
+		body["error"] = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")
+	}
 	j.lease.mu.Lock() // a renewal that arrived after the nack would lease the job again
 	defer j.lease.mu.Unlock()
-	err := j.queue.client.post(ctx, "/queue/nack", j.fields().with("delay", delay), nil)
+	err := j.queue.client.post(ctx, "/queue/nack", body, nil)
 	if err == nil {
 		j.finish()
 	}
@@ -253,7 +249,7 @@ func (j *Job) Extend(ctx context.Context, d time.Duration) error {
 	return j.lease.renew(ctx, d)
 }
 
-func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.id} }
+func (j *Job) fields() fields { return fields{"key": j.queue.name, "id": j.attemptID} }
 
 func (j *Job) begin(ctx context.Context) error {
 	j.lease.extend = func(ctx context.Context, ttl time.Duration) error {

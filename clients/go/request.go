@@ -149,8 +149,7 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 	ctx, abort := context.WithCancelCause(ctx)
 	forget := context.AfterFunc(c.connections.ctx, func() { abort(ErrClosed) })
 	cancel := func(cause error) { forget(); abort(cause) }
-	endpoint := c.endpoints[node%uint64(len(c.endpoints))]
-	req, err := c.newHTTPRequest(ctx, r, endpoint)
+	req, err := c.newHTTPRequest(ctx, r, c.endpoint(node))
 	if err != nil {
 		cancel(nil)
 		return false, &Error{Code: ErrBadRequest, Message: err.Error(), Call: -1, Path: r.path}
@@ -230,6 +229,8 @@ func (b *watchedBody) Close() error {
 	b.cancel(nil)
 	return b.ReadCloser.Close()
 }
+
+func (c *Client) endpoint(node uint64) string { return c.endpoints[node%uint64(len(c.endpoints))] }
 
 // leave moves to the next node, unless another call has already left this one.
 func (c *Client) leave(node uint64) { c.moves.CompareAndSwap(node, node+1) }

@@ -56,6 +56,15 @@ func (tx *Tx) Append(key string, value []byte) *Tx {
 // Delete removes a value.
 func (tx *Tx) Delete(key string) *Tx { return tx.add("/delete", fields{"key": key}) }
 
+// DeletePrefix removes all values whose keys begin with prefix. The transaction fails with
+// [ErrPayloadTooLarge] if they are many.
+func (tx *Tx) DeletePrefix(prefix string) *Tx {
+	return tx.add("/delete/prefix", fields{"prefix": prefix})
+}
+
+// CounterGet reads a counter; see [Result.Count].
+func (tx *Tx) CounterGet(key string) *Tx { return tx.add("/atomic/get", fields{"key": key}) }
+
 // Add adds an amount to a counter; see [Result.Count].
 func (tx *Tx) Add(key string, amount int64) *Tx {
 	return tx.add("/atomic/add", fields{"key": key, "delta": amount})
@@ -83,6 +92,24 @@ func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
 	return tx
 }
 
+// Retry returns dead letters to the queues that they came from.
+func (tx *Tx) Retry(queue string, ids ...string) *Tx {
+	return tx.add("/queue/move", fields{"key": queue, "jobs": ids})
+}
+
+// Move moves jobs to another queue.
+func (tx *Tx) Move(queue, to string, ids ...string) *Tx {
+	return tx.add("/queue/move", fields{"key": queue, "to": to, "jobs": ids})
+}
+
+// Remove deletes jobs.
+func (tx *Tx) Remove(queue string, ids ...string) *Tx {
+	return tx.add("/queue/remove", fields{"key": queue, "jobs": ids})
+}
+
+// Purge deletes all jobs of a queue.
+func (tx *Tx) Purge(queue string) *Tx { return tx.add("/queue/purge", fields{"key": queue}) }
+
 // Publish publishes an event, as [Client.Publish] does.
 func (tx *Tx) Publish(topic string, data any) *Tx {
 	return tx.add("/events", fields{"topic": topic, "data": eventData(data)})
@@ -91,6 +118,12 @@ func (tx *Tx) Publish(topic string, data any) *Tx {
 // CacheSet writes a cache entry.
 func (tx *Tx) CacheSet(key string, value []byte, ttl time.Duration) *Tx {
 	return tx.add("/cache/set", fields{"key": key, "value": value}.with("ttl", ttl))
+}
+
+// CacheTouch gives a cache entry a new time to live. The transaction fails with [ErrNotFound] if
+// the entry does not exist.
+func (tx *Tx) CacheTouch(key string, ttl time.Duration) *Tx {
+	return tx.add("/cache/touch", fields{"key": key, "ttl": ttl})
 }
 
 // CacheDelete removes a cache entry.
@@ -240,11 +273,18 @@ func (r Result) Entry(call int) (Entry, error) {
 	return entry, err
 }
 
-// Count returns the counter after the [Tx.Add] or [Tx.Take] at this place.
+// Count returns the counter after the [Tx.Add], [Tx.Take] or [Tx.CounterGet] at this place.
 func (r Result) Count(call int) (int64, error) {
-	var it item
-	if err := unmarshal(r.Results[call], &it); err != nil {
+	var it *item
+	if err := unmarshal(r.Results[call], &it); err != nil || it == nil { // a missing counter is null
 		return 0, err
 	}
 	return it.number()
+}
+
+// JobID returns the id of the job that the push at this place has added, as [Queue.Push] does.
+func (r Result) JobID(call int) (string, error) {
+	var pushed struct{ Job string }
+	err := unmarshal(r.Results[call], &pushed)
+	return pushed.Job, err
 }

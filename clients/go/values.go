@@ -3,8 +3,11 @@ package insi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"net/http"
 	"net/url"
+	"strconv"
 	"time"
 )
 
@@ -22,8 +25,8 @@ const (
 type Entry struct {
 	Key   string
 	Value []byte        // nil exactly if the key does not exist
-	Index uint64        // of the last write; only a Get of a value knows it
-	TTL   time.Duration // what a cache entry has left; 0 in a list
+	Index uint64        // of the last write; 0 for a cache entry, and in a mirror
+	TTL   time.Duration // what a cache entry has left
 	of    Space
 }
 
@@ -64,10 +67,23 @@ func (c *Client) Delete(ctx context.Context, key string) (index uint64, err erro
 	return c.write(ctx, "/delete", fields{"key": key})
 }
 
+// GetMany reads up to 1000 values at one moment. It returns an entry for each key; see
+// [Entry.Exists].
+func (c *Client) GetMany(ctx context.Context, keys ...string) ([]Entry, error) {
+	return c.getMany(ctx, OfValues, keys)
+}
+
+// ListOptions narrow and order a list. The zero value lists all keys of the prefix.
+type ListOptions struct {
+	Start, End string // only keys with Start <= key < End, also in reverse
+	Reverse    bool   // begin with the highest key
+	Limit      int    // end after this many entries
+}
+
 // List yields the entries whose keys begin with prefix, in byte order. A key that exists during
 // the whole loop comes exactly once. An error is the last item.
-func (c *Client) List(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
-	return c.listEntries(ctx, "/iterate/prefix", OfValues, prefix)
+func (c *Client) List(ctx context.Context, prefix string, options ListOptions) iter.Seq2[Entry, error] {
+	return c.listEntries(ctx, "/iterate/prefix", OfValues, prefix, options)
 }
 
 // DeletePrefix removes the values whose keys begin with prefix, which must not be empty. It takes
@@ -108,29 +124,49 @@ func (c *Client) getEntry(ctx context.Context, path string, of Space, key string
 	return it.entry(of)
 }
 
-func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix string) iter.Seq2[Entry, error] {
+func (c *Client) getMany(ctx context.Context, of Space, keys []string) ([]Entry, error) {
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	body, err := fields{"keys": keys}.with("of", string(of)).encode()
+	var result struct{ Data []item }
+	if err == nil {
+		r := &request{method: http.MethodPost, path: "/batchget", body: body, isStrict: true}
+		_, err = c.do(ctx, r, &result)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(result.Data) != len(keys) {
+		return nil, fmt.Errorf("%w: %d entries for %d keys", ErrUnexpected, len(result.Data), len(keys))
+	}
+	entries := make([]Entry, len(keys))
+	for i, it := range result.Data {
+		it.Key = keys[i]
+		if entries[i], err = it.entry(of); err != nil {
+			return nil, err
+		}
+	}
+	return entries, nil
+}
+
+func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix string, options ListOptions) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		for it, err := range pages[item](ctx, c, path, url.Values{"prefix": {prefix}, "values": {"true"}}) {
-			var entry Entry
-			if err == nil {
-				entry, err = it.entry(of)
-			}
-			if !yield(entry, err) || err != nil {
+		query := url.Values{"prefix": {prefix}, "values": {"true"}, "details": {"true"}}
+		if options.Start != "" || options.End != "" || options.Reverse {
+			if err := c.needLevel3(ctx, "a list with Start, End or Reverse"); err != nil {
+				yield(Entry{}, err)
 				return
 			}
+			query.Set("from", options.Start)
+			query.Set("to", options.End)
+			query.Set("reverse", strconv.FormatBool(options.Reverse))
 		}
+		items := pages[item](ctx, c, path, query, options.Limit)
+		convert(items, func(it item) (Entry, error) { return it.entry(of) })(yield)
 	}
 }
 
-func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (deleted int, err error) {
-	for {
-		var step struct {
-			Deleted int
-			More    bool
-		}
-		err := c.post(ctx, "/delete/prefix", fields{"prefix": prefix}.with("of", string(of)), &step)
-		if deleted += step.Deleted; err != nil || !step.More {
-			return deleted, err
-		}
-	}
+func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (int, error) {
+	return c.postInSteps(ctx, "/delete/prefix", fields{"prefix": prefix}.with("of", string(of)))
 }

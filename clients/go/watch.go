@@ -94,9 +94,9 @@ func (c Cache) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
 	return c.client.mirror(ctx, prefix, OfCache)
 }
 
-// MirrorCounters returns a mirror of counters, whose values are decimal numbers.
-func (c *Client) MirrorCounters(ctx context.Context, prefix string) (*Mirror, error) {
-	return c.mirror(ctx, prefix, OfCounters)
+// Mirror returns a mirror of counters, as [Client.Mirror] does for values.
+func (c Counters) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
+	return c.client.mirror(ctx, prefix, OfCounters)
 }
 
 func (c *Client) mirror(ctx context.Context, prefix string, of Space) (_ *Mirror, err error) {

@@ -46,6 +46,11 @@ func (f fields) encode() ([]byte, error) {
 			if !utf8.ValidString(value) { // encoding/json would silently change it
 				return nil, fmt.Errorf("%w: the %s %.100q is not UTF-8", ErrBadRequest, name, value)
 			}
+		case []string:
+			if slices.ContainsFunc(value, func(one string) bool { return !utf8.ValidString(one) }) {
+				return nil, fmt.Errorf("%w: one of the %s is not UTF-8", ErrBadRequest, name)
+			}
+			f[name] = append([]string{}, value...) // null would count as no list at all
 		case time.Duration:
 			f[name] = seconds(value)
 		case []byte:
@@ -182,16 +187,33 @@ func (c *Client) write(ctx context.Context, path string, body fields) (uint64, e
 	return result.Index, err
 }
 
-// pages yields the items of a list, and fetches the next page when it needs it.
-func pages[T any](ctx context.Context, c *Client, path string, filter url.Values) iter.Seq2[T, error] {
+// postInSteps posts a body until the node has no more to do. It returns how many keys or jobs that
+// has concerned, even with an error.
+func (c *Client) postInSteps(ctx context.Context, path string, body fields) (total int, err error) {
+	for {
+		var step struct {
+			Deleted, Moved, Removed int // a call has one of these
+			More                    bool
+		}
+		err := c.post(ctx, path, maps.Clone(body), &step)
+		if total += step.Deleted + step.Moved + step.Removed; err != nil || !step.More {
+			return total, err
+		}
+	}
+}
+
+// pages yields the items of a list, up to limit unless that is 0. It fetches the next page when it
+// needs it.
+func pages[T any](ctx context.Context, c *Client, path string, filter url.Values, limit int) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		query := url.Values{"limit": {"1000"}}
+		query := url.Values{}
 		maps.Copy(query, filter)
-		for {
+		for left := cmp.Or(limit, math.MaxInt); left != 0; {
 			var page struct {
 				Data []T
 				Next string
 			}
+			query.Set("limit", strconv.Itoa(min(left, 1000)))
 			if err := c.get(ctx, path, query, &page); err != nil {
 				yield(*new(T), err)
 				return
@@ -204,7 +226,23 @@ func pages[T any](ctx context.Context, c *Client, path string, filter url.Values
 			if page.Next == "" {
 				return
 			}
+			left -= len(page.Data)
 			query.Set("after", page.Next)
+		}
+	}
+}
+
+// convert yields what each item stands for. An error is the last item.
+func convert[T, U any](items iter.Seq2[T, error], one func(T) (U, error)) iter.Seq2[U, error] {
+	return func(yield func(U, error) bool) {
+		for it, err := range items {
+			var converted U
+			if err == nil {
+				converted, err = one(it)
+			}
+			if !yield(converted, err) || err != nil {
+				return
+			}
 		}
 	}
 }

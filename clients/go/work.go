@@ -10,14 +10,13 @@ import (
 	"time"
 )
 
-const maxPopCount = 1000
-
 // Work runs handle for each job of the queue, for up to concurrency of them at a time.
 //
 // If handle returns nil, Work commits [Job.Tx] together with the ack. If handle fails or panics, or
-// the transaction is refused, Work logs that, and the job returns after a delay that doubles with
-// each attempt, from about a second up to five minutes. Work renews the lease while handle runs.
-// handle gets [Job.Context], which ends when the lease is lost, but not when ctx does.
+// the transaction is refused, Work logs that. The job keeps the error, and returns after a delay
+// that doubles with each attempt, from about a second up to five minutes. Work renews the lease
+// while handle runs. handle gets [Job.Context], which ends when the lease is lost, but not when ctx
+// does.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
@@ -43,7 +42,7 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 		if ctx.Err() != nil {
 			return nil
 		}
-		jobs, err := q.popForWork(ctx, min(concurrency-len(busy), maxPopCount))
+		jobs, err := q.popForWork(ctx, min(concurrency-len(busy), maxJobsPerCall))
 		for _, job := range jobs {
 			busy <- struct{}{}
 			running.Add(1)
@@ -121,7 +120,7 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 	report("a job has failed", err)
 	if !j.isDone.Load() {
 		delay := backoff(j.Attempt, time.Second, 5*time.Minute)
-		if err := persist(func() error { return j.Nack(ctx, delay) }); !errors.Is(err, ErrLeaseLost) {
+		if err := persist(func() error { return j.Nack(ctx, delay, err) }); !errors.Is(err, ErrLeaseLost) {
 			report("cannot return a job", err)
 		}
 	}

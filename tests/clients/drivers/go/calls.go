@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"iter"
 	"log"
 	"os"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -26,6 +28,8 @@ func (r request) run(on int64, op string) (any, error) {
 		return nil, nil
 	case op == "close" || call == "close":
 		return nil, kept[io.Closer](on).Close()
+	case slices.Contains([]string{"list", "get_many", "delete_prefix"}, cmp.Or(call, op)) && kind != "blobs":
+		return r.space(kept[*insi.Client](on), kind, cmp.Or(call, op))
 	case call == "":
 		return r.client(kept[*insi.Client](on), op)
 	case kind == "cache":
@@ -41,7 +45,13 @@ func (r request) run(on int64, op string) (any, error) {
 	case op == "job.ack":
 		return nil, kept[*insi.Job](on).Ack(r.ctx)
 	case op == "job.nack":
-		return nil, kept[*insi.Job](on).Nack(r.ctx, r.Delay.duration())
+		var cause error
+		if r.Error != "" {
+			cause = errors.New(r.Error)
+		}
+		return nil, kept[*insi.Job](on).Nack(r.ctx, r.Delay.duration(), cause)
+	case op == "job.id":
+		return known(kept[*insi.Job](on).ID), nil
 	case op == "job.extend":
 		return nil, kept[*insi.Job](on).Extend(r.ctx, r.Lease.duration())
 	case op == "lock.lost":
@@ -102,10 +112,21 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		return db.CAS(ctx, r.Key, r.Old, r.Value)
 	case "delete":
 		return db.Delete(ctx, r.Key)
-	case "list":
-		return collect(db.List(ctx, r.Prefix), showEntry)
-	case "delete_prefix":
-		return db.DeletePrefix(ctx, r.Prefix)
+	case "queues":
+		return collect(db.Queues(ctx, r.Prefix), func(queue insi.QueueInfo) any {
+			shown := showLength(queue.QueueLength)
+			shown["name"], shown["lease"] = queue.Name, known(queue.Lease.Seconds())
+			shown["max_attempts"], shown["dead"] = known(queue.MaxAttempts), known(queue.Dead)
+			return shown
+		})
+	case "locks":
+		return collect(db.Locks(ctx, r.Prefix), func(lock insi.LockInfo) any {
+			holders := []object{}
+			for _, one := range lock.Holders {
+				holders = append(holders, object{"owner": one.Owner, "fence": one.Fence, "ttl": one.TTL.Seconds()})
+			}
+			return object{"key": lock.Key, "holders": holders, "waiting": lock.Waiting}
+		})
 	case "update":
 		return r.entry(db.Update(ctx, r.Key, func(old insi.Entry) ([]byte, error) {
 			answer, err := r.ask(object{"value": value(old.Value)}, nil)
@@ -149,6 +170,31 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	return unknown(op)
 }
 
+type space interface {
+	GetMany(context.Context, ...string) ([]insi.Entry, error)
+	List(context.Context, string, insi.ListOptions) iter.Seq2[insi.Entry, error]
+	DeletePrefix(context.Context, string) (int, error)
+}
+
+func (r request) space(db *insi.Client, kind, op string) (any, error) {
+	keys := map[string]space{op: db, "cache": db.Cache(), "counters": db.Counters()}[kind]
+	switch op {
+	case "list":
+		options := insi.ListOptions{Start: r.Start, End: r.End, Reverse: r.Reverse, Limit: r.Limit}
+		return collect(keys.List(r.ctx, r.Prefix, options), showEntry)
+	case "delete_prefix":
+		return keys.DeletePrefix(r.ctx, r.Prefix)
+	}
+	entries, err := keys.GetMany(r.ctx, r.Keys...)
+	shown := make([]any, len(entries))
+	for i, entry := range entries {
+		if entry.Exists() {
+			shown[i] = showEntry(entry)
+		}
+	}
+	return shown, err
+}
+
 func (r request) cache(cache insi.Cache, op string) (any, error) {
 	ctx, ttl := r.ctx, r.TTL.duration()
 	switch op {
@@ -166,10 +212,6 @@ func (r request) cache(cache insi.Cache, op string) (any, error) {
 		return found(true, false, cache.Touch(ctx, r.Key, ttl))
 	case "add":
 		return digits(cache.Add(ctx, r.Key, r.Amount, ttl))
-	case "list":
-		return collect(cache.List(ctx, r.Prefix), showEntry)
-	case "delete_prefix":
-		return cache.DeletePrefix(ctx, r.Prefix)
 	}
 	return unknown(op)
 }
@@ -194,7 +236,8 @@ func (r request) queue(queue *insi.Queue, op string) (any, error) {
 	show := func(job *insi.Job) object { return object{"value": value(job.Value), "attempt": job.Attempt} }
 	switch op {
 	case "push":
-		return nil, queue.PushAfter(r.ctx, r.Value, r.Delay.duration())
+		id, err := queue.PushAfter(r.ctx, r.Value, r.Delay.duration())
+		return known(id), err
 	case "pop":
 		var wait seconds
 		if r.Wait != nil {
@@ -210,7 +253,32 @@ func (r request) queue(queue *insi.Queue, op string) (any, error) {
 		return show(job), nil
 	case "length":
 		length, err := queue.Length(r.ctx)
-		return length.Ready, err
+		return showLength(length), err
+	case "items":
+		options := insi.ItemsOptions{State: insi.State(r.State), NoValues: r.Values != nil && !*r.Values}
+		return collect(queue.Items(r.ctx, options), func(item insi.Item) any {
+			return object{"id": item.ID, "value": value(item.Value), "attempts": item.Attempts,
+				"age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
+				"error": known(item.Error), "origin": known(item.Origin)}
+		})
+	case "retry":
+		if r.IDs == nil {
+			return queue.RetryAll(r.ctx)
+		}
+		return queue.Retry(r.ctx, r.IDs...)
+	case "move":
+		if r.IDs == nil {
+			return queue.MoveAll(r.ctx, r.To)
+		}
+		return queue.Move(r.ctx, r.To, r.IDs...)
+	case "remove":
+		return queue.Remove(r.ctx, r.IDs...)
+	case "purge":
+		return nil, queue.Purge(r.ctx)
+	case "pause":
+		return nil, queue.Pause(r.ctx)
+	case "resume":
+		return nil, queue.Resume(r.ctx)
 	case "delete":
 		return nil, queue.Delete(r.ctx)
 	case "work":
@@ -240,15 +308,24 @@ func (r request) lock(db *insi.Client) (any, error) {
 
 func (r request) commit(db *insi.Client) (any, error) {
 	result, err := addCalls(db.Tx(), r.Calls).Commit(r.ctx)
-	reads := []any{}
-	for i, call := range r.Calls {
-		if call.Op == "get" && err == nil {
+	reads, ids, numbers := []any{}, []any{}, []string{}
+	for i := 0; i < len(r.Calls) && err == nil; i++ {
+		switch r.Calls[i].Op {
+		case "get":
 			var read any
 			read, err = r.entry(result.Entry(i))
 			reads = append(reads, read)
+		case "push":
+			var id string
+			id, err = result.JobID(i)
+			ids = append(ids, known(id))
+		case "counter_get":
+			var number int64
+			number, err = result.Count(i)
+			numbers = append(numbers, fmt.Sprint(number))
 		}
 	}
-	return object{"index": result.Index, "reads": reads}, err
+	return object{"index": result.Index, "reads": reads, "ids": ids, "numbers": numbers}, err
 }
 
 func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
@@ -278,6 +355,20 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 			tx.CacheDelete(c.Key)
 		case "push":
 			tx.PushTo(kept[*insi.Queue](c.Queue), c.Value, c.Delay.duration())
+		case "cache_touch":
+			tx.CacheTouch(c.Key, c.TTL.duration())
+		case "counter_get":
+			tx.CounterGet(c.Key)
+		case "delete_prefix":
+			tx.DeletePrefix(c.Prefix)
+		case "retry":
+			tx.Retry(kept[*insi.Queue](c.Queue).Name(), c.IDs...)
+		case "move":
+			tx.Move(kept[*insi.Queue](c.Queue).Name(), c.To, c.IDs...)
+		case "remove":
+			tx.Remove(kept[*insi.Queue](c.Queue).Name(), c.IDs...)
+		case "purge":
+			tx.Purge(kept[*insi.Queue](c.Queue).Name())
 		case "check":
 			tx.Check(kept[insi.Entry](c.Entry))
 		case "holds":
@@ -319,7 +410,7 @@ func (r request) subscribe(db *insi.Client) error {
 }
 
 func (r request) watch(db *insi.Client) error {
-	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{}) {
+	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{Exact: r.Exact}) {
 		if err != nil {
 			return err
 		}
@@ -339,7 +430,8 @@ func (r request) watch(db *insi.Client) error {
 
 func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
 	show := func(blob insi.Blob) any {
-		return object{"key": blob.Key, "size": blob.Size, "content_type": blob.ContentType}
+		return object{"key": blob.Key, "size": blob.Size, "index": blob.Index, "content_type": blob.ContentType,
+			"content_disposition": known(blob.ContentDisposition), "cache_control": known(blob.CacheControl)}
 	}
 	switch op {
 	case "put":
@@ -348,18 +440,28 @@ func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
 			return nil, err
 		}
 		defer file.Close()
-		return blobs.Put(r.ctx, r.Key, file, insi.PutOptions{ContentType: r.ContentType, IfAbsent: r.IfAbsent})
+		return blobs.Put(r.ctx, r.Key, file, insi.PutOptions{ContentType: r.ContentType, IfAbsent: r.IfAbsent,
+			ContentDisposition: r.ContentDisposition, CacheControl: r.CacheControl, SHA256: r.SHA256})
 	case "get":
 		blob, err := blobs.Get(r.ctx, r.Key)
 		if err != nil {
-			return found(true, false, err)
+			return found(nil, nil, err)
 		}
 		defer blob.Close()
-		return true, r.save(func(file io.Writer) error { _, err := io.Copy(file, blob); return err })
+		if _, err := blob.Seek(r.Offset, io.SeekStart); err != nil {
+			return nil, err
+		}
+		part := io.LimitReader(blob, cmp.Or(r.Length, blob.Size))
+		return show(blob.Blob), r.save(func(file io.Writer) error { _, err := io.Copy(file, part); return err })
+	case "url":
+		return blobs.URL(r.Key, r.Token), nil
 	case "stat":
 		blob, err := blobs.Stat(r.ctx, r.Key)
 		return found(show(blob), nil, err)
 	case "delete":
+		if r.IfIndex != 0 {
+			return nil, blobs.DeleteIfIndex(r.ctx, r.Key, r.IfIndex)
+		}
 		return nil, blobs.Delete(r.ctx, r.Key)
 	case "list":
 		return collect(blobs.List(r.ctx, r.Prefix), show)
@@ -411,6 +513,19 @@ func showEntry(entry insi.Entry) any {
 		shown["ttl"] = entry.TTL.Seconds()
 	}
 	return shown
+}
+
+func showLength(length insi.QueueLength) object {
+	return object{"ready": length.Ready, "leased": length.Leased, "delayed": length.Delayed,
+		"oldest": length.Oldest.Seconds(), "paused": length.Paused}
+}
+
+// known turns the zero value into null.
+func known[T comparable](thing T) any {
+	if thing == *new(T) {
+		return nil
+	}
+	return thing
 }
 
 // found turns ErrNotFound into the result missing.

@@ -34,6 +34,12 @@ type message struct {
 type arguments struct {
 	Op, Key, Prefix, Name, Topic, After, Of, Path, File, Owner, Dead, Token, CA, ID, Scope string
 
+	Start, End, To, State, Error              string
+	Keys, IDs                                 []string
+	Reverse, Exact                            bool
+	Values                                    *bool
+	Offset, Length                            int64
+	SHA256                                    value
 	Value, Old                                value
 	Timeout, TTL, Lease, Delay, Per, Interval seconds
 	Wait                                      *seconds
@@ -46,6 +52,9 @@ type arguments struct {
 	Amount                                    int64  `json:",string"`
 	MaxAttempts                               int    `json:"max_attempts"`
 	ContentType                               string `json:"content_type"`
+	ContentDisposition                        string `json:"content_disposition"`
+	CacheControl                              string `json:"cache_control"`
+	IfIndex                                   uint64 `json:"if_index"`
 	IfAbsent                                  bool   `json:"if_absent"`
 	ValueBytes                                int64  `json:"value_bytes"`
 }

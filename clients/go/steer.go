@@ -1,0 +1,158 @@
+package insi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// A QueueLength counts the jobs of a queue.
+type QueueLength struct {
+	Ready, Leased, Delayed int
+	Oldest                 time.Duration // for how long the first ready job has been ready; 0 if that is not known
+	Paused                 bool
+}
+
+// A QueueInfo is a queue with its settings. One that it does not have is zero.
+type QueueInfo struct {
+	Name string
+	QueueLength
+	Lease       time.Duration
+	MaxAttempts int
+	Dead        string
+}
+
+type listedQueue struct {
+	Key, Dead               string
+	Length, Leased, Delayed int
+	Oldest, Lease           seconds
+	Paused                  bool
+	MaxAttempts             int `json:"max_attempts"`
+}
+
+func (q listedQueue) length() QueueLength {
+	return QueueLength{q.Length, q.Leased, q.Delayed, time.Duration(q.Oldest), q.Paused}
+}
+
+// Queues yields the queues whose names begin with prefix. An error is the last item.
+func (c *Client) Queues(ctx context.Context, prefix string) iter.Seq2[QueueInfo, error] {
+	queues := pages[listedQueue](ctx, c, "/queue/list", url.Values{"prefix": {prefix}}, 0)
+	return convert(queues, func(q listedQueue) (QueueInfo, error) {
+		return QueueInfo{q.Key, q.length(), time.Duration(q.Lease), q.MaxAttempts, q.Dead}, nil
+	})
+}
+
+// Length counts the jobs. A queue that does not exist has none. The other calls that show or steer
+// jobs return [ErrQueueNotFound] for it.
+func (q *Queue) Length(ctx context.Context) (QueueLength, error) {
+	var found listedQueue
+	err := q.client.get(ctx, "/queue/length", url.Values{"key": {q.name}}, &found)
+	if errors.Is(err, ErrQueueNotFound) {
+		err = nil
+	}
+	return found.length(), err
+}
+
+// A State says where a job is.
+type State string
+
+// These are the states of a job.
+const (
+	Ready   State = "ready"   // it can be popped now
+	Leased  State = "leased"  // a consumer holds it
+	Delayed State = "delayed" // it becomes available later
+)
+
+// ItemsOptions are the options of [Queue.Items].
+type ItemsOptions struct {
+	State    State // Ready by default
+	NoValues bool  // leave the values out
+}
+
+// An Item is a job as a list shows it.
+type Item struct {
+	ID       string
+	Value    []byte
+	Attempts int
+	Age      time.Duration // since the push; 0 for a job of a release before 0.4.0
+	Due      time.Duration // until the lease or delay ends
+	Error    string        // why the last attempt has failed
+	Origin   string        // the queue that a dead letter came from
+}
+
+// Items yields the jobs of a state, in the order in which they will come. A job that changes its
+// place during the loop may be missed, or come twice. An error is the last item.
+func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item, error] {
+	type listed struct {
+		item
+		Job, Error, From string
+		Attempts         int
+		Age, Due         seconds
+	}
+	state, values := string(cmp.Or(options.State, Ready)), strconv.FormatBool(!options.NoValues)
+	query := url.Values{"key": {q.name}, "state": {state}, "values": {values}}
+	return convert(pages[listed](ctx, q.client, "/queue/items", query, 0), func(it listed) (Item, error) {
+		entry, err := it.entry(OfValues)
+		return Item{it.Job, entry.Value, it.Attempts, time.Duration(it.Age), time.Duration(it.Due), it.Error, it.From}, err
+	})
+}
+
+// Move moves jobs to the end of another queue, where their attempts start again. It takes several
+// writes for many jobs, and returns how many it has moved, even with an error.
+func (q *Queue) Move(ctx context.Context, to string, ids ...string) (int, error) {
+	return q.steer(ctx, "/queue/move", fields{"key": q.name, "to": to}, ids)
+}
+
+// MoveAll is Move for all ready jobs.
+func (q *Queue) MoveAll(ctx context.Context, to string) (int, error) {
+	return q.client.postInSteps(ctx, "/queue/move", fields{"key": q.name, "to": to})
+}
+
+// Retry moves dead letters back to the queues that they came from, as Move does.
+func (q *Queue) Retry(ctx context.Context, ids ...string) (int, error) {
+	return q.steer(ctx, "/queue/move", fields{"key": q.name}, ids)
+}
+
+// RetryAll is Retry for all ready jobs.
+func (q *Queue) RetryAll(ctx context.Context) (int, error) {
+	return q.client.postInSteps(ctx, "/queue/move", fields{"key": q.name})
+}
+
+// Remove deletes jobs in whichever state, and returns how many of them the queue had.
+func (q *Queue) Remove(ctx context.Context, ids ...string) (int, error) {
+	return q.steer(ctx, "/queue/remove", fields{"key": q.name}, ids)
+}
+
+// Purge deletes all jobs at once. The settings stay.
+func (q *Queue) Purge(ctx context.Context) error {
+	return q.client.post(ctx, "/queue/purge", fields{"key": q.name}, nil)
+}
+
+// Pause lets the queue hand out no jobs until Resume. Pushes continue, and running jobs finish.
+func (q *Queue) Pause(ctx context.Context) error { return q.setPaused(ctx, true) }
+
+// Resume ends a pause.
+func (q *Queue) Resume(ctx context.Context) error { return q.setPaused(ctx, false) }
+
+func (q *Queue) setPaused(ctx context.Context, paused bool) error {
+	if err := q.client.needLevel3(ctx, "pausing and resuming"); err != nil {
+		return err
+	}
+	return q.client.post(ctx, "/queue/new", fields{"key": q.name, "paused": paused, "create": false}, nil)
+}
+
+func (q *Queue) steer(ctx context.Context, path string, body fields, ids []string) (total int, err error) {
+	for part := range slices.Chunk(ids, maxJobsPerCall) {
+		body["jobs"] = part
+		count, err := q.client.postInSteps(ctx, path, body)
+		if total += count; err != nil {
+			return total, err
+		}
+	}
+	return total, nil
+}
