@@ -1,7 +1,9 @@
 """Values, cache, counters, transactions, blobs and administration, without faults."""
 
 import base64
+import hashlib
 import random
+import urllib.request
 
 import pytest
 
@@ -9,7 +11,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .proxy import is_write
+from .proxy import cut_answer, drop_answer, has, is_write
 
 AWKWARD_KEYS = ["a b+c&d=e", "a/../b", "./c", "//", "100%2F?#", "é\u2028😀", 'quote"\\', "a\nb"]
 AWKWARD_VALUES = ["", "\ufeffmark", "é\u2028😀\r\n\0", "null", bytes(range(256)), b"\xed\xa0\x80"]
@@ -50,9 +52,37 @@ def test_lists_and_deletes_of_a_prefix_hide_their_pages(db, api):
     expect(api.set("other", "stays"), 200)
 
     assert pairs(db("list", prefix="many/")) == many
+    assert pairs(db("list", prefix="many/", reverse=True, limit=1001)) == many[:-1002:-1]
     assert not db("list", prefix="none/")
     assert db("delete_prefix", prefix="many/") == len(many)
     assert pairs(db("list", prefix="")) == [("other", "stays")]
+
+
+@pytest.mark.parametrize("of", ["", "cache.", "counters."])
+def test_ranges_and_reads_of_many_keys(db, proxy, of):
+    most = str(2**63 - 1)
+    write = {
+        "": {"op": "set", "value": most},
+        "cache.": {"op": "cache_set", "value": most, "ttl": 600},
+        "counters.": {"op": "add", "amount": most},
+    }[of]
+    index = db("tx", calls=[write | {"key": key} for key in ("a", "b", "c é", "d")])["index"]
+    for options, keys in (
+        ({"start": "b"}, ["b", "c é", "d"]),
+        ({"end": "c é"}, ["a", "b"]),
+        ({"start": "b", "end": "d", "reverse": True}, ["c é", "b"]),
+        ({"limit": 1}, ["a"]),
+    ):
+        entries = db(f"{of}list", prefix="", **options)
+        assert pairs(entries) == [(key, most) for key in keys]
+    assert 300 < entries[0]["ttl"] <= 600 if of == "cache." else entries[0]["index"] == index
+
+    proxy.on(has("/batchget"), drop_answer)  # a POST, but one that is safe to repeat
+    found, missing = db(f"{of}get_many", keys=["d", "none"])
+    assert pairs([found]) == [("d", most)]
+    assert missing["value"] == "0" if of == "counters." else missing is None
+    assert db(f"{of}get_many", keys=[]) == []
+    assert db(f"{of}delete_prefix", prefix="c") == 1
 
 
 def test_keys_stay_as_they_are(db, api):
@@ -187,6 +217,21 @@ def test_a_transaction_has_every_call(db, api, proxy):
     assert events.next()["data"] == {"n": 9}
 
 
+def test_a_transaction_reads_counters_deletes_a_prefix_and_touches(db, api):
+    expect(api.batchset([("old/1", "x"), ("old/2", "x"), ("other", "x")]), 200)
+    expect(api.cache_set("k", "x", ttl=100), 200)
+    calls = [
+        {"op": "counter_get", "key": "n"},
+        {"op": "add", "key": "n", "amount": str(2**53 + 1)},
+        {"op": "counter_get", "key": "n"},
+        {"op": "delete_prefix", "prefix": "old/"},
+        {"op": "cache_touch", "key": "k", "ttl": 1000},
+    ]
+    assert db("tx", calls=calls)["numbers"] == ["0", str(2**53 + 1)]
+    assert reading.values(api) == {"other": "x"}
+    assert api.cache_get("k").json["ttl"] > 100
+
+
 def test_a_refused_transaction_names_its_call_and_writes_nothing(db, api):
     expect(api.set("k", "1"), 200)
     stale, absent = db.open("get", key="k"), db.open("get", key="new")
@@ -246,22 +291,55 @@ def test_blobs(db, api, tmp_path):
     source, copy = tmp_path / "source", tmp_path / "copy"
     source.write_bytes(content)
     assert db("blobs.stat", key="a/b") is None
-    assert db("blobs.get", key="a/b", file=str(copy)) is False
+    assert db("blobs.get", key="a/b", file=str(copy)) is None
 
     db("blobs.put", key="a/b", file=str(source), content_type="image/png", if_absent=True)
     assert api.blob("GET", "a/b").body == content
-    assert db("blobs.get", key="a/b", file=str(copy)) is True
+    assert db("blobs.get", key="a/b", file=str(copy))["size"] == len(content)
     assert copy.read_bytes() == content
-    described = {"key": "a/b", "size": len(content), "content_type": "image/png"}
-    assert db("blobs.stat", key="a/b") == described
+    described = db("blobs.stat", key="a/b")
+    expected = {"key": "a/b", "size": len(content), "content_type": "image/png"}
+    assert expected.items() <= described.items()
     assert db("blobs.list", prefix="a/") == [described]
 
     source.write_bytes(b"")
     db.fails("blobs.put", "PreconditionFailed", key="a/b", file=str(source), if_absent=True)
     db("blobs.put", key="a/b", file=str(source))
-    assert db("blobs.stat", key="a/b")["size"] == 0
+    replaced = db("blobs.stat", key="a/b")
+    assert replaced["size"] == 0
+    db.fails("blobs.delete", "PreconditionFailed", key="a/b", if_index=described["index"])
+    db("blobs.delete", key="a/b", if_index=replaced["index"])
+    db("blobs.put", key="a/b", file=str(source))
     db("blobs.delete", key="a/b")
     expect(api.blob("GET", "a/b"), 404)
+
+
+def test_a_blob_has_a_digest_headers_parts_and_an_address(db, proxy, token, tmp_path):
+    key, content = "a/../é ?.txt", random.randbytes(1000)
+    source, copy = tmp_path / "source", tmp_path / "copy"
+    source.write_bytes(content)
+    put = {"key": key, "file": str(source)}
+    db.fails("blobs.put", "BadRequest", sha256=hashlib.sha256(b"other").digest(), **put)
+    assert "ASCII" in db.fails("blobs.put", content_disposition="é", **put).message
+    assert db("blobs.stat", key=key) is None
+
+    stored = {"content_disposition": 'inline; filename="a.txt"', "cache_control": "max-age=60"}
+    db("blobs.put", sha256=hashlib.sha256(content).digest(), **put, **stored)
+    assert stored.items() <= db("blobs.stat", key=key).items()
+    for part, expected in (
+        ({"offset": 990}, content[990:]),
+        ({"length": 1}, content[:1]),
+        ({"offset": 900, "length": 500}, content[900:]),
+        ({"offset": 100, "length": 700}, content[100:800]),
+    ):
+        proxy.on(lambda request: "range" in request.headers, cut_answer, times=len(expected) > 1)
+        download = db("blobs.get", key=key, file=str(copy), **part)
+        assert (stored | {"size": 1000}).items() <= download.items()
+        assert copy.read_bytes() == expected
+
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with browser.open(db("blobs.url", key=key, token=token)) as page:
+        assert page.read() == content
 
 
 def test_keys_of_blobs_are_not_taken_for_paths(db, api, tmp_path):

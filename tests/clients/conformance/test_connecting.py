@@ -12,7 +12,7 @@ from harness.client import BASE, expect
 
 from . import reading
 from .driver import NAMES
-from .proxy import is_any, reply, with_json, without_header, without_parameter
+from .proxy import has, is_any, reply, with_json, without_header, without_parameter
 
 
 def test_endpoints_and_token_come_from_the_environment(get_driver, name, proxy, token, api):
@@ -139,3 +139,30 @@ def test_nodes_of_0_3_0_hold_the_same_promises(db, api, proxy):
         jobs("queue.push", value=value)
     assert jobs("queue.pop")["value"] == "a"
     assert jobs.start("queue.work", concurrency=1).next().value == "b"
+
+
+def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_path):
+    expect(api.queue_new("jobs"), 200)
+    (source := tmp_path / "source").write_bytes(b"x")
+    proxy.change_answer = answer_of_0_3
+    db = connect(timeout=2)
+    jobs, put = db.open("queue", name="jobs"), {"key": "k", "file": str(source)}
+    calls = [
+        jobs.start("queue.pause"),
+        jobs.start("queue.resume"),
+        db.start("list", prefix="", reverse=True),
+        db.start("cache.list", prefix="", start="a"),
+        db.start("counters.list", prefix="", end="a"),
+        db.start("blobs.put", sha256=bytes(32), **put),
+        db.start("blobs.put", cache_control="no-store", **put),
+        db.start("blobs.put", content_disposition="inline", **put),
+    ]
+    for call in calls:
+        call.error("UpgradePending", "Unavailable")  # the second wraps the first in Go
+    assert not proxy.seen()
+
+    asked = len(proxy.seen(has("/healthz")))
+    waiting = connect().start("list", prefix="", reverse=True)
+    proxy.wait_for(has("/healthz"), asked + 2)
+    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
+    assert waiting.result() == []

@@ -45,7 +45,7 @@ def test_the_first_use_creates_a_queue_and_so_does_one_after_a_delete(db, api, p
     assert reading.counter(api, "effects") == 1
     assert jobs("queue.pop") is None
     jobs("queue.delete")
-    assert jobs("queue.length") == 0
+    assert jobs("queue.length")["ready"] == 0
     expect(api.queue_length("jobs"), 404)
 
 
@@ -58,7 +58,7 @@ def test_a_consumer_without_settings_takes_the_lease_of_the_queue(db, proxy):
 def test_a_job_is_leased_until_its_ack(db, api):
     jobs = fill(db, ["a"])
     jobs("queue.push", value="later", delay=600)
-    assert jobs("queue.length") == 1
+    assert jobs("queue.length")["ready"] == 1
     first = jobs.open("queue.pop")
     assert first.result() == {"value": "a", "attempt": 1}
     assert reading.items(api, "jobs") == (0, 1, 1)

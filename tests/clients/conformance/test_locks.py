@@ -171,3 +171,14 @@ def test_a_wait_that_may_last_over_a_minute_keeps_its_place_in_the_line(
             lock("lock.release")
             expect(api.push(key, "x"), 200)
             assert pop.result() == {"value": "x", "attempt": 1}
+
+
+def test_locks_are_listed_with_their_holders(db):
+    db.open("lock", key="other")
+    fences = [db.open("lock", key="pool/a", ttl=600, limit=2, owner=who).result() for who in "xy"]
+    (lock,) = db("locks", prefix="pool/")
+    assert (lock["key"], lock["waiting"]) == ("pool/a", 0)
+    holders = sorted(lock["holders"], key=lambda holder: holder["owner"])
+    assert [{"fence": holder["fence"]} for holder in holders] == fences
+    assert [holder["owner"] for holder in holders] == ["x", "y"]
+    assert all(300 < holder["ttl"] <= 600 for holder in holders)

@@ -131,7 +131,7 @@ def test_a_download_that_is_cut_does_not_pass_for_whole(db, proxy, api, tmp_path
     )
     download = db.start("blobs.get", key="b", file=str(copy))
     try:
-        assert download.result() is True
+        assert download.result()["size"] == len(content)
     except Failed:
         assert rule.used
     else:

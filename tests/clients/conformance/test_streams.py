@@ -157,6 +157,15 @@ def test_a_watcher_gets_the_state_and_then_each_change(db, api, proxy):
     assert watch.next() == {"key": "cfg/a", "deleted": True}
 
 
+def test_a_watcher_of_one_key_sees_no_longer_ones(db, api):
+    expect(api.batchset([("a", "1"), ("ab", "1")]), 200)
+    watch = db.start("watch", prefix="a", exact=True)
+    assert watch.take(2) == [{"reset": True}, {"key": "a", "value": "1"}]
+    expect(api.batchset([("ab", "2")]), 200)
+    expect(api.delete("a"), 200)
+    assert watch.next() == {"key": "a", "deleted": True}
+
+
 def test_a_mirror_equals_the_database_also_after_a_reset(db, api, proxy):
     expect(api.batchset([(f"cfg/{number}", TEXT * 50) for number in range(1000)]), 200)
     mirror = db.open("mirror", prefix="cfg/")
