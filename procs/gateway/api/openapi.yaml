@@ -295,7 +295,9 @@ components:
       required: true
       schema: {type: string}
     PingInterval: &PingInterval
-      {description: Seconds between two pings., required: true, schema: *Seconds}
+      description: >-
+        Seconds between two pings. It is missing if the response only tells an EventSource to retry.
+      schema: *Seconds
 
   responses:
     Written: &Written
@@ -313,6 +315,7 @@ components:
             type: object
             required: [status]
             properties: {status: {type: string, enum: [ok]}}
+    WrittenWithoutKey: &WrittenWithoutKey {<<: *Written, headers: *read_headers}
 
     BadRequest: &BadRequest
       description: The request is malformed, or beyond a limit.
@@ -441,8 +444,8 @@ x-templates:
     {'400': *BadRequest, '401': *Unauthorized, '403': *Forbidden, '429': *RateLimited,
      '500': *Internal, '503': *Unavailable}
   - &post_errors {<<: *errors, '413': *TooLarge}
-  - &unkeyed_results {<<: *post_errors, '200': *Written, '507': *Full}
-  - &write_results {<<: *unkeyed_results, '422': *KeyReused}
+  - &unkeyed_results {<<: *post_errors, '200': *WrittenWithoutKey, '507': *Full}
+  - &write_results {<<: *unkeyed_results, '200': *Written, '422': *KeyReused}
   # A call of a transaction.
   - &call {type: object, required: [call]}
 
@@ -1329,7 +1332,10 @@ paths:
               allOf: [*LockCondition]
               required: [topic, data]
               properties:
-                topic: {<<: *Key, description: Like a key. It must not end in `*`.}
+                topic:
+                  <<: *Key
+                  description: Like a key. It must not end in `*`.
+                  pattern: '^[^\x00]*[^\x00*]$'
                 data: &data {description: Any JSON value of up to `limits.maxValue` bytes.}
                 encoding: *Encoding
       responses: {<<: *write_results, '409': *LockLost}
@@ -1691,7 +1697,7 @@ paths:
                 scope: *ScopeOrKeyId
                 rights: {type: array, minItems: 1, items: *Right, description: All by default.}
                 prefix: {<<: *Key, description: It can use only keys and topics that begin so.}
-                expires_in: {<<: *Duration, description: Up to ten years. Never by default.}
+                expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.}
       responses:
         <<: *unkeyed_results
         '200':
@@ -1893,7 +1899,9 @@ paths:
                   counting: {type: boolean, description: '`use` is incomplete after an upgrade.'}
                   usage: &GoLimits
                     title: GoLimits
-                    description: The same numbers for clients of the Go INSI.
+                    description: >-
+                      The same numbers for clients of the Go INSI. 2^63-1 means no limit. In a
+                      request, `null` changes nothing, and the data limit is 1 or more.
                     type: object
                     properties: {bytes_on_disk: *limit, bytes_in_memory: *limit,
                                  events_emitted: *limit, subscribers: *limit,
@@ -2076,6 +2084,7 @@ paths:
       responses:
         '200': {<<: *Ok, headers: *node_headers}
         '400': *BadRequest
+        '429': *RateLimited
         '500': *Internal
         '503': *Unavailable
   /metrics:
