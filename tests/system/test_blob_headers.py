@@ -156,6 +156,16 @@ def test_stored_headers_keep_their_bytes(api, put):
     assert (headers["cache-control"], headers["content-disposition"]) == ("public, immutable", None)
 
 
+def test_what_fetch_adds_to_a_conditional_put_is_not_stored(api):
+    for sent, shown in [
+        ({"cache_control": "no-cache", "pragma": "no-cache"}, "private, no-cache"),
+        ({"cache_control": "no-cache"}, "no-cache"),
+        ({"cache_control": "public", "pragma": "no-cache"}, "public"),
+    ]:
+        expect(api.blob("PUT", "k", b"", **sent), 200)
+        assert api.blob("GET", "k").headers["cache-control"] == shown
+
+
 def test_stored_headers_count_for_the_quota_from_the_beginning(api, shared, put):
     content = bytes(2 * PIECE)
     cost = 160 + len("k" + "application/octet-stream" + DISPOSITION + CACHING) + len(content)

@@ -92,6 +92,10 @@ static bool blobs_take_headers(struct request *request, struct command *blob)
     if (!blobs_take_header(request, "content-disposition", false, &disposition) ||
         !blobs_take_header(request, "cache-control", true, &cache_control))
         return false;
+    /* fetch adds these two by itself to a request with a condition (Fetch standard, "no-store"). */
+    if (http_text_is(cache_control, "no-cache") &&
+        http_text_is(http_header(request->http, "pragma"), "no-cache"))
+        cache_control.len = 0;
     if (board_level(request->shared->board) >= command_level(COMMAND_BLOB_PUT_HEADERS)) {
         blob->content_disposition = disposition;
         blob->cache_control = cache_control;
