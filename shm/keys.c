@@ -138,7 +138,7 @@ int key_scan_range(MDB_txn *txn, MDB_dbi database, const struct scope *scope,
     const MDB_cursor_op move = range->is_reverse ? MDB_PREV : MDB_NEXT;
     struct key_bound low, high;
     MDB_cursor *cursor;
-    MDB_val key, stored;
+    MDB_val key, stored = {0};
 
     key_range_bounds(range, scope, &low, &high);
     int error = map_error_of(mdb_cursor_open(txn, database, &cursor));
