@@ -18,12 +18,14 @@ def samples(token):
         ("/cas", {"key": "k", "old_value": "é\u0000", "new_value": "\U0001f600"}),
         ("/batchset", {"items": [{"key": f"k{n}", "value": str(n)} for n in range(20)]}),
         ("/batchdelete", {"keys": ["a", "b"]}),
+        ("/batchget", {"keys": ["a", "b"], "of": "cache"}),
     ]
     made = [request("POST", path, token, json.dumps(body).encode()) for path, body in bodies]
     chunked = b"1a\r\n" + b'{"key":"k","value":"vvvv"}' + b"\r\n0\r\n\r\n"
     made.append(request("POST", "/set", token, headers=["Transfer-Encoding: chunked"]) + chunked)
     made.append(request("GET", "/get?key=%C3%A9&consistency=stale", token))
     made.append(request("GET", "/iterate/prefix?prefix=k&limit=10&offset=2&values=true", token))
+    made.append(request("GET", "/iterate/prefix?from=a&to=z&reverse=true&details=true", token))
     return made
 
 

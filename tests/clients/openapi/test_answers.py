@@ -106,6 +106,7 @@ def fill(tenant, path):
     expect(owner.blob("PUT", "k", b"content"), 200)
     known = {
         "key": "new" if path.endswith(("nx", "/atomic/new", "/acquire")) else "k",
+        "keys": ["k", "none"],
         "prefix": "k",
         "old_value": "1",
         "index": done["index"],
