@@ -40,6 +40,8 @@
     X(NOT_INDEXED, 29, "the API keys of an earlier level are not all indexed yet")                 \
     X(PRECONDITION, 35, "If-Match or If-None-Match is not met")                                    \
     X(KEY_MISSING, 36, "the condition needs a key that does not exist")                            \
+    X(OUTSIDE_PREFIX, 37, "items would leave the prefix of the API key")                           \
+    X(NO_ORIGIN, 38, "the item does not know the queue that it came from")                         \
     /* cluster: sent in messages */                                                                \
     X(NO_LEADER, 20, "no leader")                                                                  \
     X(NOT_LEADER, 21, "not the leader")                                                            \

@@ -16,6 +16,7 @@
 #define LIMIT_LEASE_MS (24ull * 3600 * 1000)            /* longest lease; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_DELAY_MS (30ull * 24 * 3600 * 1000) /* longest delay; 400 BAD_REQUEST */
 #define LIMIT_QUEUE_ATTEMPTS 1000000                    /* largest max_attempts; 400 BAD_REQUEST */
+#define LIMIT_QUEUE_ERROR_BYTES 1024                    /* of a nack; 400 BAD_REQUEST */
 
 #define LIMIT_BODY_MAX (64u << 20) /* largest valid limits.maxBody */
 #define LIMIT_NODES 64             /* nodes in a configuration, and members of a cluster */

@@ -9,6 +9,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/hash.h"
+#include "base/job_id.h"
 #include "base/limits.h"
 #include "ipc/popped.h"
 
@@ -33,6 +34,7 @@
     X(DEAD,                 BYTES, dead,                 0, LIMIT_KEY_BYTES)                       \
     X(DELAY_MS,             U64,   delay_ms,             0, LIMIT_QUEUE_DELAY_MS)                  \
     X(DELTA,                I64,   delta,                0, 0)                                     \
+    X(ERROR,                BYTES, error,                0, LIMIT_QUEUE_ERROR_BYTES)               \
     X(EXPECTED,             BYTES, expected,             0, LIMIT_BODY_MAX)                        \
     X(FENCE,                U64,   fence,                0, UINT64_MAX)                            \
     X(IDEMPOTENCY_HASH,     BYTES, idempotency_hash,                                               \
@@ -42,6 +44,7 @@
     X(INDEX,                U64,   index,                0, UINT64_MAX)                            \
     X(INNER,                REST,  inner,                0, 0)                                     \
     X(IS_FORCED,            BOOL,  is_forced,            0, 0)                                     \
+    X(JOBS,                 BYTES, jobs,                 0, LIMIT_BODY_MAX)                        \
     X(KEY,                  BYTES, key,                  1, LIMIT_KEY_BYTES)                       \
     X(KEYS,                 ITEMS, items,                0, 0)                                     \
     X(LEASES,               BYTES, leases,                                                         \
@@ -54,17 +57,21 @@
     X(LIMIT_BYTES,          U64,   limit_bytes,          0, UINT64_MAX)                            \
     X(MAX_ATTEMPTS,         U64,   max_attempts,         0, QUEUE_ATTEMPTS_KEPT)                   \
     X(MAX_IDEMPOTENCY_KEYS, U64,   max_idempotency_keys, 0, UINT64_MAX)                            \
+    X(MUST_EXIST,           BOOL,  must_exist,           0, 0)                                     \
     X(NAME,                 BYTES, name,                 1, LIMIT_APIKEY_NAME_BYTES)               \
     X(OFFSET,               U64,   offset,               0, LIMIT_COMMAND_BYTES)                   \
     X(OVERWRITE,            BOOL,  overwrite,            0, 0)                                     \
     X(OWNER,                BYTES, owner,                0, LOCK_OWNER_BYTES)                      \
     X(PAIRS,                ITEMS, items,                0, 0)                                     \
     X(PARENT,               BYTES, parent,               0, LIMIT_BODY_MAX)                        \
+    X(PAUSE,                U64,   pause,                0, COMMAND_RESUME)                        \
     X(PIECES,               U64,   pieces,               0, UINT64_MAX)                            \
     X(PREFIX,               BYTES, prefix,               0, LIMIT_KEY_BYTES)                       \
+    X(REFUNDS,              BOOL,  refunds,              0, 0)                                     \
     X(SEQUENCE,             U64,   sequence,             0, UINT64_MAX)                            \
     X(STEP,                 U64,   step,                 0, UINT64_MAX)                            \
     X(TARGET,               BYTES, target,               0, SCOPE_BYTES)                           \
+    X(TO,                   BYTES, to,                   0, LIMIT_KEY_BYTES)                       \
     X(TOTAL_BYTES,          U64,   total_bytes,          1, LIMIT_COMMAND_BYTES)                   \
     X(TTL_MS,               U64,   ttl_ms,               1, CACHE_TTL_MAX_MS)                      \
     X(UNCOUNTED,            BOOL,  uncounted,            0, 0)                                     \
@@ -100,6 +107,15 @@ static const struct command_operand {
 #undef X
 };
 
+static bool command_jobs_fit(struct slice jobs)
+{
+    struct job_id job;
+    unsigned count = 0;
+    while (count < LIMIT_BATCH_ITEMS && job_id_next(&jobs, &job))
+        count++;
+    return jobs.len == 0;
+}
+
 static bool command_operand_fits(const struct command *command, enum operand_name name)
 {
     const struct command_operand *operand = &command_operands[name];
@@ -107,6 +123,8 @@ static bool command_operand_fits(const struct command *command, enum operand_nam
     if (name == OFFSET && command->offset >= command->total_bytes)
         return false;
     if (name == LEASES && command->leases.len % LEASE_ID_BYTES != 0)
+        return false;
+    if (name == JOBS && !command_jobs_fit(command->jobs))
         return false;
     if (operand->kind != OPERAND_BYTES && operand->kind != OPERAND_U64)
         return true;

@@ -11,17 +11,30 @@
  *   CACHE_BUMP                 the entry's time to live in ms (8), and the new value as text
  *   VALUE_APPEND               the new length, as text
  *   ..._DELETE_PREFIX          how many keys were deleted (8), and whether more are left (1)
- *   QUEUE_PUSH, QUEUE_DELAY    the new length, as text; 0 if a waiting pop got the item
+ *   QUEUE_PUSH, QUEUE_DELAY    the new length, as text; 0 if a waiting pop got the item. From
+ *                              level 3 on, a NUL and the job follow (pushed_split in popped.h)
  *   QUEUE_POP                  the item
  *   QUEUE_TAKE                 the items, with their leases (popped.h)
  *   QUEUE_ACK, QUEUE_NACK...,  the index at which the first lease was settled (8; an ack may be a
  *   QUEUE_EXTEND               repeated one), and the ids whose items another pop has got
+ *   QUEUE_MOVE                 how many items were moved (8), and whether more are left (1)
+ *   QUEUE_REMOVE               how many items were removed (8)
  *   LOCK_ACQUIRE, LOCK_RENEW   the time to live in ms (8). An acquisition's index is its fence
  *   the same, if it is held    the time that a holder has left in ms (8), and its owner
  *   steps of sweepers          how much they did, as text
  *
  * A compare-and-swap or a check that needs a key which does not exist results in E_KEY_MISSING.
  * Below level 3 that is E_CONFLICT, as for another value.
+ *
+ * From level 3 on, a nack or an extend is refused with E_TRANSACTION_TOO_LARGE if its items,
+ * without the largest one, have more than QUEUE_SETTLE_BYTES. Those of one pop never have.
+ *
+ * A QUEUE_MOVE that is refused moves nothing:
+ *   - E_QUEUE_NOT_FOUND: if it is a target that is missing, the detail is its name;
+ *   - E_NO_ORIGIN: the command has no `to`, and an item has no `from`;
+ *   - E_OUTSIDE_PREFIX: a target lacks the prefix, or queue_check_chain (shm/volatile.h) refuses
+ *     it;
+ *   - E_BAD_COMMAND: `to` is the key.
  *
  * A QUEUE_POP or QUEUE_TAKE with wait_ms > 0 that finds no item results in E_QUEUE_WAITING. A later
  * entry replaces this once, by the deferred result (ipc/worker_gateway.h):
@@ -72,6 +85,7 @@
 #define COMMAND_LIMITS_BYTES 56 /* 8 for each quota_kind (shm/quota.h), little-endian */
 #define QUEUE_LEASE_KEPT (LIMIT_LEASE_MS + 1)          /* lease_ms: the one that the queue has */
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
+#define QUEUE_SETTLE_BYTES (16u << 20)
 #define IDEMPOTENCY_HASH_BYTES 16
 #define CACHE_TTL_MAX_MS (1ull << 53) /* a bound that adding to a stamp does not overflow */
 
@@ -90,6 +104,8 @@ enum command_condition {
     COMMAND_CONDITIONS = 15
 };
 
+enum command_pause { COMMAND_PAUSE_KEPT, COMMAND_PAUSE, COMMAND_RESUME };
+
 /* A command uses only the members that its row names. Decoding zeroes the others. */
 struct command {
     enum command_operation operation;
@@ -103,10 +119,12 @@ struct command {
     /* cache.maxBytes, or limits.maxValue for VALUE_APPEND, of the node that took the write. Nodes
      * may be configured differently, and applying must depend on the log alone. */
     uint64_t limit_bytes;
-    bool overwrite; /* a counter that exists begins again */
-    bool is_exact;  /* not an operand: it tells the gateway to choose a ..._EXACT command */
-    bool uncounted; /* QUEUE_NACK by a gateway, whose client has left */
-    bool is_forced; /* a scope is deleted even if it has other API keys */
+    bool overwrite;  /* a counter that exists begins again */
+    bool is_exact;   /* not an operand: it tells the gateway to choose a ..._EXACT command */
+    bool uncounted;  /* QUEUE_NACK by a gateway, whose client has left */
+    bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
+    bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */
+    bool is_forced;  /* a scope is deleted even if it has other API keys */
 
     /* Batches. command_item walks the items. */
     uint32_t item_count;
@@ -133,7 +151,11 @@ struct command {
     uint64_t delay_ms;
     uint64_t max_attempts; /* 0: any number; or QUEUE_ATTEMPTS_KEPT */
     struct slice dead;     /* the queue for items that had max_attempts; empty: as it is */
-    uint64_t sequence;     /* of this session's waiting command, which is cancelled */
+    uint64_t pause;        /* enum command_pause */
+    struct slice error;    /* why the attempt has failed */
+    struct slice jobs; /* ids in a row (base/job_id.h); empty in a move: the first ready items */
+    struct slice to;   /* the target of a move; empty: the `from` of each item */
+    uint64_t sequence; /* of this session's waiting command, which is cancelled */
     struct slice owner;
     uint64_t fence;
 

@@ -119,7 +119,7 @@
     X(QUEUE_POP,                53, 0, LIVE, ALONE, KEEPS, FREE, NO,   STEP,  KEY, WAIT_MS)        \
     X(QUEUE_POP_CANCEL,         54, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
     X(QUEUE_WAIT_RENEW,         55, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
-    X(QUEUE_PURGE,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
+    X(QUEUE_SWEEP,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY)                 \
     X(QUEUE_PEEK,               58, 2, LIVE, CALL,  KEEPS, FREE, NO,   ITEM,  KEY)                 \
     X(QUEUE_SET,                80, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
@@ -138,6 +138,15 @@
         KEY, WAIT_MS, LEASE_MS, COUNT, IDEMPOTENCY_HASH, BODY_HASH)                                \
     X(QUEUE_NACK_REFUND,        88, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
         KEY, LEASES, DELAY_MS)                                                                     \
+    X(QUEUE_NACK_ERROR,         89, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, LEASES, DELAY_MS, REFUNDS, ERROR, LIMIT_BYTES)                                        \
+    X(QUEUE_PURGE,              59, 3, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY)                 \
+    /* It may create a queue, but it also resumes one, which is how space becomes free. */         \
+    X(QUEUE_CONFIGURE,         124, 3, LIVE, CALL,  KEEPS, ASKS, YES,  STEP,                       \
+        KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE, MUST_EXIST)                         \
+    X(QUEUE_MOVE,              125, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+        KEY, TO, JOBS, PREFIX)                                                                     \
+    X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY, JOBS)           \
     /* Events                          scope runs   growth quota watch copies operands */          \
     X(EVENT_PUBLISH,            70, 0, LIVE, CALL,  GROWS, FREE, NO,   NO,    KEY, VALUE)          \
     X(EVENT_PUBLISH_AT,         71, 1, LIVE, CALL,  GROWS, FREE, NO,   NO,                         \

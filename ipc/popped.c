@@ -4,6 +4,7 @@
 #include "base/bytes.h"
 
 #define POPPED_HEAD_BYTES (LEASE_ID_BYTES + 16)
+#define POPPED_HAS_JOB (1u << 31) /* in the length */
 
 void lease_id_put(uint8_t out[LEASE_ID_BYTES], const struct lease_id *id)
 {
@@ -26,14 +27,17 @@ int popped_begin(struct buf *out, size_t *place)
     return buf_append(out, head, sizeof(head));
 }
 
-void popped_end(struct buf *out, size_t place, const struct popped *popped)
+int popped_end(struct buf *out, size_t place, const struct popped *popped)
 {
-    uint8_t *head = out->data + place;
+    const uint32_t len = (uint32_t)(out->len - place - POPPED_HEAD_BYTES);
+    const bool has_job = popped->job.queue != 0;
+    uint8_t *head = out->data + place, job[JOB_ID_BYTES];
 
     lease_id_put(head, &popped->id);
     bytes_put_u32(head + LEASE_ID_BYTES, popped->attempt);
     bytes_put_u64(head + LEASE_ID_BYTES + 4, popped->lease_ms);
-    bytes_put_u32(head + LEASE_ID_BYTES + 12, (uint32_t)(out->len - place - POPPED_HEAD_BYTES));
+    bytes_put_u32(head + LEASE_ID_BYTES + 12, len | (has_job ? POPPED_HAS_JOB : 0));
+    return has_job ? buf_append(out, job, job_id_put(job, &popped->job)) : 0;
 }
 
 bool popped_next(struct slice *rest, struct popped *out)
@@ -42,7 +46,8 @@ bool popped_next(struct slice *rest, struct popped *out)
 
     if (rest->len < POPPED_HEAD_BYTES)
         return false;
-    size_t len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
+    const uint32_t stored_len = bytes_get_u32(head + LEASE_ID_BYTES + 12);
+    const size_t len = stored_len & ~POPPED_HAS_JOB;
     if (len > rest->len - POPPED_HEAD_BYTES)
         return false;
     *out = (struct popped){.id = lease_id_get(head),
@@ -50,5 +55,16 @@ bool popped_next(struct slice *rest, struct popped *out)
                            .lease_ms = bytes_get_u64(head + LEASE_ID_BYTES + 4),
                            .value = slice_of(head + POPPED_HEAD_BYTES, len)};
     *rest = slice_of(head + POPPED_HEAD_BYTES + len, rest->len - POPPED_HEAD_BYTES - len);
-    return true;
+    return (stored_len & POPPED_HAS_JOB) == 0 || job_id_next(rest, &out->job);
+}
+
+struct slice pushed_split(struct slice detail, struct job_id *job)
+{
+    const struct slice length =
+        slice_cut(&detail, detail.len > 0 ? strnlen(detail.data, detail.len) : 0);
+
+    slice_cut(&detail, 1);
+    if (!job_id_next(&detail, job))
+        *job = (struct job_id){0};
+    return length;
 }

@@ -1,8 +1,11 @@
-/* popped.h - what a QUEUE_TAKE hands out: items, and the ids of their leases.
+/* popped.h - what a QUEUE_TAKE hands out: items, and the ids of their leases; and what a push
+ * answers.
  *
- * The detail of its result is one record for each item:
+ * The detail of a pop's result is one record for each item:
  *
- *     queue(8) number(8) hand(4) attempt(4) lease_ms(8) length(4) bytes
+ *     queue(8) number(8) hand(4) attempt(4) lease_ms(8) length(4) bytes job
+ *
+ * Only a leased item from level 3 on has its job, and the highest bit of length says so.
  *
  * The first 20 bytes are the id, as QUEUE_ACK, QUEUE_NACK and QUEUE_EXTEND take it. They are a part
  * of the log's format. Numbers are little-endian.
@@ -14,6 +17,7 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "base/job_id.h"
 
 #define LEASE_ID_BYTES 20
 
@@ -31,14 +35,18 @@ struct popped {
     struct lease_id id;
     uint32_t attempt;   /* from 1; it doesn't count those whose client had left */
     uint64_t lease_ms;  /* 0: the item was deleted when it was handed out */
+    struct job_id job;  /* job.queue is 0 if it has none */
     struct slice value; /* ignored by popped_end */
 };
 
 /* To append a record: begin it, append the bytes of the value, and end it. E_TOO_LARGE. */
 int popped_begin(struct buf *out, size_t *place);
-void popped_end(struct buf *out, size_t place, const struct popped *popped);
+int popped_end(struct buf *out, size_t place, const struct popped *popped);
 
 /* Takes the next record from the front of *rest. False: there are no more. */
 bool popped_next(struct slice *rest, struct popped *out);
+
+/* Splits the detail of a push: returns the new length as text. job->queue is 0 if it has no job. */
+struct slice pushed_split(struct slice detail, struct job_id *job);
 
 #endif

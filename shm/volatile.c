@@ -3,9 +3,10 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "shm/map/map_error.h"
 
-#define QUEUE_LONG_BYTES (QUEUE_HEAD_BYTES + 40) /* of a record without `dead` */
+#define QUEUE_MORE_BYTES 40         /* of a long record, before `dead` */
+#define QUEUE_PAUSED (1ull << 63)   /* in the number of waiters */
+#define QUEUE_HAS_LINE (1ull << 62) /* likewise */
 
 /* ---- cache ---- */
 
@@ -91,46 +92,61 @@ MDB_val queue_part_key(uint8_t bytes[QUEUE_PART_BYTES], uint64_t id, uint64_t nu
 
 int queue_view_of(const MDB_val *stored, struct queue_view *out)
 {
-    const uint8_t *record = stored->mv_data, *more = record + QUEUE_HEAD_BYTES;
-    bool is_long = stored->mv_size >= QUEUE_LONG_BYTES && stored->mv_size <= QUEUE_RECORD_BYTES;
+    const uint8_t *record = stored->mv_data;
 
-    if (stored->mv_size != QUEUE_HEAD_BYTES && !is_long)
+    if (stored->mv_size < QUEUE_HEAD_BYTES)
         return E_CORRUPT;
+    const uint64_t waiters = bytes_get_u64(record + 24);
+    const size_t head_len = QUEUE_HEAD_BYTES + (waiters & QUEUE_HAS_LINE ? sizeof(out->line) : 0);
+    const size_t long_len = head_len + QUEUE_MORE_BYTES;
+    const bool is_long =
+        stored->mv_size >= long_len && stored->mv_size <= long_len + LIMIT_KEY_BYTES;
+    if (stored->mv_size != head_len && !is_long)
+        return E_CORRUPT;
+    const uint8_t *more = record + head_len;
+    out->key = slice_of(NULL, 0);
     out->id = bytes_get_u64(record);
     out->head = bytes_get_u64(record + 8);
     out->tail = bytes_get_u64(record + 16);
-    out->waiters = bytes_get_u64(record + 24);
+    out->waiters = waiters & ~(QUEUE_PAUSED | QUEUE_HAS_LINE);
+    out->is_paused = (waiters & QUEUE_PAUSED) != 0;
     out->next_waiter = bytes_get_u64(record + 32);
+    out->line = waiters & QUEUE_HAS_LINE ? bytes_get_u64(record + QUEUE_HEAD_BYTES) : out->id;
     out->leased = is_long ? bytes_get_u64(more) : 0;
     out->delayed = is_long ? bytes_get_u64(more + 8) : 0;
     out->wake_ms = out->next_ms = is_long ? bytes_get_u64(more + 16) : 0;
     out->lease_ms = is_long ? bytes_get_u64(more + 24) : 0;
     out->max_attempts = is_long ? bytes_get_u64(more + 32) : 0;
-    out->dead_len = is_long ? stored->mv_size - QUEUE_LONG_BYTES : 0;
+    out->dead_len = is_long ? stored->mv_size - long_len : 0;
     if (out->dead_len > 0)
-        memcpy(out->dead, record + QUEUE_LONG_BYTES, out->dead_len);
+        memcpy(out->dead, record + long_len, out->dead_len);
     return out->head <= out->tail ? 0 : E_CORRUPT;
 }
 
 size_t queue_record(uint8_t out[QUEUE_RECORD_BYTES], const struct queue_view *queue)
 {
-    uint8_t *more = out + QUEUE_HEAD_BYTES;
+    const bool has_line = queue->waiters > 0 && queue->line != queue->id;
+    const size_t head_len = QUEUE_HEAD_BYTES + (has_line ? sizeof(queue->line) : 0);
+    uint8_t *more = out + head_len;
 
     bytes_put_u64(out, queue->id);
     bytes_put_u64(out + 8, queue->head);
     bytes_put_u64(out + 16, queue->tail);
-    bytes_put_u64(out + 24, queue->waiters);
+    bytes_put_u64(out + 24, queue->waiters | (queue->is_paused ? QUEUE_PAUSED : 0) |
+                                (has_line ? QUEUE_HAS_LINE : 0));
     bytes_put_u64(out + 32, queue->next_waiter);
+    if (has_line)
+        bytes_put_u64(out + QUEUE_HEAD_BYTES, queue->line);
     if ((queue->leased | queue->delayed | queue->next_ms | queue->lease_ms | queue->max_attempts |
          queue->dead_len) == 0)
-        return QUEUE_HEAD_BYTES;
+        return head_len;
     bytes_put_u64(more, queue->leased);
     bytes_put_u64(more + 8, queue->delayed);
     bytes_put_u64(more + 16, queue->next_ms);
     bytes_put_u64(more + 24, queue->lease_ms);
     bytes_put_u64(more + 32, queue->max_attempts);
-    memcpy(out + QUEUE_LONG_BYTES, queue->dead, queue->dead_len);
-    return QUEUE_LONG_BYTES + queue->dead_len;
+    memcpy(more + QUEUE_MORE_BYTES, queue->dead, queue->dead_len);
+    return head_len + QUEUE_MORE_BYTES + queue->dead_len;
 }
 
 int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct slice key,
@@ -141,29 +157,32 @@ int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct sl
     int error = key_find(txn, queues, scope, key, &stored);
     if (error != 0)
         return error == E_NOT_FOUND ? E_QUEUE_NOT_FOUND : error;
-    return queue_view_of(&stored, out);
+    error = queue_view_of(&stored, out);
+    out->key = key;
+    return error;
 }
 
-int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out)
+/* A chain may end in a ring. Brent's method finds that: it compares each queue with one that it has
+ * marked, and moves the mark after 1, 2, 4, ... queues. */
+int queue_check_chain(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct slice key,
+                      struct slice prefix, unsigned *length)
 {
-    uint8_t bytes[QUEUE_PART_BYTES];
-    MDB_cursor *cursor;
-    MDB_val key = queue_part_key(bytes, queue->id, 0), stored;
+    uint8_t dead[LIMIT_KEY_BYTES];
+    struct queue_view queue;
+    uint64_t marked_id = 0;
 
-    if (queue->head == queue->tail)
-        return E_QUEUE_EMPTY;
-    int error = map_error_of(mdb_cursor_open(txn, items, &cursor));
-    if (error != 0)
-        return error;
-    error = map_error_of(mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE));
-    mdb_cursor_close(cursor);
-    if (error != 0)
-        return error == E_NOT_FOUND ? E_CORRUPT : error;
-    if (bytes_get_key_u64(key.mv_data) != queue->id || stored.mv_size < 8)
-        return E_CORRUPT;
-    out->index = bytes_get_u64(stored.mv_data);
-    out->data = slice_of((const uint8_t *)stored.mv_data + 8, stored.mv_size - 8);
-    return 0;
+    for (unsigned place = 1; place <= QUEUE_CHAIN_LENGTH; place++) {
+        ++*length;
+        int error = queue_get(txn, queues, scope, key, &queue);
+        if (error != 0 || queue.dead_len == 0 || queue.id == marked_id)
+            return error == E_QUEUE_NOT_FOUND ? 0 : error;
+        if ((place & (place - 1)) == 0)
+            marked_id = queue.id;
+        key = slice_of(memcpy(dead, queue.dead, queue.dead_len), queue.dead_len);
+        if (!slice_begins_with(key, prefix))
+            return E_OUTSIDE_PREFIX;
+    }
+    return E_TOO_LARGE;
 }
 
 struct queue_walk {
@@ -179,6 +198,7 @@ static int queue_walk_visit(struct slice key, const MDB_val *stored, void *arg)
     int error = queue_view_of(stored, &queue);
     if (error != 0)
         return error;
+    queue.key = key;
     return walk->visit(key, &queue, walk->arg) ? 0 : E_CLOSED;
 }
 

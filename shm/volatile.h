@@ -6,30 +6,33 @@
  *   queues     scope(16) key                -> id(8) head(8) tail(8) waiters(8) next_waiter(8)
  *                                              and, if any of these is not 0: leased(8) delayed(8)
  *                                              wake_ms(8) lease_ms(8) max_attempts(8) dead
- *   items      id(8) number(8)              -> index(8) bytes    items that can be popped
- *              id(8) number(8) hand(4) attempts(4)               the same, after they came back
- *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) index(8)
- *                                              bytes             items with a lease, or nacked ones
- *                                              kind: 0 leased, 1 delayed, 2 leased by a pop with a
- *                                              key, whose hash(16) comes before the bytes
+ *                                              The highest bits of waiters: it is paused; line(8)
+ *                                              follows next_waiter
+ *   items      id(8) number(8)              -> item (queue_records.h)    those that are ready
+ *              then hand(4) attempts(4) if it came back, and from level 3 on ready_ms(6)
+ *   held       id(8) number(8)              -> until_ms(8) hand(4) attempts(4) kind(1) item
+ *                                              items with a lease, or nacked ones. Bits of kind:
+ *                                              1 delayed; 2 leased by a pop with a key, whose
+ *                                              hash(16) follows the item's flags; 4 from level 3 on
+ *   jobs       id(8) job                    -> number(8)         items that have moved
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
  *              hash(16) id(8) ~0(8)         -> session(8) sequence(8) number(8) body_hash(8)
  *                                              such a pop that waits
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
  *                                              0                 the leased item comes back
- *                                              1 index(8) bytes  a delayed item can be popped
+ *                                              1 item            a delayed item can be popped
  *                                              2                 acks are forgotten
- *                                              The highest bits of time_ms name the kind: 00, 01
- *                                              or 10, so that each has a line of its own.
+ *                                              The highest bits of time_ms name a queue_line
  *   wakes      wake_ms(8) id(8)             -> scope(16) key     queues with records in "later"
  *   acked      id(8) block(8)               -> until_ms(8), and of each ack:
  *                                              place(1) hand(2) index(6)
- *   waiters    id(8) number(8)              -> session(8) sequence(8) deadline_ms(8)
+ *   waiters    line(8) number(8)            -> session(8) sequence(8) deadline_ms(8)
  *                                              and of a QUEUE_TAKE: lease_ms(8)
  *   waiting    session(8)                   -> renewed_ms(8)     sessions with waiting pops
- *              session(8) sequence(8)       -> scope(16) key of the queue, after id(8) number(8)
+ *              session(8) sequence(8)       -> line(8) number(8) scope(16) key
  *   deleted    id(8)                        -> nothing           queues that are being removed
+ *                                              or line(8) of their waiters; 0: they have none
  *
  * Deadlines are in cluster time. The due of an entry is its deadline (48 bits), followed by the
  * last 16 bits of the index of the write that set it. So entries with the same deadline are in the
@@ -38,10 +41,11 @@
  *
  * The highest bit of attempts says that a nack has given the last attempt back.
  *
- * The id of a queue is the index of the entry that created it, or somewhat higher if the entry
- * created several. tail is the number of the next item, and tail - head is how many can be popped.
- * waiters is the number of waiting pops; a queue with items has none. wake_ms is at or before the
- * first time of the queue in "later", or it has come already.
+ * The id of a queue is the index of the entry that created or purged it, or somewhat higher if the
+ * entry did so to several. tail is the number of the next item, and tail - head is how many are
+ * ready. waiters is the number of waiting pops. Their line is the id, or the id before a purge. A
+ * queue with ready items has waiters only while it is paused, or its wake_ms has come. wake_ms is
+ * at or before the first time of the queue in "later", or it has come already.
  */
 #ifndef INSI_SHM_VOLATILE_H
 #define INSI_SHM_VOLATILE_H
@@ -69,9 +73,12 @@ int cache_scan(MDB_txn *txn, MDB_dbi cache, const struct scope *scope,
                cache_gone_fn *on_gone, void *arg);
 
 struct queue_view {
+    struct slice key; /* borrowed from whoever has asked for it */
     uint64_t id;
     uint64_t head, tail; /* its length is tail - head */
     uint64_t waiters, next_waiter;
+    uint64_t line; /* of the waiters */
+    bool is_paused;
     uint64_t leased, delayed;
     uint64_t wake_ms;      /* 0: never */
     uint64_t next_ms;      /* for the writer: what wake_ms becomes when the record is written */
@@ -85,8 +92,17 @@ struct queue_view {
 int queue_get(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct slice key,
               struct queue_view *out);
 
-/* Reads the item that the next pop returns. Returns E_QUEUE_EMPTY, E_IO or E_CORRUPT. */
-int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out);
+static inline bool queue_can_pop(const struct queue_view *queue)
+{
+    return !queue->is_paused && queue->head < queue->tail;
+}
+
+/* Follows the chain of queues that begins with `key`, each of which is the `dead` of the one
+ * before. Adds to *length how many it has read. Returns E_OUTSIDE_PREFIX if a `dead` lacks the
+ * prefix, E_TOO_LARGE after QUEUE_CHAIN_LENGTH queues, E_IO or E_CORRUPT. */
+#define QUEUE_CHAIN_LENGTH 256 /* enough for any ring of 128; a part of the log's format */
+int queue_check_chain(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct slice key,
+                      struct slice prefix, unsigned *length);
 
 /* Visits the queues of a scope as key_scan does, until visit returns false. */
 typedef bool queue_visit_fn(struct slice key, const struct queue_view *queue, void *arg);
@@ -96,10 +112,9 @@ int queue_scan(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct s
 /* ---- the records, for the writer ---- */
 
 #define CACHE_HEAD_BYTES 8
-#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + 40 + LIMIT_KEY_BYTES) /* the longest one */
+#define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + 48 + LIMIT_KEY_BYTES) /* the longest one */
 #define QUEUE_HEAD_BYTES 40                                          /* the shortest one */
 #define QUEUE_PART_BYTES 16                                          /* key of items and waiters */
-#define QUEUE_RETURNED_BYTES 24 /* key of an item that came back */
 
 int cache_view_of(const MDB_val *stored, struct cache_view *out); /* E_CORRUPT */
 uint64_t cache_due(uint64_t deadline_ms, uint64_t index);

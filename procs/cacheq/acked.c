@@ -60,6 +60,15 @@ static int acked_get(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_i
                                                                                         : E_CORRUPT;
 }
 
+static int acked_forget_at(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                           uint64_t block, uint64_t until_ms)
+{
+    const struct queue_timer timer = {QUEUE_TIMER_FORGET, QUEUE_LINE_ACKS, until_ms,
+                                      .number = ACKED_NUMBER | block};
+
+    return queue_timers_put(cacheq, txn, queue, &timer);
+}
+
 int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
               const struct lease_id *lease)
 {
@@ -86,8 +95,7 @@ int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queu
     error = map_put(turn->txn, cacheq->acked, &key, &stored, 0);
     if (error != 0 || !is_new)
         return error;
-    return queue_timers_put(cacheq, turn->txn, queue, until_ms, ACKED_NUMBER | block,
-                            QUEUE_TIMER_FORGET, NULL);
+    return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
 }
 
 int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
@@ -125,8 +133,7 @@ int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct q
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     uint64_t until_ms = bytes_get_u64(stored.mv_data);
     if (until_ms > turn->stamp_ms)
-        return queue_timers_put(cacheq, turn->txn, queue, until_ms, number, QUEUE_TIMER_FORGET,
-                                NULL);
+        return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
     error = cacheq_give_back(cacheq, acked_cost(stored.mv_size));
     return error != 0 ? error : map_delete(turn->txn, cacheq->acked, &key);
 }

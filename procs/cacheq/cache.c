@@ -5,7 +5,6 @@
 
 #include "base/error.h"
 #include "procs/cacheq/entries.h"
-#include "procs/cacheq/items.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/number.h"
 #include "procs/worker/part.h"
@@ -219,7 +218,8 @@ static int cache_touch(struct cacheq *cacheq, const struct worker_turn *turn,
         return 0;
     }
     command->value = old.data;
-    items_keep(cacheq, turn, &command->value);
+    worker_turn_move(turn, cacheq_empty_item(cacheq), &command->value);
+    worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
     return entries_replace(cacheq, turn, command, &key, &old);
 }
 

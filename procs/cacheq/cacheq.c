@@ -13,6 +13,7 @@
 
 static const char cacheq_meta_used[] = "used_bytes";
 static const char cacheq_meta_leased[] = "leased";
+static const char cacheq_meta_limit[] = "limit_bytes";
 
 /* ---- deleted scopes -------------------------------------------------------------------------- */
 
@@ -109,6 +110,9 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
         error = map_meta_get(map, txn, cacheq_meta_leased, &cacheq->leased_count);
     cacheq->stored_leased_count = cacheq->leased_count;
     if (error == 0)
+        error = map_meta_get(map, txn, cacheq_meta_limit, &cacheq->limit_bytes);
+    cacheq->stored_limit_bytes = cacheq->limit_bytes;
+    if (error == 0)
         error = entries_load(cacheq, txn);
     if (error == 0)
         error = queues_load(cacheq, map, txn);
@@ -138,6 +142,7 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->wakes = map_database(map, MAP_WAKES);
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
+    cacheq->jobs = map_database(map, MAP_JOBS);
     int error = deleted_scopes_load(&cacheq->deleted_scopes, map, txn, cacheq_remove_some, cacheq);
     if (error == 0)
         error = eras_load(&cacheq->eras, map, txn);
@@ -152,6 +157,9 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
     cacheq->dead_items = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
+    if (error == 0 && cacheq->limit_bytes != cacheq->stored_limit_bytes)
+        error = map_meta_put(map, txn, cacheq_meta_limit, cacheq->limit_bytes);
+    cacheq->stored_limit_bytes = cacheq->limit_bytes;
     if (error != 0 || cacheq->leased_count == cacheq->stored_leased_count)
         return error;
     cacheq->stored_leased_count = cacheq->leased_count;
@@ -200,8 +208,8 @@ static const struct cacheq_command cacheq_commands[] = {
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands,   queues_commands,   pops_commands,  leases_commands,
-        waiters_commands, delivery_commands, cacheq_commands};
+        cache_commands, queues_commands,  pops_commands,     leases_commands, jobs_commands,
+        sweep_commands, waiters_commands, delivery_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {
@@ -222,6 +230,8 @@ int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *comm
         result->error = E_BAD_COMMAND;
         return 0;
     }
+    if (command->limit_bytes != 0 && turn->level >= JOB_ID_LEVEL)
+        cacheq->limit_bytes = command->limit_bytes;
     int error = deleted_scopes_admit(&cacheq->deleted_scopes, turn, command, result);
     return error != 0 || result->error != 0 ? error : apply(cacheq, turn, command, result);
 }

@@ -25,7 +25,7 @@ static uint64_t cacheq_next_sweep(const void *state, struct command *command)
     if (deleted_scopes_next_step(&of->deleted_scopes, command) == 0)
         return 0;
     if (of->deleted_count > 0) {
-        *command = (struct command){.operation = COMMAND_QUEUE_PURGE};
+        *command = (struct command){.operation = COMMAND_QUEUE_SWEEP};
         return 0;
     }
     *command = (struct command){.operation = COMMAND_CACHE_EXPIRE};

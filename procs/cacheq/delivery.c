@@ -18,19 +18,53 @@ struct delivery_step {
 
 /* ---- items that arrive ----------------------------------------------------------------------- */
 
+int delivery_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                  const struct queue_item *item, bool *is_fed)
+{
+    *is_fed = false;
+    if (queue->is_paused || queue->head < queue->tail)
+        return 0;
+    return waiters_feed(cacheq, turn, queue, item, is_fed);
+}
+
 int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
                    const struct queue_item *item)
 {
     bool is_fed;
 
-    int error = waiters_feed(cacheq, turn, queue, item, &is_fed);
+    int error = delivery_feed(cacheq, turn, queue, item, &is_fed);
     return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, item);
+}
+
+/* Tells a dead letter where it came from, if there is space. A retry needs that more than it needs
+ * the error. */
+static int delivery_note_origin(const struct cacheq *cacheq, const struct worker_turn *turn,
+                                const struct scope *scope, struct slice from,
+                                struct queue_item *item)
+{
+    struct queue_item noted = *item;
+    bool fits;
+
+    noted.from = from;
+    int error = items_fit(cacheq, turn, scope, &noted, &fits);
+    if (error == 0 && !fits) {
+        noted.error = slice_of(NULL, 0);
+        error = items_fit(cacheq, turn, scope, &noted, &fits);
+    }
+    if (fits)
+        *item = noted;
+    else
+        item->from = slice_of(NULL, 0);
+    return error;
 }
 
 /* Moves an item to the queue for dead ones. It needs no space. */
 static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
-                         const struct scope *scope, struct slice key, const struct queue_item *item)
+                         const struct scope *scope, const struct queue_view *queue,
+                         const struct queue_item *item)
 {
+    const struct slice key = slice_of(queue->dead, queue->dead_len);
+    struct queue_item moved = *item;
     struct queue_view dead;
 
     int error = queue_get(turn->txn, cacheq->queues, scope, key, &dead);
@@ -38,10 +72,15 @@ static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
         error = queues_create(cacheq, turn, scope, key.len, &dead);
     if (error != 0)
         return error;
-    const struct queue_item moved = {
-        .number = items_number(&dead), .index = turn->index, .data = item->data};
+    moved.index = turn->index;
+    items_renumber(turn, &dead, &moved);
+    if (turn->level >= JOB_ID_LEVEL) {
+        moved.dead_attempts = item->attempts;
+        error = delivery_note_origin(cacheq, turn, scope, queue->key, &moved);
+    }
     cacheq->dead_items++;
-    error = delivery_offer(cacheq, turn, &dead, &moved);
+    if (error == 0)
+        error = delivery_offer(cacheq, turn, &dead, &moved);
     return error != 0 ? error : queues_put(cacheq, turn->txn, scope, key, &dead);
 }
 
@@ -57,7 +96,7 @@ int delivery_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
 {
     if (!delivery_gives_up(queue, item))
         return delivery_offer(cacheq, turn, queue, item);
-    return delivery_bury(cacheq, turn, scope, slice_of(queue->dead, queue->dead_len), item);
+    return delivery_bury(cacheq, turn, scope, queue, item);
 }
 
 /* ---- what is due ----------------------------------------------------------------------------- */
@@ -67,15 +106,9 @@ static int delivery_end_delay(struct cacheq *cacheq, const struct worker_turn *t
 {
     struct queue_item item = timer->item;
 
-    if (queue->delayed == 0)
-        return E_CORRUPT;
-    queue->delayed--;
-    items_keep(cacheq, turn, &item.data);
-    int error = cacheq_give_back(cacheq, items_cost(item.data.len));
-    if (error == 0)
-        error =
-            queue_timers_drop(cacheq, turn->txn, queue, timer->line, timer->time_ms, timer->number);
-    item.number = items_number(queue);
+    items_keep(cacheq, turn, &item);
+    int error = queue_timers_drop_item(cacheq, turn->txn, queue, &item);
+    items_renumber(turn, queue, &item);
     return error != 0 ? error : delivery_offer(cacheq, turn, queue, &item);
 }
 
@@ -92,8 +125,31 @@ static int delivery_end_lease(struct cacheq *cacheq, const struct worker_turn *t
     error = leased_take(cacheq, turn, queue, &leased);
     if (error != 0)
         return error;
-    return leased.is_delayed ? delivery_offer(cacheq, turn, queue, &leased.item)
-                             : delivery_take_back(cacheq, turn, scope, queue, &leased.item);
+    if (leased.is_delayed)
+        return delivery_offer(cacheq, turn, queue, &leased.item);
+    leased.item.error = slice_of(NULL, 0);
+    leased.item.has_lease_ended = turn->level >= JOB_ID_LEVEL;
+    return delivery_take_back(cacheq, turn, scope, queue, &leased.item);
+}
+
+static bool delivery_owes_waiters(const struct queue_view *queue)
+{
+    return queue->waiters > 0 && queue_can_pop(queue);
+}
+
+/* Gives the first item to the first waiter. It stays if no waiter is left that takes it. */
+static int delivery_serve(struct cacheq *cacheq, const struct worker_turn *turn,
+                          struct queue_view *queue, uint64_t *bytes)
+{
+    struct queue_item item;
+    bool is_fed;
+
+    int error = items_take(cacheq, turn, queue, NULL, cacheq_empty_item(cacheq), &item);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    *bytes += item.data.len;
+    error = waiters_feed(cacheq, turn, queue, &item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, &item);
 }
 
 int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *turn,
@@ -104,7 +160,7 @@ int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *tu
     *is_due = queue_timers_is_due(queue, turn);
     if (!*is_due)
         return 0;
-    int error = queue_timers_first(cacheq, turn->txn, queue, QUEUE_TIMER_ITEM, &timer);
+    int error = queue_timers_first(cacheq, turn->txn, queue, QUEUE_LINE_DELAYS, &timer);
     *is_due = timer.time_ms <= turn->stamp_ms;
     return error;
 }
@@ -114,11 +170,13 @@ int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *tu
 static int delivery_do_first(struct cacheq *cacheq, const struct worker_turn *turn,
                              const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {
-    static const enum queue_timers_kind lines[] = {QUEUE_TIMER_ITEM, QUEUE_TIMER_RETURN,
-                                                   QUEUE_TIMER_FORGET};
+    static const enum queue_line lines[] = {QUEUE_LINE_DELAYS, QUEUE_LINE_SHARED, QUEUE_LINE_LEASES,
+                                            QUEUE_LINE_ACKS};
     struct queue_timer timer = {0};
     uint64_t next_ms = UINT64_MAX;
 
+    if (delivery_owes_waiters(queue))
+        return delivery_serve(cacheq, turn, queue, bytes);
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > turn->stamp_ms; i++) {
         int error = queue_timers_first(cacheq, turn->txn, queue, lines[i], &timer);
         if (error != 0)
@@ -128,7 +186,7 @@ static int delivery_do_first(struct cacheq *cacheq, const struct worker_turn *tu
     queue->next_ms = next_ms == UINT64_MAX ? 0 : next_ms;
     if (next_ms > turn->stamp_ms)
         return E_NOT_FOUND;
-    *bytes += timer.stored_len;
+    *bytes += queue_timer_len(&timer);
     if (timer.kind == QUEUE_TIMER_ITEM)
         return delivery_end_delay(cacheq, turn, queue, &timer);
     if (timer.kind == QUEUE_TIMER_RETURN)
@@ -164,6 +222,18 @@ int delivery_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
     if (queue_timers_is_due(queue, turn) && queue->next_ms < queue->wake_ms)
         queue->next_ms = queue->wake_ms;
     return error;
+}
+
+int delivery_resume(struct cacheq *cacheq, const struct worker_turn *turn,
+                    const struct scope *scope, struct queue_view *queue)
+{
+    struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
+
+    queue->is_paused = false;
+    if (!delivery_owes_waiters(queue))
+        return 0;
+    queue_timers_wake_by(queue, turn->stamp_ms);
+    return delivery_run(cacheq, turn, scope, queue, &step);
 }
 
 /* ---- QUEUE_WAKE ------------------------------------------------------------------------------ */

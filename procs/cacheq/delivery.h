@@ -7,13 +7,19 @@
  * Delayed items come first, because a pushed item has to get in line after them. Items that return
  * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
  * Acks can wait.
+ *
+ * A queue that was resumed may have both ready items and waiters. Serving these is due at once, and
+ * comes before all else. Meanwhile, items that arrive get in line.
  */
 #ifndef INSI_PROCS_CACHEQ_DELIVERY_H
 #define INSI_PROCS_CACHEQ_DELIVERY_H
 
 #include "procs/cacheq/items.h"
 
-/* Gives an item that is in no database to a waiter, or makes it one that can be popped. */
+/* Gives an item that is in no database to a waiter, if it is the next one to be popped. */
+int delivery_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+                  const struct queue_item *item, bool *is_fed);
+/* The same, and otherwise makes it ready. */
 int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
                    const struct queue_item *item);
 /* Whether an item whose attempt has failed had as many as it may have. */
@@ -26,7 +32,10 @@ int delivery_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
 /* Does some of what is due in a queue, before a push, a pop or a read. */
 int delivery_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
                       const struct scope *scope, struct queue_view *queue);
-/* Whether a delayed item is due that it has not reached yet. */
+/* Resumes a queue, and serves its first waiters. QUEUE_WAKE serves the others. */
+int delivery_resume(struct cacheq *cacheq, const struct worker_turn *turn,
+                    const struct scope *scope, struct queue_view *queue);
+/* Whether a delayed item is due that catching up has not reached yet. */
 int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct queue_view *queue, bool *is_due);
 

@@ -46,13 +46,17 @@ int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
     leased.item.is_refunded = false;
     popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
     popped.attempt = leased.item.attempts;
-    popped_end(&result->detail, place, &popped);
-    if (popped.lease_ms == 0)
+    if (popped.lease_ms == 0) {
+        CHECK(popped_end(&result->detail, place, &popped) == 0);
         return 0;
-    CHECK(popped_begin(&result->brief, &place) == 0);
-    popped_end(&result->brief, place, &popped);
+    }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
-    int error = leased_put(cacheq, turn, queue, &leased);
+    int error = leased_put(cacheq, turn, queue, &leased); /* before the detail moves its data */
+    if (turn->level >= JOB_ID_LEVEL)
+        popped.job = item->job;
+    CHECK(popped_end(&result->detail, place, &popped) == 0);
+    CHECK(popped_begin(&result->brief, &place) == 0);
+    CHECK(popped_end(&result->brief, place, &popped) == 0);
     return error != 0 || !params->is_idempotent
                ? error
                : repeats_add(cacheq, turn, queue->id, item->number, params);

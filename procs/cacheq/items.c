@@ -1,4 +1,4 @@
-/* items.c - the records of the database "items". */
+/* items.c - the records of the databases "items" and "jobs". */
 #include "procs/cacheq/items.h"
 
 #include <string.h>
@@ -8,29 +8,38 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define ITEMS_REFUNDED (1u << 31)    /* in the stored attempts */
-#define ITEMS_KEEP_BYTES (64u << 10) /* item memory that is kept for reuse */
+/* ---- sizes ----------------------------------------------------------------------------------- */
 
-uint64_t items_cost(size_t item_len)
+/* Every delayed item moves, and nobody can refuse that. So it pays from its push on, unless that
+ * was below level 3. */
+uint64_t items_cost(const struct queue_item *item)
 {
-    return item_len + QUEUE_ITEM_BYTES;
+    const bool moves = item->is_moved || (item->job.due_ms != 0 && item->pushed_ms != 0);
+
+    return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
+           (moves ? QUEUE_JOB_BYTES : 0);
 }
 
-uint64_t items_quota_cost(size_t item_len)
+uint64_t items_quota_cost(const struct queue_item *item)
 {
-    return usage_cost(MAP_ITEMS, QUEUE_PART_BYTES, ITEMS_HEAD_BYTES + item_len);
+    uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
+
+    return usage_cost(MAP_ITEMS, queue_item_key(bytes, 0, item).mv_size, queue_item_len(item));
 }
 
-uint32_t items_pack_attempts(const struct queue_item *item)
+int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
+              const struct scope *scope, const struct queue_item *item, bool *fits)
 {
-    return item->attempts | (item->is_refunded ? ITEMS_REFUNDED : 0);
+    uint64_t room;
+
+    int error = usage_room(turn, scope, QUOTA_QUEUES, &room);
+    *fits =
+        items_quota_cost(item) <= room &&
+        (cacheq->limit_bytes == 0 || cacheq->used_bytes + items_cost(item) <= cacheq->limit_bytes);
+    return error;
 }
 
-void items_unpack_attempts(struct queue_item *item, uint32_t stored)
-{
-    item->attempts = stored & ~ITEMS_REFUNDED;
-    item->is_refunded = (stored & ITEMS_REFUNDED) != 0;
-}
+/* ---- places ---------------------------------------------------------------------------------- */
 
 uint64_t items_number(struct queue_view *queue)
 {
@@ -44,44 +53,90 @@ void items_forgo_number(struct queue_view *queue)
     queue->tail--;
 }
 
-static MDB_val items_key(uint8_t bytes[QUEUE_RETURNED_BYTES], const struct queue_view *queue,
-                         const struct queue_item *item)
+void items_renumber(const struct worker_turn *turn, struct queue_view *queue,
+                    struct queue_item *item)
 {
-    MDB_val key = queue_part_key(bytes, queue->id, item->number);
-
-    if (item->hand == 0)
-        return key;
-    bytes_put_big_u32(bytes + QUEUE_PART_BYTES, item->hand);
-    bytes_put_big_u32(bytes + QUEUE_PART_BYTES + 4, items_pack_attempts(item));
-    return (MDB_val){QUEUE_RETURNED_BYTES, bytes};
+    item->number = items_number(queue);
+    item->is_moved = turn->level >= JOB_ID_LEVEL;
+    item->ready_ms = 0;
+    item->hand = item->attempts = 0;
+    item->is_refunded = false;
 }
+
+int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_JOB_KEY_BYTES], number[sizeof(item->number)];
+
+    cacheq->used_bytes += items_cost(item);
+    if (!item->is_moved)
+        return 0;
+    MDB_val key = queue_job_key(bytes, queue_id, &item->job), stored = {sizeof(number), number};
+    bytes_put_u64(number, item->number);
+    return map_put(txn, cacheq->jobs, &key, &stored, 0);
+}
+
+int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_JOB_KEY_BYTES];
+
+    int error = cacheq_give_back(cacheq, items_cost(item));
+    if (error != 0 || !item->is_moved)
+        return error;
+    MDB_val key = queue_job_key(bytes, queue_id, &item->job);
+    return map_delete(txn, cacheq->jobs, &key);
+}
+
+/* ---- copies ---------------------------------------------------------------------------------- */
+
+static void items_copy_note(uint8_t *to, struct slice *note)
+{
+    if (note->len > 0)
+        note->data = memmove(to, note->data, note->len);
+}
+
+void items_copy(struct cacheq *cacheq, const struct worker_turn *turn, struct buf *to,
+                struct queue_item *item)
+{
+    worker_turn_move(turn, to, &item->data);
+    worker_turn_keeps(turn, QUEUE_MOVED_BYTES + item->error.len + item->from.len);
+    items_copy_note(cacheq->item_error, &item->error);
+    items_copy_note(cacheq->item_from, &item->from);
+}
+
+void items_keep(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_item *item)
+{
+    items_copy(cacheq, turn, cacheq_empty_item(cacheq), item);
+}
+
+/* ---- ready items ----------------------------------------------------------------------------- */
 
 /* The newest item of the newest queue with items is the last record of the database. MDB_APPEND
  * tells LMDB so, which then fills its pages. Other items lie between those of other queues. */
 int items_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
               const struct queue_item *item)
 {
-    uint8_t bytes[QUEUE_RETURNED_BYTES];
-    MDB_val key = items_key(bytes, queue, item);
-    MDB_val stored = {ITEMS_HEAD_BYTES + item->data.len, NULL};
+    uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
+    struct queue_item ready = *item;
     unsigned flags = MDB_RESERVE;
 
+    if (ready.ready_ms == 0 && turn->level >= JOB_ID_LEVEL)
+        ready.ready_ms = turn->stamp_ms;
     if (queue->id >= cacheq->newest_queue) {
         cacheq->newest_queue = queue->id;
         flags |= item->number + 1 == queue->tail ? MDB_APPEND : 0;
     }
+    MDB_val key = queue_item_key(bytes, queue->id, &ready), stored = {queue_item_len(&ready), NULL};
     int error = map_put(turn->txn, cacheq->items, &key, &stored, flags);
     if (error != 0)
         return error;
-    bytes_put_u64(stored.mv_data, item->index);
-    if (item->data.len > 0)
-        memcpy((uint8_t *)stored.mv_data + ITEMS_HEAD_BYTES, item->data.data, item->data.len);
+    queue_item_write(stored.mv_data, &ready);
     queue->head--;
-    cacheq->used_bytes += items_cost(item->data.len);
-    return 0;
+    return items_enter(cacheq, turn->txn, queue->id, item);
 }
 
-/* Reads the first item from this number on. Its data are borrowed from the map. */
+/* Reads the first item from this number on. It is borrowed from the map. */
 static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64_t number,
                       struct queue_item *out)
 {
@@ -91,33 +146,8 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
     int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
     if (found == MDB_NOTFOUND || (found == 0 && bytes_get_key_u64(key.mv_data) != queue->id))
         return E_NOT_FOUND;
-    if (found != 0)
-        return map_error_unless_done("cursor", found);
-    bool is_returned = key.mv_size == QUEUE_RETURNED_BYTES;
-    if ((!is_returned && key.mv_size != QUEUE_PART_BYTES) || stored.mv_size < ITEMS_HEAD_BYTES)
-        return E_CORRUPT;
-    const uint8_t *place = key.mv_data, *record = stored.mv_data;
-    *out = (struct queue_item){
-        .number = bytes_get_key_u64(place + 8),
-        .index = bytes_get_u64(record),
-        .hand = is_returned ? bytes_get_big_u32(place + QUEUE_PART_BYTES) : 0,
-        .data = slice_of(record + ITEMS_HEAD_BYTES, stored.mv_size - ITEMS_HEAD_BYTES)};
-    if (is_returned)
-        items_unpack_attempts(out, bytes_get_big_u32(place + QUEUE_PART_BYTES + 4));
-    return 0;
-}
-
-void items_copy(const struct worker_turn *turn, struct buf *to, struct slice *data)
-{
-    worker_turn_move(turn, to, data);
-    worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
-}
-
-void items_keep(struct cacheq *cacheq, const struct worker_turn *turn, struct slice *data)
-{
-    buf_clear(&cacheq->item);
-    buf_shrink(&cacheq->item, ITEMS_KEEP_BYTES);
-    items_copy(turn, &cacheq->item, data);
+    return found != 0 ? map_error_unless_done("cursor", found)
+                      : queue_item_read(&key, &stored, out);
 }
 
 int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
@@ -132,12 +162,23 @@ int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct que
     if (error == 0 && lease != NULL && (out->number != lease->number || out->hand != lease->hand))
         error = E_NOT_FOUND;
     if (error == 0 && to != NULL) {
-        items_copy(turn, to, &out->data);
+        items_copy(cacheq, turn, to, out);
         error = map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
     if (error != 0 || to == NULL)
         return error;
     queue->head++;
-    return cacheq_give_back(cacheq, items_cost(out->data.len));
+    return items_leave(cacheq, turn->txn, queue->id, out);
+}
+
+int items_drop(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+               const struct queue_item *item)
+{
+    uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
+    MDB_val key = queue_item_key(bytes, queue->id, item);
+
+    queue->head++;
+    int error = map_delete(turn->txn, cacheq->items, &key);
+    return error != 0 ? error : items_leave(cacheq, turn->txn, queue->id, item);
 }

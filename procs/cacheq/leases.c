@@ -41,8 +41,7 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
     if (error == 0) {
         error = leased_drop(cacheq, turn, queue, &leased);
     } else if (error == E_NOT_FOUND) {
-        buf_clear(&cacheq->item);
-        error = items_take(cacheq, turn, queue, lease, &cacheq->item, &item);
+        error = items_take(cacheq, turn, queue, lease, cacheq_empty_item(cacheq), &item);
     }
     if (error == E_NOT_FOUND && !turn->is_transaction)
         return acked_find(cacheq, turn, &id, index);
@@ -55,8 +54,21 @@ static int leases_take_returned(struct cacheq *cacheq, const struct worker_turn 
                                 struct leased_item *leased)
 {
     *leased = (struct leased_item){0};
-    buf_clear(&cacheq->item);
-    return items_take(cacheq, turn, queue, lease, &cacheq->item, &leased->item);
+    return items_take(cacheq, turn, queue, lease, cacheq_empty_item(cacheq), &leased->item);
+}
+
+/* Gives an item that is in no database the error of the command, or none if that does not fit. */
+static int leases_note_error(const struct cacheq *cacheq, const struct worker_turn *turn,
+                             const struct command *command, struct queue_item *item)
+{
+    bool fits = true;
+
+    item->has_lease_ended = false;
+    item->error = command->error;
+    int error = item->error.len > 0 ? items_fit(cacheq, turn, &command->scope, item, &fits) : 0;
+    if (!fits)
+        item->error = slice_of(NULL, 0);
+    return error;
 }
 
 /* The attempt of an item that is in no database has failed. */
@@ -64,6 +76,8 @@ static int leases_fail(struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct command *command, struct queue_view *queue,
                        struct leased_item *leased)
 {
+    if (command->delay_ms == 0 && leased->is_delayed)
+        return leased_put(cacheq, turn, queue, leased);
     if (command->delay_ms == 0 || delivery_gives_up(queue, &leased->item))
         return delivery_take_back(cacheq, turn, &command->scope, queue, &leased->item);
     leased->is_delayed = true;
@@ -72,30 +86,37 @@ static int leases_fail(struct cacheq *cacheq, const struct worker_turn *turn,
     return leased_put(cacheq, turn, queue, leased);
 }
 
-/* An item that came back already, or is delayed by an earlier nack, only takes a new delay. One
- * that a gateway returns because its client has left stays, if that client has asked again. */
+/* An item that came back already, or is delayed by an earlier nack, only takes a new delay or
+ * error. One that a gateway returns because its client has left stays, if that client has asked
+ * again. */
 static int lease_nack(struct cacheq *cacheq, const struct worker_turn *turn,
                       const struct command *command, struct queue_view *queue,
                       const struct lease_id *lease, uint64_t *index)
 {
-    const bool delays_anyway = command->delay_ms > 0 && turn->level >= LEASES_LATE_NACK_LEVEL;
+    const bool has_error = command->error.len > 0;
+    const bool acts_late =
+        has_error || (command->delay_ms > 0 && turn->level >= LEASES_LATE_NACK_LEVEL);
     struct leased_item leased;
     bool is_repeated = false;
 
     (void)index;
     int error = leases_find_leased(cacheq, turn, queue, lease, &leased);
-    if (error == E_NOT_FOUND && !delays_anyway)
+    if (error == E_NOT_FOUND && !acts_late)
         return items_take(cacheq, turn, queue, lease, NULL, &leased.item);
     if (error == E_NOT_FOUND) {
         error = leases_take_returned(cacheq, turn, queue, lease, &leased);
+        if (error == 0 && has_error)
+            error = leases_note_error(cacheq, turn, command, &leased.item);
         return error != 0 ? error : leases_fail(cacheq, turn, command, queue, &leased);
     }
     if (error == 0 && command->uncounted && leased.is_idempotent)
         error = repeats_find(cacheq, turn->txn, queue->id, leased.item.number,
                              leased.idempotency_hash, &is_repeated);
-    if (error != 0 || (leased.is_delayed && !delays_anyway) || is_repeated)
+    if (error != 0 || (leased.is_delayed && !acts_late) || is_repeated)
         return error;
     error = leased_take(cacheq, turn, queue, &leased);
+    if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
+        error = leases_note_error(cacheq, turn, command, &leased.item);
     if (error != 0)
         return error;
     if (!command->uncounted)
@@ -119,6 +140,8 @@ static int lease_refund(struct cacheq *cacheq, const struct worker_turn *turn,
         error = leased_take(cacheq, turn, queue, &leased);
     else if (error == E_NOT_FOUND)
         error = leases_take_returned(cacheq, turn, queue, lease, &leased);
+    if (error == 0 && command->error.len > 0)
+        error = leases_note_error(cacheq, turn, command, &leased.item);
     if (error != 0)
         return error;
     if (!leased.item.is_refunded && leased.item.attempts > 0)
@@ -154,6 +177,35 @@ static int lease_extend(struct cacheq *cacheq, const struct worker_turn *turn,
     return error != 0 ? error : leased_put(cacheq, turn, queue, &leased);
 }
 
+/* A nack or an extend copies its items, and may give them to waiting pops. So it is refused if they
+ * are more than one entry may handle. */
+static int leases_check_size(const struct cacheq *cacheq, const struct worker_turn *turn,
+                             const struct command *command, const struct queue_view *queue,
+                             struct worker_result *result)
+{
+    struct slice ids = command->leases;
+    uint64_t bytes = 0, largest = 0;
+
+    if (turn->level < JOB_ID_LEVEL || command->operation == COMMAND_QUEUE_ACK ||
+        ids.len == LEASE_ID_BYTES)
+        return 0;
+    while (ids.len > 0) {
+        const struct lease_id lease =
+            handout_resolve(cacheq, lease_id_get(slice_cut(&ids, LEASE_ID_BYTES).data));
+        struct queue_job job;
+        int error = queue_find_number(cacheq->map, turn->txn, queue, lease.number, &job);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        if (error != 0 || lease.queue != queue->id || job.item.hand != lease.hand)
+            continue;
+        bytes += job.item.data.len;
+        largest = job.item.data.len > largest ? job.item.data.len : largest;
+    }
+    if (bytes - largest > QUEUE_SETTLE_BYTES)
+        result->error = E_TRANSACTION_TOO_LARGE;
+    return 0;
+}
+
 static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
                      struct worker_result *result, lease_fn *function)
 {
@@ -164,7 +216,9 @@ static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, stru
     bool found;
 
     int error = queues_open(cacheq, turn, command, &queue, result, &found);
-    if (!found)
+    if (found)
+        error = leases_check_size(cacheq, turn, command, &queue, result);
+    if (error != 0 || result->error != 0)
         return error;
     worker_result_add_u64(result, 0); /* for first_index */
     for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
@@ -196,7 +250,7 @@ static int leases_ack(struct cacheq *cacheq, const struct worker_turn *turn,
 static int leases_nack(struct cacheq *cacheq, const struct worker_turn *turn,
                        struct command *command, struct worker_result *result)
 {
-    return leases_do(cacheq, turn, command, result, lease_nack);
+    return leases_do(cacheq, turn, command, result, command->refunds ? lease_refund : lease_nack);
 }
 
 static int leases_refund(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -215,9 +269,7 @@ static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 const struct cacheq_command leases_commands[] = {
-    {COMMAND_QUEUE_ACK, leases_ack},
-    {COMMAND_QUEUE_NACK, leases_nack},
-    {COMMAND_QUEUE_EXTEND, leases_extend},
-    {COMMAND_QUEUE_NACK_REFUND, leases_refund},
-    {0, NULL},
+    {COMMAND_QUEUE_ACK, leases_ack},         {COMMAND_QUEUE_NACK, leases_nack},
+    {COMMAND_QUEUE_EXTEND, leases_extend},   {COMMAND_QUEUE_NACK_REFUND, leases_refund},
+    {COMMAND_QUEUE_NACK_ERROR, leases_nack}, {0, NULL},
 };

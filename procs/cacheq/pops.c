@@ -49,7 +49,7 @@ static int pops_pop(struct cacheq *cacheq, const struct worker_turn *turn, struc
     error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
     if (error != 0)
         return error;
-    if (queue.head == queue.tail)
+    if (!queue_can_pop(&queue))
         return pops_wait(cacheq, turn, command, &queue, result);
     error = items_take(cacheq, turn, &queue, NULL, &result->detail, &item);
     if (error != 0)
@@ -72,10 +72,11 @@ static int pops_append_repeated(struct cacheq *cacheq, const struct worker_turn 
     const struct popped popped = {
         .id = handout_id(cacheq, queue->id, number, leased.item.hand),
         .attempt = leased.item.attempts,
+        .job = turn->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
         .lease_ms = leased.until_ms > turn->stamp_ms ? leased.until_ms - turn->stamp_ms : 1};
     CHECK(popped_begin(out, &place) == 0);
-    items_copy(turn, out, &leased.item.data);
-    popped_end(out, place, &popped);
+    items_copy(cacheq, turn, out, &leased.item);
+    CHECK(popped_end(out, place, &popped) == 0);
     return 0;
 }
 
@@ -97,10 +98,11 @@ static int pops_replay(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 /* Sets the result's error if the pop repeats one whose leases last, or may not be applied at
- * all. */
+ * all. *is_waiting: it repeats one that waits. Then it takes that one's place, even if a queue that
+ * was just resumed has items, because one key must not get items twice. */
 static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct command *command, const struct queue_view *queue,
-                       struct worker_result *result)
+                       struct worker_result *result, bool *is_waiting)
 {
     struct repeats_found found;
 
@@ -109,6 +111,7 @@ static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
         return 0;
     }
     int error = repeats_collect(cacheq, turn, command, queue, &found);
+    *is_waiting = found.is_waiting;
     if (error == E_KEY_REUSED) {
         result->error = error;
         return 0;
@@ -124,19 +127,19 @@ static int pops_take(struct cacheq *cacheq, const struct worker_turn *turn, stru
 {
     const struct take_params params = handout_params(command);
     struct queue_view queue;
-    bool found;
+    bool found, is_waiting = false;
 
     int error = queues_open(cacheq, turn, command, &queue, result, &found);
     if (!found)
         return error;
     error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
     if (error == 0 && params.is_idempotent)
-        error = pops_repeat(cacheq, turn, command, &queue, result);
+        error = pops_repeat(cacheq, turn, command, &queue, result, &is_waiting);
     if (error == 0 && result->error != 0)
         return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
     if (error != 0)
         return error;
-    if (queue.head == queue.tail)
+    if (!queue_can_pop(&queue) || is_waiting)
         return pops_wait(cacheq, turn, command, &queue, result);
     for (uint64_t i = 0; i < command->count && error == 0 && queue.head < queue.tail &&
                          result->detail.len < QUEUE_TAKE_BYTES;
@@ -172,7 +175,7 @@ int pops_recall(void *arg, MDB_txn *txn, struct slice brief, struct worker_resul
             continue;
         CHECK(popped_begin(&result->detail, &place) == 0);
         CHECK(buf_append(&result->detail, leased.item.data.data, leased.item.data.len) == 0);
-        popped_end(&result->detail, place, &popped);
+        CHECK(popped_end(&result->detail, place, &popped) == 0);
     }
     result->error = result->detail.len > 0 ? 0 : E_QUEUE_EMPTY;
     return 0;

@@ -1,21 +1,16 @@
-/* queue_commands.c - creates, fills, reads and deletes queues. The cost of a command does not
+/* queue_commands.c - creates, configures, fills and reads queues. The cost of a command does not
  * depend on the length of the queue. */
 #include <string.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "procs/cacheq/acked.h"
 #include "procs/cacheq/delivery.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/items.h"
-#include "procs/cacheq/leased.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/state.h"
-#include "procs/cacheq/waiters.h"
 #include "procs/worker/part.h"
-#include "shm/map/map_error.h"
-#include "shm/map/map_write.h"
 
 static int queues_find(const struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct command *command, struct queue_view *out)
@@ -132,6 +127,10 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
     bool is_new = error == E_QUEUE_NOT_FOUND;
     if (error != 0 && !is_new)
         return error;
+    if (is_new && command->must_exist) {
+        result->error = E_QUEUE_NOT_FOUND;
+        return 0;
+    }
     error = queues_admit_set(cacheq, turn, command, &queue, is_new, result);
     if (error != 0 || result->error != 0)
         return error;
@@ -149,6 +148,9 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
     error = cacheq_give_back(cacheq, queue.dead_len);
     queues_configure(command, &queue);
     cacheq->used_bytes += queue.dead_len;
+    queue.is_paused |= command->pause == COMMAND_PAUSE;
+    if (error == 0 && command->pause == COMMAND_RESUME)
+        error = delivery_resume(cacheq, turn, &command->scope, &queue);
     return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
 }
 
@@ -156,44 +158,61 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* An item needs space even if a pop waits for it, because that pop may lease it. The first delayed
  * item also makes the queue's record longer. */
-static int queues_admit_item(const struct worker_turn *turn, const struct command *command,
-                             const struct queue_view *queue, bool is_delayed,
-                             struct worker_result *result)
+static int queues_admit_item(const struct worker_turn *turn, const struct scope *scope,
+                             const struct queue_view *queue, const struct queue_timer *pushed,
+                             bool is_delayed, struct worker_result *result)
 {
-    uint64_t bytes = items_quota_cost(command->value.len);
+    uint64_t bytes = items_quota_cost(&pushed->item);
 
     if (is_delayed) {
         struct queue_view changed = *queue;
         changed.delayed++;
-        bytes = queue_timers_quota_cost(command->value.len) + queues_quota_cost(0, &changed) -
+        bytes = queue_timers_quota_cost(pushed) + queues_quota_cost(0, &changed) -
                 queues_quota_cost(0, queue);
     }
-    return usage_admit(turn, &command->scope, QUOTA_QUEUES, bytes, result);
+    return usage_admit(turn, scope, QUOTA_QUEUES, bytes, result);
+}
+
+/* The item of a push, with the timer that it has if it is delayed. It has the next number. */
+static struct queue_timer queues_make_item(const struct worker_turn *turn,
+                                           const struct command *command,
+                                           const struct queue_view *queue, bool is_delayed)
+{
+    const uint64_t due_ms = is_delayed ? turn->stamp_ms + command->delay_ms : 0;
+    const uint64_t now_ms = turn->level >= JOB_ID_LEVEL ? turn->stamp_ms : 0;
+    const struct queue_item item = {.number = queue->tail,
+                                    .index = turn->index,
+                                    .job = {queue->id, queue->tail, turn->index, due_ms},
+                                    .pushed_ms = now_ms,
+                                    .ready_ms = is_delayed ? 0 : now_ms,
+                                    .data = command->value};
+
+    return (struct queue_timer){QUEUE_TIMER_ITEM, QUEUE_LINE_DELAYS, due_ms, item.number, item};
 }
 
 /* If delayed items are still due, more than this command could move, the item gets in line after
  * them. */
 static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *turn,
                             const struct command *command, struct queue_view *queue,
-                            struct worker_result *result)
+                            struct worker_result *result, struct job_id *job)
 {
     bool is_delayed = command->delay_ms > 0, is_fed = false, fits;
     int error = is_delayed ? 0 : delivery_is_behind(cacheq, turn, queue, &is_delayed);
+    const struct queue_timer pushed = queues_make_item(turn, command, queue, is_delayed);
 
+    *job = pushed.item.job;
     if (error == 0)
-        error = queues_admit_item(turn, command, queue, is_delayed, result);
+        error = queues_admit_item(turn, &command->scope, queue, &pushed, is_delayed, result);
     if (error != 0 || result->error != 0)
         return error;
-    const struct queue_item item = {
-        .number = items_number(queue), .index = turn->index, .data = command->value};
+    (void)items_number(queue);
     if (!is_delayed)
-        error = waiters_feed(cacheq, turn, queue, &item, &is_fed);
+        error = delivery_feed(cacheq, turn, queue, &pushed.item, &is_fed);
     if (error == 0 && is_fed && turn->level == 0)
         items_forgo_number(queue);
     if (error != 0 || is_fed)
         return error;
-    error = entries_make_room(cacheq, turn, items_cost(command->value.len), command->limit_bytes,
-                              &fits);
+    error = entries_make_room(cacheq, turn, items_cost(&pushed.item), command->limit_bytes, &fits);
     if (error != 0)
         return error;
     if (!fits) {
@@ -201,16 +220,16 @@ static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *tur
         result->error = E_STORAGE_FULL;
         return 0;
     }
-    return is_delayed
-               ? queue_timers_put(cacheq, turn->txn, queue, turn->stamp_ms + command->delay_ms,
-                                  item.number, QUEUE_TIMER_ITEM, &item)
-               : items_put(cacheq, turn, queue, &item);
+    return is_delayed ? queue_timers_put(cacheq, turn->txn, queue, &pushed)
+                      : items_put(cacheq, turn, queue, &pushed.item);
 }
 
 static int queues_push(struct cacheq *cacheq, const struct worker_turn *turn,
                        struct command *command, struct worker_result *result)
 {
+    uint8_t job_bytes[1 + JOB_ID_BYTES] = {0};
     struct queue_view queue;
+    struct job_id job;
     bool found;
 
     int error = queues_open(cacheq, turn, command, &queue, result, &found);
@@ -218,10 +237,14 @@ static int queues_push(struct cacheq *cacheq, const struct worker_turn *turn,
         return error;
     error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
     if (error == 0)
-        error = queues_push_item(cacheq, turn, command, &queue, result);
+        error = queues_push_item(cacheq, turn, command, &queue, result, &job);
+    if (error != 0)
+        return error;
     if (result->error == 0)
         worker_result_add_text(result, (int64_t)(queue.tail - queue.head));
-    return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
+    if (result->error == 0 && turn->level >= JOB_ID_LEVEL)
+        worker_result_add(result, slice_of(job_bytes, 1 + job_id_put(job_bytes + 1, &job)));
+    return queues_save(cacheq, turn, command, &queue);
 }
 
 /* ---- reads of transactions ------------------------------------------------------------------- */
@@ -241,16 +264,21 @@ static int queues_length(struct cacheq *cacheq, const struct worker_turn *turn,
                          struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
-    uint8_t others[16];
+    uint8_t others[25];
+    uint64_t since_ms;
 
     int error = queues_open_to_read(cacheq, turn, command, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? 0 : error;
     bytes_put_u64(others, queue.leased);
     bytes_put_u64(others + 8, queue.delayed);
-    const struct part_found found = {queue.tail - queue.head, slice_of(others, sizeof(others))};
+    error = queue_ready_since(cacheq->map, turn->txn, &queue, &since_ms);
+    bytes_put_u64(others + 16, since_ms != 0 ? turn->stamp_ms - since_ms : 0);
+    others[24] = queue.is_paused;
+    const size_t len = turn->level >= JOB_ID_LEVEL ? sizeof(others) : 16;
+    const struct part_found found = {queue.tail - queue.head, slice_of(others, len)};
     part_answer(turn, command, &found, result);
-    return 0;
+    return error;
 }
 
 static int queues_peek(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -267,126 +295,9 @@ static int queues_peek(struct cacheq *cacheq, const struct worker_turn *turn,
     return error == E_QUEUE_NOT_FOUND || error == E_QUEUE_EMPTY ? 0 : error;
 }
 
-/* ---- deleted queues -------------------------------------------------------------------------- */
-
-static uint64_t queues_purged_cost(const struct cacheq *cacheq, MDB_dbi database,
-                                   const MDB_val *stored)
-{
-    if (database == cacheq->items)
-        return items_cost(stored->mv_size - ITEMS_HEAD_BYTES);
-    if (database == cacheq->acked)
-        return acked_cost(stored->mv_size);
-    return queue_timers_cost(stored);
-}
-
-/* Returns E_NOT_FOUND if the database has nothing of the queue. */
-static int queues_purge_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database,
-                            uint64_t queue_id, uint64_t *bytes)
-{
-    uint8_t key_bytes[QUEUE_PART_BYTES];
-    MDB_val key = queue_part_key(key_bytes, queue_id, 0), stored;
-    MDB_cursor *cursor;
-
-    int error = map_error_unless_done("cursor", mdb_cursor_open(txn, database, &cursor));
-    if (error != 0)
-        return error;
-    int found = mdb_cursor_get(cursor, &key, &stored, MDB_SET_RANGE);
-    if (found == MDB_NOTFOUND || (found == 0 && bytes_get_key_u64(key.mv_data) != queue_id))
-        error = E_NOT_FOUND;
-    else
-        error = map_error_unless_done("cursor", found);
-    if (error == 0) {
-        *bytes += stored.mv_size;
-        error = database == cacheq->leased
-                    ? leased_purge(cacheq, txn, &key, &stored)
-                    : cacheq_give_back(cacheq, queues_purged_cost(cacheq, database, &stored));
-    }
-    if (error == 0)
-        error = map_delete_at(cursor);
-    mdb_cursor_close(cursor);
-    return error;
-}
-
-/* Removes the next record of a deleted queue. Returns E_NOT_FOUND if none is left. */
-static int queues_purge_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
-                             uint64_t *bytes)
-{
-    const MDB_dbi databases[] = {cacheq->items, cacheq->leased, cacheq->timers, cacheq->acked};
-    int error = E_NOT_FOUND;
-
-    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)
-        error = queues_purge_one(cacheq, txn, databases[i], queue_id, bytes);
-    return error;
-}
-
-/* Removes the next part of one deleted queue, beginning with its waiters, so that they get their
- * result first. */
-static int queues_remove_part(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t id,
-                              unsigned *removed)
-{
-    uint8_t id_bytes[8];
-    MDB_val key = {sizeof(id_bytes), id_bytes};
-    uint64_t bytes = 0;
-
-    int error = waiters_turn_away(cacheq, turn, id, PURGE_STEP_PARTS, removed);
-    while (error == 0 && *removed < PURGE_STEP_PARTS && bytes < PURGE_STEP_BYTES) {
-        error = queues_purge_next(cacheq, turn->txn, id, &bytes);
-        if (error == 0)
-            ++*removed;
-    }
-    if (error != E_NOT_FOUND)
-        return error;
-    bytes_put_key_u64(id_bytes, id);
-    cacheq->deleted_count--;
-    error = usage_remove_queue(turn, id);
-    return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
-}
-
-/* Removes the first part at once; QUEUE_PURGE removes the rest. A transaction leaves all of it to
- * QUEUE_PURGE, because it may delete a thousand queues. */
-static int queues_delete(struct cacheq *cacheq, const struct worker_turn *turn,
-                         struct command *command, struct worker_result *result)
-{
-    uint8_t bytes[KEY_SCOPED_BYTES];
-    const MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
-    struct queue_view queue;
-    unsigned removed = 0;
-
-    (void)result;
-    int error = queues_find(cacheq, turn, command, &queue);
-    if (error == E_QUEUE_NOT_FOUND)
-        return 0;
-    if (error == 0)
-        error = queues_mark_deleted(cacheq, turn->txn, &key);
-    if (error != 0 || turn->is_transaction)
-        return error;
-    return queues_remove_part(cacheq, turn, queue.id, &removed);
-}
-
-static int queues_purge(struct cacheq *cacheq, const struct worker_turn *turn,
-                        struct command *command, struct worker_result *result)
-{
-    MDB_val key, stored;
-    unsigned removed = 0;
-
-    (void)command;
-    cacheq->sweeps++;
-    int error = key_seek(turn->txn, cacheq->deleted, MDB_FIRST, &key, &stored);
-    uint64_t id = error == 0 && key.mv_size == 8 ? bytes_get_key_u64(key.mv_data) : 0;
-    if (error == 0)
-        error = queues_remove_part(cacheq, turn, id, &removed);
-    worker_result_add_text(result, (int64_t)removed);
-    return error == E_NOT_FOUND ? 0 : error;
-}
-
 const struct cacheq_command queues_commands[] = {
-    {COMMAND_QUEUE_NEW, queues_new},
-    {COMMAND_QUEUE_SET, queues_set},
-    {COMMAND_QUEUE_PUSH, queues_push},
-    {COMMAND_QUEUE_DELAY, queues_push},
-    {COMMAND_QUEUE_LENGTH, queues_length},
-    {COMMAND_QUEUE_PEEK, queues_peek},
-    {COMMAND_QUEUE_DELETE, queues_delete},
-    {COMMAND_QUEUE_PURGE, queues_purge},
-    {0, NULL},
+    {COMMAND_QUEUE_NEW, queues_new},       {COMMAND_QUEUE_SET, queues_set},
+    {COMMAND_QUEUE_CONFIGURE, queues_set}, {COMMAND_QUEUE_PUSH, queues_push},
+    {COMMAND_QUEUE_DELAY, queues_push},    {COMMAND_QUEUE_LENGTH, queues_length},
+    {COMMAND_QUEUE_PEEK, queues_peek},     {0, NULL},
 };

@@ -91,28 +91,64 @@ int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, const s
     *queue = (struct queue_view){0};
     cacheq->used_bytes += queues_cost(key_len, queue);
     int error = queues_new_id(cacheq, turn, &queue->id);
+    queue->line = queue->id;
     return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
+}
+
+/* Gives up the id of a queue. Everything with it is left to QUEUE_SWEEP. */
+static int queues_abandon(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
+                          uint64_t line)
+{
+    uint8_t id_bytes[sizeof(queue->id)], line_bytes[sizeof(line)];
+    MDB_val key = {sizeof(id_bytes), id_bytes};
+    MDB_val stored = {line != queue->id ? sizeof(line_bytes) : 0, line_bytes};
+
+    bytes_put_key_u64(id_bytes, queue->id);
+    bytes_put_u64(line_bytes, line);
+    int error = map_put(txn, cacheq->deleted, &key, &stored, 0);
+    if (error != 0)
+        return error;
+    cacheq->deleted_count++;
+    return queue_timers_stop(cacheq, txn, queue);
 }
 
 int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
 {
-    uint8_t bytes[8];
-    MDB_val where = *key, stored, id = {sizeof(bytes), bytes}, nothing = {0, NULL};
+    MDB_val where = *key, stored;
     struct queue_view queue;
 
     int error = map_error_unless_done("get", mdb_get(txn, cacheq->queues, &where, &stored));
     if (error == 0)
         error = queue_view_of(&stored, &queue);
-    if (error != 0)
-        return error;
-    bytes_put_key_u64(bytes, queue.id);
-    error = map_put(txn, cacheq->deleted, &id, &nothing, 0);
-    if (error != 0)
-        return error;
-    cacheq->deleted_count++;
-    queue.next_ms = 0;
-    error = queue_timers_wake(cacheq, txn, &queue, key);
+    if (error == 0)
+        error = queues_abandon(cacheq, txn, &queue, queue.line);
     if (error == 0)
         error = cacheq_give_back(cacheq, queues_cost(where.mv_size - SCOPE_BYTES, &queue));
     return error != 0 ? error : map_delete(txn, cacheq->queues, &where);
+}
+
+/* The numbers continue, so a place in a list of items stays valid. */
+int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
+                 struct queue_view *queue)
+{
+    int error = queues_abandon(cacheq, turn->txn, queue, QUEUES_NO_LINE);
+    if (error == 0)
+        error = queues_new_id(cacheq, turn, &queue->id);
+    queue->head = queue->tail;
+    queue->leased = queue->delayed = 0;
+    return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
+}
+
+int queues_first_deleted(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *id, uint64_t *line)
+{
+    MDB_val key, stored;
+
+    int error = key_seek(txn, cacheq->deleted, MDB_FIRST, &key, &stored);
+    if (error != 0)
+        return error;
+    if (key.mv_size != sizeof(*id) || (stored.mv_size != 0 && stored.mv_size != sizeof(*line)))
+        return E_CORRUPT;
+    *id = bytes_get_key_u64(key.mv_data);
+    *line = stored.mv_size == 0 ? *id : bytes_get_u64(stored.mv_data);
+    return 0;
 }

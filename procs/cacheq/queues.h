@@ -21,6 +21,14 @@ int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, const s
                   size_t key_len, struct queue_view *queue);
 /* Deletes the queue with this database key. Its items and waiters are removed in steps. */
 int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key);
+/* Gives a queue another id, and with it no items. The old ones are removed in steps. The caller
+ * stores it. */
+int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
+                 struct queue_view *queue);
+
+#define QUEUES_NO_LINE 0 /* no waiter is in it */
+/* The lowest id that is to be removed, and the line whose waiters have to end. E_NOT_FOUND. */
+int queues_first_deleted(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *id, uint64_t *line);
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* as a part of used_bytes */
 uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* of queue_bytes */

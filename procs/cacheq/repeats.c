@@ -68,7 +68,7 @@ int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, u
 
 /* Visits the records of the key. Returns E_KEY_REUSED if it came with another body before, maybe to
  * another queue. If a record of another queue has the same body, that queue had the same name and
- * was deleted. */
+ * was deleted, or it is this one before a purge. */
 static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *turn,
                         const struct command *command, const struct queue_view *queue,
                         MDB_cursor *cursor, struct repeats_found *out)
@@ -85,7 +85,9 @@ static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *t
             return E_CORRUPT;
         if (bytes_get_u64(record + stored.mv_size - 8) != command->body_hash)
             return E_KEY_REUSED;
-        if (is_item && bytes_get_key_u64(place + IDEMPOTENCY_HASH_BYTES) == queue->id) {
+        const uint64_t owner = bytes_get_key_u64(place + IDEMPOTENCY_HASH_BYTES);
+        out->is_waiting |= !is_item && owner == queue->line;
+        if (is_item && owner == queue->id) {
             uint8_t item_bytes[REPEATS_KEY_BYTES];
             MDB_val item = {sizeof(item_bytes), memcpy(item_bytes, key.mv_data, key.mv_size)};
             out->first_index = bytes_get_u64(record) & ~REPEATS_AGAIN;
@@ -109,6 +111,7 @@ int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
     MDB_cursor *cursor;
 
     out->count = 0;
+    out->is_waiting = false;
     int error = map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->taken, &cursor));
     if (error != 0)
         return error;
@@ -127,7 +130,7 @@ static int repeats_replace(struct cacheq *cacheq, const struct worker_turn *turn
 
     if (stored->mv_size != REPEATS_WAITER_BYTES || queue->waiters == 0)
         return E_CORRUPT;
-    const struct waiter first = {.line = queue->id,
+    const struct waiter first = {.line = queue->line,
                                  .session = bytes_get_u64(record),
                                  .sequence = bytes_get_u64(record + 8),
                                  .number = bytes_get_u64(record + 16)};
@@ -141,7 +144,8 @@ int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
                  const struct command *command, struct queue_view *queue, uint64_t *number)
 {
     uint8_t key_bytes[REPEATS_KEY_BYTES], bytes[REPEATS_WAITER_BYTES];
-    MDB_val key = repeats_key(key_bytes, command->idempotency_hash.data, queue->id, REPEATS_WAITER),
+    MDB_val key =
+                repeats_key(key_bytes, command->idempotency_hash.data, queue->line, REPEATS_WAITER),
             stored;
 
     int found = mdb_get(turn->txn, cacheq->taken, &key, &stored);
@@ -158,10 +162,10 @@ int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
     return map_put(turn->txn, cacheq->taken, &key, &stored, 0);
 }
 
-int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t line,
                      const struct take_params *params)
 {
     return params->is_idempotent
-               ? repeats_drop(cacheq, txn, queue_id, REPEATS_WAITER, params->idempotency_hash)
+               ? repeats_drop(cacheq, txn, line, REPEATS_WAITER, params->idempotency_hash)
                : 0;
 }

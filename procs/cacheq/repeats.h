@@ -27,6 +27,7 @@ int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, u
 
 struct repeats_found { /* the items that the first pop still has */
     uint64_t first_index;
+    bool is_waiting; /* it has none yet */
     unsigned count;
     uint64_t numbers[LIMIT_BATCH_ITEMS];
 };
@@ -39,7 +40,7 @@ int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
  * place, and the first one ends. */
 int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
                  const struct command *command, struct queue_view *queue, uint64_t *number);
-int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t line,
                      const struct take_params *params);
 
 #endif

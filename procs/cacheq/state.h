@@ -5,13 +5,12 @@
  * the limit of the cache. Everything in memory is also in the map or follows from it. A client's
  * mistake is a result of the command; functions return an error only if the map fails: E_IO or
  * E_CORRUPT.
-
  *
  * The files form layers, and each calls only those before it:
  *
  *   records    entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c, acked.c
  *   movement   handout.c, waiters.c, delivery.c
- *   commands   cache.c; queue_commands.c, pops.c, leases.c; cacheq.c
+ *   commands   cache.c; queue_commands.c, pops.c, leases.c, jobs.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
  */
@@ -25,6 +24,7 @@
 #include "procs/worker/usage.h"
 #include "procs/worker/waiting.h"
 #include "shm/eras.h"
+#include "shm/queue_items.h"
 #include "shm/volatile.h"
 
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
@@ -34,27 +34,34 @@
 #define CACHE_FULL_EXPIRES 4096     /* the same for a write that exceeds the limit, until it fits */
 #define EXPIRE_STEP_ENTRIES 512     /* per CACHE_EXPIRE */
 #define EXPIRE_STEP_WAITERS 256     /* per CACHE_EXPIRE */
-#define PURGE_STEP_PARTS 1024       /* items and waiters per QUEUE_PURGE */
-#define PURGE_STEP_BYTES (1u << 20) /* of items per QUEUE_PURGE; the last item may exceed it */
+#define SWEEP_STEP_PARTS 1024       /* items and waiters per QUEUE_SWEEP */
+#define SWEEP_STEP_BYTES (1u << 20) /* of items per QUEUE_SWEEP; the last item may exceed it */
 #define QUEUE_LEASED_BYTES 64       /* size of a leased item in addition to that of an item */
-#define QUEUE_TAKEN_BYTES 128       /* the same if it was popped with an idempotency key */
+#define QUEUE_JOB_BYTES 64          /* the same for an item that has moved, or is going to */
+#define QUEUE_TAKEN_BYTES 128       /* the same for a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
 #define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, at least */
 #define QUEUE_TAKE_BYTES (4u << 20) /* of items per pop; the last item may exceed it */
-#define QUEUE_MOVED_BYTES 1024     /* of a transaction that moving an item takes, besides its own */
-#define QUEUE_DUE_PARTS 16         /* what is due in a queue and each push or pop does first */
-#define WAKE_STEP_PARTS 256        /* the same per QUEUE_WAKE, of all queues ... */
-#define WAKE_STEP_BYTES (1u << 20) /* ... unless it moved items of this size ... */
-#define WAKE_TURN_PARTS 64         /* ... and of one queue before it is the next one's turn */
-#define QUEUE_WAITERS 8192         /* per queue; further pops do not wait: E_QUEUE_EMPTY */
+#define QUEUE_MOVE_BYTES (4u << 20) /* the same per QUEUE_MOVE */
+#define QUEUE_MOVE_CHECKS 1024 /* queues that it reads for a prefix; the last chain may exceed it */
+#define QUEUE_MOVED_BYTES 1024 /* of a transaction that moving an item takes, besides its own */
+#define QUEUE_DUE_PARTS 16     /* what is due in a queue and each push or pop does first */
+#define WAKE_STEP_PARTS 256    /* the same per QUEUE_WAKE, of all queues ... */
+#define WAKE_STEP_BYTES (1u << 20)    /* ... unless it moved items of this size ... */
+#define WAKE_TURN_PARTS 64            /* ... and of one queue before it is the next one's turn */
+#define QUEUE_WAITERS 8192            /* per queue; further pops do not wait: E_QUEUE_EMPTY */
+#define CACHEQ_KEEP_BYTES (64u << 10) /* of cacheq.item, for reuse */
 
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
-    MDB_dbi leased, timers, wakes, acked, taken;
+    MDB_dbi leased, timers, wakes, acked, taken, jobs;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
-    uint64_t used_bytes;  /* size of entries, queues and items; "used_bytes" in "meta" */
+    uint64_t used_bytes; /* size of entries, queues and items; "used_bytes" in "meta" */
+    /* The last limit that a command has carried from level 3 on, for those that carry none. 0: none
+     * has yet. It is "limit_bytes" in "meta". */
+    uint64_t limit_bytes, stored_limit_bytes;
     uint64_t earliest_ms; /* no deadline is earlier; UINT64_MAX: there is none */
     uint64_t latest_due;  /* no entry has a later due (shm/volatile.h) */
     uint64_t leased_count, stored_leased_count; /* items of all queues; "leased" in "meta" */
@@ -67,7 +74,8 @@ struct cacheq {
     uint64_t wakings;       /* the same for QUEUE_WAKE */
     uint64_t dead_items;    /* since the last commit, which counts them */
 
-    struct buf item;               /* an item or a value on its way from one record to another */
+    struct buf item; /* an item or a value on its way from one record to another */
+    uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES], item_from[LIMIT_KEY_BYTES]; /* of that item */
     struct worker_result deferred; /* for the waiter that gets an item */
 };
 
@@ -80,7 +88,14 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
-    leases_commands[], waiters_commands[], delivery_commands[];
+    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], delivery_commands[];
+
+static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
+{
+    buf_clear(&cacheq->item);
+    buf_shrink(&cacheq->item, CACHEQ_KEEP_BYTES);
+    return &cacheq->item;
+}
 
 /* Subtracts bytes from used_bytes. Returns E_CORRUPT if that is smaller. */
 static inline int cacheq_give_back(struct cacheq *cacheq, uint64_t bytes)

@@ -52,7 +52,7 @@ int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
         return error;
     queue->waiters++;
     queue->next_waiter += number == queue->next_waiter;
-    return waiting_add(&cacheq->waiting, turn, command, queue->id, number,
+    return waiting_add(&cacheq->waiting, turn, command, queue->line, number,
                        waiters_write_params(params, command));
 }
 
@@ -102,7 +102,7 @@ int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct q
     *is_fed = false;
     while (queue->waiters > 0 && !*is_fed) {
         struct waiter waiter = {0};
-        int error = waiting_first(&cacheq->waiting, turn->txn, queue->id, &waiter);
+        int error = waiting_first(&cacheq->waiting, turn->txn, queue->line, &waiter);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         bool is_live = waiting_is_live(&cacheq->waiting, turn, &waiter);
@@ -122,12 +122,12 @@ int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct q
     return 0;
 }
 
-int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
+int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
                       unsigned limit, unsigned *removed)
 {
     while (*removed < limit) {
         struct waiter waiter = {0};
-        int error = waiting_first(&cacheq->waiting, turn->txn, queue_id, &waiter);
+        int error = waiting_first(&cacheq->waiting, turn->txn, line, &waiter);
         if (error == 0)
             error = waiters_remove(cacheq, turn, &waiter);
         if (error != 0)
@@ -152,7 +152,7 @@ static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = repeats_end_wait(cacheq, turn->txn, place->line, &params);
     if (error == 0)
         error = queue_get(turn->txn, cacheq->queues, &place->scope, key, &queue);
-    if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.id != place->line))
+    if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.line != place->line))
         return 0;
     if (error != 0)
         return error;

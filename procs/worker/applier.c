@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/job_id.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
 #include "shm/board.h"
@@ -14,7 +15,7 @@
 
 static const char applier_meta_hash[] = MAP_META_STATE_HASH;
 static const char applier_meta_lineage[] = MAP_META_LINEAGE;
-static const char applier_meta_level[] = "level";
+static const char applier_meta_level[] = MAP_META_LEVEL;
 
 /* ---- opening ---- */
 
@@ -205,7 +206,7 @@ static int applier_run(struct applier *applier, const struct msg_apply *entry,
 }
 
 /* E_VERSION: raft passed on a raise that this release does not know. */
-static int applier_raise(struct applier *applier, uint32_t level)
+static int applier_raise(struct applier *applier, uint32_t level, uint64_t stamp_ms)
 {
     if (level > INSI_LEVEL)
         return E_VERSION;
@@ -213,6 +214,8 @@ static int applier_raise(struct applier *applier, uint32_t level)
         return 0;
     applier->level = level;
     int error = map_meta_put(applier->map, applier->txn, applier_meta_level, level);
+    if (error == 0 && level >= JOB_ID_LEVEL)
+        error = map_meta_put(applier->map, applier->txn, MAP_META_RAISED, stamp_ms);
     if (error != 0 || level < command_level(COMMAND_QUOTA_COUNT))
         return error;
     return usage_count(&applier->usage, applier->txn);
@@ -288,7 +291,7 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
     case COMMAND_SESSION_OPEN:
         return 0;
     case COMMAND_LEVEL_RAISE:
-        return applier_raise(applier, command->level);
+        return applier_raise(applier, command->level, entry->stamp_ms);
     case COMMAND_QUOTA_COUNT:
         return usage_count(&applier->usage, applier->txn);
     case COMMAND_PIECE_PUT:

@@ -8,6 +8,7 @@
 #include "base/error.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
+#include "shm/queue_records.h"
 #include "shm/volatile.h"
 
 #define USAGE_ID_BYTES 8
@@ -52,6 +53,8 @@ uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_le
 {
     if (stored_len <= USAGE_MARK_BYTES)
         return 0;
+    if (database == MAP_ITEMS && key_len % USAGE_ID_BYTES == QUEUE_TIME_BYTES)
+        key_len -= QUEUE_TIME_BYTES; /* so a pushed item counts the same at every level */
     return key_len + stored_len + USAGE_RECORD_BYTES +
            (usage_source(database)->has_index ? USAGE_INDEX_BYTES : 0);
 }

@@ -76,6 +76,7 @@ static const struct {
     [MAP_WAKES] = {"wakes", MAP_IN(MAP_VOLATILE)},
     [MAP_ACKED] = {"acked", MAP_IN(MAP_VOLATILE)},
     [MAP_TAKEN] = {"taken", MAP_IN(MAP_VOLATILE)},
+    [MAP_JOBS] = {"jobs", MAP_IN(MAP_VOLATILE)},
     [MAP_RING] = {"ring", MAP_IN(MAP_EVENTS)},
     [MAP_REFUSALS] = {"refusals", MAP_IN_ALL},
     [MAP_QUOTAS] = {"quotas", MAP_IN_ALL},

@@ -34,6 +34,7 @@ enum map_database {
     MAP_WAKES,
     MAP_ACKED,
     MAP_TAKEN,
+    MAP_JOBS,
     MAP_RING,
     MAP_REFUSALS,
     MAP_QUOTAS,
@@ -46,6 +47,8 @@ enum map_database {
 /* In "meta": see procs/worker/applier.h. */
 #define MAP_META_STATE_HASH "state_hash" /* a number */
 #define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
+#define MAP_META_LEVEL "level"           /* the cluster's */
+#define MAP_META_RAISED "raised_ms"      /* the stamp of the last raise to level 3 or higher */
 #define MAP_META_CHANGES "changes"       /* not part of the state either */
 
 #endif

@@ -191,7 +191,7 @@ static void run_long_queue(uint64_t items)
     printf("deleting: %.2f ms\n", seconds_since(start_ns) * 1e3);
     start_ns = now_ns();
     for (; cacheq.deleted_count > 0; steps++) {
-        apply(&(struct command){.operation = COMMAND_QUEUE_PURGE});
+        apply(&(struct command){.operation = COMMAND_QUEUE_SWEEP});
         commit();
     }
     printf("purged in %" PRIu64 " steps, %.2f ms each\n", steps,

@@ -12,6 +12,7 @@
 #include "procs/gateway/request/delivery.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/request/params.h"
+#include "shm/queue_items.h"
 #include "shm/volatile.h"
 
 #define LEASES_INDEX_BYTES 8

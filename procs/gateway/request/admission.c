@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "procs/gateway/request/answer.h"
 #include "shm/metrics.h"
+#include "shm/queue_items.h"
 #include "shm/volatile.h"
 
 /* ---- the token ------------------------------------------------------------------------------- */

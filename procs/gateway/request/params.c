@@ -20,7 +20,6 @@
 #define PARAMS_DECODE_STEP_BYTES (4 * BODY_DECODE_BYTES) /* take about STEP_NS */
 /* Gateways of lower levels would put bytes that are not UTF-8 into their JSON as they are. */
 #define PARAMS_BYTES_LEVEL 2
-#define PARAMS_CHAIN_QUEUES 256 /* that a request looks at; enough for any ring of 128 */
 
 /* ---- the body -------------------------------------------------------------------------------- */
 
@@ -206,31 +205,18 @@ struct params_chain { /* of queues, each of which is the `dead` of the one befor
     const char *fault; /* follows the name of the first one in a refusal; NULL: none */
 };
 
-/* A chain may end in a ring. Brent's method finds that: it compares each queue with one that it has
- * marked, and moves the mark after 1, 2, 4, ... queues. */
 static int params_look_at_chain(struct map *map, MDB_txn *txn, void *arg)
 {
     struct params_chain *chain = arg;
-    const MDB_dbi queues = map_database(map, MAP_QUEUES);
-    struct slice name = chain->first;
-    struct queue_view queue, before;
-    uint64_t marked_id = 0;
+    unsigned length = 0;
+    int error = queue_check_chain(txn, map_database(map, MAP_QUEUES), &chain->who->scope,
+                                  chain->first, auth_prefix(chain->who), &length);
     chain->fault = NULL;
-    for (unsigned length = 1; length <= PARAMS_CHAIN_QUEUES; length++) {
-        int error = queue_get(txn, queues, &chain->who->scope, name, &queue);
-        if (error != 0 || queue.dead_len == 0 || queue.id == marked_id)
-            return error == E_QUEUE_NOT_FOUND ? 0 : error;
-        if ((length & (length - 1)) == 0)
-            marked_id = queue.id;
-        before = queue;
-        name = slice_of(before.dead, before.dead_len);
-        if (!slice_begins_with(name, auth_prefix(chain->who))) {
-            chain->fault = "' lead outside the prefix of this API key";
-            return 0;
-        }
-    }
-    chain->fault = "' form a chain that is too long for an API key with a prefix";
-    return 0;
+    if (error == E_OUTSIDE_PREFIX)
+        chain->fault = "' lead outside the prefix of this API key";
+    if (error == E_TOO_LARGE)
+        chain->fault = "' form a chain that is too long for an API key with a prefix";
+    return chain->fault != NULL ? 0 : error;
 }
 
 /* The phase READ has just made sure that the map is up to date. */

@@ -1,5 +1,6 @@
 /* write.c - fills a command from the fields of a row, proposes it, and answers its outcome. */
 #include "procs/gateway/request/write.h"
+#include "ipc/popped.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -292,7 +293,7 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
         else if (field->says == WRITE_SAYS_KEY)
             json_put_string(out, field->name, request->write.key);
         else if (field->says == WRITE_SAYS_NUMBER)
-            json_put_raw(out, field->name, outcome->detail);
+            json_put_raw(out, field->name, pushed_split(outcome->detail, &(struct job_id){0}));
         else
             json_put_value(out, field->name, outcome->detail);
     }

@@ -343,7 +343,7 @@ int renew(uint64_t session)
 
 int purge_queues(void)
 {
-    return apply(&(struct command){.operation = COMMAND_QUEUE_PURGE});
+    return apply(&(struct command){.operation = COMMAND_QUEUE_SWEEP});
 }
 
 int purge_scope(const struct scope *where, uint64_t step)

@@ -46,7 +46,7 @@ static enum command_operation some_operation(void)
         COMMAND_QUEUE_NEW,    COMMAND_QUEUE_PUSH,       COMMAND_QUEUE_PUSH,
         COMMAND_QUEUE_PUSH,   COMMAND_QUEUE_POP,        COMMAND_QUEUE_POP,
         COMMAND_QUEUE_POP,    COMMAND_QUEUE_POP_CANCEL, COMMAND_QUEUE_WAIT_RENEW,
-        COMMAND_QUEUE_DELETE, COMMAND_QUEUE_PURGE,
+        COMMAND_QUEUE_DELETE, COMMAND_QUEUE_SWEEP,
     };
     static const enum command_operation jobs[] = {
         COMMAND_QUEUE_DELAY, COMMAND_QUEUE_TAKE, COMMAND_QUEUE_TAKE_IDEMPOTENT,
@@ -65,7 +65,7 @@ static enum command_operation some_operation(void)
 static bool names_no_scope(enum command_operation operation)
 {
     return operation == COMMAND_CACHE_EXPIRE || operation == COMMAND_QUEUE_POP_CANCEL ||
-           operation == COMMAND_QUEUE_WAIT_RENEW || operation == COMMAND_QUEUE_PURGE ||
+           operation == COMMAND_QUEUE_WAIT_RENEW || operation == COMMAND_QUEUE_SWEEP ||
            operation == COMMAND_QUEUE_WAKE;
 }
 

@@ -97,17 +97,17 @@ Test(queues, a_deleted_queue_is_gone_at_once_and_made_anew_it_is_empty)
 
 Test(queues, a_large_queue_is_removed_in_steps)
 {
-    const unsigned items = 3 * PURGE_STEP_PARTS + 5;
+    const unsigned items = 3 * SWEEP_STEP_PARTS + 5;
     cr_assert_eq(queue_new("q"), 0);
     for (unsigned i = 0; i < items; i++)
         cr_assert_eq(push("q", "item"), 0);
     cr_assert_eq(queue_delete("q"), 0);
     cr_assert_eq(cacheq.deleted_count, 1);
-    cr_assert_eq(count(cacheq.items), items - PURGE_STEP_PARTS);
+    cr_assert_eq(count(cacheq.items), items - SWEEP_STEP_PARTS);
     cr_assert_eq(queue_new("q"), 0);
     expect_push("q", "new", "1");
     cr_assert_eq(purge_queues(), 0);
-    cr_assert_eq(strtoul(last_detail, NULL, 10), PURGE_STEP_PARTS);
+    cr_assert_eq(strtoul(last_detail, NULL, 10), SWEEP_STEP_PARTS);
     caching_commit();
     caching_restart();
     cr_assert_eq(cacheq.deleted_count, 1);
@@ -124,9 +124,9 @@ Test(queues, a_large_queue_is_removed_in_steps)
 
 Test(queues, large_items_bound_a_step_too)
 {
-    char *item = malloc(PURGE_STEP_BYTES / 4 + 1);
-    memset(item, 'x', PURGE_STEP_BYTES / 4);
-    item[PURGE_STEP_BYTES / 4] = '\0';
+    char *item = malloc(SWEEP_STEP_BYTES / 4 + 1);
+    memset(item, 'x', SWEEP_STEP_BYTES / 4);
+    item[SWEEP_STEP_BYTES / 4] = '\0';
     cr_assert_eq(queue_new("q"), 0);
     for (unsigned i = 0; i < 10; i++)
         cr_assert_eq(push("q", item), 0);

@@ -25,7 +25,7 @@ static enum command_operation some_operation(void)
         COMMAND_QUEUE_NEW,        COMMAND_QUEUE_PUSH,   COMMAND_QUEUE_PUSH,
         COMMAND_QUEUE_PUSH,       COMMAND_QUEUE_PUSH,   COMMAND_QUEUE_POP,
         COMMAND_QUEUE_POP,        COMMAND_QUEUE_POP,    COMMAND_QUEUE_POP_CANCEL,
-        COMMAND_QUEUE_WAIT_RENEW, COMMAND_QUEUE_DELETE, COMMAND_QUEUE_PURGE,
+        COMMAND_QUEUE_WAIT_RENEW, COMMAND_QUEUE_DELETE, COMMAND_QUEUE_SWEEP,
     };
     enum command_operation operation =
         operations[rng_below(&rng, sizeof(operations) / sizeof(operations[0]))];
@@ -36,7 +36,7 @@ static enum command_operation some_operation(void)
 static bool names_no_scope(enum command_operation operation)
 {
     return operation == COMMAND_CACHE_EXPIRE || operation == COMMAND_QUEUE_POP_CANCEL ||
-           operation == COMMAND_QUEUE_WAIT_RENEW || operation == COMMAND_QUEUE_PURGE;
+           operation == COMMAND_QUEUE_WAIT_RENEW || operation == COMMAND_QUEUE_SWEEP;
 }
 
 static void note_result(uint64_t session, uint64_t sequence, int error, struct slice detail)

@@ -73,7 +73,7 @@ Test(repeats, a_key_stands_for_one_queue)
 /* Its items are removed in steps. */
 Test(repeats, a_queue_that_was_created_again_has_no_repeated_pops)
 {
-    for (unsigned i = 0; i < PURGE_STEP_PARTS; i++)
+    for (unsigned i = 0; i < SWEEP_STEP_PARTS; i++)
         cr_assert_eq(push("q", "more"), 0);
     cr_assert_str_eq(take_once("k", 1, "q", LEASE_MS, 1), "a/1");
     cr_assert_eq(queue_delete("q"), 0);

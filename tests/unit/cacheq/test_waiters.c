@@ -211,11 +211,11 @@ Test(waiters, nothing_goes_to_a_pop_that_its_gateway_has_answered)
 Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
 {
     uint64_t first = begin_to_wait(SESSION_A, "q", 60000);
-    for (unsigned i = 0; i < PURGE_STEP_PARTS; i++)
+    for (unsigned i = 0; i < SWEEP_STEP_PARTS; i++)
         begin_to_wait(SESSION_B, "q", 60000);
     uint64_t last = last_sequence(SESSION_B);
     cr_assert_eq(queue_delete("q"), 0);
-    cr_assert_eq(applier.effects.deferred_count, PURGE_STEP_PARTS);
+    cr_assert_eq(applier.effects.deferred_count, SWEEP_STEP_PARTS);
     cr_assert_eq(remembered(SESSION_A, first), E_QUEUE_NOT_FOUND);
     cr_assert_eq(remembered(SESSION_B, last), E_QUEUE_WAITING);
     cr_assert_eq(cancel(SESSION_B, last), 0);
@@ -226,7 +226,7 @@ Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
 
 Test(waiters, a_queue_made_anew_does_not_feed_those_of_the_deleted_one)
 {
-    for (unsigned i = 0; i <= PURGE_STEP_PARTS; i++)
+    for (unsigned i = 0; i <= SWEEP_STEP_PARTS; i++)
         begin_to_wait(SESSION_A, "q", 60000);
     uint64_t last = last_sequence(SESSION_A);
     cr_assert_eq(queue_delete("q"), 0);

@@ -34,7 +34,7 @@ static const int plain_operations[] = {
     COMMAND_CACHE_SET,        COMMAND_CACHE_DELETE,     COMMAND_CACHE_SETNX,
     COMMAND_CACHE_CAS,        COMMAND_CACHE_EXPIRE,     COMMAND_QUEUE_NEW,
     COMMAND_QUEUE_DELETE,     COMMAND_QUEUE_PUSH,       COMMAND_QUEUE_POP,
-    COMMAND_QUEUE_POP_CANCEL, COMMAND_QUEUE_WAIT_RENEW, COMMAND_QUEUE_PURGE,
+    COMMAND_QUEUE_POP_CANCEL, COMMAND_QUEUE_WAIT_RENEW, COMMAND_QUEUE_SWEEP,
     COMMAND_ATOMIC_NEW,       COMMAND_ATOMIC_ADD,       COMMAND_ATOMIC_DELETE,
     COMMAND_EVENT_PUBLISH,    COMMAND_EVENT_PUBLISH_AT,
 };
@@ -78,7 +78,7 @@ static void sample_volatile(struct command *command)
         __attribute__((fallthrough));
     case COMMAND_CACHE_EXPIRE:
     case COMMAND_QUEUE_WAIT_RENEW:
-    case COMMAND_QUEUE_PURGE:
+    case COMMAND_QUEUE_SWEEP:
         memset(&command->scope, 0, sizeof(command->scope));
         return;
     default:
@@ -365,7 +365,7 @@ Test(command, what_is_of_no_scope_names_none)
 {
     static const int operations[] = {COMMAND_APIKEY_DELETE, COMMAND_CACHE_EXPIRE,
                                      COMMAND_QUEUE_POP_CANCEL, COMMAND_QUEUE_WAIT_RENEW,
-                                     COMMAND_QUEUE_PURGE};
+                                     COMMAND_QUEUE_SWEEP};
     for (size_t i = 0; i < sizeof(operations) / sizeof(operations[0]); i++) {
         struct command command = sample(operations[i]);
         cr_assert_eq(decode_changed(&command), 0);

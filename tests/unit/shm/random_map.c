@@ -53,7 +53,7 @@ void random_seed(uint64_t seed)
     rng_init(&rng, seed);
 }
 
-#define DATABASES_MAX 17
+#define DATABASES_MAX 18
 static const struct {
     unsigned count;
     enum map_database all[DATABASES_MAX];
@@ -61,10 +61,11 @@ static const struct {
     [MAP_VALUES] = {8,
                     {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_VALUES_DB,
                      MAP_APIKEYS, MAP_DELETED_SCOPES, MAP_ATOMICS}},
-    [MAP_VOLATILE] = {17,
+    [MAP_VOLATILE] = {18,
                       {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_DELETED_SCOPES,
                        MAP_CACHE, MAP_DEADLINES, MAP_QUEUES, MAP_ITEMS, MAP_WAITERS, MAP_WAITING,
-                       MAP_DELETED, MAP_LEASED, MAP_QUEUE_TIMERS, MAP_WAKES, MAP_ACKED, MAP_TAKEN}},
+                       MAP_DELETED, MAP_LEASED, MAP_QUEUE_TIMERS, MAP_WAKES, MAP_ACKED, MAP_TAKEN,
+                       MAP_JOBS}},
     [MAP_EVENTS] = {6,
                     {MAP_META, MAP_SESSIONS, MAP_PIECES, MAP_IDEMPOTENCY, MAP_DELETED_SCOPES,
                      MAP_RING}},

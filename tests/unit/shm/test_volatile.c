@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/path.h"
 #include "shm/map/map.h"
+#include "shm/queue_items.h"
 #include "shm/volatile.h"
 
 static char folder[64];
@@ -118,7 +119,7 @@ static int find_queue(const char *key, struct queue_view *queue)
 
 static void put_queue(const char *key, uint64_t head, uint64_t tail)
 {
-    uint8_t bytes[QUEUE_RECORD_BYTES] = {0};
+    uint8_t bytes[QUEUE_HEAD_BYTES] = {0};
     bytes_put_u64(bytes, 42);
     bytes_put_u64(bytes + 8, head);
     bytes_put_u64(bytes + 16, tail);

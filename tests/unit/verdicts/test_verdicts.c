@@ -92,7 +92,7 @@ Test(verdicts, readers_wait_only_for_applied_entries_of_their_worker)
 
 Test(verdicts, a_part_refuses_calls_that_do_not_belong_in_it)
 {
-    struct command wrong[] = {call_take(), call_push(), {.operation = COMMAND_QUEUE_PURGE}};
+    struct command wrong[] = {call_take(), call_push(), {.operation = COMMAND_QUEUE_SWEEP}};
 
     wrong[0].wait_ms = 1;
     wrong[1].scope.id[0] = 1;

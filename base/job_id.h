@@ -1,0 +1,38 @@
+/* job_id.h - the name of an item of a queue, for its whole life.
+ *
+ * It says where the item was put first. So an item that is still there needs no record by which to
+ * find it, and items of releases before level 3 have one, too. No two items have the same: a queue
+ * never uses a number twice, and the index tells apart the clusters that come from one backup.
+ *
+ * In the log and in maps it is the lengths of its four numbers, in half a byte each, and then the
+ * numbers, big-endian and without leading zeros. Clients get "j" and these bytes in hex.
+ */
+#ifndef INSI_BASE_JOB_ID_H
+#define INSI_BASE_JOB_ID_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "base/slice.h"
+
+#define JOB_ID_LEVEL 3                           /* below it, nobody learns the id of a job */
+#define JOB_ID_BYTES 34                          /* at most; mostly about 10 */
+#define JOB_ID_TEXT_BYTES (2 * JOB_ID_BYTES + 2) /* with the NUL */
+
+struct job_id {
+    uint64_t queue;  /* the id that its queue had; 0: there is no job */
+    uint64_t number; /* in that queue */
+    uint64_t index;  /* of the entry that put it there */
+    uint64_t due_ms; /* the end of the delay of its push; 0: it had none */
+};
+
+bool job_id_equal(const struct job_id *a, const struct job_id *b);
+
+size_t job_id_put(uint8_t out[JOB_ID_BYTES], const struct job_id *id); /* returns the length */
+/* Takes an id from the front of *rest. False: it does not begin with one, and stays as it is. */
+bool job_id_next(struct slice *rest, struct job_id *out);
+
+void job_id_format(char out[JOB_ID_TEXT_BYTES], const struct job_id *id);
+bool job_id_parse(struct slice text, struct job_id *out); /* false: it is malformed */
+
+#endif

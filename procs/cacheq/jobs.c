@@ -1,0 +1,203 @@
+/* jobs.c - the commands that take items out of any state: move and remove. */
+#include "base/error.h"
+#include "procs/cacheq/delivery.h"
+#include "procs/cacheq/items.h"
+#include "procs/cacheq/leased.h"
+#include "procs/cacheq/queue_timers.h"
+#include "procs/cacheq/queues.h"
+#include "procs/cacheq/state.h"
+
+/* Removes an item that was found. Only one that was handed out can be in "held". */
+static int jobs_drop(struct cacheq *cacheq, const struct worker_turn *turn,
+                     struct queue_view *queue, const struct queue_job *job)
+{
+    struct leased_item leased;
+
+    if (job->state == QUEUE_READY)
+        return items_drop(cacheq, turn, queue, &job->item);
+    if (job->item.hand == 0)
+        return queue_timers_drop_item(cacheq, turn->txn, queue, &job->item);
+    int error = leased_get(cacheq, turn->txn, queue, job->item.number, &leased);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    return leased_drop(cacheq, turn, queue, &leased);
+}
+
+/* ---- QUEUE_REMOVE ---------------------------------------------------------------------------- */
+
+static int jobs_remove(struct cacheq *cacheq, const struct worker_turn *turn,
+                       struct command *command, struct worker_result *result)
+{
+    struct slice ids = command->jobs;
+    struct queue_view queue;
+    struct job_id id;
+    uint64_t removed = 0;
+    bool found;
+
+    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    if (!found)
+        return error;
+    while (job_id_next(&ids, &id)) {
+        struct queue_job job;
+        worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
+        error = queue_find_job(cacheq->map, turn->txn, &queue, &id, &job);
+        if (error == E_NOT_FOUND)
+            continue;
+        if (error == 0)
+            error = jobs_drop(cacheq, turn, &queue, &job);
+        if (error != 0)
+            return error;
+        removed++;
+    }
+    worker_result_add_u64(result, removed);
+    return queues_save(cacheq, turn, command, &queue);
+}
+
+/* ---- QUEUE_MOVE ------------------------------------------------------------------------------ */
+
+/* The items that a move takes. It selects and checks all before it writes, because a refusal must
+ * change nothing. */
+struct jobs_plan {
+    const struct cacheq *cacheq;
+    const struct worker_turn *turn;
+    const struct command *command;
+    struct worker_result *result; /* its error refuses the move */
+    int error;                    /* of the map */
+    struct slice checked;         /* the last target that was found good */
+    unsigned queues_read;         /* to check targets */
+    uint64_t bytes;
+    bool has_more;
+    unsigned count;
+    struct job_id ids[LIMIT_BATCH_ITEMS];
+};
+
+static int jobs_judge_target(struct jobs_plan *plan, struct slice key)
+{
+    const struct command *command = plan->command;
+    const MDB_dbi queues = plan->cacheq->queues;
+    struct queue_view target;
+
+    if (key.len == 0)
+        return E_NO_ORIGIN;
+    if (slice_equal(key, command->key))
+        return E_BAD_COMMAND;
+    if (!slice_begins_with(key, command->prefix))
+        return E_OUTSIDE_PREFIX;
+    int error = queue_get(plan->turn->txn, queues, &command->scope, key, &target);
+    if (error != 0 || command->prefix.len == 0)
+        return error;
+    error = queue_check_chain(plan->turn->txn, queues, &command->scope, key, command->prefix,
+                              &plan->queues_read);
+    return error == E_TOO_LARGE ? E_OUTSIDE_PREFIX : error;
+}
+
+static bool jobs_check_target(struct jobs_plan *plan, struct slice key)
+{
+    if (key.len > 0 && slice_equal(key, plan->checked))
+        return true;
+    const int verdict = jobs_judge_target(plan, key);
+    if (verdict == E_IO || verdict == E_CORRUPT)
+        plan->error = verdict;
+    else
+        plan->result->error = verdict;
+    if (verdict == E_QUEUE_NOT_FOUND)
+        worker_result_add(plan->result, key);
+    plan->checked = key;
+    return verdict == 0;
+}
+
+/* Implements queue_job_fn. */
+static bool jobs_plan_one(const struct queue_job *job, void *arg)
+{
+    struct jobs_plan *plan = arg;
+
+    plan->has_more = plan->count == LIMIT_BATCH_ITEMS || plan->bytes >= QUEUE_MOVE_BYTES ||
+                     plan->queues_read >= QUEUE_MOVE_CHECKS;
+    if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, job->item.from)))
+        return false;
+    plan->ids[plan->count++] = job->item.job;
+    plan->bytes += job->item.data.len;
+    return true;
+}
+
+static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
+{
+    const struct map *map = plan->cacheq->map;
+    struct slice ids = plan->command->jobs;
+    struct queue_place place = {0};
+    struct job_id id;
+    bool has_ended;
+
+    if (plan->command->to.len > 0 && !jobs_check_target(plan, plan->command->to))
+        return 0;
+    if (ids.len == 0)
+        return queue_scan_items(map, plan->turn->txn, queue, QUEUE_READY, &place, jobs_plan_one,
+                                plan, &has_ended);
+    while (job_id_next(&ids, &id)) {
+        struct queue_job job;
+        worker_turn_keeps(plan->turn, QUEUE_MOVED_BYTES);
+        int error = queue_find_job(map, plan->turn->txn, queue, &id, &job);
+        if (error != E_NOT_FOUND && (error != 0 || !jobs_plan_one(&job, plan)))
+            return error;
+    }
+    return 0;
+}
+
+/* Returns E_NOT_FOUND for a job that the command has named before. */
+static int jobs_move_one(struct cacheq *cacheq, const struct worker_turn *turn,
+                         const struct command *command, struct queue_view *queue,
+                         const struct job_id *id)
+{
+    struct queue_view target;
+    struct queue_job job;
+
+    int error = queue_find_job(cacheq->map, turn->txn, queue, id, &job);
+    if (error != 0)
+        return error;
+    items_keep(cacheq, turn, &job.item);
+    error = jobs_drop(cacheq, turn, queue, &job);
+    if (error != 0)
+        return error;
+    const struct slice key = command->to.len > 0 ? command->to : job.item.from;
+    error = queue_get(turn->txn, cacheq->queues, &command->scope, key, &target);
+    if (error != 0)
+        return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
+    struct queue_item moved = {
+        .index = turn->index, .job = *id, .pushed_ms = job.item.pushed_ms, .data = job.item.data};
+    items_renumber(turn, &target, &moved);
+    error = delivery_offer(cacheq, turn, &target, &moved);
+    return error != 0 ? error : queues_put(cacheq, turn->txn, &command->scope, key, &target);
+}
+
+static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
+                     struct worker_result *result)
+{
+    struct jobs_plan plan = {cacheq, turn, command, .result = result};
+    struct queue_view queue;
+    uint64_t moved = 0;
+    bool found;
+
+    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    if (!found)
+        return error;
+    error = jobs_plan_all(&plan, &queue);
+    if (error != 0 || plan.error != 0 || result->error != 0)
+        return error != 0 ? error : plan.error;
+    worker_turn_keeps(turn, (size_t)plan.queues_read * QUEUE_MOVED_BYTES);
+    for (unsigned i = 0; i < plan.count; i++) {
+        error = jobs_move_one(cacheq, turn, command, &queue, &plan.ids[i]);
+        if (error != 0 && error != E_NOT_FOUND)
+            return error;
+        moved += error == 0;
+    }
+    const uint8_t has_more = plan.has_more;
+    worker_result_add_u64(result, moved);
+    worker_result_add(result, slice_of(&has_more, 1));
+    return queues_save(cacheq, turn, command, &queue);
+}
+
+const struct cacheq_command jobs_commands[] = {
+    {COMMAND_QUEUE_REMOVE, jobs_remove},
+    {COMMAND_QUEUE_MOVE, jobs_move},
+    {0, NULL},
+};

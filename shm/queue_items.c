@@ -1,0 +1,281 @@
+/* queue_items.c - finds and lists items. Pure functions over a transaction. */
+#include "shm/queue_items.h"
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "shm/map/map_error.h"
+
+uint32_t queue_item_attempts(const struct queue_item *item)
+{
+    return item->attempts > 0 ? item->attempts : item->dead_attempts;
+}
+
+struct slice queue_item_error(const struct queue_item *item)
+{
+    return item->has_lease_ended ? slice_text("lease ended") : item->error;
+}
+
+static int queue_has_jobs(const struct map *map, MDB_txn *txn, bool *out)
+{
+    uint64_t level;
+
+    int error = map_meta_get(map, txn, MAP_META_LEVEL, &level);
+    *out = level >= JOB_ID_LEVEL;
+    return error;
+}
+
+/* ---- one item -------------------------------------------------------------------------------- */
+
+/* Reads what a search in "items" has found. E_NOT_FOUND: it is no item of this queue. */
+static int queue_read_ready(const struct queue_view *queue, const MDB_val *key,
+                            const MDB_val *stored, struct queue_job *out)
+{
+    if (bytes_get_key_u64(key->mv_data) != queue->id)
+        return E_NOT_FOUND;
+    out->state = QUEUE_READY;
+    out->until_ms = 0;
+    return queue_item_read(key, stored, &out->item);
+}
+
+/* The first ready item from this number on. */
+static int queue_seek_ready(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue,
+                            uint64_t number, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, queue->id, number), stored;
+
+    int error = key_seek(txn, items, MDB_SET_RANGE, &key, &stored);
+    return error != 0 ? error : queue_read_ready(queue, &key, &stored, out);
+}
+
+static int queue_get_held(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                          uint64_t number, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, queue->id, number), stored;
+    struct leased_item leased;
+
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_LEASED), &key, &stored));
+    if (error == 0)
+        error = leased_item_read(&key, &stored, &leased);
+    if (error == 0)
+        *out = (struct queue_job){leased.item, leased.is_delayed ? QUEUE_DELAYED : QUEUE_LEASED,
+                                  leased.until_ms};
+    return error;
+}
+
+int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out)
+{
+    struct queue_job first;
+
+    if (!queue_can_pop(queue))
+        return E_QUEUE_EMPTY;
+    int error = queue_seek_ready(txn, items, queue, 0, &first);
+    if (error == 0)
+        *out = (struct value_view){first.item.data, first.item.index};
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
+}
+
+int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      uint64_t *out)
+{
+    struct queue_job first;
+
+    *out = 0;
+    if (queue->head == queue->tail)
+        return 0;
+    int error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, 0, &first);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    *out = first.item.ready_ms;
+    return *out != 0 ? 0 : map_meta_get(map, txn, MAP_META_RAISED, out);
+}
+
+int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      uint64_t number, struct queue_job *out)
+{
+    int error = queue_get_held(map, txn, queue, number, out);
+    if (error == E_NOT_FOUND)
+        error = queue_seek_ready(txn, map_database(map, MAP_ITEMS), queue, number, out);
+    return error == 0 && out->item.number != number ? E_NOT_FOUND : error;
+}
+
+/* A pushed item that waits for the end of its delay in this line. */
+static int queue_find_delayed(const struct map *map, MDB_txn *txn, const struct job_id *id,
+                              enum queue_line line, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_TIMER_KEY_BYTES];
+    MDB_val key = queue_timer_key(bytes, id->queue, line, id->due_ms, id->number), stored;
+    struct queue_timer timer;
+
+    int error = map_error_of(mdb_get(txn, map_database(map, MAP_QUEUE_TIMERS), &key, &stored));
+    if (error == 0)
+        error = queue_timer_read(&key, &stored, &timer);
+    if (error != 0)
+        return error;
+    *out = (struct queue_job){timer.item, QUEUE_DELAYED, timer.time_ms};
+    return timer.kind == QUEUE_TIMER_ITEM ? 0 : E_NOT_FOUND;
+}
+
+/* Whichever item is at the place that the id names. */
+static int queue_find_first_place(const struct map *map, MDB_txn *txn,
+                                  const struct queue_view *queue, const struct job_id *id,
+                                  struct queue_job *out)
+{
+    if (id->queue != queue->id)
+        return E_NOT_FOUND;
+    if (id->due_ms == 0)
+        return queue_find_number(map, txn, queue, id->number, out);
+    int error = queue_find_delayed(map, txn, id, QUEUE_LINE_DELAYS, out);
+    return error != E_NOT_FOUND ? error : queue_find_delayed(map, txn, id, QUEUE_LINE_SHARED, out);
+}
+
+int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                   const struct job_id *id, struct queue_job *out)
+{
+    uint8_t bytes[QUEUE_JOB_KEY_BYTES];
+    MDB_val key = queue_job_key(bytes, queue->id, id), number;
+    bool has_jobs;
+
+    int error = queue_has_jobs(map, txn, &has_jobs);
+    if (error != 0 || !has_jobs)
+        return error != 0 ? error : E_NOT_FOUND;
+    error = map_error_of(mdb_get(txn, map_database(map, MAP_JOBS), &key, &number));
+    if (error == E_NOT_FOUND)
+        error = queue_find_first_place(map, txn, queue, id, out);
+    else if (error == 0 && number.mv_size != sizeof(uint64_t))
+        error = E_CORRUPT;
+    else if (error == 0)
+        error = queue_find_number(map, txn, queue, bytes_get_u64(number.mv_data), out);
+    return error == 0 && !job_id_equal(&out->item.job, id) ? E_NOT_FOUND : error;
+}
+
+/* ---- lists ----------------------------------------------------------------------------------- */
+
+struct queue_scan { /* each function returns E_NOT_FOUND at the end, and E_CLOSED before it */
+    const struct map *map;
+    MDB_txn *txn;
+    const struct queue_view *queue;
+    enum queue_state state;
+    struct queue_place *place;
+    bool has_jobs;
+    queue_job_fn *visit;
+    void *arg;
+};
+
+static bool queue_scan_visit(const struct queue_scan *scan, struct queue_job *job)
+{
+    if (!scan->has_jobs)
+        job->item.job = (struct job_id){0};
+    return scan->visit(job, scan->arg);
+}
+
+static int queue_scan_ready(const struct queue_scan *scan, MDB_cursor *cursor)
+{
+    uint8_t bytes[QUEUE_PART_BYTES];
+    MDB_val key = queue_part_key(bytes, scan->queue->id, scan->place->number), stored;
+    struct queue_job job;
+
+    for (MDB_cursor_op step = MDB_SET_RANGE;; step = MDB_NEXT) {
+        int error = map_error_of(mdb_cursor_get(cursor, &key, &stored, step));
+        if (error == 0)
+            error = queue_read_ready(scan->queue, &key, &stored, &job);
+        if (error != 0)
+            return error;
+        if (!queue_scan_visit(scan, &job))
+            return E_CLOSED;
+        *scan->place = (struct queue_place){0, job.item.number + 1};
+    }
+}
+
+struct queue_scan_line {
+    MDB_cursor *cursor;
+    enum queue_line line;
+    struct queue_timer timer; /* under the cursor */
+};
+
+/* step: MDB_SET_RANGE for the place of the scan, or MDB_NEXT. */
+static int queue_scan_advance(const struct queue_scan *scan, struct queue_scan_line *line,
+                              MDB_cursor_op step)
+{
+    uint8_t bytes[QUEUE_TIMER_KEY_BYTES];
+    MDB_val stored, key = queue_timer_key(bytes, scan->queue->id, line->line, scan->place->time_ms,
+                                          scan->place->number);
+
+    line->timer = (struct queue_timer){.time_ms = UINT64_MAX};
+    int error = map_error_of(mdb_cursor_get(line->cursor, &key, &stored, step));
+    if (error != 0 || !queue_timer_is_in(&key, scan->queue->id, line->line))
+        return error == E_NOT_FOUND ? 0 : error;
+    return queue_timer_read(&key, &stored, &line->timer);
+}
+
+/* Visits the item of a timer, or counts that it has none in the state of the scan. */
+static int queue_scan_timer(const struct queue_scan *scan, const struct queue_timer *timer,
+                            unsigned *skips)
+{
+    struct queue_job job = {timer->item, QUEUE_DELAYED, timer->time_ms};
+
+    if (timer->kind == QUEUE_TIMER_RETURN) {
+        int error = queue_get_held(scan->map, scan->txn, scan->queue, timer->number, &job);
+        if (error != 0)
+            return error == E_NOT_FOUND ? E_CORRUPT : error;
+    }
+    const bool is_wanted = timer->kind != QUEUE_TIMER_FORGET && job.state == scan->state;
+    if (is_wanted ? !queue_scan_visit(scan, &job) : ++*skips > QUEUE_SCAN_SKIPS)
+        return E_CLOSED;
+    *scan->place = (struct queue_place){timer->time_ms, timer->number + 1};
+    return 0;
+}
+
+/* Merges the line of the state with the shared one. */
+static int queue_scan_timers(const struct queue_scan *scan, MDB_cursor *cursor)
+{
+    const bool is_leased = scan->state == QUEUE_LEASED;
+    struct queue_scan_line own = {cursor,
+                                  .line = is_leased ? QUEUE_LINE_LEASES : QUEUE_LINE_DELAYS};
+    struct queue_scan_line shared = {.line = QUEUE_LINE_SHARED};
+    unsigned skips = 0;
+
+    if ((is_leased ? scan->queue->leased : scan->queue->delayed) == 0 ||
+        scan->place->time_ms > QUEUE_TIMER_MAX_MS)
+        return E_NOT_FOUND;
+    int error = map_error_of(mdb_cursor_open(scan->txn, mdb_cursor_dbi(cursor), &shared.cursor));
+    if (error != 0)
+        return error;
+    error = queue_scan_advance(scan, &own, MDB_SET_RANGE);
+    if (error == 0)
+        error = queue_scan_advance(scan, &shared, MDB_SET_RANGE);
+    while (error == 0) {
+        const struct queue_timer *a = &own.timer, *b = &shared.timer;
+        const bool is_own =
+            a->time_ms != b->time_ms ? a->time_ms < b->time_ms : a->number < b->number;
+        struct queue_scan_line *first = is_own ? &own : &shared;
+        error = first->timer.time_ms == UINT64_MAX ? E_NOT_FOUND
+                                                   : queue_scan_timer(scan, &first->timer, &skips);
+        if (error == 0)
+            error = queue_scan_advance(scan, first, MDB_NEXT);
+    }
+    mdb_cursor_close(shared.cursor);
+    return error;
+}
+
+int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     enum queue_state state, struct queue_place *place, queue_job_fn *visit,
+                     void *arg, bool *has_more)
+{
+    const MDB_dbi database = map_database(map, state == QUEUE_READY ? MAP_ITEMS : MAP_QUEUE_TIMERS);
+    struct queue_scan scan = {map, txn, queue, state, place, .visit = visit, .arg = arg};
+    MDB_cursor *cursor;
+
+    *has_more = false;
+    int error = queue_has_jobs(map, txn, &scan.has_jobs);
+    if (error == 0)
+        error = map_error_of(mdb_cursor_open(txn, database, &cursor));
+    if (error != 0)
+        return error;
+    error =
+        state == QUEUE_READY ? queue_scan_ready(&scan, cursor) : queue_scan_timers(&scan, cursor);
+    mdb_cursor_close(cursor);
+    *has_more = error == E_CLOSED;
+    return error == E_CLOSED || error == E_NOT_FOUND ? 0 : error;
+}

@@ -1,0 +1,64 @@
+/* queue_items.h - reads the items of a queue in volatile.mdb: the first one, one by its job, or all
+ * in one state. No cost depends on the length of the queue.
+ *
+ * Items are borrowed from the map until the transaction ends, or writes. Times are in cluster time.
+ * Functions return 0, E_IO or E_CORRUPT, and what else they name.
+ */
+#ifndef INSI_SHM_QUEUE_ITEMS_H
+#define INSI_SHM_QUEUE_ITEMS_H
+
+#include "shm/map/map.h"
+#include "shm/queue_records.h"
+#include "shm/volatile.h"
+
+#define QUEUE_SCAN_SKIPS 1000
+
+enum queue_state { QUEUE_READY, QUEUE_LEASED, QUEUE_DELAYED };
+
+struct queue_job {
+    struct queue_item item;
+    enum queue_state state;
+    uint64_t until_ms; /* of its lease or delay, and it may have passed; 0: it is ready */
+};
+
+/* What clients are shown of an item. A dead letter has the attempts that it died of, until it is
+ * handed out. The error is empty if none is known. */
+uint32_t queue_item_attempts(const struct queue_item *item);
+struct slice queue_item_error(const struct queue_item *item);
+
+/* Reads the item that the next pop returns. E_QUEUE_EMPTY, also if the queue is paused. */
+int queue_peek(MDB_txn *txn, MDB_dbi items, const struct queue_view *queue, struct value_view *out);
+
+/* Since when the first ready item has been ready, paused or not. For an item that became ready
+ * below level 3, it is when the level was raised. *out is 0 if no item is ready, or the map is
+ * below level 3. */
+int queue_ready_since(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      uint64_t *out);
+
+/* E_NOT_FOUND: this queue does not have the job, or the map is below level 3. */
+int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                   const struct job_id *id, struct queue_job *out);
+/* A ready item, or one that was handed out, by its number. E_NOT_FOUND. */
+int queue_find_number(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                      uint64_t number, struct queue_job *out);
+
+/* A place among the items of one state, which stays valid whatever happens to them. Zeros are the
+ * beginning, and any other numbers do no harm. */
+struct queue_place {
+    uint64_t time_ms, number;
+};
+
+/* Returns false to end the scan before this item. */
+typedef bool queue_job_fn(const struct queue_job *job, void *arg);
+
+/* Visits the items in this state from *place on, in the order in which they will come. Afterwards,
+ * *place is behind the last one that visit has taken, and *has_more says whether to continue there.
+ * Below level 3, item.job.queue is 0.
+ *
+ * Leases and nacks from below level 3 share one line. After QUEUE_SCAN_SKIPS of the other state the
+ * scan ends with *has_more, even if it has visited nothing. */
+int queue_scan_items(const struct map *map, MDB_txn *txn, const struct queue_view *queue,
+                     enum queue_state state, struct queue_place *place, queue_job_fn *visit,
+                     void *arg, bool *has_more);
+
+#endif

@@ -1,0 +1,313 @@
+/* queue_records.c - encodes and decodes the records of items. */
+#include "shm/queue_records.h"
+
+#include "base/bytes.h"
+#include "base/error.h"
+
+#define RECORD_PART_BYTES 16  /* id and number, with which the keys of "items" and "held" begin */
+#define RECORD_INDEX_BYTES 8  /* with the flags */
+#define RECORD_FLAGS_SHIFT 56 /* indexes stay below 2^53 */
+#define RECORD_NOTE_BYTES 2   /* the length of error or from */
+#define RECORD_REFUNDED (1u << 31) /* in the stored attempts */
+#define RECORD_LINE_SHIFT 62       /* the highest bits of the time in a key name its line */
+#define RECORD_HELD_BYTES 17       /* before the index */
+
+enum record_flag {
+    RECORD_PUSHED = 1,
+    RECORD_JOB = 2,
+    RECORD_DEAD_ATTEMPTS = 4,
+    RECORD_ERROR = 8,
+    RECORD_FROM = 16,
+    RECORD_PUSHED_READY = 32,
+    RECORD_LEASE_ENDED = 64
+};
+
+enum record_held { /* the kind in "held" */
+                   RECORD_HELD_DELAYED = 1,
+                   RECORD_HELD_IDEMPOTENT = 2,
+                   RECORD_HELD_OWN_LINE = 4
+};
+
+/* ---- an item, wherever it is ----------------------------------------------------------------- */
+
+static uint8_t *record_put_number(uint8_t *out, uint64_t number, size_t len)
+{
+    uint8_t bytes[sizeof(number)];
+
+    bytes_put_u64(bytes, number);
+    memcpy(out, bytes, len);
+    return out + len;
+}
+
+static uint8_t *record_put_bytes(uint8_t *out, struct slice bytes)
+{
+    if (bytes.len > 0)
+        memcpy(out, bytes.data, bytes.len);
+    return out + bytes.len;
+}
+
+static bool record_cut_number(struct slice *rest, size_t len, uint64_t *out)
+{
+    uint8_t bytes[sizeof(*out)] = {0};
+
+    if (rest->len < len)
+        return false;
+    memcpy(bytes, slice_cut(rest, len).data, len);
+    *out = bytes_get_u64(bytes);
+    return true;
+}
+
+static bool record_cut_note(struct slice *rest, size_t most, struct slice *out)
+{
+    uint64_t len;
+
+    if (!record_cut_number(rest, RECORD_NOTE_BYTES, &len) || len > most || len > rest->len)
+        return false;
+    *out = slice_cut(rest, len);
+    return true;
+}
+
+/* ready_ms: what the key of the record has; 0: none. */
+static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
+{
+    const unsigned pushed = item->pushed_ms == ready_ms ? RECORD_PUSHED_READY : RECORD_PUSHED;
+
+    return (item->pushed_ms != 0 ? pushed : 0) | (item->is_moved ? RECORD_JOB : 0) |
+           (item->dead_attempts > 0 ? RECORD_DEAD_ATTEMPTS : 0) |
+           (item->error.len > 0 ? RECORD_ERROR : 0) | (item->from.len > 0 ? RECORD_FROM : 0) |
+           (item->has_lease_ended ? RECORD_LEASE_ENDED : 0);
+}
+
+static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
+{
+    const unsigned flags = record_flags(item, ready_ms);
+    uint8_t job[JOB_ID_BYTES];
+
+    return RECORD_INDEX_BYTES + (flags & RECORD_PUSHED ? QUEUE_TIME_BYTES : 0) +
+           (flags & RECORD_JOB ? job_id_put(job, &item->job) : 0) +
+           (flags & RECORD_DEAD_ATTEMPTS ? sizeof(item->dead_attempts) : 0) +
+           (flags & RECORD_ERROR ? RECORD_NOTE_BYTES + item->error.len : 0) +
+           (flags & RECORD_FROM ? RECORD_NOTE_BYTES + item->from.len : 0) + item->data.len;
+}
+
+/* "held" may have a hash after the index. */
+static void record_write(uint8_t *out, const struct queue_item *item, uint64_t ready_ms,
+                         struct slice hash)
+{
+    const unsigned flags = record_flags(item, ready_ms);
+    uint8_t job[JOB_ID_BYTES];
+
+    bytes_put_u64(out, (uint64_t)flags << RECORD_FLAGS_SHIFT | item->index);
+    out = record_put_bytes(out + RECORD_INDEX_BYTES, hash);
+    if (flags & RECORD_PUSHED)
+        out = record_put_number(out, item->pushed_ms, QUEUE_TIME_BYTES);
+    if (flags & RECORD_JOB)
+        out = record_put_bytes(out, slice_of(job, job_id_put(job, &item->job)));
+    if (flags & RECORD_DEAD_ATTEMPTS)
+        out = record_put_number(out, item->dead_attempts, sizeof(item->dead_attempts));
+    if (flags & RECORD_ERROR)
+        out = record_put_bytes(record_put_number(out, item->error.len, RECORD_NOTE_BYTES),
+                               item->error);
+    if (flags & RECORD_FROM)
+        out =
+            record_put_bytes(record_put_number(out, item->from.len, RECORD_NOTE_BYTES), item->from);
+    record_put_bytes(out, item->data);
+}
+
+/* Completes an item that has what its key says. Unless it has moved, that is also its job. */
+static int record_read(struct slice rest, size_t hash_len, struct queue_item *item)
+{
+    uint64_t dead_attempts = 0;
+
+    if (rest.len < RECORD_INDEX_BYTES + hash_len)
+        return E_CORRUPT;
+    const uint64_t head = bytes_get_u64(slice_cut(&rest, RECORD_INDEX_BYTES + hash_len).data);
+    const unsigned flags = (unsigned)(head >> RECORD_FLAGS_SHIFT);
+    item->index = item->job.index = head & ((1ull << RECORD_FLAGS_SHIFT) - 1);
+    item->job.number = item->number;
+    item->is_moved = (flags & RECORD_JOB) != 0;
+    item->has_lease_ended = (flags & RECORD_LEASE_ENDED) != 0;
+    item->pushed_ms = flags & RECORD_PUSHED_READY ? item->ready_ms : 0;
+    if ((flags & RECORD_PUSHED && !record_cut_number(&rest, QUEUE_TIME_BYTES, &item->pushed_ms)) ||
+        (flags & RECORD_JOB && !job_id_next(&rest, &item->job)) ||
+        (flags & RECORD_DEAD_ATTEMPTS &&
+         !record_cut_number(&rest, sizeof(item->dead_attempts), &dead_attempts)) ||
+        (flags & RECORD_ERROR && !record_cut_note(&rest, LIMIT_QUEUE_ERROR_BYTES, &item->error)) ||
+        (flags & RECORD_FROM && !record_cut_note(&rest, LIMIT_KEY_BYTES, &item->from)))
+        return E_CORRUPT;
+    item->dead_attempts = (uint32_t)dead_attempts;
+    item->data = rest;
+    return 0;
+}
+
+static uint32_t record_pack_attempts(const struct queue_item *item)
+{
+    return item->attempts | (item->is_refunded ? RECORD_REFUNDED : 0);
+}
+
+static void record_unpack_attempts(struct queue_item *item, uint32_t stored)
+{
+    item->attempts = stored & ~RECORD_REFUNDED;
+    item->is_refunded = (stored & RECORD_REFUNDED) != 0;
+}
+
+/* ---- "items" --------------------------------------------------------------------------------- */
+
+MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
+                       const struct queue_item *item)
+{
+    uint8_t *at = bytes + RECORD_PART_BYTES;
+
+    bytes_put_key_u64(bytes, queue_id);
+    bytes_put_key_u64(bytes + 8, item->number);
+    if (item->hand != 0) {
+        bytes_put_big_u32(at, item->hand);
+        bytes_put_big_u32(at + 4, record_pack_attempts(item));
+        at += 8;
+    }
+    if (item->ready_ms != 0)
+        at = record_put_number(at, item->ready_ms, QUEUE_TIME_BYTES);
+    return (MDB_val){(size_t)(at - bytes), bytes};
+}
+
+size_t queue_item_len(const struct queue_item *item)
+{
+    return record_len(item, item->ready_ms);
+}
+
+void queue_item_write(uint8_t *out, const struct queue_item *item)
+{
+    record_write(out, item, item->ready_ms, slice_of(NULL, 0));
+}
+
+int queue_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item *out)
+{
+    struct slice rest = slice_of(key->mv_data, key->mv_size);
+
+    if (rest.len < RECORD_PART_BYTES)
+        return E_CORRUPT;
+    const uint8_t *place = slice_cut(&rest, RECORD_PART_BYTES).data;
+    *out = (struct queue_item){.job.queue = bytes_get_key_u64(place),
+                               .number = bytes_get_key_u64(place + 8)};
+    if (rest.len >= 8) {
+        const uint8_t *counts = slice_cut(&rest, 8).data;
+        out->hand = bytes_get_big_u32(counts);
+        record_unpack_attempts(out, bytes_get_big_u32(counts + 4));
+    }
+    (void)record_cut_number(&rest, QUEUE_TIME_BYTES, &out->ready_ms);
+    if (rest.len > 0)
+        return E_CORRUPT;
+    return record_read(slice_of(stored->mv_data, stored->mv_size), 0, out);
+}
+
+/* ---- "later" --------------------------------------------------------------------------------- */
+
+MDB_val queue_timer_key(uint8_t bytes[QUEUE_TIMER_KEY_BYTES], uint64_t queue_id,
+                        enum queue_line line, uint64_t time_ms, uint64_t number)
+{
+    bytes_put_key_u64(bytes, queue_id);
+    bytes_put_key_u64(bytes + 8, (uint64_t)line << RECORD_LINE_SHIFT | time_ms);
+    bytes_put_key_u64(bytes + 16, number);
+    return (MDB_val){QUEUE_TIMER_KEY_BYTES, bytes};
+}
+
+bool queue_timer_is_in(const MDB_val *key, uint64_t queue_id, enum queue_line line)
+{
+    const uint8_t *place = key->mv_data;
+
+    return key->mv_size >= RECORD_PART_BYTES && bytes_get_key_u64(place) == queue_id &&
+           bytes_get_key_u64(place + 8) >> RECORD_LINE_SHIFT == line;
+}
+
+size_t queue_timer_len(const struct queue_timer *timer)
+{
+    return 1 + (timer->kind == QUEUE_TIMER_ITEM ? record_len(&timer->item, 0) : 0);
+}
+
+void queue_timer_write(uint8_t *out, const struct queue_timer *timer)
+{
+    out[0] = (uint8_t)timer->kind;
+    if (timer->kind == QUEUE_TIMER_ITEM)
+        record_write(out + 1, &timer->item, 0, slice_of(NULL, 0));
+}
+
+int queue_timer_read(const MDB_val *key, const MDB_val *stored, struct queue_timer *out)
+{
+    const uint8_t *place = key->mv_data, *record = stored->mv_data;
+
+    if (key->mv_size != QUEUE_TIMER_KEY_BYTES || stored->mv_size == 0 ||
+        record[0] > QUEUE_TIMER_FORGET)
+        return E_CORRUPT;
+    const uint64_t time = bytes_get_key_u64(place + 8);
+    *out = (struct queue_timer){.kind = record[0],
+                                .line = (enum queue_line)(time >> RECORD_LINE_SHIFT),
+                                .time_ms = time & QUEUE_TIMER_MAX_MS,
+                                .number = bytes_get_key_u64(place + 16)};
+    if (out->kind != QUEUE_TIMER_ITEM)
+        return 0;
+    out->item.number = out->number;
+    out->item.job = (struct job_id){.queue = bytes_get_key_u64(place), .due_ms = out->time_ms};
+    return record_read(slice_of(record + 1, stored->mv_size - 1), 0, &out->item);
+}
+
+/* ---- "held" ---------------------------------------------------------------------------------- */
+
+static struct slice record_hash(const struct leased_item *leased)
+{
+    return slice_of(leased->idempotency_hash, leased->is_idempotent ? QUEUE_HASH_BYTES : 0);
+}
+
+size_t leased_item_len(const struct leased_item *leased)
+{
+    return RECORD_HELD_BYTES + record_hash(leased).len + record_len(&leased->item, 0);
+}
+
+void leased_item_write(uint8_t *out, const struct leased_item *leased)
+{
+    bytes_put_u64(out, leased->until_ms);
+    bytes_put_u32(out + 8, leased->item.hand);
+    bytes_put_u32(out + 12, record_pack_attempts(&leased->item));
+    out[16] = (uint8_t)((leased->is_delayed ? RECORD_HELD_DELAYED : 0) |
+                        (leased->is_idempotent ? RECORD_HELD_IDEMPOTENT : 0) |
+                        (leased->has_own_line ? RECORD_HELD_OWN_LINE : 0));
+    record_write(out + RECORD_HELD_BYTES, &leased->item, 0, record_hash(leased));
+}
+
+int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out)
+{
+    const uint8_t *place = key->mv_data, *record = stored->mv_data;
+
+    if (key->mv_size != RECORD_PART_BYTES || stored->mv_size < RECORD_HELD_BYTES)
+        return E_CORRUPT;
+    *out = (struct leased_item){.item = {.job.queue = bytes_get_key_u64(place),
+                                         .number = bytes_get_key_u64(place + 8),
+                                         .hand = bytes_get_u32(record + 8)},
+                                .until_ms = bytes_get_u64(record),
+                                .is_delayed = (record[16] & RECORD_HELD_DELAYED) != 0,
+                                .has_own_line = (record[16] & RECORD_HELD_OWN_LINE) != 0,
+                                .is_idempotent = (record[16] & RECORD_HELD_IDEMPOTENT) != 0};
+    record_unpack_attempts(&out->item, bytes_get_u32(record + 12));
+    const struct slice rest =
+        slice_of(record + RECORD_HELD_BYTES, stored->mv_size - RECORD_HELD_BYTES);
+    int error = record_read(rest, record_hash(out).len, &out->item);
+    if (error == 0 && out->is_idempotent)
+        memcpy(out->idempotency_hash, record + RECORD_HELD_BYTES + RECORD_INDEX_BYTES,
+               QUEUE_HASH_BYTES);
+    return error;
+}
+
+enum queue_line leased_item_line(const struct leased_item *leased)
+{
+    if (!leased->has_own_line)
+        return QUEUE_LINE_SHARED;
+    return leased->is_delayed ? QUEUE_LINE_DELAYS : QUEUE_LINE_LEASES;
+}
+
+/* ---- "jobs" ---------------------------------------------------------------------------------- */
+
+MDB_val queue_job_key(uint8_t bytes[QUEUE_JOB_KEY_BYTES], uint64_t queue_id,
+                      const struct job_id *job)
+{
+    bytes_put_key_u64(bytes, queue_id);
+    return (MDB_val){8 + job_id_put(bytes + 8, job), bytes};
+}

@@ -1,0 +1,103 @@
+/* queue_records.h - the records that hold items of queues in volatile.mdb (volatile.h), as structs.
+ * It touches no map. What is read borrows from the record. Readers return 0 or E_CORRUPT.
+ *
+ * An item is stored in the same way in "items", "held" and "later":
+ *
+ *     index(7) flags(1), what the flags name, and its bytes
+ *
+ *     flag  1  pushed_ms(6)              16  from: length(2) bytes
+ *           2  job (base/job_id.h)       32  nothing: pushed_ms is the ready_ms of its key
+ *           4  dead_attempts(4)          64  nothing: its error is that its lease ended
+ *           8  error: length(2) bytes
+ *
+ * Below level 3 there are no flags.
+ */
+#ifndef INSI_SHM_QUEUE_RECORDS_H
+#define INSI_SHM_QUEUE_RECORDS_H
+
+#include <lmdb.h>
+
+#include "base/job_id.h"
+#include "base/limits.h"
+
+#define QUEUE_TIME_BYTES 6
+#define QUEUE_ITEM_KEY_BYTES (24 + QUEUE_TIME_BYTES) /* the longest one */
+#define QUEUE_TIMER_KEY_BYTES 24
+#define QUEUE_JOB_KEY_BYTES (8 + JOB_ID_BYTES) /* the longest one */
+#define QUEUE_HASH_BYTES 16                    /* of an idempotency key */
+
+struct queue_item {
+    uint64_t number, index; /* index: of its push, or of its move to this queue */
+    struct job_id job;
+    uint64_t pushed_ms;     /* 0: it was pushed below level 3 */
+    uint64_t ready_ms;      /* since when it is ready; 0: it is not, or since below level 3 */
+    uint32_t hand;          /* how often it was handed out with a lease */
+    uint32_t attempts;      /* how many of these count */
+    uint32_t dead_attempts; /* of a dead letter, in the queue that it came from */
+    bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
+    bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
+    bool has_lease_ended;   /* in place of an error */
+    struct slice error;     /* of its last attempt; empty: none */
+    struct slice from;      /* the queue that a dead letter came from; empty: none */
+    struct slice data;
+};
+
+/* ---- "items" ---- */
+
+MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
+                       const struct queue_item *item);
+size_t queue_item_len(const struct queue_item *item);
+void queue_item_write(uint8_t *out, const struct queue_item *item);
+int queue_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item *out);
+
+/* ---- "later" ---- */
+
+enum queue_timer_kind { QUEUE_TIMER_RETURN, QUEUE_TIMER_ITEM, QUEUE_TIMER_FORGET }; /* stored */
+
+enum queue_line {
+    QUEUE_LINE_SHARED = 0, /* leases and nacks from below level 3; in the oldest maps, all kinds */
+    QUEUE_LINE_DELAYS = 1, /* of pushes, and from level 3 on of nacks */
+    QUEUE_LINE_ACKS = 2,
+    QUEUE_LINE_LEASES = 3 /* from level 3 on */
+};
+
+#define QUEUE_TIMER_MAX_MS ((1ull << 62) - 1)
+
+struct queue_timer {
+    enum queue_timer_kind kind;
+    enum queue_line line;
+    uint64_t time_ms;       /* UINT64_MAX: there is none */
+    uint64_t number;        /* of the item, or of the block of acks */
+    struct queue_item item; /* of a QUEUE_TIMER_ITEM */
+};
+
+MDB_val queue_timer_key(uint8_t bytes[QUEUE_TIMER_KEY_BYTES], uint64_t queue_id,
+                        enum queue_line line, uint64_t time_ms, uint64_t number);
+/* Whether the key is in this line of this queue. */
+bool queue_timer_is_in(const MDB_val *key, uint64_t queue_id, enum queue_line line);
+size_t queue_timer_len(const struct queue_timer *timer);
+void queue_timer_write(uint8_t *out, const struct queue_timer *timer);
+int queue_timer_read(const MDB_val *key, const MDB_val *stored, struct queue_timer *out);
+
+/* ---- "held" ---- */
+
+struct leased_item {
+    struct queue_item item;
+    uint64_t until_ms;
+    bool is_delayed;    /* by a nack; otherwise it is leased */
+    bool has_own_line;  /* its timer is not in QUEUE_LINE_SHARED */
+    bool is_idempotent; /* by a pop with this idempotency key */
+    uint8_t idempotency_hash[QUEUE_HASH_BYTES];
+};
+
+size_t leased_item_len(const struct leased_item *leased);
+void leased_item_write(uint8_t *out, const struct leased_item *leased);
+int leased_item_read(const MDB_val *key, const MDB_val *stored, struct leased_item *out);
+enum queue_line leased_item_line(const struct leased_item *leased); /* of its timer */
+
+/* ---- "jobs" ---- */
+
+MDB_val queue_job_key(uint8_t bytes[QUEUE_JOB_KEY_BYTES], uint64_t queue_id,
+                      const struct job_id *job);
+
+#endif
