@@ -179,6 +179,23 @@ int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, 
     return found == MDB_NOTFOUND ? E_NOT_FOUND : map_error_unless_done("cursor", found);
 }
 
+int key_next_scope(MDB_txn *txn, MDB_dbi database, const struct scope *after, struct scope *out)
+{
+    uint8_t beyond[KEY_SCOPED_BYTES + 1]; /* follows every key of that scope */
+    MDB_val key = {sizeof(beyond), beyond}, stored;
+
+    memset(beyond, 0xff, sizeof(beyond));
+    if (after != NULL)
+        memcpy(beyond, after->id, SCOPE_BYTES);
+    int error = key_seek(txn, database, after != NULL ? MDB_SET_RANGE : MDB_FIRST, &key, &stored);
+    if (error != 0)
+        return error;
+    if (key.mv_size < SCOPE_BYTES)
+        return E_CORRUPT;
+    memcpy(out->id, key.mv_data, SCOPE_BYTES);
+    return 0;
+}
+
 struct value_walk {
     value_visit_fn *visit;
     void *arg;

@@ -71,6 +71,10 @@ int key_scan(MDB_txn *txn, MDB_dbi database, const struct scope *scope, struct s
  * none. */
 int key_seek(MDB_txn *txn, MDB_dbi database, MDB_cursor_op where, MDB_val *key, MDB_val *stored);
 
+/* Finds the first scope that has keys in the database and follows `after`; NULL: the first of all.
+ * Returns E_NOT_FOUND, E_IO or E_CORRUPT. */
+int key_next_scope(MDB_txn *txn, MDB_dbi database, const struct scope *after, struct scope *out);
+
 /* The size of the record of a value with this many bytes; a counter has 8. */
 size_t value_stored_len(size_t len);
 

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.client import expect
+from harness.client import NO_JOB, expect
 from harness.subscriber import Subscriber
 from harness.wait import until
 from test_blob_form import BLOB, END, field, post
@@ -42,6 +42,9 @@ OTHERS = {
     "/queue/nack": {"key": "k", "id": "1-1-1"},
     "/queue/extend": {"key": "k", "id": "1-1-1", "lease": 1},
     "/queue/delete": {"key": "k"},
+    "/queue/move": {"key": "k", "to": "d", "jobs": [NO_JOB]},
+    "/queue/remove": {"key": "k", "jobs": [NO_JOB]},
+    "/queue/purge": {"key": "k"},
 }
 
 

@@ -35,6 +35,9 @@ WRITES = [
     ("/queue/new", {"key": "q"}),
     ("/queue/push", {"key": "q", "value": "item"}),
     ("/queue/push", {"key": "q", "value": "item", "delay": 60}),
+    ("/queue/new", {"key": "r", "paused": True}),
+    ("/queue/move", {"key": "q", "to": "r"}),
+    ("/queue/purge", {"key": "r"}),
     ("/queue/delete", {"key": "q"}),
     ("/events", {"topic": "t", "data": {"a": 1}}),
 ]

@@ -3,6 +3,7 @@
 import signal
 import socket
 import time
+from unittest.mock import ANY
 
 import pytest
 
@@ -39,6 +40,7 @@ def test_a_leased_item_is_gone_when_it_is_acked(jobs):
     lease = answer.json["id"]
     assert answer.json == {
         "key": "q", "value": "a", "index": answer.index, "id": lease, "attempt": 1, "lease": 30,
+        "job": ANY,
     }  # fmt: skip
     assert lengths(jobs) == (1, 1, 0)
     acked = expect(jobs.ack("q", lease), 200)
@@ -167,10 +169,10 @@ def test_settings_of_a_queue_and_items_that_fail_too_often(jobs):
         ("/queue/ack", {"id": "1-2-3-4"}),
         ("/queue/ack", {"id": "1-2-0"}),
         ("/queue/ack", {"id": "1-2-4294967296"}),
-        ("/queue/nack", {"ids": ["1-2-3"]}),
+        ("/queue/nack", {"ids": []}),
         ("/queue/extend", {"id": "1-2-3"}),
         ("/queue/extend", {"id": "1-2-3", "lease": 0}),
-        ("/queue/extend", {"ids": ["1-2-3"], "lease": 1}),
+        ("/queue/extend", {"ids": ["1-2"], "lease": 1}),
     ],
 )
 def test_bodies_that_are_refused(jobs, path, body):
@@ -238,6 +240,7 @@ def test_an_item_whose_client_left_before_the_answer_comes_back_at_once(cluster,
         node.signal_worker("gateway", signal.SIGCONT)
     items = [expect(client.pop("q", lease=600, wait=30), 200).json for _ in range(3)]
     assert sorted((item["value"], item["attempt"]) for item in items) == [("a", 1), ("b", 1), ("c", 1)]
+    assert [item.get("error") for item in client.all_items("q", state="leased")] == [None] * 3
     client.close()
 
 
@@ -263,12 +266,12 @@ def test_a_list_of_queues_comes_in_pages(jobs):
     push_all(jobs, "xyz", "list/b")
     expect(jobs.push("list/b", "w", delay=60), 200)
     expect(jobs.pop("list/b", lease=60), 200)
-    empty = {"length": 0, "leased": 0, "delayed": 0}
+    empty = {"length": 0, "leased": 0, "delayed": 0, "oldest": 0, "paused": False}
     page = expect(jobs.get_path("/queue/list", prefix="list/", limit=2), 200).json
     assert page == {
         "data": [
             {"key": "list/a"} | empty,
-            {"key": "list/b", "length": 2, "leased": 1, "delayed": 1},
+            empty | {"key": "list/b", "length": 2, "leased": 1, "delayed": 1, "oldest": ANY},
         ],
         "next": "list/b",
     }
@@ -279,7 +282,8 @@ def test_a_list_of_queues_comes_in_pages(jobs):
 def test_a_list_of_queues_shows_settings_and_dead_letters(api):
     dead = "\x01" * 480  # the longest name that JSON can have
     settings = {"lease": 90.5, "max_attempts": 1, "dead": dead}
-    listed = {"key": "mail", "length": 0, "leased": 0, "delayed": 0} | settings
+    listed = {"key": "mail", "length": 0, "leased": 0, "delayed": 0, "oldest": 0, "paused": False}
+    listed |= settings
     expect(api.queue_new("mail", **settings), 200)
     expect(api.push("mail", "x"), 200)
     expect(api.nack("mail", api.pop("mail").json["id"]), 200)

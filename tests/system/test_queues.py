@@ -4,6 +4,7 @@ import concurrent.futures
 import socket
 import threading
 import time
+from unittest.mock import ANY
 
 import pytest
 
@@ -40,7 +41,7 @@ def more(shared, token):
 def test_items_come_out_in_the_order_in_which_they_came_in(queue):
     for number in range(5):
         answer = expect(queue.push("q", f"item {number}"), 200).json
-        assert answer == {"key": "q", "new_length": number + 1, "index": answer["index"]}
+        assert answer == {"key": "q", "new_length": number + 1, "job": ANY, "index": ANY}
     last = 0
     for number in range(5):
         answer = expect(queue.pop("q"), 200).json
@@ -51,13 +52,13 @@ def test_items_come_out_in_the_order_in_which_they_came_in(queue):
 
 
 def test_length_and_peek_change_nothing(queue):
-    empty = {"key": "q", "length": 0, "leased": 0, "delayed": 0}
+    empty = {"key": "q", "length": 0, "leased": 0, "delayed": 0, "oldest": 0, "paused": False}
     assert expect(queue.queue_length("q"), 200).json == empty
     expect(queue.queue_peek("q"), 404, "QUEUE_EMPTY")
     expect(queue.push("q", "first"), 200)
     expect(queue.push("q", "second"), 200)
     for _ in range(2):
-        assert expect(queue.queue_length("q"), 200).json == empty | {"length": 2}
+        assert expect(queue.queue_length("q"), 200).json == empty | {"length": 2, "oldest": ANY}
         assert expect(queue.queue_peek("q"), 200).json == {"key": "q", "value": "first"}
     assert expect(queue.pop("q"), 200).json["value"] == "first"
     assert expect(queue.queue_peek("q", consistency="stale"), 200).json["value"] in ("first", "second")

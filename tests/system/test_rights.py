@@ -7,7 +7,7 @@ import re
 import pytest
 
 from harness import binaries, routes
-from harness.client import expect, query
+from harness.client import NO_JOB, expect, query
 from harness.subscriber import Refused, Stream, Subscriber
 from harness.watcher import WatchSocket
 from test_blob_form import BLOB, END, field, post
@@ -45,6 +45,7 @@ def fields(path, name):
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
     values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 1}
+    values["jobs"] = [NO_JOB]
     if path.endswith("/cas"):
         values["old_value"] = "1"
     return names | values | ({"fence": 1} if path.startswith("/lock/") else {})
@@ -113,16 +114,20 @@ def test_every_call_stays_within_the_prefix(shared, tenant):
 
 
 def test_every_list_shows_only_the_prefix(tenant):
+    def timeless(answer):
+        return re.sub(rb'"(ttl|oldest)":[\d.]+', b"", answer.body)
+
     client = tenant.key(prefix="in/")
     for name in ("a", "in", "in/a", "in/b", "in0", "z"):
         for method, path, needs in OF_DATA:
             if needs == "write" and "delete" not in (method + path).lower():
                 send(tenant.owner, method, path, name)
     for path in [path for _, path, _ in OF_DATA if is_list(path)]:
-        inside = tenant.owner.get_path(path, prefix="in/").json
-        assert len(inside["data"]) == 2 and len(tenant.owner.get_path(path).data) == 6, path
+        inside = tenant.owner.get_path(path, prefix="in/")
+        assert len(inside.data) == 2 and len(tenant.owner.get_path(path).data) == 6, path
         for parameters in ({}, {"prefix": ""}, {"prefix": "i"}, {"after": "0"}, {"limit": 2}):
-            assert client.get_path(path, **parameters).json == inside, (path, parameters)
+            found = client.get_path(path, **parameters)
+            assert timeless(found) == timeless(inside), (path, parameters)
         assert client.get_path(path, after="in0").data == [], path
 
 

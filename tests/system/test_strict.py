@@ -25,11 +25,12 @@ BODIES = {
     "/batchset": {"items": [{"key": "k", "value": "", "encoding": "base64"}]},
     "/atomic/new": {"key": "k", "value": 1, "overwrite": True},
     "/lock/acquire": {"key": "k", "ttl": 1, "wait": 0, "owner": "o", "limit": 2},
-    "/queue/new": {"key": "k", "lease": 1, "max_attempts": 1, "dead": "d"},
+    "/queue/new": {"key": "k", "lease": 1, "max_attempts": 1, "dead": "d"}
+    | {"paused": False, "create": True},
     "/queue/push": {"key": "k", "value": "", "encoding": None, "delay": 1} | HELD,
     "/queue/pop": {"key": "k", "wait": 0, "lease": 1, "count": 1},
     "/queue/ack": {"key": "k", "ids": ["1-1-1"]},
-    "/queue/nack": {"key": "k", "id": "1-1-1", "delay": 1, "counts": False},
+    "/queue/nack": {"key": "k", "ids": ["1-1-1"], "delay": 1, "counts": False, "error": "e"},
     "/delete/prefix": {"prefix": "none", "of": "cache", "all": True},
     "/cache/touch": {"key": "k", "ttl": 1},
     "/events": {"topic": "t", "data": {"any": 1}, "encoding": None} | HELD,
@@ -105,6 +106,7 @@ def test_reads_take_their_parameters(api):
         *(f"/{path}?{PAGE}&values=true" for path in lists.split()),
         *(f"/{path}?{PAGE}" for path in ("blobs", "blob/iterate/prefix", "queue/list")),
         "/get?key=k&after=0&wait=0",
+        "/queue/items?key=k&state=leased&after=&limit=1&values=false&max_bytes=0",
     ]:
         assert api.call("GET", target + "&consistency=stale", None, STRICT).status in (200, 404)
 

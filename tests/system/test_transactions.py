@@ -131,7 +131,7 @@ def test_leases_and_locks_of_one_transaction_are_settled_in_the_next(api):
     ) == [{}, {}, {"lost": []}, {}, {}, {"ttl": 9}, {}]
     expect_refused(run(api, SET, call("/queue/ack", "q", ids=ids[::4])), 1, 409, "LEASE_LOST")
     expect_refused(run(api, SET, call("/check", lock="l", fence=fence)), 1, 409, "LOCK_LOST")
-    assert api.queue_length("q").json == {"key": "q", "length": 1, "leased": 1, "delayed": 0}
+    assert api.queue_length("q").json.items() >= {"length": 1, "leased": 1, "delayed": 0}.items()
 
 
 @pytest.mark.parametrize("of", ["values", "atomics", "cache"])

@@ -59,11 +59,22 @@ void call_queues_peeked(struct request *request, const struct inflight_outcome *
 int call_queues_list(struct request *request, struct map *map, MDB_txn *txn);
 void call_queues_new(struct request *request);
 void call_queues_push(struct request *request);
+void call_queues_pushed(struct request *request, const struct inflight_outcome *outcome);
 void call_queues_pop(struct request *request);
 void call_queues_popped(struct request *request, const struct inflight_outcome *outcome);
-void call_queues_settle(struct request *request); /* ack, extend */
-void call_queues_nack(struct request *request);
-void call_queues_settled(struct request *request, const struct inflight_outcome *outcome);
+
+/* leases.c */
+void call_leases_settle(struct request *request); /* ack, extend */
+void call_leases_nack(struct request *request);
+void call_leases_settled(struct request *request, const struct inflight_outcome *outcome);
+
+/* jobs.c */
+int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn);
+void call_jobs_move(struct request *request);
+void call_jobs_moved(struct request *request, const struct inflight_outcome *outcome);
+void call_jobs_not_moved(struct request *request, const struct inflight_outcome *outcome);
+void call_jobs_remove(struct request *request);
+void call_jobs_removed(struct request *request, const struct inflight_outcome *outcome);
 
 /* events.c */
 void call_events_publish(struct request *request);

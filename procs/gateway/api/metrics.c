@@ -1,5 +1,5 @@
 /* metrics.c - GET /metrics: what all processes of the node have counted (shm/metrics.h), what the
- * board shows, and sizes that are known without a walk. It asks no other process, so it works
+ * board shows, and sizes that take a bounded time. It asks no other process, so it works
  * without a leader, and never waits. */
 #include <inttypes.h>
 #include <stdio.h>
@@ -8,15 +8,19 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/error.h"
 #include "base/memory.h"
 #include "base/version.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/queues.h"
 #include "procs/gateway/api/routes.h"
 #include "procs/gateway/request/write.h"
 #include "shm/metrics.h"
 
 #define METRICS_DIGITS 20         /* of the largest value */
 #define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
+#define METRICS_QUEUES 1000
+#define METRICS_QUEUES_OF_SCOPE 50
 #define METRICS_TEXT_TYPE "text/plain; version=0.0.4; charset=utf-8"
 #define METRICS_LABELS_BYTES 192
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* of a histogram */
@@ -244,19 +248,21 @@ static void metrics_print_requests(struct buf *out, const struct metrics_page *p
 
 /* ---- scopes ---------------------------------------------------------------------------------- */
 
+static const char *metrics_scope_name(char hex[2 * SCOPE_BYTES + 1], const void *id,
+                                      const struct auth *auth)
+{
+    hash_hex(id, SCOPE_BYTES, hex);
+    return memcmp(id, auth->root_scope.id, SCOPE_BYTES) == 0 ? "root" : hex;
+}
+
 static void metrics_scope_label(char out[METRICS_LABELS_BYTES], const struct metrics_page *page,
                                 const struct auth *auth, unsigned slot)
 {
     char hex[2 * SCOPE_BYTES + 1];
     const uint64_t words[] = {metric_get(&page->scope_ids[slot].first),
                               metric_get(&page->scope_ids[slot].second)};
-    const char *name = hex;
-    hash_hex(words, SCOPE_BYTES, hex);
-    if (memcmp(words, auth->root_scope.id, SCOPE_BYTES) == 0)
-        name = "root";
-    else if (slot == METRICS_SCOPE_SLOTS - 1)
-        name = "other";
-    snprintf(out, METRICS_LABELS_BYTES, "scope=\"%s\"", name);
+    snprintf(out, METRICS_LABELS_BYTES, "scope=\"%s\"",
+             slot == METRICS_SCOPE_SLOTS - 1 ? "other" : metrics_scope_name(hex, words, auth));
 }
 
 static void metrics_print_scopes(struct buf *out, const struct metrics_page *page,
@@ -385,6 +391,127 @@ static void metrics_print_quotas(struct buf *out, const struct request_shared *s
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++) {
         struct metrics_quotas walk = {.out = out, .name = name, .shows_use = shows_use};
         (void)read_now(request_reads(shared, worker), READ_STALE, 0, metrics_scan_quotas, &walk);
+    }
+}
+
+/* ---- queues ---------------------------------------------------------------------------------- */
+
+/* The lines of a family must stand together. So one walk fills a buffer for each family. */
+enum metrics_queue_family {
+    METRICS_QUEUE_ITEMS,
+    METRICS_QUEUE_OLDEST,
+    METRICS_QUEUE_PAUSED,
+    METRICS_QUEUE_DEAD,
+    METRICS_QUEUE_FAMILIES
+};
+
+static const struct {
+    const char *name, *help;
+} metrics_queue_families[] = {
+    [METRICS_QUEUE_ITEMS] = {"queue_items", "Items of a queue by state."},
+    [METRICS_QUEUE_OLDEST] = {"queue_oldest_seconds",
+                              "How long the first ready item has been ready."},
+    [METRICS_QUEUE_PAUSED] = {"queue_paused", "1 if the queue is paused."},
+    [METRICS_QUEUE_DEAD] = {"queue_dead_letters", "Ready items in the dead queue of a queue."},
+};
+
+struct metrics_queues {
+    const struct request_shared *shared;
+    struct buf *out;
+    struct buf lines[METRICS_QUEUE_FAMILIES];
+    struct map *map;
+    MDB_txn *txn;
+    struct scope scope;
+    unsigned shown, shown_of_scope;
+    int error;
+};
+
+/* Appends `,name="value"` with the format's three escapes, and returns where its NUL is. */
+static char *metrics_add_label(char *at, const char *name, struct slice value)
+{
+    const char *text = value.data;
+    at = stpcpy(stpcpy(stpcpy(at, ","), name), "=\"");
+    for (size_t i = 0; i < value.len; i++) {
+        if (text[i] == '\\' || text[i] == '"' || text[i] == '\n')
+            *at++ = '\\';
+        *at++ = (char)(text[i] == '\n' ? 'n' : text[i]);
+    }
+    return stpcpy(at, "\"");
+}
+
+static void metrics_queue_line(struct metrics_queues *walk, enum metrics_queue_family family,
+                               const char *labels, uint64_t value)
+{
+    metrics_text_line(&walk->lines[family], metrics_queue_families[family].name, labels, value);
+}
+
+static bool metrics_print_queue(struct slice key, const struct queue_view *queue, void *arg)
+{
+    struct metrics_queues *walk = arg;
+    char hex[2 * SCOPE_BYTES + 1], labels[METRICS_LABELS_BYTES + 4 * LIMIT_KEY_BYTES];
+    struct queues_state state;
+    uint64_t dead_letters = 0;
+    walk->error = queues_measure(walk->shared->board, walk->map, walk->txn, queue, &state);
+    if (walk->error == 0 && queue->dead_len > 0)
+        walk->error = queues_count_dead(walk->map, walk->txn, &walk->scope, queue, &dead_letters);
+    if (walk->error != 0)
+        return false;
+
+    const char *scope = metrics_scope_name(hex, walk->scope.id, &walk->shared->auth);
+    char *end = stpcpy(stpcpy(stpcpy(labels, "scope=\""), scope), "\"");
+    end = metrics_add_label(end, "queue", key);
+    if (state.knows_oldest)
+        CHECK(buf_printf(&walk->lines[METRICS_QUEUE_OLDEST], "insi_%s{%s} %.15g\n",
+                         metrics_queue_families[METRICS_QUEUE_OLDEST].name, labels,
+                         (double)(state.oldest_ms * NS_PER_MS) / NS_PER_S) == 0);
+    metrics_queue_line(walk, METRICS_QUEUE_PAUSED, labels, state.is_paused);
+    metrics_add_label(end, "state", slice_text("ready"));
+    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.ready);
+    metrics_add_label(end, "state", slice_text("leased"));
+    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.leased);
+    metrics_add_label(end, "state", slice_text("delayed"));
+    metrics_queue_line(walk, METRICS_QUEUE_ITEMS, labels, state.delayed);
+    if (queue->dead_len > 0) {
+        metrics_add_label(end, "dead", slice_of(queue->dead, queue->dead_len));
+        metrics_queue_line(walk, METRICS_QUEUE_DEAD, labels, dead_letters);
+    }
+    return ++walk->shown < METRICS_QUEUES && ++walk->shown_of_scope < METRICS_QUEUES_OF_SCOPE;
+}
+
+/* It seeks past the other queues of a scope, and visits only scopes that have one. So its cost
+ * depends only on the queues that it shows. */
+static int metrics_scan_queues(struct map *map, MDB_txn *txn, void *arg)
+{
+    struct metrics_queues *walk = arg;
+    const MDB_dbi queues = map_database(map, MAP_QUEUES);
+    const struct slice none = slice_of("", 0);
+    MDB_stat stat;
+    walk->map = map;
+    walk->txn = txn;
+    int error = key_next_scope(txn, queues, NULL, &walk->scope);
+    while (error == 0 && walk->error == 0 && walk->shown < METRICS_QUEUES) {
+        walk->shown_of_scope = 0;
+        error = queue_scan(txn, queues, &walk->scope, none, none, metrics_print_queue, walk);
+        if (error == 0)
+            error = key_next_scope(txn, queues, &walk->scope, &walk->scope);
+    }
+    if (mdb_stat(txn, queues, &stat) == 0)
+        metrics_text_gauge(walk->out, "queues_omitted", "Queues that have no lines of their own.",
+                           stat.ms_entries - walk->shown);
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+static void metrics_print_queues(struct buf *out, const struct request_shared *shared)
+{
+    struct metrics_queues walk = {.shared = shared, .out = out};
+    for (unsigned i = 0; i < METRICS_QUEUE_FAMILIES; i++)
+        buf_init(&walk.lines[i], out->max);
+    (void)read_now(request_reads(shared, PROC_CACHEQ), READ_STALE, 0, metrics_scan_queues, &walk);
+    for (unsigned i = 0; i < METRICS_QUEUE_FAMILIES; i++) {
+        metrics_text_family(out, metrics_queue_families[i].name, "gauge",
+                            metrics_queue_families[i].help);
+        CHECK(buf_append(out, walk.lines[i].data, walk.lines[i].len) == 0);
+        buf_fini(&walk.lines[i]);
     }
 }
 
@@ -555,6 +682,7 @@ void call_metrics(struct request *request)
     metrics_print_peers(out, page);
     metrics_text_list(out, page);
     metrics_print_data(out, shared);
+    metrics_print_queues(out, shared);
     metrics_print_requests(out, page);
     metrics_print_scopes(out, page, &shared->auth);
     request_reply(request);

@@ -102,6 +102,12 @@ components:
       {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
     LeaseId: &LeaseId
       {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.}
+    Job: &Job
+      description: Names an item for its whole life. It is missing below level 3.
+      type: string
+      pattern: '^[0-9a-z]{1,80}$'
+    Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
+    JobState: &JobState {type: string, enum: [ready, leased, delayed], default: ready}
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
     ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$'}
@@ -369,7 +375,7 @@ components:
       content: {application/json: {schema: {title: LockLostError, allOf: [*Error], properties: {
         error_type: {enum: [LOCK_LOST]}}}}}
     LeaseLost: &LeaseLost
-      description: The item was acknowledged, handed out again, or moved to the queue `dead`.
+      description: The item was acknowledged, handed out again, moved or removed.
       content: {application/json: {schema: {title: LeaseLostError, allOf: [*Error], properties: {
         error_type: {enum: [LEASE_LOST]}}}}}
     Unchangeable: &Unchangeable
@@ -1111,7 +1117,10 @@ paths:
                     lease: *Lease
                     max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
                     dead: {<<: *Key, description: Gets the items that failed `max_attempts` times.}
-      responses: *write_results
+              properties:
+                paused: &paused {type: boolean, description: Pops find a paused queue empty.}
+                create: {type: boolean, default: true, description: Create a queue that is missing.}
+      responses: {<<: *write_results, '404': *NoQueue}
   /queue/delete:
     post:
       <<: *write
@@ -1147,7 +1156,7 @@ paths:
                     title: Pushed
                     type: object
                     required: [key, new_length]
-                    properties: {key: *Key, new_length: *Count}
+                    properties: {key: *Key, new_length: *Count, job: *Job}
         '404': *NoQueue
         '409': *LockLost
   /queue/pop:
@@ -1186,10 +1195,10 @@ paths:
                   - *Keyed
                   - &PoppedItem
                     title: PoppedItem
-                    description: Only an item with a lease has `id`, `attempt` and `lease`.
+                    description: Only an item with a lease has `id`, `job`, `attempt` and `lease`.
                     type: object
                     properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
-                                 attempt: *Count, lease: *Seconds}
+                                 job: *Job, attempt: *Count, lease: *Seconds}
                 properties:
                   items: {type: array, items: *PoppedItem, description: If the pop has `count`.}
         '404': *NoItem
@@ -1215,7 +1224,7 @@ paths:
               properties:
                 id: *LeaseId
                 ids: {type: array, minItems: 1, maxItems: 1000, items: *LeaseId}
-      responses:
+      responses: &settled
         <<: *write_results
         '200':
           <<: *applied
@@ -1233,36 +1242,150 @@ paths:
       <<: *write
       operationId: nackItem
       tags: [queues]
-      summary: Return an item to its queue
+      summary: Return items to their queue
       requestBody:
         required: true
         content:
           application/json:
             schema: &Nack
               title: NackRequest
-              allOf: [*Keyed]
-              required: [id]
+              allOf: [*Ack]
               properties:
-                id: *LeaseId
                 delay: *Delay
                 counts: {type: boolean, default: true, description: Whether the attempt has failed.}
-      responses: {<<: *write_results, '404': *NoQueue, '409': *LeaseLost}
+                error: {type: string, maxLength: 1024, description: Why it has failed.}
+      responses: *settled
   /queue/extend:
     post:
       <<: *write
       operationId: extendLease
       tags: [queues]
-      summary: Keep an item for `lease` from now
+      summary: Keep items for `lease` from now
       requestBody:
         required: true
         content:
           application/json:
             schema: &Extend
               title: ExtendRequest
-              allOf: [*Keyed]
-              required: [id, lease]
-              properties: {id: *LeaseId, lease: {<<: *Duration, maximum: 86400}}
-      responses: {<<: *write_results, '404': *NoQueue, '409': *LeaseLost}
+              allOf: [*Ack]
+              required: [lease]
+              properties: {lease: {<<: *Duration, maximum: 86400}}
+      responses: *settled
+  /queue/move:
+    post:
+      <<: *write
+      security: [token: [read, write]]
+      operationId: moveJobs
+      tags: [queues]
+      summary: Move jobs to another queue, or retry dead letters
+      description: >-
+        Without `jobs` it moves the first 1000 ready items, and without `to` each to its `from`.
+        Repeat it while `more` is true, each time with a new idempotency key.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            example: {key: jobs.dead}
+            schema: &Move {title: MoveRequest, allOf: [*Keyed], properties: {to: *Key, jobs: *Jobs}}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: MoveResponse
+                allOf:
+                  - *Indexed
+                  - &Moved
+                    title: Moved
+                    type: object
+                    required: [moved, more]
+                    properties: {moved: *Count, more: {type: boolean}}
+        '404': *NoQueue
+  /queue/remove:
+    post:
+      <<: *write
+      operationId: removeJobs
+      tags: [queues]
+      summary: Delete jobs, in whichever state
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: &Remove
+              {title: RemoveRequest, allOf: [*Keyed], required: [jobs], properties: {jobs: *Jobs}}
+      responses:
+        <<: *write_results
+        '200':
+          <<: *applied
+          content:
+            application/json:
+              schema:
+                title: RemoveResponse
+                allOf:
+                  - *Indexed
+                  - &Removed
+                    title: Removed
+                    type: object
+                    required: [removed]
+                    properties: {removed: *Count}
+        '404': *NoQueue
+  /queue/purge:
+    post:
+      <<: *write
+      operationId: purgeQueue
+      tags: [queues]
+      summary: Delete all items, and keep the queue
+      requestBody: *key_body
+      responses: {<<: *write_results, '404': *NoQueue}
+  /queue/items:
+    get:
+      <<: *read
+      operationId: listJobs
+      tags: [queues]
+      summary: Show items in the order in which they will come
+      parameters:
+        - *KeyInQuery
+        - {name: state, in: query, schema: *JobState}
+        - {name: after, in: query, description: The last `next`., schema: {type: string}}
+        - *PageLimit
+        - {name: values, in: query, schema: {type: boolean, default: true}}
+        - {name: max_bytes, in: query, description: Leave larger values out., schema: *Count}
+        - name: job
+          in: query
+          description: Only this job, in whichever state. Not together with `state` or `after`.
+          schema: *Job
+        - *Consistency
+        - *Prefer
+      responses:
+        <<: *errors
+        '200':
+          <<: *found
+          content:
+            application/json:
+              schema:
+                title: JobPage
+                allOf: [*Page]
+                properties:
+                  data:
+                    type: array
+                    items:
+                      title: ListedJob
+                      type: object
+                      required: [bytes, attempts]
+                      properties:
+                        job: *Job
+                        state: *JobState
+                        value: *Value
+                        encoding: *Encoding
+                        bytes: {<<: *Count, description: The size of the value.}
+                        attempts: *Count
+                        age: {<<: *Seconds, description: Since the push.}
+                        due: {<<: *Seconds, description: Until the lease or delay ends.}
+                        error: {type: string, description: Why the last attempt failed.}
+                        from: {<<: *Key, description: The queue that a dead letter came from.}
+        '404': *NoQueue
   /queue/length:
     get:
       <<: *read
@@ -1279,7 +1402,13 @@ paths:
                 title: QueueLength
                 type: object
                 required: [key, length, leased, delayed]
-                properties: {key: *Key, length: *Count, leased: *Count, delayed: *Count}
+                properties:
+                  key: *Key
+                  length: *Count
+                  leased: *Count
+                  delayed: *Count
+                  oldest: {<<: *Seconds, description: How long the first ready item has been ready.}
+                  paused: *paused
         '404': *NoQueue
   /queue/peek:
     get:
@@ -1545,6 +1674,9 @@ paths:
   {<<: *call, title: AckCall, allOf: [*Ack], properties: {call: {const: /queue/ack}}},
   {<<: *call, title: NackCall, allOf: [*Nack], properties: {call: {const: /queue/nack}}},
   {<<: *call, title: ExtendCall, allOf: [*Extend], properties: {call: {const: /queue/extend}}},
+  {<<: *call, title: MoveCall, allOf: [*Move], properties: {call: {const: /queue/move}}},
+  {<<: *call, title: RemoveCall, allOf: [*Remove], properties: {call: {const: /queue/remove}}},
+  {<<: *call, title: PurgeCall, allOf: [*Keyed], properties: {call: {const: /queue/purge}}},
   {<<: *call, title: PublishCall, allOf: [*Publish], properties: {call: {const: /events}}},
   {<<: *call, title: CheckCall, additionalProperties: false,
    description: 'Has `lock` and `fence`, or `key` and at least one condition.',
@@ -1572,7 +1704,7 @@ paths:
                         A read that finds nothing has `null`.
                       anyOf: [*StoredValue, *CacheEntry, *Counter, *CounterSum, *Acquisition,
                               *QueueLength, *Pushed, *Item, *Popped, *Sum, *Appended, *Deleted,
-                              *TimeLeft,
+                              *TimeLeft, *Moved, *Removed,
                               {title: Done, type: object, properties: {lost: *lost},
                                additionalProperties: false},
                               {type: 'null'}]

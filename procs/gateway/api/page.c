@@ -11,7 +11,7 @@
 #define PAGE_LIMIT_OTHERWISE 100
 #define PAGE_NS (20 * NS_PER_MS) /* see page.late_ns */
 
-static void page_note_last(struct page *page, struct slice key)
+void page_note_last(struct page *page, struct slice key)
 {
     memcpy(page->place.last, key.data, key.len);
     page->place.last_len = key.len;
@@ -55,6 +55,17 @@ static bool page_is_late(const struct page *page)
            clock_boot_ns() >= page->late_ns;
 }
 
+bool page_admit(struct page *page, size_t bytes)
+{
+    if (page->count == page->limit || page_is_late(page) ||
+        (page->count > 0 && page->out->len + page->left_out_bytes + bytes > PAGE_BYTES)) {
+        page->has_more = true;
+        return false;
+    }
+    page->count++;
+    return true;
+}
+
 bool page_add(struct page *page, struct slice key, size_t value_bytes, page_members_fn *put_members,
               const void *item)
 {
@@ -63,11 +74,8 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
         page->place.passed++;
         return page_pass(page, key, 1);
     }
-    if (page->count == page->limit || page_is_late(page) ||
-        (page->count > 0 && out->len + key.len + value_bytes > PAGE_BYTES)) {
-        page->has_more = true;
+    if (!page_admit(page, key.len + value_bytes))
         return false;
-    }
     if (put_members == NULL) {
         json_put_string(out, NULL, key);
     } else {
@@ -77,7 +85,6 @@ bool page_add(struct page *page, struct slice key, size_t value_bytes, page_memb
         json_close_object(out);
     }
     page_note_last(page, key);
-    page->count++;
     page->error = out->error;
     return page->error == 0;
 }
@@ -180,17 +187,28 @@ void page_resume(struct page *page, const struct page_place *place)
     page->range.after = slice_of(place->last, place->last_len);
 }
 
-bool page_begin(struct page *page, struct request *request)
+static void page_open(struct page *page, struct request *request)
 {
     const uint64_t now_ns = clock_boot_ns();
     *page = (struct page){
         .out = request_answer(request), .until_ns = now_ns + STEP_NS, .late_ns = now_ns + PAGE_NS};
+    json_begin(page->out);
+    json_open_array(page->out, "data");
+}
+
+bool page_begin_unkeyed(struct page *page, struct request *request)
+{
+    page_open(page, request);
+    return page_take_limit(page, request);
+}
+
+bool page_begin(struct page *page, struct request *request)
+{
+    page_open(page, request);
     if (!page_take_query(page, request))
         return false;
     if (request->steps > 0)
         page_resume(page, &page_places(request)[request->steps % 2]);
-    json_begin(page->out);
-    json_open_array(page->out, "data");
     return true;
 }
 

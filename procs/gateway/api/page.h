@@ -30,6 +30,7 @@ struct page {
     uint64_t late_ns;  /* boot time: a page ends that has LIMIT_SCAN_ITEMS items or more */
     struct page_place place;
     uint64_t seen, unlisted, count; /* since the last look at the clock; see above; items */
+    size_t left_out_bytes;          /* of a value that is not in `out` (long_answer.h) */
     bool has_more, is_unfinished;
     int error;
 };
@@ -65,5 +66,14 @@ bool page_on_gone(struct slice key, void *arg);
 
 /* Builds the answer of a walk that came to error, or asks for its next step. 0, E_IO, E_CORRUPT. */
 int page_end(struct page *page, struct request *request, int error);
+
+/* ---- a list whose items have no keys: the caller walks it, and writes each item ---- */
+
+bool page_begin_unkeyed(struct page *page, struct request *request); /* takes only "limit" */
+
+/* Counts an item of about this size. False: it belongs to the next page. */
+bool page_admit(struct page *page, size_t bytes);
+
+void page_note_last(struct page *page, struct slice key); /* the text of "next" */
 
 #endif

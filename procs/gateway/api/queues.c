@@ -1,12 +1,12 @@
-/* queues.c - queues: first in, first out, each item to one pop; and the leases of jobs. */
-#include <inttypes.h>
-#include <stdio.h>
+/* queues.c - queues: first in, first out, each item to one pop. */
+#include "procs/gateway/api/queues.h"
 
 #include "base/bytes.h"
 #include "base/error.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
 #include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/leases.h"
 #include "procs/gateway/api/page.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/delivery.h"
@@ -15,169 +15,237 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
-#define LEASES_INDEX_BYTES 8
-#define LEASES_ID_PARTS 3
-#define LEASES_ID_TEXT_BYTES 64
-
-/* Writes "18-42-1": the queue, the number of the item, and how often it was handed out. */
-static void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
-{
-    char text[LEASES_ID_TEXT_BYTES];
-    snprintf(text, sizeof(text), "%" PRIu64 "-%" PRIu64 "-%" PRIu32, id->queue, id->number,
-             id->hand);
-    json_put_text(out, name, text);
-}
+#define QUEUES_COUNTS_BYTES 24 /* of the detail of QUEUE_LENGTH: all of it below level 3 */
 
 /* ---- reads ----------------------------------------------------------------------------------- */
 
-/* The queue that the query names; with *found false there is an answer already. */
-static int call_queues_find(struct request *request, struct map *map, MDB_txn *txn,
-                            struct slice *key, struct queue_view *queue, bool *found)
+int queues_find(struct request *request, struct map *map, MDB_txn *txn, struct queue_view *queue,
+                bool *found)
 {
+    struct slice key;
     *found = false;
-    if (!params_query_key(request, "key", key))
+    if (!params_query_key(request, "key", &key))
         return 0;
-    int error = queue_get(txn, map_database(map, MAP_QUEUES), &request->who.scope, *key, queue);
+    int error = queue_get(txn, map_database(map, MAP_QUEUES), &request->who.scope, key, queue);
     *found = error == 0;
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    request_refuse_about(request, REPLY_QUEUE_NOT_FOUND, "queue '", *key, "' does not exist");
+    queues_refuse_missing(request, key);
     return 0;
 }
 
-/* What the answers say of a queue, after its name. */
-static void queues_describe(struct buf *out, const struct queue_view *queue)
+void queues_refuse_missing(struct request *request, struct slice key)
 {
-    json_put_uint(out, "length", queue->tail - queue->head);
-    json_put_uint(out, "leased", queue->leased);
-    json_put_uint(out, "delayed", queue->delayed);
+    request_refuse_about(request, REPLY_QUEUE_NOT_FOUND, "queue '", key, "' does not exist");
+}
+
+uint64_t queues_item_version(const struct queue_item *item)
+{
+    return item->index << 32 ^ item->number;
+}
+
+int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
+                   const struct queue_view *queue, struct queues_state *out)
+{
+    uint64_t since_ms;
+    *out = (struct queues_state){.ready = queue->tail - queue->head,
+                                 .leased = queue->leased,
+                                 .delayed = queue->delayed,
+                                 .is_paused = queue->is_paused};
+    if (board_level(board) < JOB_ID_LEVEL || !board_has_cluster_time(board))
+        return 0;
+    int error = queue_ready_since(map, txn, queue, &since_ms);
+    if (error != 0)
+        return error;
+    const uint64_t now_ms = board_cluster_time_ms(board);
+    out->knows_oldest = since_ms != 0 || out->ready == 0;
+    out->oldest_ms = since_ms != 0 && since_ms < now_ms ? now_ms - since_ms : 0;
+    return 0;
+}
+
+int queues_count_dead(struct map *map, MDB_txn *txn, const struct scope *scope,
+                      const struct queue_view *queue, uint64_t *out)
+{
+    struct queue_view dead;
+    int error = queue_get(txn, map_database(map, MAP_QUEUES), scope,
+                          slice_of(queue->dead, queue->dead_len), &dead);
+    *out = error == 0 ? dead.tail - dead.head : 0;
+    return error == E_QUEUE_NOT_FOUND ? 0 : error;
+}
+
+static void queues_put_state(struct buf *out, const struct queues_state *state)
+{
+    json_put_uint(out, "length", state->ready);
+    json_put_uint(out, "leased", state->leased);
+    json_put_uint(out, "delayed", state->delayed);
+    if (state->knows_oldest)
+        json_put_seconds(out, "oldest", state->oldest_ms);
+    json_put_bool(out, "paused", state->is_paused);
 }
 
 static void queues_answer_length(struct request *request, struct slice key,
-                                 const struct queue_view *queue)
+                                 const struct queues_state *state)
 {
     struct buf *out = request_answer(request);
     json_begin(out);
     json_put_string(out, "key", key);
-    queues_describe(out, queue);
+    queues_put_state(out, state);
     json_end(out);
     request_reply(request);
 }
 
 int call_queues_length(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct slice key;
     struct queue_view queue;
+    struct queues_state state;
     bool found;
-    int error = call_queues_find(request, map, txn, &key, &queue, &found);
-    if (found)
-        queues_answer_length(request, key, &queue);
+    int error = queues_find(request, map, txn, &queue, &found);
+    if (!found)
+        return error;
+    error = queues_measure(request->shared->board, map, txn, &queue, &state);
+    if (error == 0)
+        queues_answer_length(request, queue.key, &state);
     return error;
 }
 
 void call_queues_measured(struct request *request, const struct inflight_outcome *outcome)
 {
     const uint8_t *numbers = outcome->detail.data;
-    const struct queue_view queue = {.tail = bytes_get_u64(numbers),
-                                     .leased = bytes_get_u64(numbers + sizeof(uint64_t)),
-                                     .delayed = bytes_get_u64(numbers + 2 * sizeof(uint64_t))};
-    queues_answer_length(request, request->write.key, &queue);
+    struct queues_state state = {.ready = bytes_get_u64(numbers),
+                                 .leased = bytes_get_u64(numbers + sizeof(uint64_t)),
+                                 .delayed = bytes_get_u64(numbers + 2 * sizeof(uint64_t)),
+                                 .knows_oldest = outcome->detail.len > QUEUES_COUNTS_BYTES};
+    if (state.knows_oldest) {
+        state.oldest_ms = bytes_get_u64(numbers + QUEUES_COUNTS_BYTES);
+        state.is_paused = numbers[QUEUES_COUNTS_BYTES + sizeof(uint64_t)] != 0;
+    }
+    queues_answer_length(request, request->write.key, &state);
 }
 
 struct queues_list {
     struct page page;
-    const struct identity *who;
+    const struct request *request;
+    struct map *map;
     MDB_txn *txn;
-    MDB_dbi queues;
 };
 
 struct queues_listed {
     const struct queue_view *queue;
-    struct slice dead_name; /* empty: there is none, or the token may not read it */
-    struct queue_view dead;
+    struct queues_state state;
+    struct slice dead; /* empty: there is none, or the token may not read it */
+    uint64_t dead_length;
 };
 
 static void queues_put_members(struct buf *out, const void *item)
 {
     const struct queues_listed *listed = item;
     const struct queue_view *queue = listed->queue;
-    queues_describe(out, queue);
+    queues_put_state(out, &listed->state);
     if (queue->lease_ms > 0)
         json_put_seconds(out, "lease", queue->lease_ms);
     if (queue->max_attempts > 0)
         json_put_uint(out, "max_attempts", queue->max_attempts);
-    if (listed->dead_name.len == 0)
+    if (listed->dead.len == 0)
         return;
-    json_put_string(out, "dead", listed->dead_name);
-    json_put_uint(out, "dead_length", listed->dead.tail - listed->dead.head);
+    json_put_string(out, "dead", listed->dead);
+    json_put_uint(out, "dead_length", listed->dead_length);
 }
 
 static bool queues_list_one(struct slice key, const struct queue_view *queue, void *arg)
 {
     struct queues_list *list = arg;
-    struct queues_listed listed = {.queue = queue};
+    const struct identity *who = &list->request->who;
     const struct slice dead = slice_of(queue->dead, queue->dead_len);
-    if (dead.len > 0 && slice_begins_with(dead, auth_prefix(list->who))) {
-        int error = queue_get(list->txn, list->queues, &list->who->scope, dead, &listed.dead);
-        list->page.error = error == E_QUEUE_NOT_FOUND ? 0 : error;
-        listed.dead_name = dead;
+    struct queues_listed listed = {.queue = queue};
+    int error =
+        queues_measure(list->request->shared->board, list->map, list->txn, queue, &listed.state);
+    if (error == 0 && dead.len > 0 && slice_begins_with(dead, auth_prefix(who))) {
+        error = queues_count_dead(list->map, list->txn, &who->scope, queue, &listed.dead_length);
+        listed.dead = dead;
     }
-    return list->page.error == 0 && page_add(&list->page, key, 0, queues_put_members, &listed);
+    list->page.error = error;
+    return error == 0 && page_add(&list->page, key, 0, queues_put_members, &listed);
 }
 
 int call_queues_list(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct queues_list list = {
-        .who = &request->who, .txn = txn, .queues = map_database(map, MAP_QUEUES)};
+    struct queues_list list = {.request = request, .map = map, .txn = txn};
     if (!page_begin(&list.page, request))
         return 0;
-    int error = queue_scan(txn, list.queues, &request->who.scope, list.page.range.prefix,
-                           list.page.range.after, queues_list_one, &list);
+    int error = queue_scan(txn, map_database(map, MAP_QUEUES), &request->who.scope,
+                           list.page.range.prefix, list.page.range.after, queues_list_one, &list);
     return page_end(&list.page, request, error);
 }
 
-static void queues_answer_item(struct request *request, struct slice key,
-                               const struct value_view *item)
+static void queues_answer_item(struct request *request, struct slice key, struct slice value,
+                               uint64_t version)
 {
     struct buf *out = request_answer(request);
     json_begin(out);
     json_put_string(out, "key", key);
-    if (!request_put_read(request, out, "value", item->data, item->index))
+    if (!request_put_read(request, out, "value", value, version))
         return;
     json_end(out);
     request_reply(request);
 }
 
+static bool queues_take_first(const struct queue_job *job, void *arg)
+{
+    *(struct queue_item *)arg = job->item;
+    return false;
+}
+
 int call_queues_peek(struct request *request, struct map *map, MDB_txn *txn)
 {
-    struct slice key;
     struct queue_view queue;
-    struct value_view item;
+    struct queue_place place = {0};
+    struct queue_item first;
     bool found;
-    int error = call_queues_find(request, map, txn, &key, &queue, &found);
+    int error = queues_find(request, map, txn, &queue, &found);
     if (!found)
         return error;
-    error = queue_peek(txn, map_database(map, MAP_ITEMS), &queue, &item);
-    if (error == 0)
-        queues_answer_item(request, key, &item);
-    else if (error == E_QUEUE_EMPTY)
-        request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", key, "' is empty");
-    return error == E_QUEUE_EMPTY ? 0 : error;
+    error =
+        queue_scan_items(map, txn, &queue, QUEUE_READY, &place, queues_take_first, &first, &found);
+    if (error != 0)
+        return error;
+    if (found && !queue.is_paused)
+        queues_answer_item(request, queue.key, first.data, queues_item_version(&first));
+    else
+        request_refuse_about(request, REPLY_QUEUE_EMPTY, "queue '", queue.key,
+                             queue.is_paused ? "' is paused" : "' is empty");
+    return 0;
 }
 
 void call_queues_peeked(struct request *request, const struct inflight_outcome *outcome)
 {
-    struct value_view item;
-    item.index = values_split_result(outcome->detail, &item.data);
-    queues_answer_item(request, request->write.key, &item);
+    struct slice value;
+    const uint64_t index = values_split_result(outcome->detail, &value);
+    queues_answer_item(request, request->write.key, value, index);
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
 
+/* "paused" and "create" */
+static bool queues_take_flags(struct request *request, struct command *command)
+{
+    const struct body_value *body = params_object(request);
+    bool is_paused, creates = true;
+    if (body_find(body, "paused") != NULL) {
+        if (!params_bool(request, body, "paused", &is_paused))
+            return false;
+        command->pause = is_paused ? COMMAND_PAUSE : COMMAND_RESUME;
+    }
+    if (body_find(body, "create") != NULL && !params_bool(request, body, "create", &creates))
+        return false;
+    command->must_exist = !creates;
+    return true;
+}
+
+/* It takes the oldest command that can say all of it, so that it works at the lowest level. */
 void call_queues_new(struct request *request)
 {
     struct command command;
-    if (!write_take(request, &command))
+    if (!write_take(request, &command) || !queues_take_flags(request, &command))
         return;
     bool is_limited = command.max_attempts > 0 && command.max_attempts != QUEUE_ATTEMPTS_KEPT;
     if (is_limited && command.dead.len == 0) {
@@ -189,8 +257,10 @@ void call_queues_new(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'dead' must be another queue than 'key'");
         return;
     }
-    if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
-        command.dead.len > 0)
+    if (command.pause != COMMAND_PAUSE_KEPT || command.must_exist)
+        command.operation = COMMAND_QUEUE_CONFIGURE;
+    else if (command.lease_ms != QUEUE_LEASE_KEPT || command.max_attempts != QUEUE_ATTEMPTS_KEPT ||
+             command.dead.len > 0)
         command.operation = COMMAND_QUEUE_SET;
     write_propose(request, &command);
 }
@@ -203,6 +273,28 @@ void call_queues_push(struct request *request)
     if (command.delay_ms > 0)
         command.operation = COMMAND_QUEUE_DELAY;
     write_propose(request, &command);
+}
+
+void queues_put_job(struct buf *out, const struct job_id *job)
+{
+    char text[JOB_ID_TEXT_BYTES];
+    if (job->queue == 0)
+        return;
+    job_id_format(text, job);
+    json_put_text(out, "job", text);
+}
+
+void call_queues_pushed(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct job_id job;
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    json_put_string(out, "key", request->write.key);
+    json_put_raw(out, "new_length", pushed_split(outcome->detail, &job));
+    queues_put_job(out, &job);
+    write_say_index(request, out, outcome->index);
+    json_end(out);
+    request_reply(request);
 }
 
 /* Clients that know no leases get one from a queue that has them, so QUEUE_POP is only for clusters
@@ -232,6 +324,7 @@ static void queues_say_item(const struct request *request, struct buf *out,
     if (item->lease_ms == 0)
         return;
     leases_put_id(out, "id", &item->id);
+    queues_put_job(out, &item->job);
     json_put_uint(out, "attempt", item->attempt);
     json_put_seconds(out, "lease", item->lease_ms);
 }
@@ -272,115 +365,6 @@ void call_queues_popped(struct request *request, const struct inflight_outcome *
         queues_say_item(request, out, &item, outcome->index);
     if (request->write.is_list)
         queues_say_items(request, out, outcome);
-    json_end(out);
-    request_reply(request);
-}
-
-/* ---- jobs: ack, nack and extend -------------------------------------------------------------- */
-
-static bool leases_parse(struct slice text, struct lease_id *out)
-{
-    uint64_t parts[LEASES_ID_PARTS];
-    for (unsigned i = 0; i < LEASES_ID_PARTS; i++) {
-        const char *end = text.len > 0 ? memchr(text.data, '-', text.len) : NULL;
-        size_t len = end != NULL ? (size_t)(end - (const char *)text.data) : text.len;
-        if ((end == NULL) != (i + 1 == LEASES_ID_PARTS) ||
-            !params_parse_number(slice_of(text.data, len), &parts[i]))
-            return false;
-        if (end != NULL)
-            text = slice_of(end + 1, text.len - len - 1);
-    }
-    *out = (struct lease_id){parts[0], parts[1], (uint32_t)parts[2]};
-    return parts[2] >= 1 && parts[2] <= UINT32_MAX;
-}
-
-static bool leases_take_one(struct request *request, const struct body_value *value, uint8_t *out)
-{
-    struct lease_id id;
-    struct slice text;
-    if (body_text(value, &text) && leases_parse(text, &id)) {
-        lease_id_put(out, &id);
-        return true;
-    }
-    request_refuse(request, REPLY_BAD_REQUEST, "'id' must be the id that a pop returned");
-    return false;
-}
-
-/* The body has "id", or for an ack "ids". An ack only deletes. Other commands move items, and may
- * give them to waiting pops, so an entry with many large ones would be more than the workers can
- * apply at once. */
-static bool leases_take(struct request *request, struct slice *out)
-{
-    const struct body_value *body = params_object(request);
-    const struct body_value *one = body_find(body, "id"), *all = body_find(body, "ids");
-    unsigned count = all != NULL ? body_count(all) : 1;
-    if (one == NULL && request->route->command != COMMAND_QUEUE_ACK) {
-        request_refuse(request, REPLY_BAD_REQUEST, "send the id that a pop returned as 'id'");
-        return false;
-    }
-    if ((one != NULL) == (all != NULL) || (all != NULL && !body_is(all, BODY_ARRAY)) ||
-        count == 0) {
-        request_refuse(request, REPLY_BAD_REQUEST,
-                       "send the id that a pop returned as 'id', or a list of them as 'ids'");
-        return false;
-    }
-    if (count > LIMIT_BATCH_ITEMS) {
-        request_refuse(request, REPLY_BATCH_TOO_LARGE, "'ids' has more than 1000 items");
-        return false;
-    }
-    uint8_t *ids = h2o_mem_alloc_pool(&request->http->pool, (size_t)count * LEASE_ID_BYTES);
-    const struct body_value *value = all != NULL ? body_first(all) : one;
-    for (unsigned i = 0; i < count; i++, value = body_next(value)) {
-        if (!leases_take_one(request, value, ids + (size_t)i * LEASE_ID_BYTES))
-            return false;
-    }
-    request->write.is_list = all != NULL;
-    request->write.items = count;
-    *out = slice_of(ids, (size_t)count * LEASE_ID_BYTES);
-    return true;
-}
-
-void call_queues_settle(struct request *request)
-{
-    struct command command;
-    if (write_take(request, &command) && leases_take(request, &command.leases))
-        write_propose(request, &command);
-}
-
-void call_queues_nack(struct request *request)
-{
-    struct command command;
-    bool counts = true;
-    if (!write_take(request, &command) || !leases_take(request, &command.leases))
-        return;
-    const struct body_value *body = params_object(request);
-    if (body_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
-        return;
-    if (!counts)
-        command.operation = COMMAND_QUEUE_NACK_REFUND;
-    write_propose(request, &command);
-}
-
-void call_queues_settled(struct request *request, const struct inflight_outcome *outcome)
-{
-    const uint8_t *lost = (const uint8_t *)outcome->detail.data + LEASES_INDEX_BYTES;
-    const uint8_t *end = (const uint8_t *)outcome->detail.data + outcome->detail.len;
-    bool is_list = request->write.is_list;
-    if (!is_list && lost < end) {
-        request_refuse_outcome(request, E_LEASE_LOST);
-        return;
-    }
-    struct buf *out = request_answer(request);
-    json_begin(out);
-    write_say_index(request, out, bytes_get_u64(outcome->detail.data));
-    if (is_list) {
-        json_open_array(out, "lost");
-        for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
-            const struct lease_id id = lease_id_get(at);
-            leases_put_id(out, NULL, &id);
-        }
-        json_close_array(out);
-    }
     json_end(out);
     request_reply(request);
 }

@@ -406,8 +406,9 @@ static bool transactions_add(struct transaction *transaction, struct request *ca
     const unsigned slot = PROC_WORKER_SLOT(route->worker);
     transaction->items += call->write.items;
     if (transaction->items > TRANSACTIONS_ITEMS) {
-        request_refuse(call, REPLY_BATCH_TOO_LARGE,
-                       "the batches, ids and pops of the transaction have more than 5000 items");
+        request_refuse(
+            call, REPLY_BATCH_TOO_LARGE,
+            "the batches, ids, jobs and pops of the transaction have more than 5000 items");
         return false;
     }
     /* Only events can outgrow the body: text that arrives in base64 is stored with escapes. */

@@ -256,6 +256,13 @@ enum reply_error reply_of_outcome(int error, const char **message)
     case E_QUEUE_NOT_FOUND:
         *message = "no such queue";
         return REPLY_QUEUE_NOT_FOUND;
+    case E_NO_ORIGIN:
+        *message = "a job has no 'from', so name its target with 'to'; nothing was moved";
+        return REPLY_QUEUE_NOT_FOUND;
+    case E_OUTSIDE_PREFIX:
+        *message = "a target, or a 'dead' queue after it, is outside the prefix of this API key; "
+                   "nothing was moved";
+        return REPLY_FORBIDDEN;
     case E_QUEUE_EMPTY:
         *message = "the queue is empty";
         return REPLY_QUEUE_EMPTY;
@@ -263,11 +270,11 @@ enum reply_error reply_of_outcome(int error, const char **message)
         *message = "the lock was released, or its time to live is over";
         return REPLY_LOCK_LOST;
     case E_LEASE_LOST:
-        *message = "this queue has no such lease: its item was acknowledged, handed out again "
-                   "or moved";
+        *message = "this queue has no such lease: its item was acknowledged, handed out again, "
+                   "moved or removed";
         return REPLY_LEASE_LOST;
     case E_TRANSACTION_TOO_LARGE:
-        *message = "the transaction returns or moves too much stored data, so split it; "
+        *message = "the request returns or moves too much stored data, so split it; "
                    "nothing was written";
         return REPLY_PAYLOAD_TOO_LARGE;
     case E_VALUE_TOO_LARGE:

@@ -449,6 +449,18 @@ bool params_parse_number(struct slice text, uint64_t *out)
     return true;
 }
 
+bool params_parse_numbers(struct slice text, uint64_t *out, unsigned count)
+{
+    for (unsigned i = 0; i + 1 < count; i++) {
+        const char *end = text.len > 0 ? memchr(text.data, '-', text.len) : NULL;
+        if (end == NULL || !params_parse_number(
+                               slice_cut(&text, (size_t)(end - (const char *)text.data)), &out[i]))
+            return false;
+        slice_cut(&text, 1);
+    }
+    return params_parse_number(text, &out[count - 1]);
+}
+
 bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,
                    uint64_t high, uint64_t *out)
 {

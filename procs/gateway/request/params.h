@@ -104,6 +104,7 @@ bool params_bool(struct request *request, const struct body_value *object, const
                  bool *out);
 
 bool params_parse_number(struct slice text, uint64_t *out); /* decimal; refuses nothing by itself */
+bool params_parse_numbers(struct slice text, uint64_t *out, unsigned count); /* as "18-42-1" */
 
 /* A number of the query within [low, high]; otherwise when it is not there. */
 bool params_number(struct request *request, const char *name, uint64_t otherwise, uint64_t low,

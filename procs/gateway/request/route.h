@@ -99,7 +99,7 @@ struct write_answer_field {
 #define WRITE_ENCODING_FIELD "encoding" /* "base64", beside a WRITE_VALUE */
 #define WRITE_FIELDS_MAX 8              /* with the NULL at the end */
 
-#define ROUTE_NAMES_MAX 6 /* with the NULL at the end */
+#define ROUTE_NAMES_MAX 8 /* with the NULL at the end */
 #define ROUTE_UNLIMITED (-1)
 
 struct route_conditions { /* that a write takes (api/checks.h) */
@@ -137,7 +137,8 @@ struct route {
     struct write_answer_field says[WRITE_FIELDS_MAX];
     /* Builds the answer to a write that was applied. NULL: write_answer. */
     route_outcome_fn *applied;
-    /* Builds the answer to E_CONFLICT, E_KEY_MISSING and E_QUEUE_EMPTY. NULL: the general one. */
+    /* Builds the answer to E_CONFLICT, E_KEY_MISSING, E_QUEUE_EMPTY and E_QUEUE_NOT_FOUND. NULL:
+     * the general one. */
     route_outcome_fn *refused;
     struct {
         enum reply_error reason;

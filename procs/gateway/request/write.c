@@ -1,6 +1,5 @@
 /* write.c - fills a command from the fields of a row, proposes it, and answers its outcome. */
 #include "procs/gateway/request/write.h"
-#include "ipc/popped.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -293,7 +292,7 @@ void write_answer(struct request *request, const struct inflight_outcome *outcom
         else if (field->says == WRITE_SAYS_KEY)
             json_put_string(out, field->name, request->write.key);
         else if (field->says == WRITE_SAYS_NUMBER)
-            json_put_raw(out, field->name, pushed_split(outcome->detail, &(struct job_id){0}));
+            json_put_raw(out, field->name, outcome->detail);
         else
             json_put_value(out, field->name, outcome->detail);
     }
@@ -321,7 +320,7 @@ void write_show_outcome(struct request *request, const struct inflight_outcome *
         write_refuse_quota(request, outcome->detail);
     else if (request->route->refused != NULL &&
              (outcome->error == E_CONFLICT || outcome->error == E_KEY_MISSING ||
-              outcome->error == E_QUEUE_EMPTY))
+              outcome->error == E_QUEUE_EMPTY || outcome->error == E_QUEUE_NOT_FOUND))
         request->route->refused(request, outcome);
     else
         request_refuse_outcome(request, outcome->error);

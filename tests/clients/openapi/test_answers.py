@@ -26,6 +26,7 @@ CALLS = sorted({*routes.calls(), ("HEAD", "/blobs/{key}")})
 JOINS = [("POST", "/admin/cluster/join"), ("GET", "/join")]
 # The calls that never get 200. A cluster of one cannot lose a member.
 BEST = {"/admin/cluster/remove": 409, "/events/subscribe": 101}
+SETTLE = ("/queue/ack", "/queue/nack", "/queue/extend")
 UPGRADE = {
     "Connection": "Upgrade",
     "Upgrade": "websocket",
@@ -113,7 +114,11 @@ def fill(tenant, path):
         "lock": "k",
         "fence": done["results"][0]["fence"],
         "id": done["results"][-1]["id"],
+        "job": done["results"][-1]["job"],
+        "jobs": [done["results"][-1]["job"]],
     }
+    if path == "/queue/move":
+        return known | {"to": "dead"}
     if path.startswith("/admin/cluster"):
         return {"id": tenant.node.id}
     if path.startswith(("/admin", "/alias")):
@@ -131,7 +136,7 @@ def aim(case, known):
         return part | {name: known[name] for name in known if name in part or name in needed}
 
     # These calls need one of two fields, so their schemas require neither.
-    needs_id = case.path in ("/queue/ack", "/admin/api/revoke", "/admin/api/delete")
+    needs_id = case.path in (*SETTLE, "/admin/api/revoke", "/admin/api/delete")
     needs_prefix = case.path == "/watch" and "key" not in case.query
     return case.operation.Case(
         path_parameters=aimed(case.path_parameters),
@@ -225,7 +230,8 @@ def test_every_call_of_a_transaction_has_a_result(described, shared):
     """Generated transactions seldom succeed, because one refused call stops them."""
     samples = {"value": "1", "new_value": "1", "delta": 1, "lease": 1, "topic": "t", "data": 1}
     samples |= {"keys": ["k"], "items": [{"key": "k", "value": ""}]}
-    chosen = {"/queue/ack": {"id"}, "/check": {"lock", "fence"}}
+    chosen = {"/queue/move": {"to"}, "/check": {"lock", "fence"}}
+    chosen |= {path: {"id"} for path in SETTLE}
     for path, call in openapi.transaction_calls(described.document).items():
         needed = openapi.required(call) | chosen.get(path, set())
         with Tenant(shared) as fresh:

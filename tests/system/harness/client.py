@@ -8,6 +8,7 @@ import json
 import ssl
 import urllib.parse
 
+NO_JOB = "j100001"  # well-formed, but no item has it
 BASE = "/db/api/v1"
 
 

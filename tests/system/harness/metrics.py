@@ -10,14 +10,15 @@ from .client import expect
 
 NAME = re.compile(r"insi_[a-z][a-z0-9_]*")
 SAMPLE = re.compile(r"([a-z0-9_]+)(?:\{(.*)\})? (\S+)")
-LABEL = re.compile(r'([a-z]+)="([^"\\\n]*)"(?:,|$)')
+LABEL = re.compile(r'([a-z]+)="((?:[^"\\\n]|\\[\\"n])*)"(?:,|$)')
+ESCAPE = re.compile(r"\\(.)")
 TYPES = ("counter", "gauge", "histogram")
 
 
 def labels_of(text):
     found = LABEL.findall(text or "")
     assert ",".join(f'{name}="{value}"' for name, value in found) == (text or ""), text
-    return dict(found)
+    return {name: ESCAPE.sub(lambda one: one[1].replace("n", "\n"), value) for name, value in found}
 
 
 class Metrics:
@@ -26,9 +27,9 @@ class Metrics:
 
     def __init__(self, text):
         self.families, self.samples = {}, collections.defaultdict(list)
-        family = None
+        self.series, family = set(), None
         assert text.endswith("\n")
-        for line in text.splitlines():
+        for line in text.removesuffix("\n").split("\n"):  # labels may hold other line breaks
             if line.startswith("# HELP "):
                 family, help_text = line.removeprefix("# HELP ").split(" ", 1)
                 assert NAME.fullmatch(family) and family not in self.families, line
@@ -52,7 +53,9 @@ class Metrics:
             f"{family}_count",
         )
         assert name == family or is_part, line
-        assert all(labels != other for other, _ in self.samples[name]), f"twice: {line}"
+        series = (name, frozenset(labels.items()))
+        assert series not in self.series, f"twice: {line}"
+        self.series.add(series)
         self.samples[name].append((labels, value))
 
     def check_histograms(self):

@@ -2,7 +2,7 @@
 
 from contextlib import closing
 
-from harness.client import expect
+from harness.client import NO_JOB, expect
 from harness.wait import until
 
 OF_LEVEL_3 = [
@@ -13,6 +13,13 @@ OF_LEVEL_3 = [
     ("/cache/touch", {"key": "k"}, {}),
     ("/delete/prefix", {"prefix": "none"}, {}),
     ("/delete/prefix", {"prefix": "none", "of": "cache"}, {}),
+    ("/queue/new", {"key": "idle", "paused": False}, {}),
+    ("/queue/new", {"key": "idle", "create": False}, {}),
+    ("/queue/nack", {"key": "idle", "ids": ["1-1-1"]}, {}),
+    ("/queue/extend", {"key": "idle", "ids": ["1-1-1"], "lease": 1}, {}),
+    ("/queue/move", {"key": "idle"}, {}),
+    ("/queue/remove", {"key": "idle", "jobs": [NO_JOB]}, {}),
+    ("/queue/purge", {"key": "idle"}, {}),
     ("/bump", {"key": "m", "value": 1, "exact": True, "exists": False}, {}),
     ("/transaction", {"do": [{"call": "/atomic/new", "key": "m", "value": 1}]}, {}),
     ("/transaction", {"do": [{"call": "/delete", "key": "none", "exists": False}] * 501}, {}),
@@ -23,6 +30,7 @@ def test_level_2_holds_or_refuses_each_condition(make_old):
     upgrade = make_old(new=1, level=2)
     with closing(upgrade.nodes[0].client(upgrade.cluster.create_key("conditions"))) as client:
         held = {"lock": "l", "fence": client.acquire("l", ttl=600).json["fence"]}
+        expect(client.queue_new("idle"), 200)
         for path in ("/set", "/cache/set"):
             body = {"key": "k", "value": "3", "exists": False} | held
             expect(client.post(path, body, "once"), 200)
@@ -42,10 +50,12 @@ def test_level_2_holds_or_refuses_each_condition(make_old):
         for path in ("/cas", "/cache/cas", "/delete"):
             assert expect(client.post(path, swap), 409).json["reason"] == "differs"
         client.queue_new("q")
-        client.push("q", "x")
+        assert "job" not in expect(client.push("q", "x"), 200).json
         lease = client.pop("q", lease=0.01).json["id"]
         until(lambda: client.queue_length("q").json["length"], "the lease ends")
-        expect(client.nack("q", lease, delay=600), 200)
+        expect(client.nack("q", lease, delay=600, error="is left out"), 200)
+        assert client.queue_items("q").data == [{"value": "x", "bytes": 1, "attempts": 1}]
+        assert "oldest" not in client.queue_length("q").json
         expect(client.nack("q", lease, counts=False), 503, "UPGRADE_PENDING")
         upgrade.cluster.wait_equal()
 

@@ -89,7 +89,43 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Queue items of INSI failed too often"
-          description: "They wait in a queue for dead items. docs/guide/jobs.md says what to do with them."
+          description: "They wait in a queue for dead letters. See \"Dead letters\" in docs/operations/runbook.md."
+
+      # Every node reports every queue, and one that is cut off reports old numbers. So these two go
+      # by the leader.
+      - alert: InsiDeadLetters
+        expr: >-
+          max by (job, scope, dead) (
+            insi_queue_dead_letters > 0 and on (job, instance) insi_raft_is_leader == 1
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The queue {{ $labels.dead }} of INSI holds {{ $value }} dead letters"
+          description: "Its scope is {{ $labels.scope }}. See \"Dead letters\" in docs/operations/runbook.md."
+
+      # A backlog alone is no alarm. Consumers are at work if, in the last ten minutes, one held a
+      # lease, the queue got shorter, or a younger item became the first. Nobody is expected at a
+      # paused queue, or at one for dead letters.
+      - alert: InsiQueueStalled
+        expr: >-
+          max by (job, scope, queue) (
+            (insi_queue_oldest_seconds > 600 and on (job, instance) insi_raft_is_leader == 1)
+            unless ignoring (state) max_over_time(insi_queue_items{state="leased"}[10m]) > 0
+            unless ignoring (state) resets(insi_queue_items{state="ready"}[10m]) > 0
+            unless delta(insi_queue_oldest_seconds[10m]) < 540
+            unless max_over_time(insi_queue_paused[10m]) == 1
+          )
+          unless on (job, scope, queue) label_replace(
+            max by (job, scope, dead) (insi_queue_dead_letters), "queue", "$1", "dead", "(?s)(.*)"
+          )
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Nobody works on the queue {{ $labels.queue }} of INSI"
+          description: >-
+            Its first item has waited for {{ $value | humanizeDuration }}. Its scope is
+            {{ $labels.scope }}. See "Nobody works on a queue" in docs/operations/runbook.md.
 
       - alert: InsiSubscribersAtLimit
         expr: insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit

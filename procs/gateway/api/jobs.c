@@ -1,0 +1,260 @@
+/* jobs.c - lists, moves and removes the items of a queue, whoever holds them. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/api/page.h"
+#include "procs/gateway/api/queues.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/long_answer.h"
+#include "procs/gateway/request/params.h"
+
+#define JOBS_NEXT_PARTS 3 /* "next" is the state, and the two numbers of a queue_place */
+#define JOBS_NEXT_TEXT_BYTES 64
+
+static const char *const jobs_states[] = {
+    [QUEUE_READY] = "ready", [QUEUE_LEASED] = "leased", [QUEUE_DELAYED] = "delayed"};
+
+/* ---- GET /queue/items ------------------------------------------------------------------------ */
+
+struct jobs_list {
+    struct page page;
+    struct request *request;
+    enum queue_state state;
+    struct queue_place place;
+    struct job_id only; /* .queue is 0 unless the query has "job" */
+    uint64_t max_bytes;
+    uint64_t now_ms;
+    bool has_value; /* the first value of the page was written */
+};
+
+static bool jobs_take_state(struct request *request, enum queue_state *out)
+{
+    struct slice text;
+    *out = QUEUE_READY;
+    if (!query_find(&request->query, "state", &text))
+        return true;
+    for (; *out <= QUEUE_DELAYED; ++*out) {
+        if (slice_equal(text, slice_text(jobs_states[*out])))
+            return true;
+    }
+    request_refuse(request, REPLY_BAD_REQUEST, "'state' must be 'ready', 'leased' or 'delayed'");
+    return false;
+}
+
+static bool jobs_take_after(struct request *request, enum queue_state state,
+                            struct queue_place *out)
+{
+    uint64_t parts[JOBS_NEXT_PARTS];
+    struct slice text;
+    if (!query_find(&request->query, "after", &text) || text.len == 0)
+        return true;
+    if (params_parse_numbers(text, parts, JOBS_NEXT_PARTS) && parts[0] == state) {
+        *out = (struct queue_place){parts[1], parts[2]};
+        return true;
+    }
+    request_refuse(request, REPLY_BAD_REQUEST,
+                   "'after' must be the 'next' of a page with the same 'state'");
+    return false;
+}
+
+static bool jobs_take_only(struct request *request, struct job_id *out)
+{
+    struct slice text, other;
+    if (!query_find(&request->query, "job", &text))
+        return true;
+    if (query_find(&request->query, "state", &other) ||
+        query_find(&request->query, "after", &other))
+        request_refuse(request, REPLY_BAD_REQUEST, "use 'job' without 'state' and 'after'");
+    else if (!job_id_parse(text, out))
+        request_refuse(request, REPLY_BAD_REQUEST, "'job' must be the 'job' of an item");
+    else
+        return true;
+    return false;
+}
+
+static bool jobs_take_query(struct jobs_list *list, struct request *request)
+{
+    struct slice unused;
+    list->page.with_values = true;
+    return jobs_take_only(request, &list->only) && jobs_take_state(request, &list->state) &&
+           jobs_take_after(request, list->state, &list->place) &&
+           params_number(request, "max_bytes", INT64_MAX, 0, INT64_MAX, &list->max_bytes) &&
+           (!query_find(&request->query, "values", &unused) ||
+            params_flag(request, "values", &list->page.with_values));
+}
+
+/* Only the first value of a page can be larger than a page, so only it may take several steps.
+ * False: it needs another one. */
+static bool jobs_put_value(struct jobs_list *list, const struct queue_item *item)
+{
+    struct buf *out = list->page.out;
+    if (list->has_value) {
+        json_put_value(out, "value", item->data);
+        return true;
+    }
+    list->has_value = true;
+    if (item->data.len > LONG_ANSWER_READ_BYTES)
+        list->page.left_out_bytes = item->data.len;
+    return request_put_read(list->request, out, "value", item->data, queues_item_version(item));
+}
+
+/* This node's cluster time may be a little behind a stamp, or already past a deadline. */
+static void jobs_put_span(struct buf *out, const char *name, uint64_t from_ms, uint64_t to_ms)
+{
+    json_put_seconds(out, name, to_ms > from_ms ? to_ms - from_ms : 0);
+}
+
+static bool jobs_list_one(const struct queue_job *job, void *arg)
+{
+    struct jobs_list *list = arg;
+    struct buf *out = list->page.out;
+    const struct queue_item *item = &job->item;
+    const struct slice error = queue_item_error(item);
+    const bool shows_value = list->page.with_values && item->data.len <= list->max_bytes;
+    if (!page_admit(&list->page, shows_value ? item->data.len : 0))
+        return false;
+    json_open_object(out, NULL);
+    queues_put_job(out, &item->job);
+    if (list->only.queue != 0)
+        json_put_text(out, "state", jobs_states[job->state]);
+    if (shows_value && !jobs_put_value(list, item))
+        return false;
+    json_put_uint(out, "bytes", item->data.len);
+    json_put_uint(out, "attempts", queue_item_attempts(item));
+    if (item->pushed_ms != 0)
+        jobs_put_span(out, "age", item->pushed_ms, list->now_ms);
+    if (job->state != QUEUE_READY)
+        jobs_put_span(out, "due", list->now_ms, job->until_ms);
+    if (error.len > 0)
+        json_put_string(out, "error", error);
+    if (item->from.len > 0 && slice_begins_with(item->from, auth_prefix(&list->request->who)))
+        json_put_string(out, "from", item->from);
+    json_close_object(out);
+    return true;
+}
+
+static int jobs_list_only(struct jobs_list *list, struct map *map, MDB_txn *txn,
+                          const struct queue_view *queue)
+{
+    struct queue_job job;
+    int error = queue_find_job(map, txn, queue, &list->only, &job);
+    if (error == 0)
+        jobs_list_one(&job, list);
+    return error == E_NOT_FOUND ? 0 : error;
+}
+
+static int jobs_list_state(struct jobs_list *list, struct map *map, MDB_txn *txn,
+                           const struct queue_view *queue)
+{
+    char next[JOBS_NEXT_TEXT_BYTES];
+    int error = queue_scan_items(map, txn, queue, list->state, &list->place, jobs_list_one, list,
+                                 &list->page.has_more);
+    snprintf(next, sizeof(next), "%u-%" PRIu64 "-%" PRIu64, (unsigned)list->state,
+             list->place.time_ms, list->place.number);
+    page_note_last(&list->page, slice_text(next));
+    return error;
+}
+
+int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
+{
+    struct jobs_list list = {.request = request,
+                             .now_ms = board_cluster_time_ms(request->shared->board)};
+    struct queue_view queue;
+    bool found;
+    if (!page_begin_unkeyed(&list.page, request) || !jobs_take_query(&list, request))
+        return 0;
+    int error = queues_find(request, map, txn, &queue, &found);
+    if (!found)
+        return error;
+    error = list.only.queue != 0 ? jobs_list_only(&list, map, txn, &queue)
+                                 : jobs_list_state(&list, map, txn, &queue);
+    if (request->verdict == REQUEST_UNFINISHED)
+        return error;
+    if (!list.has_value && request->long_answer != NULL)
+        long_answer_begin(request); /* an earlier step saw a large value, which has left since */
+    return page_end(&list.page, request, error);
+}
+
+/* ---- moving and removing --------------------------------------------------------------------- */
+
+static bool jobs_take_ids(struct request *request, struct slice *out)
+{
+    const struct body_value *jobs = params_array(request, params_object(request), "jobs");
+    if (jobs == NULL)
+        return false;
+    request->write.items = body_count(jobs);
+    uint8_t *ids =
+        h2o_mem_alloc_pool(&request->http->pool, (size_t)body_count(jobs) * JOB_ID_BYTES);
+    size_t len = 0;
+    for (const struct body_value *job = body_first(jobs); job < body_next(jobs);
+         job = body_next(job)) {
+        struct job_id id;
+        struct slice text;
+        if (!body_text(job, &text) || !job_id_parse(text, &id)) {
+            request_refuse(request, REPLY_BAD_REQUEST,
+                           "each of 'jobs' must be the 'job' of an item, not its 'id' or value");
+            return false;
+        }
+        len += job_id_put(ids + len, &id);
+    }
+    *out = slice_of(ids, len);
+    return true;
+}
+
+/* Only the worker knows each item's `from`, so it holds the targets against the prefix. */
+void call_jobs_move(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    if (slice_equal(command.to, command.key)) {
+        request_refuse(request, REPLY_BAD_REQUEST, "'to' must be another queue than 'key'");
+        return;
+    }
+    command.prefix = auth_prefix(&request->who);
+    request->write.items = LIMIT_BATCH_ITEMS;
+    if (body_find(params_object(request), "jobs") == NULL || jobs_take_ids(request, &command.jobs))
+        write_propose(request, &command);
+}
+
+void call_jobs_moved(struct request *request, const struct inflight_outcome *outcome)
+{
+    const uint8_t *detail = outcome->detail.data;
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    write_say_index(request, out, outcome->index);
+    json_put_uint(out, "moved", bytes_get_u64(detail));
+    json_put_bool(out, "more", detail[sizeof(uint64_t)] != 0);
+    json_end(out);
+    request_reply(request);
+}
+
+/* A move concerns several queues, so the answer names the one that is missing. */
+void call_jobs_not_moved(struct request *request, const struct inflight_outcome *outcome)
+{
+    if (outcome->error == E_QUEUE_NOT_FOUND)
+        queues_refuse_missing(request,
+                              outcome->detail.len > 0 ? outcome->detail : request->write.key);
+    else
+        request_refuse_outcome(request, outcome->error);
+}
+
+void call_jobs_remove(struct request *request)
+{
+    struct command command;
+    if (write_take(request, &command) && jobs_take_ids(request, &command.jobs))
+        write_propose(request, &command);
+}
+
+void call_jobs_removed(struct request *request, const struct inflight_outcome *outcome)
+{
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    write_say_index(request, out, outcome->index);
+    json_put_uint(out, "removed", bytes_get_u64(outcome->detail.data));
+    json_end(out);
+    request_reply(request);
+}

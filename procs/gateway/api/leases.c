@@ -1,0 +1,125 @@
+/* leases.c - what a consumer does with the items that it holds: ack, nack and extend. */
+#include "procs/gateway/api/leases.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "procs/gateway/api/handlers.h"
+#include "procs/gateway/json/write.h"
+#include "procs/gateway/request/params.h"
+
+#define LEASES_INDEX_BYTES 8
+#define LEASES_ID_PARTS 3
+#define LEASES_ID_TEXT_BYTES 64
+/* Below it, workers do not bound the bytes that a nack or an extend with many ids rewrites. */
+#define LEASES_LISTS_LEVEL 3
+
+void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
+{
+    char text[LEASES_ID_TEXT_BYTES];
+    snprintf(text, sizeof(text), "%" PRIu64 "-%" PRIu64 "-%" PRIu32, id->queue, id->number,
+             id->hand);
+    json_put_text(out, name, text);
+}
+
+static bool leases_take_one(struct request *request, const struct body_value *value, uint8_t *out)
+{
+    uint64_t parts[LEASES_ID_PARTS];
+    struct slice text;
+    if (body_text(value, &text) && params_parse_numbers(text, parts, LEASES_ID_PARTS) &&
+        parts[2] >= 1 && parts[2] <= UINT32_MAX) {
+        lease_id_put(out, &(struct lease_id){parts[0], parts[1], (uint32_t)parts[2]});
+        return true;
+    }
+    request_refuse(request, REPLY_BAD_REQUEST, "'id' must be the id that a pop returned");
+    return false;
+}
+
+/* The body has "id" or "ids". */
+static bool leases_take(struct request *request, struct slice *out)
+{
+    const struct body_value *body = params_object(request);
+    const struct body_value *one = body_find(body, "id"), *all = body_find(body, "ids");
+    if ((one != NULL) == (all != NULL)) {
+        request_refuse(request, REPLY_BAD_REQUEST,
+                       "send the id that a pop returned as 'id', or a list of them as 'ids'");
+        return false;
+    }
+    if (all != NULL && params_array(request, body, "ids") == NULL)
+        return false;
+    const unsigned count = all != NULL ? body_count(all) : 1;
+    uint8_t *ids = h2o_mem_alloc_pool(&request->http->pool, (size_t)count * LEASE_ID_BYTES);
+    const struct body_value *value = all != NULL ? body_first(all) : one;
+    for (unsigned i = 0; i < count; i++, value = body_next(value)) {
+        if (!leases_take_one(request, value, ids + (size_t)i * LEASE_ID_BYTES))
+            return false;
+    }
+    if (all != NULL && request->route->command != COMMAND_QUEUE_ACK)
+        request_need_level(request, LEASES_LISTS_LEVEL);
+    request->write.is_list = all != NULL;
+    request->write.items = count;
+    *out = slice_of(ids, (size_t)count * LEASE_ID_BYTES);
+    return true;
+}
+
+void call_leases_settle(struct request *request)
+{
+    struct command command;
+    if (write_take(request, &command) && leases_take(request, &command.leases))
+        write_propose(request, &command);
+}
+
+static bool leases_take_error(struct request *request, struct slice *out)
+{
+    const struct body_value *error = body_find(params_object(request), "error");
+    if (error == NULL || (body_text(error, out) && out->len <= LIMIT_QUEUE_ERROR_BYTES))
+        return true;
+    request_refuse(request, REPLY_BAD_REQUEST, "'error' must be a string of at most 1024 bytes");
+    return false;
+}
+
+/* During an upgrade the error is left out, as one that does not fit: the item must still return. */
+void call_leases_nack(struct request *request)
+{
+    struct command command;
+    bool counts = true;
+    if (!write_take(request, &command) || !leases_take(request, &command.leases) ||
+        !leases_take_error(request, &command.error))
+        return;
+    const struct body_value *body = params_object(request);
+    if (body_find(body, "counts") != NULL && !params_bool(request, body, "counts", &counts))
+        return;
+    command.refunds = !counts;
+    if (command.error.len > 0 &&
+        board_level(request->shared->board) >= command_level(COMMAND_QUEUE_NACK_ERROR))
+        command.operation = COMMAND_QUEUE_NACK_ERROR;
+    else if (command.refunds)
+        command.operation = COMMAND_QUEUE_NACK_REFUND;
+    write_propose(request, &command);
+}
+
+void call_leases_settled(struct request *request, const struct inflight_outcome *outcome)
+{
+    const uint8_t *lost = (const uint8_t *)outcome->detail.data + LEASES_INDEX_BYTES;
+    const uint8_t *end = (const uint8_t *)outcome->detail.data + outcome->detail.len;
+    bool is_list = request->write.is_list;
+    if (!is_list && lost < end) {
+        request_refuse_outcome(request, E_LEASE_LOST);
+        return;
+    }
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    write_say_index(request, out, bytes_get_u64(outcome->detail.data));
+    if (is_list) {
+        json_open_array(out, "lost");
+        for (const uint8_t *at = lost; at < end; at += LEASE_ID_BYTES) {
+            const struct lease_id id = lease_id_get(at);
+            leases_put_id(out, NULL, &id);
+        }
+        json_close_array(out);
+    }
+    json_end(out);
+    request_reply(request);
+}

@@ -1,0 +1,11 @@
+/* leases.h - the id of a lease, as clients see it. */
+#ifndef INSI_GATEWAY_API_LEASES_H
+#define INSI_GATEWAY_API_LEASES_H
+
+#include "ipc/popped.h"
+
+/* Writes "18-42-1": the queue, the number of the item, and how often it was handed out. name: as in
+ * json/write.h. */
+void leases_put_id(struct buf *out, const char *name, const struct lease_id *id);
+
+#endif

@@ -1,0 +1,33 @@
+/* queues.h - what the calls of queues share with those of jobs, and with the metrics. Functions that
+ * read the map return 0, E_IO or E_CORRUPT. */
+#ifndef INSI_GATEWAY_API_QUEUES_H
+#define INSI_GATEWAY_API_QUEUES_H
+
+#include "procs/gateway/request/request.h"
+#include "shm/queue_items.h"
+
+/* Reads the queue that the query names. With *found false, there is a refusal or an error. */
+int queues_find(struct request *request, struct map *map, MDB_txn *txn, struct queue_view *queue,
+                bool *found);
+void queues_refuse_missing(struct request *request, struct slice key);
+
+struct queues_state {
+    uint64_t ready, leased, delayed;
+    uint64_t oldest_ms; /* for how long the first ready item has been ready; 0: there is none */
+    bool knows_oldest;  /* not below level 3, and not before the node knows cluster time */
+    bool is_paused;
+};
+int queues_measure(const struct board *board, struct map *map, MDB_txn *txn,
+                   const struct queue_view *queue, struct queues_state *out);
+
+/* Counts the ready items of the `dead` queue that this queue names; 0 if that was deleted. */
+int queues_count_dead(struct map *map, MDB_txn *txn, const struct scope *scope,
+                      const struct queue_view *queue, uint64_t *out);
+
+/* The `version` for request_put_read. The items of one transaction or move share their index. */
+uint64_t queues_item_version(const struct queue_item *item);
+
+/* Adds "job" to an open object, unless the item has none. */
+void queues_put_job(struct buf *out, const struct job_id *job);
+
+#endif
