@@ -39,8 +39,9 @@ def queries():
         ("check", "rules", ALERTS),
         ("test", "rules", "tests/monitoring/alerts_test.yml"),
         ("test", "rules", "tests/monitoring/backups_test.yml"),
+        ("test", "rules", "tests/monitoring/queues_test.yml"),
     ],
-    ids=["syntax", "alerts", "backups"],
+    ids=["syntax", "alerts", "backups", "queues"],
 )
 def test_rules(command):
     run = subprocess.run(
@@ -60,6 +61,7 @@ def test_dashboard_and_alerts_find_their_metrics(make_cluster, tmp_path):
     clients = [node.client(cluster.create_key(node.id)) for node in cluster.nodes]
     root = cluster.nodes[0].root()
     expect(root.get_path("/admin/backup"), 200)
+    expect(root.queue_new("jobs", dead="jobs.dead"), 200)
     root.close()
     targets = [f"127.0.0.1:{port}" for port in ports]
     with prometheus.Prometheus(tmp_path, cluster.ports.take(), targets, ALERTS) as server:

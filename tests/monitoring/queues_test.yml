@@ -1,0 +1,76 @@
+# `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, and
+# which hold dead letters. Node a leads, and node b is cut off.
+rule_files: [../../monitoring/alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x30"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="b"}', values: "0x30"}
+      # Its last lease ends in minute 2. Pushes continue.
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="stalled"}'
+        values: "0+60x30"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="s",queue="stalled",state="ready"}'
+        values: "5+1x30"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="s",queue="stalled",state="leased"}'
+        values: "1x2 0x27"
+      - series: 'insi_queue_paused{job="insi",instance="a",scope="s",queue="stalled"}'
+        values: "0x30"
+      # Consumers are at work on each of these.
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="empty"}'
+        values: "0x30"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="long jobs"}'
+        values: "0+60x30"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="s",queue="long jobs",state="leased"}'
+        values: "1x30"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="backlog"}'
+        values: "0+60x30"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="s",queue="backlog",state="ready"}'
+        values: "900-10x30"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="outrun"}'
+        values: "600+30x30"
+      - series: 'insi_queue_items{job="insi",instance="a",scope="s",queue="outrun",state="ready"}'
+        values: "900+10x30"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="b",scope="s",queue="old numbers"}'
+        values: "0+60x30"
+      # It is resumed in minute 15, and nobody comes.
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="paused"}'
+        values: "0+60x30"
+      - series: 'insi_queue_paused{job="insi",instance="a",scope="s",queue="paused"}'
+        values: "1x14 0x15"
+      # Two queues share this one for dead letters, which are retried in minute 25.
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="failed"}'
+        values: "0+60x24 0x5"
+      - series: 'insi_queue_dead_letters{job="insi",instance="a",scope="s",queue="empty",dead="failed"}'
+        values: "3x24 0x5"
+      - series: 'insi_queue_dead_letters{job="insi",instance="a",scope="s",queue="backlog",dead="failed"}'
+        values: "3x24 0x5"
+      - series: 'insi_queue_dead_letters{job="insi",instance="b",scope="s",queue="backlog",dead="failed"}'
+        values: "7x30"
+    promql_expr_test:
+      - expr: ALERTS{alertname="InsiQueueStalled"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: count by (queue, dead) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{queue="stalled"}', value: 1}
+          - {labels: '{queue="paused"}', value: 1}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: InsiQueueStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, queue: stalled}
+            exp_annotations:
+              summary: Nobody works on the queue stalled of INSI
+              description: >-
+                Its first item has waited for 20m 0s. Its scope is s. See "Nobody works on a queue"
+                in docs/operations/runbook.md.
+      - eval_time: 20m
+        alertname: InsiDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: warning, job: insi, scope: s, dead: failed}
+            exp_annotations:
+              summary: The queue failed of INSI holds 3 dead letters
+              description: Its scope is s. See "Dead letters" in docs/operations/runbook.md.
