@@ -116,6 +116,11 @@ static const char *client_text_of(const json_t *answer, const char *member)
     return text ? text : "";
 }
 
+bool client_refusal_is(const json_t *refusal, const char *type)
+{
+    return strcmp(client_text_of(refusal, "error_type"), type) == 0;
+}
+
 static int client_code_of(const struct http_answer *answer, const char *type)
 {
     if (strcmp(type, "OUTCOME_UNKNOWN") == 0)

@@ -72,6 +72,9 @@ struct call {
  * for any other refusal. With -o json it has printed the response, also that of a refusal. */
 int client_call(struct client *client, const struct call *call, json_t **out);
 
+/* Whether a refusal, which may be NULL, has this error_type. */
+bool client_refusal_is(const json_t *refusal, const char *type);
+
 /* Calls, and prints "OK". */
 int client_call_ok(struct client *client, const struct call *call);
 

@@ -77,6 +77,9 @@ int command_run(const struct options *options);
 int command_call(struct client *client, const struct insic_command *command,
                  struct arguments *arguments);
 
+/* A duration for a body. */
+json_t *command_seconds(uint64_t ms);
+
 /* Adds the seconds of a flag to a body, if it is given. The server knows the limits. E_USAGE. */
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name);

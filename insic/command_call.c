@@ -44,6 +44,11 @@ static json_t *call_seconds(const char *text)
                                    : json_real((double)ms / CALL_MS_PER_S);
 }
 
+json_t *command_seconds(uint64_t ms)
+{
+    return json_real((double)ms / CALL_MS_PER_S);
+}
+
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name)
 {
@@ -55,7 +60,7 @@ int command_add_duration(const struct arguments *arguments, const char *flag, js
         print_error("Error", "%s must be a duration such as 30s or 5m, not '%s'", flag, text);
         return E_USAGE;
     }
-    json_object_set_new(body, name, json_real((double)ms / CALL_MS_PER_S));
+    json_object_set_new(body, name, command_seconds(ms));
     return 0;
 }
 

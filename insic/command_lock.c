@@ -1,18 +1,10 @@
-/* command_lock.c - runs a command while it holds a lock.
- *
- * A thread renews the lock. The main thread watches the command, and ends it before anybody else
- * can hold the lock, whatever the network does meanwhile: the lock ends a time to live after insic
- * sent the last renewal that succeeded, or later. Boot time measures this, because it includes the
- * time for which the machine was suspended. The lock is released when the command and all that it
- * has started have ended (child.h). */
+/* command_lock.c - runs a command while it holds a lock, which lease.h renews. The lock is released
+ * when the command and all that it has started have ended (child.h). */
 #include <inttypes.h>
-#include <pthread.h>
-#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "base/check.h"
@@ -22,39 +14,26 @@
 #include "base/token.h"
 #include "insic/child.h"
 #include "insic/command.h"
+#include "insic/lease.h"
 #include "insic/print.h"
 #include "insic/url.h"
 
-#define LOCK_TTL_MS 30000
-#define LOCK_TTL_MIN_MS 1000
 #define LOCK_TTL_MAX_MS (24ull * 3600 * 1000)
 #define LOCK_WAIT_MAX_MS 60000 /* of one request */
 #define LOCK_PAUSE_MS 200      /* between two attempts */
 #define LOCK_MS_PER_S 1000.0
 #define LOCK_QUERY_BYTES_MAX 4096
 
-/* Shares of the time to live. */
-#define LOCK_RENEWS_AFTER(ttl_ms) ((ttl_ms) / 3)
-#define LOCK_TERM_BEFORE(ttl_ms) ((ttl_ms) / 4)  /* the end: asks the command to end */
-#define LOCK_KILL_BEFORE(ttl_ms) ((ttl_ms) / 10) /* the end: kills it */
-
 struct lock {
-    struct client *client; /* of the thread, while it runs */
+    struct client *client;
     const char *key;
     char owner[128]; /* names this run */
-    uint64_t ttl_ms, fence;
-    _Atomic uint64_t end_ms; /* boot time until which nobody else can hold the lock */
-    _Atomic bool is_lost;
+    uint64_t fence;
+    struct lease lease;
     bool was_cut; /* insic ended the command, and reports that instead of a failed release */
-    sem_t over;   /* the command has ended */
 };
 
 /* ---- the lock -------------------------------------------------------------------------------- */
-
-static json_t *lock_seconds(uint64_t ms)
-{
-    return json_real((double)ms / LOCK_MS_PER_S);
-}
 
 static void lock_report(const struct lock *lock, int error, const json_t *refusal)
 {
@@ -75,35 +54,6 @@ static void lock_report(const struct lock *lock, int error, const json_t *refusa
         print_error("Error", "no node responded, so the lock was not acquired");
 }
 
-/* Nothing that is sent here does harm if it is repeated. call: without body and refusal. */
-static int lock_send(struct lock *lock, struct call call, json_t **refusal)
-{
-    json_t *answer = NULL, *unwanted = NULL;
-    call.body = json_pack("{s:s, s:I}", "key", lock->key, "fence", (json_int_t)lock->fence);
-    call.refusal = refusal ? refusal : &unwanted;
-    if (strcmp(call.path, "/lock/renew") == 0)
-        json_object_set_new(call.body, "ttl", lock_seconds(lock->ttl_ms));
-    int error = client_call(lock->client, &call, &answer);
-    json_decref(answer);
-    json_decref(unwanted);
-    return error;
-}
-
-/* Returns E_CONFLICT if the lock is lost. If no node responds, the command can end meanwhile, so
- * this takes no longer than any other call. */
-static int lock_renew(struct lock *lock, bool is_urgent)
-{
-    uint64_t sent_ms = clock_boot_ms(), most_ms = lock->client->options->timeout_ms;
-    uint64_t timeout_ms = LOCK_RENEWS_AFTER(lock->ttl_ms);
-    const struct call call = {.path = "/lock/renew",
-                              .timeout_ms = timeout_ms < most_ms ? timeout_ms : most_ms,
-                              .is_urgent = is_urgent};
-    int error = lock_send(lock, call, NULL);
-    if (!error)
-        atomic_store(&lock->end_ms, sent_ms + lock->ttl_ms);
-    return error;
-}
-
 /* Only a response says that a lock is held by somebody else, or that asking again is useless. */
 static bool lock_may_ask_again(int error, const json_t *refusal)
 {
@@ -119,8 +69,8 @@ static void lock_report_unreleased(const struct lock *lock, const json_t *refusa
         "Warning",
         "cannot release lock '%s': %s; it may stay for up to %.0f s, or until 'insic unlock "
         "%s %" PRIu64 "'",
-        lock->key, message ? message : "no node responded", (double)lock->ttl_ms / LOCK_MS_PER_S,
-        lock->key, lock->fence);
+        lock->key, message ? message : "no node responded",
+        (double)lock->lease.ttl_ms / LOCK_MS_PER_S, lock->key, lock->fence);
 }
 
 /* Tries for --timeout, or until the lock ends by itself, and reports a lock that stays. Returns
@@ -129,12 +79,17 @@ static bool lock_release(struct lock *lock)
 {
     uint64_t now_ms = clock_boot_ms(), until_ms = now_ms + lock->client->options->timeout_ms;
     for (bool may_be_released = false;; usleep(LOCK_PAUSE_MS * 1000)) {
-        json_t *refusal = NULL;
-        const struct call call = {.path = "/lock/release", .timeout_ms = until_ms - now_ms};
-        int error = lock_send(lock, call, &refusal);
+        json_t *answer = NULL, *refusal = NULL;
+        const struct call call = {
+            .path = "/lock/release",
+            .body = json_pack("{s:s, s:I}", "key", lock->key, "fence", (json_int_t)lock->fence),
+            .timeout_ms = until_ms - now_ms,
+            .refusal = &refusal};
+        int error = client_call(lock->client, &call, &answer);
+        json_decref(answer);
         now_ms = clock_boot_ms() + LOCK_PAUSE_MS;
         bool stays = error && error != E_CONFLICT;
-        bool is_over = now_ms >= until_ms || now_ms >= atomic_load(&lock->end_ms) ||
+        bool is_over = now_ms >= until_ms || now_ms >= atomic_load(&lock->lease.end_ms) ||
                        !lock_may_ask_again(error, refusal);
         if (stays && is_over && !lock->was_cut)
             lock_report_unreleased(lock, refusal);
@@ -184,7 +139,7 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
     json_t *answer = NULL;
     uint64_t hold_ms = wait_ms < LOCK_WAIT_MAX_MS ? wait_ms : LOCK_WAIT_MAX_MS;
     json_t *body = json_pack("{s:s, s:s, s:o, s:o}", "key", lock->key, "owner", lock->owner, "ttl",
-                             lock_seconds(lock->ttl_ms), "wait", lock_seconds(hold_ms));
+                             command_seconds(lock->lease.ttl_ms), "wait", command_seconds(hold_ms));
     const struct call call = {.path = "/lock/acquire",
                               .body = body,
                               .hold_ms = hold_ms,
@@ -193,16 +148,11 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
     uint64_t sent_ms = clock_boot_ms();
     int error = client_call(lock->client, &call, &answer);
     lock->fence = (uint64_t)json_integer_value(json_object_get(answer, "fence"));
-    atomic_store(&lock->end_ms, sent_ms + lock->ttl_ms);
+    lease_begin(&lock->lease, sent_ms,
+                json_pack("{s:s, s:I, s:o}", "key", lock->key, "fence", (json_int_t)lock->fence,
+                          "ttl", command_seconds(lock->lease.ttl_ms)));
     json_decref(answer);
     return error ? error : lock->fence == 0 ? client_refuse_answer() : 0;
-}
-
-/* The time to live runs from the moment at which the server gave the lock. */
-static bool lock_is_fresh(struct lock *lock)
-{
-    return clock_boot_ms() + 2 * LOCK_TERM_BEFORE(lock->ttl_ms) < atomic_load(&lock->end_ms) ||
-           lock_renew(lock, false) == 0;
 }
 
 static int lock_acquire(struct lock *lock, uint64_t wait_ms)
@@ -212,7 +162,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
         json_t *refusal = NULL;
         uint64_t now_ms = clock_boot_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
         int error = lock_ask(lock, left_ms, &refusal);
-        if (!error && lock_is_fresh(lock))
+        if (!error && lease_is_fresh(&lock->lease))
             return 0;
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
         if (error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0))
@@ -229,78 +179,27 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
     }
 }
 
-/* ---- the thread that renews it --------------------------------------------------------------- */
-
-/* Waits for the end of the command. False: it still runs. */
-static bool lock_is_over(struct lock *lock, uint64_t wait_ms)
-{
-    struct timespec until;
-    CHECK(clock_gettime(CLOCK_MONOTONIC, &until) == 0);
-    until.tv_sec += (time_t)(wait_ms / 1000);
-    until.tv_nsec += (long)(wait_ms % 1000) * 1000000;
-    until.tv_sec += until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
-    return sem_clockwait(&lock->over, CLOCK_MONOTONIC, &until) == 0;
-}
-
-/* Until the next renewal. The last one that succeeded may have been sent some time ago. */
-static uint64_t lock_pause_ms(struct lock *lock)
-{
-    uint64_t next_ms = atomic_load(&lock->end_ms) - lock->ttl_ms + LOCK_RENEWS_AFTER(lock->ttl_ms);
-    uint64_t now_ms = clock_boot_ms();
-    return next_ms > now_ms ? next_ms - now_ms : 0;
-}
-
-static void *lock_run_renewals(void *arg)
-{
-    struct lock *lock = arg;
-    uint64_t pause_ms = lock_pause_ms(lock);
-    while (!lock_is_over(lock, pause_ms)) {
-        int error = lock_renew(lock, true);
-        pause_ms = error ? LOCK_PAUSE_MS : lock_pause_ms(lock);
-        if (error != E_CONFLICT)
-            continue;
-        atomic_store(&lock->is_lost, true);
-        child_wake();
-        return NULL;
-    }
-    if (lock_release(lock))
-        atomic_store(&lock->is_lost, true);
-    return NULL;
-}
-
 /* ---- the command ----------------------------------------------------------------------------- */
-
-static struct child_deadline lock_deadline(void *arg)
-{
-    struct lock *lock = arg;
-    uint64_t end_ms = atomic_load(&lock->end_ms);
-    if (atomic_load(&lock->is_lost))
-        return (struct child_deadline){0, 0};
-    return (struct child_deadline){end_ms - LOCK_TERM_BEFORE(lock->ttl_ms),
-                                   end_ms - LOCK_KILL_BEFORE(lock->ttl_ms)};
-}
 
 static int lock_run(struct lock *lock, char *const *words)
 {
     struct child child = {
-        .words = words, .input = STDIN_FILENO, .deadline = lock_deadline, .arg = lock};
-    pthread_t thread;
+        .words = words, .input = STDIN_FILENO, .deadline = lease_deadline, .arg = &lock->lease};
     char fence[24];
     snprintf(fence, sizeof(fence), "%" PRIu64, lock->fence);
     CHECK(setenv("INSI_LOCK", lock->key, 1) == 0 && setenv("INSI_FENCE", fence, 1) == 0);
     http_disconnect(lock->client->http); /* the command must not inherit a connection */
     child_split();
     int failure = child_start(&child);
-    CHECK(pthread_create(&thread, NULL, lock_run_renewals, lock) == 0);
+    lease_start_renewals(&lock->lease);
     if (!failure)
         child_wait(&child);
     lock->was_cut = child.is_cut && !child_guard_is_gone();
-    CHECK(sem_post(&lock->over) == 0);
-    CHECK(pthread_join(thread, NULL) == 0);
+    lease_stop_renewals(&lock->lease);
+    bool is_lost = atomic_load(&lock->lease.is_lost) || lock_release(lock);
     if (failure || child_guard_is_gone())
         return failure ? -failure : E_IO;
-    if (child.is_cut || atomic_load(&lock->is_lost)) {
+    if (child.is_cut || is_lost) {
         print_error("Error", "lock '%s' was lost%s", lock->key,
                     child.is_cut ? ", so the command was ended" : " before the command ended");
         return E_IO;
@@ -321,21 +220,25 @@ static int lock_duration(const struct arguments *arguments, const char *flag, ui
 
 int command_lock(struct client *client, struct arguments *arguments)
 {
-    struct lock lock = {.client = client, .key = arguments->list[0], .ttl_ms = LOCK_TTL_MS};
+    struct lock lock = {.client = client,
+                        .key = arguments->list[0],
+                        .lease = {.client = client, .path = "/lock/renew", .ttl_ms = LEASE_TTL_MS}};
     char host[65] = "";
     uint64_t wait_ms = 0;
     uint32_t random;
     if (arguments_check_command(arguments, "lock") != 0)
         return E_USAGE;
-    if (lock_duration(arguments, "--ttl", LOCK_TTL_MIN_MS, "from 1s to 24h", &lock.ttl_ms) != 0 ||
+    if (lock_duration(arguments, "--ttl", LEASE_TTL_MIN_MS, "from 1s to 24h", &lock.lease.ttl_ms) !=
+            0 ||
         lock_duration(arguments, "--wait", 0, "up to 24h", &wait_ms) != 0)
         return E_USAGE;
     (void)gethostname(host, sizeof(host) - 1);
     token_random(&random, sizeof(random));
     snprintf(lock.owner, sizeof(lock.owner), "%s, process %d, %08x", host, (int)getpid(), random);
-    CHECK(sem_init(&lock.over, 0, 0) == 0);
     int error = lock_acquire(&lock, wait_ms);
-    return error ? error : lock_run(&lock, (char *const *)arguments->list + 1);
+    error = error ? error : lock_run(&lock, (char *const *)arguments->list + 1);
+    lease_fini(&lock.lease);
+    return error;
 }
 
 int command_holders(struct client *client, struct arguments *arguments)
