@@ -96,8 +96,8 @@ void arguments_fini(struct arguments *arguments)
     *arguments = (struct arguments){0};
 }
 
-static int arguments_refuse_flags(const struct arguments *arguments, const char *name,
-                                  unsigned from, unsigned to)
+int arguments_refuse_flags(const struct arguments *arguments, const char *name, unsigned from,
+                           unsigned to)
 {
     for (unsigned i = from; i < to && i < arguments->plain_from; i++)
         if (strncmp(arguments->list[i], "--", 2) == 0) {

@@ -41,8 +41,12 @@ void arguments_fini(struct arguments *arguments);
  * key and "--", which are a command without "--", or unknown flags. */
 int arguments_check_command(const struct arguments *arguments, const char *name);
 
-/* The arguments from `from` up to `to` as a new JSON array. Returns E_USAGE after reporting a word
- * that looks like a flag. name is that of the command. */
+/* Returns E_USAGE after reporting an argument that looks like a flag, among those from `from` up to
+ * `to`. name is that of the command. */
+int arguments_refuse_flags(const struct arguments *arguments, const char *name, unsigned from,
+                           unsigned to);
+
+/* The same; otherwise it returns 0 with these arguments in a new JSON array. */
 int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
                     json_t **out);
 

@@ -6,8 +6,10 @@
 #include <glob.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -15,14 +17,20 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "insic/print.h"
 
 #define CHILD_TERM_MS 1000 /* after the end of the command */
 #define CHILD_KILL_MS 5000
 #define CHILD_POLL_MS 10 /* only the end of a direct child sends a signal */
-#define CHILD_NEVER UINT64_MAX
 #define CHILD_PATH_BYTES 64
 #define CHILD_WAKE SIGALRM /* of the timer, of child_wake, and of the guard's death */
+
+/* From the guard of a pool to its keepers. Only the guard counts signals, because a service manager
+ * may send its SIGTERM to every process. */
+#define CHILD_STOP SIGTERM
+#define CHILD_END SIGQUIT
+#define CHILD_ECHO_MS 50 /* timeout(1) sends its signal twice: to insic, and to the group */
 
 struct child_list {
     pid_t *pids;
@@ -37,6 +45,10 @@ static struct {
     char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
     /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
     struct child_list inherited;
+
+    bool is_in_pool; /* as a keeper */
+    _Atomic bool is_stopping;
+    uint64_t end_ms; /* when CHILD_END came; 0: it has not */
 } child_self;
 
 /* ---- descendants ----------------------------------------------------------------------------- */
@@ -170,9 +182,11 @@ void child_unblock(int signal)
     CHECK(pthread_sigmask(SIG_SETMASK, &mask, NULL) == 0);
 }
 
+/* To the main thread, so that it is not merged with a signal of the timer, which the next
+ * timer_settime may withdraw. */
 void child_wake(void)
 {
-    CHECK(kill(getpid(), CHILD_WAKE) == 0);
+    CHECK(tgkill(getpid(), getpid(), CHILD_WAKE) == 0);
 }
 
 /* Waits until this time, or until something happens. Returns a signal for the command, or 0. */
@@ -186,7 +200,33 @@ static int child_await(uint64_t until_ms, bool *of_terminal)
     CHECK(timer_settime(child_self.timer, TIMER_ABSTIME, &when, NULL) == 0);
     int signal = sigwaitinfo(&child_self.awaited, &info);
     *of_terminal = info.si_code == SI_KERNEL && (signal == SIGINT || signal == SIGQUIT);
-    return signal < 0 || signal == SIGCHLD || signal == CHILD_WAKE ? 0 : signal;
+    if (signal < 0 || signal == SIGCHLD || signal == CHILD_WAKE)
+        return 0;
+    if (!child_self.is_in_pool)
+        return signal;
+    atomic_store(&child_self.is_stopping, true);
+    if (signal == CHILD_END && child_self.end_ms == 0)
+        child_self.end_ms = clock_boot_ms();
+    return 0;
+}
+
+void child_pause(uint64_t until_ms)
+{
+    bool of_terminal;
+    CHECK(child_await(until_ms, &of_terminal) == 0);
+}
+
+bool child_is_stopping(void)
+{
+    sigset_t pending;
+    CHECK(sigpending(&pending) == 0);
+    return sigismember(&pending, CHILD_STOP) || atomic_load(&child_self.is_stopping) ||
+           child_guard_is_gone();
+}
+
+bool child_is_ending(void)
+{
+    return child_self.end_ms > 0 || child_guard_is_gone();
 }
 
 /* ---- a command ------------------------------------------------------------------------------- */
@@ -203,10 +243,22 @@ static pid_t child_fork(int signal_of_death)
     return pid;
 }
 
+int child_open_input(struct slice bytes)
+{
+    int fd = memfd_create("value", MFD_CLOEXEC);
+    CHECK(fd >= 0 && file_write(fd, bytes) == 0 && lseek(fd, 0, SEEK_SET) == 0);
+    return fd;
+}
+
 /* If the command cannot run, errno goes to the pipe. */
 _Noreturn static void child_exec(const struct child *child, int pipe)
 {
     CHECK(dup2(child->input, STDIN_FILENO) == STDIN_FILENO);
+    CHECK(!child->errors || dup2(child->errors, STDERR_FILENO) == STDERR_FILENO);
+    if (child_self.is_in_pool) {
+        CHECK(setpgid(0, 0) == 0); /* or "kill 0" in a script would stop the pool */
+        (void)close_range(STDERR_FILENO + 1, ~0u, CLOSE_RANGE_CLOEXEC); /* libcurl's connections */
+    }
     CHECK(signal(SIGPIPE, SIG_DFL) != SIG_ERR);
     CHECK(sigprocmask(SIG_SETMASK, &child_self.mask, NULL) == 0);
     execvp(child->words[0], child->words);
@@ -242,6 +294,11 @@ static uint64_t child_keep_deadline(struct child *child)
     uint64_t now_ms = clock_boot_ms();
     if (child->deadline)
         deadline = child->deadline(child->arg);
+    if (child_self.end_ms > 0) {
+        deadline.term_ms = 0;
+        if (deadline.kill_ms > child_self.end_ms + CHILD_KILL_MS)
+            deadline.kill_ms = child_self.end_ms + CHILD_KILL_MS;
+    }
     if (now_ms >= deadline.kill_ms || child_guard_is_gone()) {
         child->is_cut = true;
         child_kill_all();
@@ -327,7 +384,7 @@ void child_wait(struct child *child)
         child_end_rest(child, 0, WIFSIGNALED(child->status));
 }
 
-/* ---- the two processes ----------------------------------------------------------------------- */
+/* ---- guard and keepers ----------------------------------------------------------------------- */
 
 bool child_guard_is_gone(void)
 {
@@ -354,6 +411,15 @@ static void child_adopt_orphans(void)
              (int)getpid());
 }
 
+/* In the guard, after a keeper was killed. */
+_Noreturn static void child_abandon(void)
+{
+    for (; child_signal_all(SIGKILL, true, false); usleep(1000))
+        (void)child_reap(0, NULL);
+    print_error("Error", "insic was killed, so the command was ended");
+    exit(1);
+}
+
 _Noreturn static void child_guard(pid_t keeper)
 {
     sigset_t received;
@@ -371,19 +437,66 @@ _Noreturn static void child_guard(pid_t keeper)
                  : WEXITSTATUS(status) == 128 + SIGINT ? SIGINT
                                                        : 0;
     bool is_ours = signal != 0 && sigismember(&received, signal);
-    if (WIFSIGNALED(status) && !is_ours) {
-        for (; child_signal_all(SIGKILL, true, false); usleep(1000))
-            (void)child_reap(0, NULL);
-        print_error("Error", "insic was killed, so the command was ended");
-        exit(1);
-    }
+    if (WIFSIGNALED(status) && !is_ours)
+        child_abandon();
     child_end_rest(&(struct child){0}, SIGTERM, false);
     if (is_ours)
         child_unblock(signal); /* returns only if insic ignores the signal */
     exit(WIFSIGNALED(status) ? 128 + signal : WEXITSTATUS(status));
 }
 
-void child_split(void)
+static void child_signal_keepers(const struct child_list *keepers, int signal)
+{
+    for (size_t i = 0; i < keepers->count; i++)
+        kill(keepers->pids[i], signal);
+}
+
+static bool child_list_remove(struct child_list *list, pid_t pid)
+{
+    for (size_t i = 0; i < list->count; i++)
+        if (list->pids[i] == pid) {
+            list->pids[i] = list->pids[--list->count];
+            return true;
+        }
+    return false;
+}
+
+static void child_drop_echo(int signal)
+{
+    sigset_t echo;
+    sigemptyset(&echo);
+    sigaddset(&echo, signal);
+    (void)sigtimedwait(&echo, NULL, &(struct timespec){.tv_nsec = CHILD_ECHO_MS * NS_PER_MS});
+}
+
+/* result: the exit status so far. */
+_Noreturn static void child_guard_pool(struct child_list keepers, int result)
+{
+    for (bool was_signalled = false; keepers.count > 0;) {
+        bool of_terminal;
+        int status;
+        pid_t pid = waitpid(-1, &status, WNOHANG);
+        int signal = pid > 0 ? 0 : child_await(CHILD_NEVER, &of_terminal);
+        if (child_list_remove(&keepers, pid)) {
+            if (WIFSIGNALED(status))
+                child_abandon();
+            result = result ? result : WEXITSTATUS(status);
+            child_signal_keepers(&keepers, CHILD_STOP);
+        }
+        if (signal == 0 || child_ignores(getpid(), signal))
+            continue;
+        child_signal_keepers(&keepers, was_signalled ? CHILD_END : CHILD_STOP);
+        if (!was_signalled) {
+            child_drop_echo(signal);
+            print_note("Stopping when the running jobs are done. Another signal ends them.");
+        }
+        was_signalled = true;
+    }
+    free(keepers.pids);
+    exit(result);
+}
+
+static void child_become_guard(void)
 {
     static const int signals[] = {SIGHUP,  SIGINT,  SIGQUIT, SIGTERM,
                                   SIGUSR1, SIGUSR2, SIGCHLD, CHILD_WAKE};
@@ -397,11 +510,40 @@ void child_split(void)
     child_list_add(&child_self.inherited, child_self.guard, true);
     child_adopt_orphans();
     fflush(stdout);
+}
+
+static void child_become_keeper(void)
+{
+    child_self.inherited.count = 0;
+    child_adopt_orphans();
+    child_block();
+}
+
+void child_split(void)
+{
+    child_become_guard();
     pid_t keeper = child_fork(CHILD_WAKE);
     CHECK(keeper >= 0);
     if (keeper > 0)
         child_guard(keeper);
-    child_self.inherited.count = 0;
-    child_adopt_orphans();
-    child_block();
+    child_become_keeper();
+}
+
+void child_split_pool(unsigned keepers)
+{
+    struct child_list list = {.pids = mem_alloc(keepers * sizeof(pid_t))};
+    pid_t pid = 0;
+    child_become_guard();
+    while (list.count < keepers && (pid = child_fork(CHILD_WAKE)) > 0)
+        list.pids[list.count++] = pid;
+    if (pid < 0) {
+        print_error("Error", "cannot start %u processes: %s", keepers, strerror(errno));
+        child_signal_keepers(&list, CHILD_STOP);
+    }
+    if (pid != 0)
+        child_guard_pool(list, pid < 0 ? 1 : 0);
+    free(list.pids);
+    CHECK(setsid() > 0);
+    child_self.is_in_pool = true;
+    child_become_keeper();
 }

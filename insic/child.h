@@ -11,6 +11,12 @@
  * The "rest" is what still runs when the command has ended. It gets the same signal, SIGTERM after
  * a second, and SIGKILL after five. Only a command that ended without a signal may leave daemons:
  * processes that were started with setsid or nohup.
+ *
+ * In a pool, the guard has several keepers, and each runs one command at a time. Signals do not
+ * reach these commands, not even those of the terminal: each keeper has a session of its own, and
+ * each command a process group. The first signal that insic gets asks the keepers to stop, as does
+ * the end of one of them. The second signal ends their commands: SIGTERM, and SIGKILL after five
+ * seconds.
  */
 #ifndef INSI_INSIC_CHILD_H
 #define INSI_INSIC_CHILD_H
@@ -18,6 +24,10 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
+
+#include "base/slice.h"
+
+#define CHILD_NEVER UINT64_MAX
 
 struct child_deadline { /* in boot time, for all processes of the command */
     uint64_t term_ms, kill_ms;
@@ -27,6 +37,7 @@ struct child { /* zeroed before first use */
     /* set by the caller */
     char *const *words;   /* the command; it gets the environment of insic */
     int input;            /* its stdin */
+    int errors;           /* its stderr; 0: that of insic */
     uint64_t patience_ms; /* time to finish, before it gets a signal that was sent to insic */
     bool leaves_rest;     /* the rest may run until insic ends, unless the command got a signal */
     /* Called again before the deadline passes, and after child_wake. NULL: no deadline. */
@@ -36,7 +47,7 @@ struct child { /* zeroed before first use */
     /* results of child_wait */
     int status;  /* as from waitpid */
     int signal;  /* the last one that insic got and does not ignore; 0: none */
-    bool is_cut; /* insic ended it, because of the deadline or because the guard was killed */
+    bool is_cut; /* insic ended it: at the deadline, in a pool, or because the guard was killed */
 
     /* of child.c */
     pid_t pid;
@@ -48,8 +59,26 @@ struct child { /* zeroed before first use */
  * of SIGINT, because only that ends a loop of a shell. */
 void child_split(void);
 
+/* The same for a pool. It returns in each keeper, where those signals stay blocked. insic exits
+ * with the first status of a keeper that is not 0. */
+void child_split_pool(unsigned keepers);
+
+/* Whether this keeper of a pool is to start no more commands. Any thread may call it. */
+bool child_is_stopping(void);
+
+/* Whether the second signal has ended the command of this keeper, or the guard was killed. */
+bool child_is_ending(void);
+
+/* In a keeper of a pool, waits until this boot time, a signal, or child_wake. It may return
+ * sooner. */
+void child_pause(uint64_t until_ms);
+
 /* Whether the guard was killed. Nobody waits for the results of the keeper then. */
 bool child_guard_is_gone(void);
+
+/* A new file with these bytes, as input. Unlike with a pipe, nobody waits for a command that does
+ * not read them. The caller closes it. */
+int child_open_input(struct slice bytes);
 
 /* Blocks the signals, and starts the command. Returns 0, or the exit status of a shell (126, 127)
  * after reporting that it cannot run. */

@@ -318,7 +318,7 @@ static int client_report_unsent(struct client *client, const struct call *call,
     for (unsigned i = 0; i < round->made; i++) {
         if (round->attempts[i].error != E_UPGRADE_PENDING)
             continue;
-        if (call->needs_strict)
+        if (call->needs_strict && call->level == 0)
             print_error(
                 "Error",
                 "%s is too old for these flags; ask a node that is upgraded (UPGRADE_PENDING)",
@@ -362,6 +362,22 @@ static void client_encode_conditions(const struct call *call, struct buf *body,
     }
     json_decref(write);
     json_decref(conditions);
+}
+
+static void client_note_problem(struct client *client, const struct client_attempt *attempt,
+                                const json_t *refusal)
+{
+    const char *type = client_text_of(refusal, "error_type");
+    if (type[0])
+        snprintf(client->problem, sizeof(client->problem), "%s (%s)",
+                 client_text_of(refusal, "message"), type);
+    else if (attempt->error)
+        snprintf(client->problem, sizeof(client->problem), "%s did not respond: %s",
+                 attempt->target->name, attempt->answer.problem);
+    else
+        snprintf(client->problem, sizeof(client->problem),
+                 "HTTP %ld from %s did not come from an INSI server", attempt->answer.status,
+                 attempt->target->url);
 }
 
 /* The same as the reports, without reporting. */
@@ -408,6 +424,9 @@ int client_call(struct client *client, const struct call *call, json_t **out)
         error = client_report_unknown(counts);
     else
         error = client_take_answer(client, call, counts->target, &counts->answer, out);
+    if (error && call->refusal)
+        client_note_problem(client, counts ? counts : &round.attempts[round.made - 1],
+                            *call->refusal);
     failover_round_fini(&round);
     json_decref(call->conditions);
     buf_fini(&checks.body);

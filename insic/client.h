@@ -11,6 +11,7 @@
 
 #define CLIENT_API "/db/api/v1" /* every path begins with it */
 #define CLIENT_PATH_BYTES 128
+#define CLIENT_PROBLEM_BYTES 1024
 
 struct client_level { /* of the cluster, as one server has reported it */
     bool is_known;
@@ -28,6 +29,8 @@ struct client {
     struct insic_http *http;
     struct client_level levels[LIMIT_NODES]; /* by target */
     bool has_keys;                           /* the cluster knows idempotency keys */
+    /* What went wrong with the last call that had `refusal` and failed, for the caller's report. */
+    char problem[CLIENT_PROBLEM_BYTES];
 };
 
 /* Reads the configuration and the token, as far as the flags need them. Returns E_USAGE, E_INVALID,
@@ -60,7 +63,7 @@ struct call {
     uint64_t line_ms;
     bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
-    bool needs_strict; /* a read with parameters that older servers ignore; they are passed over */
+    bool needs_strict; /* older servers would ignore a part of it, so they are passed over */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */
     bool raw;          /* print the member without a newline */
     bool is_text;      /* the response is text: a JSON string in *out, never printed */

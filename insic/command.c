@@ -202,26 +202,53 @@ const struct insic_command command_table[] = {
      "--lease: pops get items for this long, and have to acknowledge them with 'queue ack'.\n"
      "--max-attempts: an item that failed this often moves to the queue of --dead.",
      .run = command_queue_new},
-    {"queue push", "<key> <value> [--delay 10m]", TOKEN,
-     "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.",
+    {"queue push", "<key> <value> [--delay 10m] [--print-job]", TOKEN,
+     "add an item to the end of a queue\n--delay: nobody gets it before this time has passed.\n"
+     "--print-job: print only the job, which names the item for its whole life.",
      .run = command_queue_push, .conditions = IF_LOCK},
-    {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw]", TOKEN,
+    {"queue pop", "<key> [--wait 5s] [--lease 30s] [--count 10] [--raw] [--print-job]", TOKEN,
      "take and print the first item\n"
      "--wait: if the queue is empty, wait up to this long for an item (at most 60s).\n"
      "--lease: the item returns after this time unless 'queue ack' acknowledges it. insic prints\n"
      "its id, a tab and the item.\n"
-     "--count: take up to this many items.\n" RAW,
+     "--count: take up to this many items.\n" RAW "\n"
+     "--print-job: begin each line with the job and a tab.",
      .run = command_queue_pop},
-    {"queue ack", "<key> <id>", TOKEN, "acknowledge an item: it is done", .path = "/queue/ack",
-     BODY(KEY_FIELD, {"id"})},
-    {"queue nack", "<key> <id> [--delay 10s] [--uncounted]", TOKEN,
-     "return an item to its queue\n--delay: nobody gets it before this time has passed.\n"
+    {"queue ack", "<key> <id>...", TOKEN, "acknowledge items: they are done",
+     .run = command_queue_ack},
+    {"queue nack", "<key> <id>... [--delay 10s] [--error TEXT] [--uncounted]", TOKEN,
+     "return items to their queue\n--delay: nobody gets them before this time has passed.\n"
+     "--error: why the attempt failed. '-' stands for stdin. insic sends the last 1024 bytes.\n"
      "--uncounted: the attempt does not count for --max-attempts, as when a worker stops.",
      .run = command_queue_nack},
-    {"queue extend", "<key> <id> <lease>", TOKEN, "set how long a lease lasts from now on",
-     .path = "/queue/extend", BODY(KEY_FIELD, {"id"}, {"lease", COMMAND_SECONDS})},
-    {"queue list", "[prefix]", TOKEN, "list queues with their numbers of items",
+    {"queue extend", "<key> <id>... <lease>", TOKEN, "set how long leases last from now on",
+     .run = command_queue_extend},
+    {"queue list", "[prefix]", TOKEN,
+     "list queues with their lengths and settings\n"
+     "OLDEST is the time for which the first item has been ready.",
      .run = command_queue_list},
+    {"queue items", "<key> [job] [--state ready] [--limit 100] [--raw]", TOKEN,
+     "list the jobs of a queue, or show one\n"
+     "The list has the order in which they will come, and shortens values and errors.\n"
+     "--state: list the 'ready', 'leased' or 'delayed' jobs.\n"
+     "--raw: print only the value of the job, byte for byte.",
+     .run = command_queue_items},
+    {"queue retry", "<dead-queue> [job]...", TOKEN,
+     "send dead letters back to their queues\n"
+     "Their attempts start again. Without jobs, insic sends all that the queue has now.",
+     .run = command_queue_retry},
+    {"queue move", "<key> <to> [job]...", TOKEN,
+     "move jobs to the end of another queue\n"
+     "Their attempts start again. Without jobs, insic moves all that are ready now.",
+     .run = command_queue_move},
+    {"queue remove", "<key> <job>...", TOKEN, "delete jobs, also leased and delayed ones",
+     .run = command_queue_remove},
+    {"queue purge", "<key>", TOKEN, "delete all items of a queue, and keep its settings",
+     .path = "/queue/purge", BODY(KEY_FIELD)},
+    {"queue pause", "<key>", TOKEN,
+     "let pops find a queue empty\nPushes continue, and so do the jobs that have begun.",
+     .run = command_queue_pause},
+    {"queue resume", "<key>", TOKEN, "end the pause of a queue", .run = command_queue_resume},
     {"queue delete", "<key>", TOKEN, "delete a queue and its items", .path = "/queue/delete",
      BODY(KEY_FIELD)},
     {"queue length", "<key>", TOKEN, "print the number of items that can be popped",
@@ -229,6 +256,15 @@ const struct insic_command command_table[] = {
     {"queue peek", "<key> [--raw]", TOKEN,
      "print the first item of a queue without removing it\n" RAW, .path = "/queue/peek",
      .prints = "value", .type = JSON_STRING},
+    {"work", "<queue> [--jobs 1] -- <command>...", TOKEN,
+     "run a command for each job of a queue\n"
+     "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB and\n"
+     "$INSI_ATTEMPT. insic extends the lease, and acknowledges the job if the exit status is 0.\n"
+     "Otherwise the job returns after a growing delay, with the end of stderr as its error.\n"
+     "insic runs until Ctrl-C or SIGTERM, and then lets running commands finish. A second signal\n"
+     "ends them, and gives their attempts back.\n"
+     "--jobs: run up to this many commands at a time.",
+     .run = command_work},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
      "The data is a string, or any JSON value with --json.",

@@ -80,6 +80,13 @@ int command_call(struct client *client, const struct insic_command *command,
 /* A duration for a body. */
 json_t *command_seconds(uint64_t ms);
 
+/* Turns a member that holds seconds into text for a table, such as "3m4s". It may be missing. */
+void command_describe_seconds(json_t *row, const char *member);
+
+/* The n-th argument as seconds that are not 0. name is for the message. E_USAGE. */
+int command_take_seconds(const struct arguments *arguments, unsigned n, const char *name,
+                         json_t **out);
+
 /* Adds the seconds of a flag to a body, if it is given. The server knows the limits. E_USAGE. */
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name);
@@ -91,8 +98,12 @@ int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
 json_t *command_join_body(const struct config_node *node);
 
 /* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
- * without newlines. Returns E_IO after reporting an incomplete response. */
-int command_print_popped(json_t *answer, bool raw);
+ * without newlines. with_jobs: each line begins with the job and a tab. Returns E_IO after reporting an incomplete response. */
+int command_print_popped(json_t *answer, bool raw, bool with_jobs);
+
+/* Returns 0 with the row that /queue/list has for a queue, which the caller decrefs, or with NULL
+ * if the queue does not exist. It reports no errors (struct call has the same refusal). */
+int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out);
 
 /* Adds a page of up to limit items to the rows. The call has the rest of the query. *after: where
  * the page begins, and then the next one; NULL: the first page, and then no more. The caller frees
@@ -123,10 +134,19 @@ int command_atomic_batchget(struct client *client, struct arguments *arguments);
 int command_batchset(struct client *client, struct arguments *arguments);
 int command_batchdelete(struct client *client, struct arguments *arguments);
 int command_queue_new(struct client *client, struct arguments *arguments);
+int command_queue_pause(struct client *client, struct arguments *arguments);
+int command_queue_resume(struct client *client, struct arguments *arguments);
+int command_queue_ack(struct client *client, struct arguments *arguments);
 int command_queue_nack(struct client *client, struct arguments *arguments);
+int command_queue_extend(struct client *client, struct arguments *arguments);
 int command_queue_list(struct client *client, struct arguments *arguments);
 int command_queue_push(struct client *client, struct arguments *arguments);
 int command_queue_pop(struct client *client, struct arguments *arguments);
+int command_queue_items(struct client *client, struct arguments *arguments);
+int command_queue_retry(struct client *client, struct arguments *arguments);
+int command_queue_move(struct client *client, struct arguments *arguments);
+int command_queue_remove(struct client *client, struct arguments *arguments);
+int command_work(struct client *client, struct arguments *arguments);
 int command_blob_put(struct client *client, struct arguments *arguments);
 int command_blob_get(struct client *client, struct arguments *arguments);
 int command_blob_stat(struct client *client, struct arguments *arguments);

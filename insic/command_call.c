@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/amount.h"
 #include "base/check.h"
 #include "base/config/config.h"
 #include "base/error.h"
@@ -49,6 +50,15 @@ json_t *command_seconds(uint64_t ms)
     return json_real((double)ms / CALL_MS_PER_S);
 }
 
+void command_describe_seconds(json_t *row, const char *member)
+{
+    char text[AMOUNT_BYTES];
+    double seconds = json_number_value(json_object_get(row, member));
+    amount_print_duration(text, seconds > 0 && seconds < UINT32_MAX ? (uint64_t)seconds : 0);
+    if (json_object_get(row, member))
+        json_object_set_new(row, member, json_string(text));
+}
+
 int command_add_duration(const struct arguments *arguments, const char *flag, json_t *body,
                          const char *name)
 {
@@ -91,13 +101,19 @@ static struct slice call_argument_name(const struct insic_command *command, unsi
     return slice_of(name, strcspn(name, " "));
 }
 
-static int call_refuse(const struct insic_command *command, unsigned n, const char *text,
-                       const char *wanted)
+static int call_refuse(struct slice name, const char *text, const char *wanted)
 {
-    struct slice name = call_argument_name(command, n);
     print_error("Error", "%.*s must be %s, not '%s'", (int)name.len, (const char *)name.data,
                 wanted, text);
     return E_USAGE;
+}
+
+int command_take_seconds(const struct arguments *arguments, unsigned n, const char *name,
+                         json_t **out)
+{
+    const char *wanted;
+    *out = call_parse(COMMAND_SECONDS, arguments->list[n], &wanted);
+    return *out ? 0 : call_refuse(slice_text(name), arguments->list[n], wanted);
 }
 
 /* The value of the n-th field; NULL if it is left out. */
@@ -112,7 +128,7 @@ static int call_field(const struct insic_command *command, struct arguments *arg
     if (field->kind == COMMAND_VALUE)
         return arguments_value(arguments, n, out);
     *out = call_parse(field->kind, text, &wanted);
-    return *out ? 0 : call_refuse(command, n, text, wanted);
+    return *out ? 0 : call_refuse(call_argument_name(command, n), text, wanted);
 }
 
 /* A body with a field for each argument. */

@@ -9,11 +9,14 @@
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/print.h"
+#include "insic/relay.h"
+#include "insic/url.h"
 #include "insic/value.h"
 
 #define QUEUE_WAIT_FLAG "--wait"
 #define QUEUE_WAIT_MAX_MS 60000
-#define QUEUE_MS_PER_S 1000.0
+#define QUEUE_JOBS_LEVEL 3 /* from which on items have a job and an error, and queues can pause */
+#define QUEUE_FIXED_COLUMNS 4
 
 /* ---- flags ----------------------------------------------------------------------------------- */
 
@@ -27,7 +30,35 @@ static int queue_add_number(const struct arguments *arguments, const char *flag,
     return error;
 }
 
-/* ---- new, push, nack ------------------------------------------------------------------------- */
+/* ---- settings -------------------------------------------------------------------------------- */
+
+int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out)
+{
+    char *query = url_query("prefix", key, "limit", "1", NULL);
+    const struct call call = {.path = "/queue/list", .query = query, .refusal = refusal};
+    json_t *answer = NULL;
+    int error = client_call(client, &call, &answer);
+    json_t *row = json_array_get(json_object_get(answer, "data"), 0);
+    const char *found = json_string_value(json_object_get(row, "key"));
+    *out = found && strcmp(found, key) == 0 ? json_incref(row) : NULL;
+    json_decref(answer);
+    free(query);
+    return error;
+}
+
+/* The queue may have a lease from an earlier call. A token that may not read gets no warning. */
+static void queue_check_lease(struct client *client, const char *key)
+{
+    json_t *queue = NULL, *refusal = NULL;
+    (void)command_find_queue(client, key, &refusal, &queue);
+    if (queue && json_number_value(json_object_get(queue, "lease")) <= 0)
+        print_error("Warning",
+                    "queue '%s' has no lease, so a pop that names none deletes its item, and "
+                    "--max-attempts does not apply; add --lease",
+                    key);
+    json_decref(queue);
+    json_decref(refusal);
+}
 
 int command_queue_new(struct client *client, struct arguments *arguments)
 {
@@ -42,7 +73,43 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     }
     if (dead)
         json_object_set_new(body, "dead", json_string(dead));
-    return client_call_ok(client, &(struct call){.path = "/queue/new", .body = body});
+    bool may_lack_lease = json_integer_value(json_object_get(body, "max_attempts")) > 0 &&
+                          json_number_value(json_object_get(body, "lease")) <= 0;
+    error = client_call_ok(client, &(struct call){.path = "/queue/new", .body = body});
+    if (!error && may_lack_lease)
+        queue_check_lease(client, arguments->list[0]);
+    return error;
+}
+
+/* A node of 0.3.0 ignores "paused", and responds with success. The level alone does not rule that
+ * out, because behind a load balancer another node may have been asked for it. */
+static int queue_set_paused(struct client *client, const char *key, bool is_paused)
+{
+    const struct call call = {
+        .path = "/queue/new",
+        .body = json_pack("{s:s, s:b, s:b}", "key", key, "paused", is_paused, "create", false),
+        .level = QUEUE_JOBS_LEVEL,
+        .needs_strict = true};
+    return client_call_ok(client, &call);
+}
+
+int command_queue_pause(struct client *client, struct arguments *arguments)
+{
+    return queue_set_paused(client, arguments->list[0], true);
+}
+
+int command_queue_resume(struct client *client, struct arguments *arguments)
+{
+    return queue_set_paused(client, arguments->list[0], false);
+}
+
+/* ---- push ------------------------------------------------------------------------------------ */
+
+/* Items have no job below level 3, and a pop without a lease shows none. */
+static void queue_print_job(const json_t *item)
+{
+    const char *job = json_string_value(json_object_get(item, "job"));
+    print_printable(stdout, slice_text(job ? job : "-"));
 }
 
 int command_queue_push(struct client *client, struct arguments *arguments)
@@ -63,35 +130,102 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     if (error)
         return error;
     const json_t *length = json_object_get(answer, "new_length");
-    if (!json_is_integer(length))
+    if (!json_is_integer(length)) {
         error = client_refuse_answer();
-    else if (!client->options->json)
+    } else if (!client->options->json && arguments_flag(arguments, "--print-job")) {
+        queue_print_job(answer);
+        putchar('\n');
+    } else if (!client->options->json) {
         printf("New length: %" JSON_INTEGER_FORMAT "\nOK\n", json_integer_value(length));
+    }
     json_decref(answer);
     return error;
 }
 
+/* ---- ack, nack, extend ----------------------------------------------------------------------- */
+
+/* Adds the key, and the ids from the second argument up to `end`, to the body of the call, and
+ * makes it. Its level applies to several ids. A lost one is a conflict, as it is alone. */
+static int queue_send_ids(struct client *client, const struct arguments *arguments,
+                          const char *name, unsigned end, struct call call)
+{
+    json_t *ids, *answer = NULL;
+    if (arguments_texts(arguments, name, 1, end, &ids) != 0) {
+        json_decref(call.body);
+        return E_USAGE;
+    }
+    bool is_one = json_array_size(ids) == 1;
+    json_object_set_new(call.body, "key", json_string(arguments->list[0]));
+    json_object_set(call.body, is_one ? "id" : "ids", is_one ? json_array_get(ids, 0) : ids);
+    json_decref(ids);
+    call.level = is_one ? 0 : call.level;
+    int error = client_call(client, &call, &answer);
+    const json_t *lost = json_object_get(answer, "lost");
+    for (size_t i = 0; json_is_string(json_array_get(lost, i)); i++) {
+        print_error("Conflict", "the queue has no lease with the id '%s' (LEASE_LOST)",
+                    json_string_value(json_array_get(lost, i)));
+        error = E_CONFLICT;
+    }
+    if (!error && !client->options->json)
+        puts("OK");
+    json_decref(answer);
+    return error;
+}
+
+int command_queue_ack(struct client *client, struct arguments *arguments)
+{
+    const struct call call = {.path = "/queue/ack", .body = json_object()};
+    return queue_send_ids(client, arguments, "queue ack", arguments->count, call);
+}
+
 int command_queue_nack(struct client *client, struct arguments *arguments)
 {
-    json_t *body = json_pack("{s:s, s:s}", "key", arguments->list[0], "id", arguments->list[1]);
+    json_t *body = json_object(), *text = NULL;
     int error = command_add_duration(arguments, "--delay", body, "delay");
+    error = error ? error : arguments_flag_value(arguments, "--error", &text);
     if (error) {
         json_decref(body);
         return error;
     }
+    if (text)
+        json_object_set_new(
+            body, "error",
+            relay_error(slice_of(json_string_value(text), json_string_length(text))));
     if (arguments_flag(arguments, "--uncounted"))
         json_object_set_new(body, "counts", json_false());
-    return client_call_ok(client, &(struct call){.path = "/queue/nack", .body = body});
+    const struct call call = {.path = "/queue/nack", .body = body, .level = QUEUE_JOBS_LEVEL};
+    error = queue_send_ids(client, arguments, "queue nack", arguments->count, call);
+    const struct client_level *level = &client->levels[client->first];
+    if (!error && text && level->is_known && level->number < QUEUE_JOBS_LEVEL)
+        print_error("Warning", "the cluster keeps no errors until all nodes are upgraded");
+    json_decref(text);
+    return error;
+}
+
+int command_queue_extend(struct client *client, struct arguments *arguments)
+{
+    unsigned last = arguments->count - 1;
+    json_t *lease;
+    if (command_take_seconds(arguments, last, "<lease>", &lease) != 0)
+        return E_USAGE;
+    const struct call call = {.path = "/queue/extend",
+                              .body = json_pack("{s:o}", "lease", lease),
+                              .level = QUEUE_JOBS_LEVEL};
+    return queue_send_ids(client, arguments, "queue extend", last, call);
 }
 
 /* ---- pop ------------------------------------------------------------------------------------- */
 
 /* The value; after the id and a tab if there is a lease. */
-static int queue_print_item(json_t *item, bool raw)
+static int queue_print_item(json_t *item, bool raw, bool with_job)
 {
     const json_t *value = json_object_get(item, "value"), *id = json_object_get(item, "id");
     if (!json_is_string(value) || !value_decode(item))
         return client_refuse_answer();
+    if (with_job) {
+        queue_print_job(item);
+        putchar('\t');
+    }
     if (json_is_string(id)) {
         print_json_value(stdout, id);
         putchar('\t');
@@ -102,14 +236,14 @@ static int queue_print_item(json_t *item, bool raw)
     return 0;
 }
 
-int command_print_popped(json_t *answer, bool raw)
+int command_print_popped(json_t *answer, bool raw, bool with_jobs)
 {
     const json_t *items = json_object_get(answer, "items");
     int error = 0;
     if (!json_is_array(items))
-        return queue_print_item(answer, raw);
+        return queue_print_item(answer, raw, with_jobs);
     for (size_t i = 0; !error && i < json_array_size(items); i++)
-        error = queue_print_item(json_array_get(items, i), raw);
+        error = queue_print_item(json_array_get(items, i), raw, with_jobs);
     return error;
 }
 
@@ -126,7 +260,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     }
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     if (wait_ms > 0)
-        json_object_set_new(body, "wait", json_real((double)wait_ms / QUEUE_MS_PER_S));
+        json_object_set_new(body, "wait", command_seconds(wait_ms));
     int error = command_add_duration(arguments, "--lease", body, "lease");
     if (!error)
         error = queue_add_number(arguments, "--count", body, "count");
@@ -144,16 +278,45 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     if (error)
         return error;
     if (!client->options->json)
-        error = command_print_popped(answer, arguments_flag(arguments, "--raw"));
+        error = command_print_popped(answer, arguments_flag(arguments, "--raw"),
+                                     arguments_flag(arguments, "--print-job"));
     json_decref(answer);
     return error;
 }
 
 /* ---- list ------------------------------------------------------------------------------------ */
 
+/* Turns the members of a row into text, and removes those that say nothing. */
+static void queue_describe(json_t *row)
+{
+    double lease = json_number_value(json_object_get(row, "lease"));
+    json_int_t attempts = json_integer_value(json_object_get(row, "max_attempts"));
+    if (json_integer_value(json_object_get(row, "length")) == 0)
+        json_object_del(row, "oldest");
+    command_describe_seconds(row, "oldest");
+    command_describe_seconds(row, "lease");
+    if (lease > 0 && lease < UINT32_MAX && lease > (uint32_t)lease)
+        json_object_set_new(row, "lease", json_sprintf("%.0fms", lease * 1000));
+    if (attempts > 0)
+        json_object_set_new(row, "max_attempts", json_sprintf("%" JSON_INTEGER_FORMAT, attempts));
+    if (json_is_true(json_object_get(row, "paused")))
+        json_object_set_new(row, "paused", json_string("yes"));
+    else
+        json_object_del(row, "paused");
+}
+
 int command_queue_list(struct client *client, struct arguments *arguments)
 {
-    static const char *const members[] = {"key", "length", "leased", "delayed", NULL};
-    static const char *const titles[] = {"QUEUE", "LENGTH", "LEASED", "DELAYED", NULL};
-    return command_list(client, "/queue/list", arguments, members, titles);
+    static const char *const members[] = {"key",   "length",       "leased", "delayed", "oldest",
+                                          "lease", "max_attempts", "dead",   "paused",  NULL};
+    static const char *const titles[] = {"QUEUE", "LENGTH",       "LEASED", "DELAYED", "OLDEST",
+                                         "LEASE", "MAX-ATTEMPTS", "DEAD",   "PAUSED",  NULL};
+    json_t *rows = json_array();
+    int error = command_fetch_list(client, "/queue/list", arguments, rows);
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        queue_describe(json_array_get(rows, i));
+    if (!error && !client->options->json)
+        print_table_sparse(stdout, rows, members, titles, QUEUE_FIXED_COLUMNS, "-");
+    json_decref(rows);
+    return error;
 }

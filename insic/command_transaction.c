@@ -59,8 +59,8 @@ static int transaction_encode_file(struct buf *body, const char *path)
 /* The member of a result that is worth a line; NULL: the call only succeeded. */
 static const json_t *transaction_value_of(const json_t *result)
 {
-    static const char *const members[] = {"data",       "value", "new_value", "length",
-                                          "new_length", "fence", "deleted"};
+    static const char *const members[] = {"data",  "value",   "new_value", "length", "new_length",
+                                          "fence", "deleted", "moved",     "removed"};
     const json_t *value = NULL;
     for (size_t i = 0; !value && i < sizeof(members) / sizeof(members[0]); i++)
         value = json_object_get(result, members[i]);
@@ -70,7 +70,7 @@ static const json_t *transaction_value_of(const json_t *result)
 static int transaction_print_result(json_t *result)
 {
     if (json_object_get(result, "id") || json_object_get(result, "items"))
-        return command_print_popped(result, false);
+        return command_print_popped(result, false, false);
     if (!value_decode(result))
         return client_refuse_answer();
     const json_t *value = transaction_value_of(result);

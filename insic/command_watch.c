@@ -2,7 +2,6 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -34,20 +33,6 @@ struct watch {
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-/* A file that holds the value, as the command's stdin. */
-static int watch_open_value(struct slice value)
-{
-    int fd = memfd_create("value", MFD_CLOEXEC);
-    CHECK(fd >= 0);
-    while (value.len > 0) {
-        ssize_t written = write(fd, value.data, value.len);
-        CHECK(written > 0);
-        value = slice_of((const char *)value.data + written, value.len - (size_t)written);
-    }
-    CHECK(lseek(fd, 0, SEEK_SET) == 0);
-    return fd;
-}
-
 static void watch_set_variables(const char *kind, const char *key, struct slice value)
 {
     bool fits = value.len <= WATCH_VARIABLE_BYTES_MAX && !memchr(value.data, '\0', value.len);
@@ -60,7 +45,7 @@ static void watch_set_variables(const char *kind, const char *key, struct slice 
 static int watch_run(struct watch *watch, const char *kind, const char *key, struct slice value)
 {
     struct child child = {.words = watch->words,
-                          .input = watch_open_value(value),
+                          .input = child_open_input(value),
                           .patience_ms = WATCH_TIMEOUT_MS,
                           .leaves_rest = true};
     watch_set_variables(kind, key, value);

@@ -5,10 +5,10 @@ import re
 import subprocess
 
 from harness import binaries
+from harness.shell import examples
 from harness.wait import Timeout, until
 from insic_tool import Tool
 
-DOCUMENT = os.path.join(binaries.SOURCE, "docs/reference/insic.md")
 KEY = re.compile(r"insi_[A-Za-z0-9_-]{43}")
 MASKS = [  # what differs from run to run
     (r"key_[0-9a-f]{24}", "<id>"),
@@ -24,27 +24,15 @@ MASKS = [  # what differs from run to run
     (r"\d+ bytes, state after log index \d+", "<bytes>, <state>"),
     (r"(leader|follower) +\d+ +\d+ +", r"\1 <match> <lag> "),
     (r"DATA +SNAPSHOT", "DATA SNAPSHOT"),
+    (r"JOB +ATTEMPTS +AGE +", "JOB ATTEMPTS AGE "),
+    (r"^j[0-9a-f]+ +(\d+) +[\dhms]+ +", r"<job> \1 <age> "),
+    (r"^(job|age|due): +\w+$", r"\1: <\1>"),
     (r"FENCE +TTL +OWNER", "FENCE TTL OWNER"),
     (r"^\d+ +\d+(\.\d{1,3})? +\S+, process \d+, [0-9a-f]{8}$", "<fence> <ttl> <owner>"),
     (r"\d+\.\d[KM]iB +(-|[\dhms]+)$", "<data> <snapshot>"),
 ]
 # May be repeated: nodes hear a moment later of what changed at another one.
 ASKING = re.compile(r" (cluster|ping|get \w+)$")
-
-
-def examples():
-    """(command, what it prints), in the order of the document."""
-    with open(DOCUMENT, encoding="utf-8") as file:
-        blocks = re.findall(r"^```console\n(.*?)^```$", file.read(), re.M | re.S)
-    found = []
-    for line in "".join(blocks).splitlines(keepends=True):
-        if line.startswith("$ "):
-            found.append([line[2:].strip(), ""])
-        elif line.startswith("> "):  # the command continues
-            found[-1][0] += "\n" + line[2:].rstrip()
-        else:
-            found[-1][1] += line
-    return found
 
 
 def masked(text, key):
@@ -78,7 +66,7 @@ def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
             check=False,
         ).stdout
 
-    for command, expected in examples():
+    for command, expected in examples("reference/insic.md"):
         line = command.replace(shown, made) if shown else command
         if ASKING.search(command):
             try:

@@ -14,6 +14,19 @@ def scripts(page, language="sh"):
         return re.findall(rf"^```{language}\n(.*?)^```$", file.read(), re.M | re.S)
 
 
+def examples(page):
+    """(command, what it prints) for the console blocks of docs/<page>, in order."""
+    found = []
+    for line in "".join(scripts(page, "console")).splitlines(keepends=True):
+        if line.startswith("$ "):
+            found.append([line[2:].strip(), ""])
+        elif line.startswith("> "):  # the command continues
+            found[-1][0] += "\n" + line[2:].rstrip()
+        else:
+            found[-1][1] += line
+    return found
+
+
 class Shell:
     def __init__(self, folder, node, token):
         self.how = {

@@ -122,7 +122,7 @@ def test_the_shell_completes_what_the_help_lists(tmp_path):
     make("install", f"DESTDIR={tmp_path}", "PREFIX=")
     assert {"get", "queue", "help"} <= set(complete(tmp_path, "insic", ""))
     assert complete(tmp_path, "insic", "--root", "--target", "node0", "queue", "p") == [
-        *("peek", "pop", "push")
+        *("pause", "peek", "pop", "purge", "push")
     ]
     assert complete(tmp_path, "insic", "queue", "pop", "--le") == ["--lease"]
     assert complete(tmp_path, "insic", "cache", "set", "--if") == ["--if-absent", "--if-value"]

@@ -1,0 +1,313 @@
+/* command_jobs.c - the commands that list, move and remove the jobs of a queue. */
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/amount.h"
+#include "base/check.h"
+#include "base/error.h"
+#include "base/limits.h"
+#include "base/utf8.h"
+#include "insic/command.h"
+#include "insic/print.h"
+#include "insic/url.h"
+#include "insic/value.h"
+
+#define JOBS_LIMIT_DEFAULT 100
+#define JOBS_VALUE_BYTES_MAX "16384" /* the table shows only the size of a larger value */
+#define JOBS_VALUE_WIDTH 40          /* in the table, in characters */
+#define JOBS_ERROR_WIDTH 72
+#define JOBS_FIXED_COLUMNS 2
+#define JOBS_NAME_WIDTH 10 /* of "attempts: " */
+
+/* ---- items ----------------------------------------------------------------------------------- */
+
+static struct slice jobs_bytes(const json_t *item, const char *member)
+{
+    const json_t *string = json_object_get(item, member);
+    return slice_of(json_string_value(string), json_string_length(string));
+}
+
+/* Shortens a text to its first characters, or to those of its last line. */
+static void jobs_shorten(json_t *item, const char *member, size_t width, bool last_line)
+{
+    struct slice text = jobs_bytes(item, member);
+    const uint8_t *bytes = text.data;
+    size_t begin = 0, end = text.len;
+    struct buf shown;
+    if (text.len == 0)
+        return;
+    while (end > 0 && bytes[end - 1] == '\n')
+        end--;
+    for (size_t i = 0; last_line && i < end; i++)
+        begin = bytes[i] == '\n' ? i + 1 : begin;
+    size_t cut = begin;
+    for (; cut < end && width > 0; width--)
+        cut += utf8_sequence(bytes + cut, end - cut);
+    buf_init(&shown, SIZE_MAX);
+    buf_append_text(&shown, begin > 0 ? "..." : "");
+    buf_append(&shown, bytes + begin, cut - begin);
+    buf_append_text(&shown, cut < end ? "..." : "");
+    json_object_set_new(item, member,
+                        json_stringn(shown.len > 0 ? (const char *)shown.data : "", shown.len));
+    buf_fini(&shown);
+}
+
+/* Turns the members of an item into what people read. */
+static void jobs_describe(json_t *item)
+{
+    char size[AMOUNT_BYTES];
+    command_describe_seconds(item, "age");
+    command_describe_seconds(item, "due");
+    if (json_object_get(item, "value") && !json_object_get(item, "encoding"))
+        return;
+    amount_print_size(size, (uint64_t)json_integer_value(json_object_get(item, "bytes")));
+    json_object_set_new(item, "value", json_sprintf("(%s)", size));
+}
+
+static int jobs_print_table(struct client *client, const char *key, const char *state,
+                            uint64_t limit)
+{
+    static const char *const members[] = {"job",  "attempts", "age",   "due",
+                                          "from", "value",    "error", NULL};
+    static const char *const titles[] = {"JOB",  "ATTEMPTS", "AGE",   "DUE",
+                                         "FROM", "VALUE",    "ERROR", NULL};
+    bool is_json = client->options->json;
+    char *query = url_query("key", key, "state", state, "max_bytes",
+                            is_json ? NULL : JOBS_VALUE_BYTES_MAX, NULL);
+    const struct call call = {.path = "/queue/items", .query = query};
+    json_t *rows = json_array();
+    char *after = NULL;
+    int error;
+    do {
+        size_t done = json_array_size(rows);
+        error = command_fetch_page(client, call, limit - done, rows, &after);
+        for (; done < json_array_size(rows); done++) { /* now, so that only short values are kept */
+            json_t *item = json_array_get(rows, done);
+            jobs_describe(item);
+            jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
+            jobs_shorten(item, "error", JOBS_ERROR_WIDTH, true);
+        }
+    } while (!error && after && json_array_size(rows) < limit && !print_failed());
+    if (!error && !is_json)
+        print_table_sparse(stdout, rows, members, titles, JOBS_FIXED_COLUMNS, "-");
+    if (after && json_array_size(rows) >= limit)
+        print_error("Note", "more jobs follow; --limit shows more than %" PRIu64, limit);
+    json_decref(rows);
+    free(after);
+    free(query);
+    return error;
+}
+
+/* Later lines are indented, so that none can pose as another member. */
+static void jobs_print_text(struct slice text)
+{
+    while (text.len > 0) {
+        const char *bytes = text.data;
+        size_t len = 0;
+        while (len < text.len && bytes[len] != '\n' && bytes[len] != '\t')
+            len++;
+        print_printable(stdout, slice_cut(&text, len));
+        if (slice_cut(&text, 1).len > 0 && text.len > 0) {
+            putchar(bytes[len]);
+            printf("%*s", bytes[len] == '\n' ? JOBS_NAME_WIDTH : 0, "");
+        }
+    }
+}
+
+static void jobs_print_members(json_t *item)
+{
+    static const char *const members[] = {"job",  "state", "attempts", "age", "due",
+                                          "from", "value", "error",    NULL};
+    jobs_describe(item);
+    for (const char *const *member = members; *member; member++) {
+        const json_t *value = json_object_get(item, *member);
+        if (!value)
+            continue;
+        printf("%s:%*s", *member, JOBS_NAME_WIDTH - 1 - (int)strlen(*member), "");
+        if (json_is_string(value))
+            jobs_print_text(jobs_bytes(item, *member));
+        else
+            print_json_value(stdout, value);
+        putchar('\n');
+    }
+}
+
+static int jobs_print_one(struct client *client, const char *key, const char *job, bool raw)
+{
+    char *query = url_query("key", key, "job", job, NULL);
+    json_t *answer = NULL;
+    int error =
+        client_call(client, &(struct call){.path = "/queue/items", .query = query}, &answer);
+    json_t *item = json_array_get(json_object_get(answer, "data"), 0);
+    if (!error && !item) {
+        print_error("Error", "queue '%s' has no job '%s'", key, job);
+        error = E_NOT_FOUND;
+    } else if (!error &&
+               (!json_is_string(json_object_get(item, "value")) || (raw && !value_decode(item)))) {
+        error = client_refuse_answer();
+    } else if (!error && !client->options->json && raw) {
+        print_json_value(stdout, json_object_get(item, "value"));
+    } else if (!error && !client->options->json) {
+        jobs_print_members(item);
+    }
+    json_decref(answer);
+    free(query);
+    return error;
+}
+
+int command_queue_items(struct client *client, struct arguments *arguments)
+{
+    const char *key = arguments->list[0], *state = arguments_flag(arguments, "--state");
+    bool raw = arguments_flag(arguments, "--raw"), has_job = arguments->count > 1;
+    const char *wrong = NULL;
+    json_t *number;
+    if (arguments_refuse_flags(arguments, "queue items", 1, arguments->count) != 0 ||
+        arguments_flag_number(arguments, "--limit", &number) != 0)
+        return E_USAGE;
+    json_int_t limit = number ? json_integer_value(number) : JOBS_LIMIT_DEFAULT;
+    if (has_job && (state || number))
+        wrong = "--state and --limit are for a list, not for one job";
+    else if (raw && !has_job)
+        wrong = "--raw needs a job";
+    else if (limit == 0)
+        wrong = "--limit must be at least 1";
+    json_decref(number);
+    if (wrong) {
+        print_error("Error", "%s", wrong);
+        return E_USAGE;
+    }
+    return has_job ? jobs_print_one(client, key, arguments->list[1], raw)
+                   : jobs_print_table(client, key, state, (uint64_t)limit);
+}
+
+/* ---- move, retry, remove --------------------------------------------------------------------- */
+
+struct jobs_change {
+    struct client *client;
+    const char *path;
+    const char *counted; /* the member of a response that counts the jobs: "moved" */
+    const char *key, *to;
+    uint64_t done;
+};
+
+/* Makes one call. It takes the jobs, which may be NULL. */
+static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
+{
+    json_t *answer = NULL;
+    json_t *body =
+        json_pack("{s:s, s:s*, s:o*}", "key", change->key, "to", change->to, "jobs", jobs);
+    int error =
+        client_call(change->client, &(struct call){.path = change->path, .body = body}, &answer);
+    const json_t *count = json_object_get(answer, change->counted);
+    *has_more = json_is_true(json_object_get(answer, "more"));
+    if (!error && (!json_is_integer(count) || json_integer_value(count) < *has_more))
+        error = client_refuse_answer();
+    if (!error)
+        change->done += (uint64_t)json_integer_value(count);
+    json_decref(answer);
+    return error;
+}
+
+/* A server that stops early has taken the first jobs of the list. They are not named again, because
+ * they may be back already. */
+static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
+{
+    int error = 0;
+    for (size_t at = 0; !error && at < json_array_size(jobs);) {
+        json_t *batch = json_array();
+        uint64_t before = change->done;
+        bool has_more;
+        for (size_t i = at; i < json_array_size(jobs) && i < at + LIMIT_BATCH_ITEMS; i++)
+            CHECK(json_array_append(batch, json_array_get(jobs, i)) == 0);
+        error = jobs_send(change, batch, &has_more);
+        at += has_more ? change->done - before : LIMIT_BATCH_ITEMS;
+    }
+    return error;
+}
+
+/* Moves the first ready jobs by name. */
+static int jobs_move_first(struct jobs_change *change, uint64_t count)
+{
+    char *query = url_query("key", change->key, "values", "false", NULL), *after = NULL;
+    const struct call call = {.path = "/queue/items", .query = query, .keep_quiet = true};
+    json_t *items = json_array(), *jobs = json_array();
+    int error;
+    do
+        error =
+            command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
+    while (!error && after && json_array_size(items) < count);
+    for (size_t i = 0; !error && i < json_array_size(items); i++)
+        if (json_array_append(jobs, json_object_get(json_array_get(items, i), "job")) != 0)
+            error = client_refuse_answer();
+    error = error ? error : jobs_send_named(change, jobs);
+    json_decref(jobs);
+    json_decref(items);
+    free(after);
+    free(query);
+    return error;
+}
+
+/* Moves the jobs that are ready now. Those that fail again at once return to the end of the queue
+ * meanwhile, so the last of several calls names its jobs. */
+static int jobs_move_all(struct jobs_change *change)
+{
+    char *query = url_query("key", change->key, NULL);
+    const struct call call = {.path = "/queue/length", .query = query, .keep_quiet = true};
+    json_t *answer = NULL;
+    int error = client_call(change->client, &call, &answer);
+    uint64_t count = (uint64_t)json_integer_value(json_object_get(answer, "length"));
+    bool has_more = false;
+    json_decref(answer);
+    free(query);
+    if (error)
+        return error;
+    do
+        error = jobs_send(change, NULL, &has_more);
+    while (!error && has_more && change->done + LIMIT_BATCH_ITEMS <= count);
+    if (error || !has_more || change->done >= count)
+        return error;
+    return jobs_move_first(change, count - change->done);
+}
+
+/* The arguments from first_job on are jobs. */
+static int jobs_change(struct jobs_change change, const struct arguments *arguments,
+                       const char *name, unsigned first_job)
+{
+    json_t *jobs;
+    if (arguments_refuse_flags(arguments, name, 1, first_job) != 0 ||
+        arguments_texts(arguments, name, first_job, arguments->count, &jobs) != 0)
+        return E_USAGE;
+    size_t named = json_array_size(jobs);
+    int error = named > 0 ? jobs_send_named(&change, jobs) : jobs_move_all(&change);
+    const char *noun = change.done == 1 ? "job" : "jobs";
+    json_decref(jobs);
+    if (error && change.done > 0)
+        print_note("%" PRIu64 " %s %s before the error.", change.done, noun, change.counted);
+    if (!error && !change.client->options->json)
+        printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, change.counted);
+    if (!error && change.done < named)
+        print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
+                    named - change.done);
+    return error;
+}
+
+int command_queue_retry(struct client *client, struct arguments *arguments)
+{
+    const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0]};
+    return jobs_change(change, arguments, "queue retry", 1);
+}
+
+int command_queue_move(struct client *client, struct arguments *arguments)
+{
+    const struct jobs_change change = {client, "/queue/move", "moved", .key = arguments->list[0],
+                                       .to = arguments->list[1]};
+    return jobs_change(change, arguments, "queue move", 2);
+}
+
+int command_queue_remove(struct client *client, struct arguments *arguments)
+{
+    const struct jobs_change change = {client, "/queue/remove", "removed",
+                                       .key = arguments->list[0]};
+    return jobs_change(change, arguments, "queue remove", 1);
+}

@@ -1,0 +1,376 @@
+/* command_work.c - work: runs a command for each job of a queue.
+ *
+ * Each of the --jobs slots is a process, a keeper of a pool (child.h), which pops, runs and settles
+ * one job after the other. So all that a command starts has a known job, and ends with it. The
+ * slots share only the problem that was reported last. */
+#include <inttypes.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "base/check.h"
+#include "base/clock.h"
+#include "base/error.h"
+#include "base/hash.h"
+#include "base/token.h"
+#include "insic/child.h"
+#include "insic/command.h"
+#include "insic/lease.h"
+#include "insic/print.h"
+#include "insic/relay.h"
+#include "insic/value.h"
+
+#define WORK_SLOTS_MAX 1000
+#define WORK_WAIT_MS 5000 /* short, because a frozen node is noticed only after the wait */
+/* After a signal, time for the response to a pop. A job that is on its way when insic closes the
+ * connection has to wait for the end of its lease. */
+#define WORK_GRACE_MS 500
+#define WORK_PAUSE_MS 200 /* after a call that failed */
+#define WORK_PAUSE_MAX_MS 2000
+#define WORK_DELAY_MS 1000 /* after an attempt that failed */
+#define WORK_DELAY_MAX_MS 300000
+#define WORK_TEXT_BYTES 64
+
+struct work { /* one slot */
+    struct client *client;
+    const char *queue;
+    char *const *words;
+    int errors;                /* the stderr of commands */
+    _Atomic uint64_t *problem; /* a hash of the error_type; 0: none. All slots share it. */
+    bool knows_queue;          /* the lease is that of its settings */
+    struct lease lease;
+
+    /* results of the thread that takes a job */
+    json_t *job; /* the response to its pop, without the value; NULL: none */
+    int input;   /* a file with the value */
+    int error;
+    _Atomic bool has_results;
+};
+
+/* ---- calls that fail ------------------------------------------------------------------------- */
+
+/* Doubles with each failure. Chance keeps workers from acting all at once. */
+static uint64_t work_backoff_ms(uint64_t failures, uint64_t first_ms, uint64_t most_ms)
+{
+    uint64_t ms = first_ms, random;
+    for (; failures > 1 && ms < most_ms; failures--)
+        ms *= 2;
+    ms = ms < most_ms ? ms : most_ms;
+    token_random(&random, sizeof(random));
+    return ms - random % (ms / 2);
+}
+
+static void work_pause(uint64_t failures)
+{
+    usleep((useconds_t)work_backoff_ms(failures, WORK_PAUSE_MS, WORK_PAUSE_MAX_MS) * 1000);
+}
+
+/* Reports the failure of the last call, unless a slot has reported one of its kind. Returns whether
+ * another try may succeed. */
+static bool work_report(const struct work *work, int error, const json_t *refusal)
+{
+    const char *type = json_string_value(json_object_get(refusal, "error_type"));
+    uint64_t problem = 1 | (type ? hash_crc64(0, type, strlen(type)) : 0);
+    bool is_final = error == E_DENIED || client_refusal_is(refusal, "NOT_FOUND") ||
+                    client_refusal_is(refusal, "BAD_REQUEST") ||
+                    client_refusal_is(refusal, "KEY_TOO_LONG");
+    if (atomic_exchange(work->problem, problem) != problem)
+        print_error(is_final ? "Error" : "Warning", "%s%s", work->client->problem,
+                    is_final ? "" : "; trying again");
+    return !is_final;
+}
+
+static void work_report_success(const struct work *work)
+{
+    if (atomic_exchange(work->problem, 0) != 0)
+        print_note("Working again.");
+}
+
+/* ---- taking a job ---------------------------------------------------------------------------- */
+
+static const char *work_text(const struct work *work, const char *member)
+{
+    return json_string_value(json_object_get(work->job, member));
+}
+
+/* Every pop names its lease, because one without may delete its job at once. */
+static int work_learn_lease(struct work *work, json_t **refusal)
+{
+    json_t *queue = NULL;
+    int error = command_find_queue(work->client, work->queue, refusal, &queue);
+    uint64_t ms = (uint64_t)(json_number_value(json_object_get(queue, "lease")) * 1000);
+    work->lease.ttl_ms = ms == 0 ? LEASE_TTL_MS : ms < LEASE_TTL_MIN_MS ? LEASE_TTL_MIN_MS : ms;
+    work->knows_queue = queue != NULL;
+    json_decref(queue);
+    return error;
+}
+
+static int work_pop(struct work *work, json_t **refusal)
+{
+    int error = work->knows_queue ? 0 : work_learn_lease(work, refusal);
+    if (error)
+        return error;
+    uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
+    const struct call call = {.path = "/queue/pop",
+                              .body = json_pack("{s:s, s:o, s:o}", "key", work->queue, "lease",
+                                                command_seconds(ttl_ms), "wait",
+                                                command_seconds(WORK_WAIT_MS)),
+                              .hold_ms = WORK_WAIT_MS,
+                              .is_leased = true,
+                              .refusal = refusal};
+    error = client_call(work->client, &call, &work->job);
+    if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
+        work->knows_queue = false;
+    if (!error)
+        lease_begin(&work->lease, sent_ms,
+                    json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
+                              "lease", command_seconds(ttl_ms)));
+    return error;
+}
+
+/* Pops until a job comes, or insic stops. */
+static int work_await_job(struct work *work)
+{
+    for (uint64_t failures = 0; !child_is_stopping();) {
+        json_t *refusal = NULL;
+        uint64_t begin_ms = clock_boot_ms();
+        int error = work_pop(work, &refusal);
+        bool has_failed = error && !client_refusal_is(refusal, "QUEUE_EMPTY");
+        bool continues = has_failed ? work_report(work, error, refusal) : error != 0;
+        json_decref(refusal);
+        if (!has_failed)
+            work_report_success(work);
+        if (!continues)
+            return error;
+        /* A node that stops, or has too many waiting pops, reports an empty queue at once. */
+        failures = has_failed || clock_boot_ms() < begin_ms + WORK_PAUSE_MS ? failures + 1 : 0;
+        if (failures > 0)
+            work_pause(failures);
+    }
+    return 0;
+}
+
+static int work_open_input(struct work *work)
+{
+    const json_t *value = json_object_get(work->job, "value");
+    if (!work_text(work, "id") || !json_is_string(value) || !value_decode(work->job))
+        return client_refuse_answer();
+    work->input = child_open_input(slice_of(json_string_value(value), json_string_length(value)));
+    CHECK(json_object_del(work->job, "value") == 0);
+    return 0;
+}
+
+/* A lease that the wait or an outage has used up can be renewed until somebody else has the job. */
+static void work_confirm_lease(struct work *work)
+{
+    for (uint64_t failures = 1; !child_is_stopping() && !lease_is_fresh(&work->lease) &&
+                                !atomic_load(&work->lease.is_lost);
+         failures++)
+        work_pause(failures);
+}
+
+static void *work_run_take(void *arg)
+{
+    struct work *work = arg;
+    work->error = work_await_job(work);
+    if (work->job)
+        work->error = work_open_input(work);
+    if (work->job && !work->error)
+        work_confirm_lease(work);
+    atomic_store(&work->has_results, true);
+    child_wake();
+    return NULL;
+}
+
+/* The calls take seconds, so a thread makes them. After a signal, the slot does not wait for it. */
+static int work_take(struct work *work)
+{
+    pthread_t thread;
+    uint64_t until_ms = CHILD_NEVER;
+    atomic_store(&work->has_results, false);
+    CHECK(pthread_create(&thread, NULL, work_run_take, work) == 0);
+    while (!atomic_load(&work->has_results)) {
+        if (clock_boot_ms() >= until_ms)
+            _exit(0);
+        if (until_ms == CHILD_NEVER && child_is_stopping())
+            until_ms = clock_boot_ms() + WORK_GRACE_MS;
+        child_pause(until_ms);
+    }
+    CHECK(pthread_join(thread, NULL) == 0);
+    return work->error;
+}
+
+/* ---- settling it ----------------------------------------------------------------------------- */
+
+/* Below level 3 a job has no name, except that of its attempt. */
+static const char *work_name(const struct work *work)
+{
+    return work_text(work, "job") ? work_text(work, "job") : work_text(work, "id");
+}
+
+/* Sends an ack or a nack with these fields, which it takes. It outlasts an outage, but only for
+ * --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
+static int work_settle(struct work *work, const char *path, json_t *body)
+{
+    uint64_t timeout_ms = work->client->options->timeout_ms;
+    uint64_t until_ms = clock_boot_ms() + timeout_ms;
+    int error;
+    json_object_set_new(body, "key", json_string(work->queue));
+    json_object_set(body, "id", json_object_get(work->job, "id"));
+    for (uint64_t failures = 1;; failures++) {
+        json_t *answer = NULL, *refusal = NULL;
+        const struct call call = {.path = path, .body = json_incref(body), .refusal = &refusal};
+        error = client_call(work->client, &call, &answer);
+        if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+            error = E_CONFLICT;
+        /* Below level 3 every attempt counts. */
+        bool counts_now =
+            client_refusal_is(refusal, "UPGRADE_PENDING") && json_object_del(body, "counts") == 0;
+        bool continues =
+            counts_now || (error && error != E_CONFLICT && work_report(work, error, refusal));
+        json_decref(answer);
+        json_decref(refusal);
+        if (!child_is_stopping())
+            until_ms = clock_boot_ms() + timeout_ms;
+        if (!continues || clock_boot_ms() >= until_ms)
+            break;
+        work_pause(failures);
+    }
+    json_decref(body);
+    if (error && error != E_CONFLICT)
+        print_error("Error", "job %s may run again when its lease ends", work_name(work));
+    return error;
+}
+
+static int work_ack(struct work *work)
+{
+    int error = work_settle(work, "/queue/ack", json_object());
+    if (error == E_CONFLICT)
+        print_error("Warning", "job %s is done, but its lease was lost before", work_name(work));
+    return error;
+}
+
+static int work_give_back(struct work *work)
+{
+    return work_settle(work, "/queue/nack", json_pack("{s:b}", "counts", false));
+}
+
+/* ending: how the command ended, the error of one that wrote nothing to stderr. */
+static int work_nack(struct work *work, json_t *error, const char *ending)
+{
+    json_int_t attempt = json_integer_value(json_object_get(work->job, "attempt"));
+    uint64_t delay_ms = work_backoff_ms((uint64_t)attempt, WORK_DELAY_MS, WORK_DELAY_MAX_MS);
+    if (json_string_length(error) == 0)
+        CHECK(json_string_set(error, ending) == 0);
+    print_error("Error", "attempt %" JSON_INTEGER_FORMAT " of job %s failed: %s", attempt,
+                work_name(work), ending);
+    return work_settle(work, "/queue/nack",
+                       json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
+}
+
+/* ---- running it ------------------------------------------------------------------------------ */
+
+static void work_set_variables(const struct work *work)
+{
+    char attempt[WORK_TEXT_BYTES];
+    const char *job = work_text(work, "job");
+    snprintf(attempt, sizeof(attempt), "%" JSON_INTEGER_FORMAT,
+             json_integer_value(json_object_get(work->job, "attempt")));
+    CHECK(setenv("INSI_QUEUE", work->queue, 1) == 0 && setenv("INSI_ATTEMPT", attempt, 1) == 0);
+    CHECK(setenv("INSI_JOB", job ? job : "", 1) == 0);
+}
+
+/* A service manager may send its SIGTERM to every process. That is no fault of the job. */
+static bool work_was_terminated(int status)
+{
+    return child_is_stopping() && (WIFSIGNALED(status) ? WTERMSIG(status) == SIGTERM
+                                                       : WEXITSTATUS(status) == 128 + SIGTERM);
+}
+
+/* Waits for the command, and settles its job. A command that insic has ended may exit with 0,
+ * although its work is not done. */
+static int work_finish(struct work *work, struct child *child)
+{
+    char ending[WORK_TEXT_BYTES];
+    int error = 0;
+    lease_start_renewals(&work->lease);
+    child_wait(child);
+    bool was_killed = WIFSIGNALED(child->status);
+    snprintf(ending, sizeof(ending), "%s %d", was_killed ? "ended by signal" : "exit status",
+             was_killed ? WTERMSIG(child->status) : WEXITSTATUS(child->status));
+    json_t *stderr_end = relay_take(was_killed ? ending : NULL);
+    lease_stop_renewals(&work->lease);
+    if (child->is_cut ? child_is_ending() : work_was_terminated(child->status))
+        error = work_give_back(work);
+    else if (child->is_cut)
+        print_error("Error", "the lease of job %s was lost, so the command was ended",
+                    work_name(work));
+    else
+        error = child->status == 0 ? work_ack(work) : work_nack(work, stderr_end, ending);
+    json_decref(stderr_end);
+    return error;
+}
+
+/* A command that cannot start would fail for every job, so it ends the slot. */
+static int work_run(struct work *work)
+{
+    struct child child = {.words = work->words,
+                          .input = work->input,
+                          .errors = work->errors,
+                          .deadline = lease_deadline,
+                          .arg = &work->lease};
+    int failure = 0, error = 0;
+    work_set_variables(work);
+    if (!atomic_load(&work->lease.is_lost)) {
+        bool runs = !child_is_stopping() && (failure = child_start(&child)) == 0;
+        error = runs ? work_finish(work, &child) : work_give_back(work);
+    }
+    close(work->input);
+    return failure ? -failure : error == E_CONFLICT ? 0 : error;
+}
+
+static int work_take_slots(const struct arguments *arguments, unsigned *out)
+{
+    json_t *number;
+    if (arguments_flag_number(arguments, "--jobs", &number) != 0)
+        return E_USAGE;
+    json_int_t slots = number ? json_integer_value(number) : 1;
+    json_decref(number);
+    if (slots < 1 || slots > WORK_SLOTS_MAX) {
+        print_error("Error", "--jobs must be from 1 to %d", WORK_SLOTS_MAX);
+        return E_USAGE;
+    }
+    *out = (unsigned)slots;
+    return 0;
+}
+
+int command_work(struct client *client, struct arguments *arguments)
+{
+    struct work work = {.client = client,
+                        .queue = arguments->list[0],
+                        .words = (char *const *)arguments->list + 1,
+                        .lease = {.client = client, .path = "/queue/extend"}};
+    unsigned slots;
+    int error = 0;
+    if (arguments_check_command(arguments, "work") != 0 || work_take_slots(arguments, &slots) != 0)
+        return E_USAGE;
+    work.problem = mmap(NULL, sizeof(*work.problem), PROT_READ | PROT_WRITE,
+                        MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    CHECK(work.problem != MAP_FAILED);
+    http_disconnect(client->http); /* the slots must not share a connection */
+    child_split_pool(slots);
+    work.errors = relay_start();
+    while (!error && !child_is_stopping()) {
+        error = work_take(&work);
+        if (!error && work.job)
+            error = work_run(&work);
+        json_decref(work.job);
+        work.job = NULL;
+    }
+    lease_fini(&work.lease);
+    return error;
+}

@@ -1,0 +1,192 @@
+"""insic lists and steers jobs. test_insic_docs.py has the common cases."""
+
+import json
+
+import pytest
+
+from fake_server import FakeServer, answer
+from harness.client import expect
+
+
+@pytest.fixture
+def queue(insic, shared, token, api):
+    """Runs `insic queue …`. The queue q exists, and its jobs die after one attempt."""
+    insic.environment.update(
+        INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
+    )
+    expect(api.queue_new("q", lease=600, max_attempts=1, dead="dead"), 200)
+    return lambda *words, **how: insic("queue", *words, **how)
+
+
+def push(api, *values):
+    return [api.push("q", value).json["job"] for value in values]
+
+
+def pop(api, count):
+    return [item["id"] for item in api.pop("q", count=count).json["items"]]
+
+
+def column(api, key, member, **query):
+    return [item.get(member) for item in api.all_items(key, **query)]
+
+
+def cells(run):
+    return [row.split(None, 4) for row in run.text.splitlines()]
+
+
+def test_push_and_pop_print_the_job_only_when_asked(queue, api):
+    job = queue("push", "q", "a b", "--print-job").text
+    assert [job] == [name + "\n" for name in column(api, "q", "job")]
+    assert queue("push", "q", "c").text == "New length: 2\nOK\n"
+    printed_job, lease, value = queue("pop", "q", "--print-job").text.split("\t")
+    assert (printed_job + "\n", value) == (job, "a b\n")
+    expect(api.ack("q", lease), 200)
+    assert queue("pop", "q", "--print-job", "--lease", "0s").text == "-\tc\n"
+
+
+def test_text_of_users_moves_no_cursor(queue, api):
+    (job,) = push(api, "\x1b[2J\x9b2J\n" + "é" * 50)
+    error = "first\x07\n\tjob:      j0\nlast \x1b]0;title\x07"
+    assert queue("nack", "q", *pop(api, 1), "--error", "-", stdin=error.encode()).status == 0
+    value = "?[2J?2J?" + "é" * 32 + "..."
+    assert cells(queue("items", "dead"))[1][3:] == ["q", f"{value}  ...last ?]0;title?"]
+    assert queue("items", "dead", job).text.splitlines()[4:] == [
+        "from:     q",
+        "value:    ?[2J?2J",
+        "          " + "é" * 50,
+        "error:    first?",
+        "          \tjob:      j0",
+        "          last ?]0;title?",
+    ]
+
+
+def test_a_value_that_is_large_or_not_text_shows_its_size(queue, api):
+    binary = queue("push", "q", "-", "--print-job", stdin=b"\xff\0\x1b").text.strip()
+    push(api, "x" * 20480, "")
+    assert [row[3:] for row in cells(queue("items", "q"))] == [
+        ["VALUE"],
+        ["(3B)"],
+        ["(20.0KiB)"],
+        [],
+    ]
+    assert queue("items", "q", binary, "--raw").out == b"\xff\0\x1b"
+    assert json.loads(queue("items", "q", "-o", "json").out)["data"][1]["value"] == "x" * 20480
+
+
+def test_a_list_has_a_state_and_a_limit(queue, api):
+    jobs = push(api, "a", "b", "c")
+    pop(api, 1)
+    first, leased = queue("items", "q", "--limit", "1"), queue("items", "q", "--state", "leased")
+    assert [row[0] for row in cells(first)] == ["JOB", jobs[1]] and "more jobs" in first.error
+    assert [row[0] for row in cells(leased)] == ["JOB", jobs[0]] and leased.err == b""
+    assert cells(leased)[0][3] == "DUE"
+    missing = queue("items", "dead", jobs[0], "--exit-codes")
+    assert (missing.status, missing.error) == (3, f"Error: queue 'dead' has no job '{jobs[0]}'\n")
+
+
+def test_several_ids_and_a_lost_one(queue, api):
+    jobs = push(api, *"abcde")
+    ids = pop(api, 5)
+    assert queue("extend", "q", *ids[:2], "2h").text == "OK\n"
+    assert [due > 600 for due in column(api, "q", "due", state="leased")] == [False] * 3 + [
+        True
+    ] * 2
+    assert queue("ack", "q", *ids[3:]).text == "OK\n"
+    expect(api.queue_remove("q", jobs[:1]), 200)
+    run = queue("--exit-codes", "nack", "q", *ids[:3], "--error", "x" * 2000 + "end")
+    assert (run.status, run.out) == (3, b"") and run.error.count("LEASE_LOST") == 1
+    assert f"'{ids[0]}'" in run.error
+    assert column(api, "dead", "error") == ["x" * 1021 + "end"] * 2
+
+
+def test_named_jobs_are_moved_and_missing_ones_are_counted(queue, api):
+    jobs = push(api, "a", "b", "c")
+    expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, 3)}), 200)
+    assert queue("retry", "dead", jobs[1]).text == "OK (1 job moved)\n"
+    run = queue("remove", "dead", *jobs[:2])
+    assert (run.status, run.text) == (0, "OK (1 job removed)\n")
+    assert run.error == "Warning: queue 'dead' does not have 1 of the jobs\n"
+    assert (column(api, "q", "value"), column(api, "dead", "value")) == (["b"], ["c"])
+
+
+def test_all_jobs_are_moved_and_removed_in_several_calls(queue, api):
+    values = [str(number) for number in range(1100)]
+    for part in (values[:1000], values[1000:]):
+        calls = [{"call": "/queue/push", "key": "q", "value": value} for value in part]
+        expect(api.post("/transaction", {"do": calls}), 200)
+    assert queue("move", "q", "dead").text == "OK (1100 jobs moved)\n"
+    assert column(api, "dead", "value") == values
+    assert queue("remove", "dead", *column(api, "dead", "job")).text == "OK (1100 jobs removed)\n"
+
+
+@pytest.mark.parametrize("count, step", [(2500, 1000), (5, 2)], ids=["many", "large"])
+def test_retry_does_not_chase_jobs_that_fail_again_at_once(insic, count, step):
+    dead = [f"j{number}" for number in range(count)]
+    retried = []
+
+    def respond(asked):
+        if asked.path.endswith("/length"):
+            return answer(length=len(dead))
+        if asked.path.endswith("/items"):
+            return answer(data=[{"job": job} for job in dead[: int(asked.query["limit"])]])
+        wanted = asked.json.get("jobs") or list(dead)
+        for job in wanted[:step]:
+            retried.append(job)
+            dead.remove(job)
+            dead.append(job)
+        return answer(moved=len(wanted[:step]), more=len(wanted) > step)
+
+    with FakeServer(respond=respond, level=3) as server:
+        assert insic.at(server, "queue", "retry", "dead").text == f"OK ({count} jobs moved)\n"
+    assert retried == [f"j{number}" for number in range(count)]
+
+
+def test_a_pause_creates_no_queue(queue, api):
+    assert "QUEUE_NOT_FOUND" in queue("pause", "misspelt").error
+    expect(api.queue_length("misspelt"), 404)
+
+
+@pytest.mark.parametrize("level, calls", [(2, 0), (3, 1)], ids=["alone", "behind_a_balancer"])
+def test_a_pause_that_an_old_node_ignores_is_not_reported_as_done(insic, level, calls):
+    with FakeServer(answer(index=7), level=level) as server:
+        run = insic.at(server, "queue", "pause", "q")
+    assert (run.status, run.out, len(server.asked)) == (1, b"", calls)
+    assert "UPGRADE_PENDING" in run.error
+
+
+def test_an_old_cluster_takes_one_id_and_no_error(insic):
+    with FakeServer(answer(index=7), level=2) as server:
+        assert "UPGRADE_PENDING" in insic.at(server, "queue", "nack", "q", "1", "2").error
+        assert not server.asked
+        run = insic.at(server, "queue", "nack", "q", "1", "--error", "why")
+    assert run.text == "OK\n" and "keeps no errors" in run.error
+
+
+def test_max_attempts_warns_only_of_a_queue_without_a_lease(queue):
+    limit = ("--max-attempts", "3", "--dead", "dead")
+    run = queue("new", "other", *limit)
+    assert run.text == "OK\n" and run.error.startswith("Warning: queue 'other' has no lease")
+    assert queue("new", "other", *limit, "--lease", "1500ms").err == b""
+    assert queue("new", "other", *limit).err == b""
+    assert queue("list", "other").text.split()[-3:] == ["1500ms", "3", "dead"]
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "remove q",
+        "remove q j1 --dry-run",
+        "retry dead --all",
+        "move q --to other",
+        "items q --leased",
+        "items q --raw",
+        "items q j1 --state leased",
+        "items q --limit 0",
+        "nack q 1 --eror why",
+        "extend q 1 2",
+    ],
+)
+def test_wrong_usage_sends_nothing(insic, words):
+    with FakeServer() as server:
+        assert insic.at(server, "queue", *words.split()).status == 2
+    assert not server.asked

@@ -1,0 +1,284 @@
+"""`insic work` runs a command for each job, and loses none when something fails or stops."""
+
+import os
+import pty
+import signal
+import subprocess
+
+import pytest
+
+from fake_server import DROP, HANG, NO_LEADER, ClosedPort, FakeServer, answer, refusal
+from harness.client import expect
+from harness.wait import until
+from insic_tool import INSIC, KEY
+
+# Writes its pid to a file named after its value, and runs until the file "go" exists.
+HOLD = "name=$(cat); echo $$ > $name.new; mv $name.new $name; until [ -e go ]; do sleep 0.02; done"
+STOPPING = "Another signal ends them."
+OK = answer(index=7)
+
+
+@pytest.fixture
+def work(insic, shared, token):
+    """Starts a worker of the queue q, at the shared node."""
+    insic.environment.update(
+        INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
+    )
+    return lambda script, *flags: insic.start("work", "q", *flags, "--", "sh", "-c", script)
+
+
+def fill(api, *values, **settings):
+    expect(api.queue_new("q", **settings), 200)
+    return [api.push("q", value).json["job"] for value in values]
+
+
+def attempts(api, state="ready"):
+    return [(item["value"], item["attempts"]) for item in api.all_items("q", state=state)]
+
+
+def await_empty(api):
+    def count():
+        queue = api.queue_length("q").json
+        return queue["length"] + queue["leased"] + queue["delayed"]
+
+    until(lambda: count() == 0, "the queue is empty", 30)
+
+
+def pid_of(insic, name):
+    until((insic.folder / name).exists, f"the job {name} runs", 30)
+    return int((insic.folder / name).read_text())
+
+
+def runs(pid):
+    return os.path.exists(f"/proc/{pid}")
+
+
+class Script(FakeServer):
+    """Gives each path its answers in turn. After them pops wait, and other calls succeed."""
+
+    def __init__(self, insic, settings=(), **answers):
+        super().__init__(respond=self._respond, level=3)
+        self.left = {"list": [answer(data=[{"key": "q", **dict(settings)}])] * 100} | answers
+        insic.environment.update(INSI_ENDPOINT=self.url, INSI_API_KEY=KEY)
+
+    def _respond(self, asked):
+        name = asked.path.rpartition("/")[2]
+        left = self.left.get(name)
+        return left.pop(0) if left else HANG if name == "pop" else OK
+
+    def calls(self, name):
+        return [asked for asked in self.asked if asked.path.endswith(f"/queue/{name}")]
+
+    def await_calls(self, name, count):
+        until(lambda: len(self.calls(name)) >= count, f"{count} calls of {name}", 30)
+        return self.calls(name)
+
+
+def popped(value="v", attempt=1):
+    return answer(value=value, id="1-1-1", job="j1", attempt=attempt, lease=30)
+
+
+# ---- jobs
+
+
+def test_it_waits_for_a_queue_and_its_pause_and_hands_over_any_bytes(work, api, insic):
+    value = bytes(range(256)) * 2048
+    with work('cat > value; echo "$INSI_QUEUE $INSI_JOB $INSI_ATTEMPT"; ls /proc/$$/fd') as running:
+        running.wait_error("QUEUE_NOT_FOUND", 30)
+        expect(api.queue_new("q", paused=True), 200)
+        job = insic("queue", "push", "q", "-", "--print-job", stdin=value).text.strip()
+        assert running.out == b""
+        expect(api.queue_new("q", paused=False), 200)
+        await_empty(api)
+        run = running.end(signal.SIGTERM)
+    assert (run.status, run.text) == (0, f"q {job} 1\n0\n1\n2\n")
+    assert run.error.count("QUEUE_NOT_FOUND") == 1
+    assert (insic.folder / "value").read_bytes() == value
+
+
+def test_a_failed_job_keeps_the_end_of_stderr(work, api):
+    scripts = {
+        r"yes é | head -n 50000 >&2; printf 'the \377 end\n' >&2; exit 1": "é\n" * 338
+        + "the ? end",
+        "exit 3": "exit status 3",
+        "echo working >&2; kill -KILL $$": "working\nended by signal 9",
+        "kill 0": "ended by signal 15",
+    }
+    fill(api, *scripts, max_attempts=1, dead="dead")
+    with work('eval "$(cat)"') as running:
+        await_empty(api)
+        run = running.end(signal.SIGTERM)
+    assert {item["value"]: item["error"] for item in api.all_items("dead")} == scripts
+    assert run.status == 0 and run.err.startswith("é\n".encode() * 50000 + b"the \xff end\n")
+
+
+def test_a_command_that_cannot_start_costs_no_attempt(work, api, insic):
+    fill(api, *"abcdef", max_attempts=1, dead="dead")
+    run = insic("work", "q", "--jobs", "3", "--", "./missing")
+    assert run.status == 127 and "cannot run './missing'" in run.error
+    assert attempts(api) == [(value, 0) for value in "abcdef"]
+
+
+def test_a_daemon_holds_up_no_job_and_keeps_its_stderr(work, api, insic):
+    fill(api, "a")
+    daemon = "touch began; until [ -e go ]; do sleep 0.02; done; echo still here >&2"
+    script = f"setsid timeout 60 sh -c '{daemon}' & until [ -e began ]; do sleep 0.02; done"
+    with work(script) as running:
+        await_empty(api)
+        (insic.folder / "go").touch()
+        running.wait_error("still here", 30)
+
+
+@pytest.mark.parametrize("size", [1 << 20, pytest.param(60 << 20, marks=pytest.mark.long)])
+def test_a_command_need_not_read_its_value(insic, size):
+    with Script(insic, pop=[popped("x" * size)] * 2) as server:
+        script = "if [ -e second ]; then wc -c; else touch second; fi"
+        with insic.start("work", "q", "--", "sh", "-c", script) as running:
+            server.await_calls("ack", 2)
+            assert running.wait_lines(1) == [str(size)]
+
+
+def test_the_delay_doubles_up_to_five_minutes(insic):
+    longest = {1: 1, 4: 8, 10: 300, 1000000: 300}
+    with (
+        Script(insic, pop=[popped(attempt=attempt) for attempt in longest]) as server,
+        insic.start("work", "q", "--", "false"),
+    ):
+        nacks = server.await_calls("nack", len(longest))
+    for nack, seconds in zip(nacks, longest.values(), strict=True):
+        assert seconds / 2 <= nack.json["delay"] <= seconds
+    assert server.calls("pop")[0].json["lease"] == 30
+
+
+# ---- leases
+
+
+def test_a_lost_lease_ends_only_its_command(work, api, insic):
+    (job,) = fill(api, "removed", lease=1)
+    with work(HOLD) as running:
+        pid = pid_of(insic, "removed")
+        expect(api.queue_remove("q", [job]), 200)
+        running.wait_error(f"the lease of job {job} was lost", 30)
+        until(lambda: not runs(pid), "the command has ended", 30)
+        api.push("q", "next")
+        pid_of(insic, "next")
+
+
+def test_a_lease_is_extended_and_the_command_ends_if_that_fails(insic):
+    script = "trap 'exit 0' TERM; echo began; while :; do sleep 0.02; done"
+    with (
+        Script(insic, {"lease": 1}, pop=[popped()] * 100) as server,
+        insic.start("work", "q", "--", "sh", "-c", script) as running,
+    ):
+        running.wait_lines(1, 30)
+        assert server.await_calls("extend", 2)[1].json == {"key": "q", "id": "1-1-1", "lease": 1}
+        server.left["extend"] = [HANG] * 100
+        running.wait_error("was lost, so the command was ended", 30)
+        server.await_calls("pop", 2)
+    assert not server.calls("ack")
+
+
+@pytest.mark.long
+def test_a_job_may_take_longer_than_its_lease(work, api):
+    fill(api, "a", lease=6, max_attempts=1, dead="dead")
+    with work("sleep 13; echo done", "--jobs", "2") as running:
+        await_empty(api)
+        assert running.end(signal.SIGTERM).text == "done\n"
+    assert api.all_items("dead") == []
+
+
+# ---- outages
+
+
+def test_a_pop_and_an_ack_outlast_an_outage(insic):
+    answers = {"pop": [NO_LEADER, DROP, popped()], "ack": [NO_LEADER, NO_LEADER]}
+    with Script(insic, **answers) as server, ClosedPort() as closed:
+        endpoints = f"{closed.url},{server.url}"
+        with insic.start("--endpoint", endpoints, "work", "q", "--", "cat") as running:
+            server.await_calls("ack", 3)
+            run = running.end(signal.SIGTERM)
+    keys = [pop.headers["idempotency-key"] for pop in server.calls("pop")]
+    assert keys[1] == keys[2]
+    assert (run.status, run.text) == (0, "v")
+    assert run.error.count("(NO_LEADER); trying again") == 2
+
+
+def test_a_worker_that_stops_gives_up_an_ack_after_the_timeout(insic):
+    with (
+        Script(insic, pop=[popped()], ack=[NO_LEADER] * 1000) as server,
+        insic.start("--timeout", "500ms", "work", "q", "--", "true") as running,
+    ):
+        server.await_calls("ack", 1)
+        run = running.end(signal.SIGTERM, 30)
+    assert run.status == 1 and "job j1 may run again" in run.error
+
+
+def test_a_wrong_token_stops_all_slots_with_one_error(work, insic):
+    run = insic("--key", KEY, "work", "q", "--jobs", "5", "--", "true")
+    assert run.status == 1 and run.error.count("\n") == 1 and "AUTHENTICATION_FAILED" in run.error
+
+
+def test_an_old_cluster_gets_a_job_back_although_the_attempt_counts(insic):
+    with Script(insic, pop=[popped()], nack=[refusal(503, "UPGRADE_PENDING")]) as server:
+        assert insic("work", "q", "--", "/").status == 126
+    assert [nack.json.get("counts") for nack in server.calls("nack")] == [False, None]
+
+
+# ---- signals
+
+
+def test_ctrl_c_lets_running_jobs_finish_and_begins_no_other(work, api, insic):
+    fill(api, *"abcd")
+    keyboard, device = pty.openpty()
+    words = [INSIC, "work", "q", "--jobs", "3", "--", "sh", "-c", HOLD]
+    process = subprocess.Popen(
+        ["setsid", "--ctty", "env", "--default-signal", *words],
+        cwd=insic.folder,
+        env={"PATH": os.environ["PATH"]} | insic.environment,
+        stdin=device,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+    try:
+        for name in "abc":
+            pid_of(insic, name)
+        os.write(keyboard, b"\x03")
+        assert STOPPING in process.stderr.readline()
+        (insic.folder / "go").touch()
+        assert process.wait(30) == 0
+    finally:
+        process.kill()
+        process.communicate()
+        os.close(device)
+        os.close(keyboard)
+    assert attempts(api) == [("d", 0)] and attempts(api, "leased") == attempts(api, "delayed") == []
+
+
+@pytest.mark.parametrize("last", [signal.SIGTERM, signal.SIGKILL], ids=lambda number: number.name)
+def test_a_second_signal_ends_the_commands_and_gives_their_attempts_back(work, api, insic, last):
+    fill(api, "a", "b", max_attempts=1, dead="dead")
+    with work(f"trap 'exit 0' TERM; sh -c '{HOLD}'", "--jobs", "2") as running:
+        pids = [pid_of(insic, name) for name in "ab"]
+        running.process.terminate()
+        running.wait_error(STOPPING, 30)
+        assert all(map(runs, pids))
+        assert running.end(last, 30).status == (0 if last == signal.SIGTERM else -last)
+    until(lambda: attempts(api) == [("a", 0), ("b", 0)], "the jobs are back", 30)
+    assert not any(map(runs, pids))
+
+
+def test_sigterm_for_every_process_costs_no_attempt(work, api, insic):
+    fill(api, "a", max_attempts=1, dead="dead")
+    with work(f"echo $PPID > slot; {HOLD}") as running:
+        command = pid_of(insic, "a")
+        for pid in (running.process.pid, pid_of(insic, "slot"), command):
+            os.kill(pid, signal.SIGTERM)
+        assert running.end(timeout=30).status == 0
+    assert attempts(api) == [("a", 0)]
+
+
+@pytest.mark.parametrize("words", ["q", "q true", "q --jobs 0 -- true", "q --job 2 -- true"])
+def test_wrong_usage_pops_nothing(insic, words):
+    with FakeServer() as server:
+        assert insic.at(server, "work", *words.split()).status == 2
+    assert not server.asked
