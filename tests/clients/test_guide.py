@@ -189,8 +189,33 @@ def test_a_pool_that_is_killed_loses_no_job(shell, api, tmp_path):
     assert api.pop("sums.dead").json["value"] == "missing.txt"
 
 
+def test_a_job_is_queued_only_once(shell, api, tmp_path):
+    request, work, give_up = examples("jobs")[2:5]
+    request = replaced(request, "max_attempts=5", "max_attempts=1")
+    update_index = "def update_index(product): open(product).close()"
+
+    def requests(*products):
+        return shell.run(python(request, f"print(*map(request_update, {products}))")).split()
+
+    def await_dead_letter():
+        until(lambda: lengths(api, "index") == (0, 0, 0), "the jobs have run", 30, 0.05)
+        assert [item["value"] for item in api.all_items("index.dead")] == ["missing"]
+
+    (tmp_path / "apple").touch()
+    assert requests("apple", "apple", "missing") == ["True", "False", "True"]
+    assert lengths(api, "index") == (2, 0, 0)
+    shell.start(python(request, update_index, work))
+    await_dead_letter()
+    assert requests("apple", "missing") == ["True", "False"]
+    assert shell.run("insic queue retry index.dead") == "OK (1 job moved)\n"
+    await_dead_letter()
+    shell.run(python(give_up))
+    assert lengths(api, "index.dead") == (0, 0, 0)
+    assert requests("missing") == ["True"]
+
+
 def test_jobs_at_their_times(shell, api):
-    _, _, every, _, _, at = examples("jobs")
+    *_, every, _, _, at = examples("jobs")
     shell.run(python(at))
     assert lengths(api, "sums") == (0, 0, 1)
     shell.start(python(every))

@@ -9,7 +9,15 @@ import shutil
 
 import pytest
 
-from harness.shell import Shell, scripts
+from harness.shell import Shell, examples, scripts
+from harness.wait import until
+
+SEND_MAIL = """#!/bin/sh
+address=$(cat)
+case $address in *@*) ;; *) echo 'not an address' >&2; exit 65;; esac
+if [ -e down ]; then echo 'mail server: connection refused' >&2; exit 75; fi
+echo "$address" >> sent
+"""
 
 
 @pytest.fixture
@@ -31,11 +39,40 @@ def test_a_repeated_write_counts_once(shell):
     assert first == second and json.loads(first)["new_value"] == 1
 
 
-def test_a_job_is_acknowledged(shell, api):
-    (by_hand,) = scripts("guide/jobs.md")
-    assert "mails" in shell.run(by_hand)
-    queue = api.queue_length("mails").json
-    assert (queue["length"], queue["leased"], queue["delayed"]) == (0, 0, 0)
+def rows(table):
+    """Without times, and without the order in which jobs happen to die."""
+    return sorted(row.split() for row in re.sub(r" \d[\dhm]*s ", " <time> ", table).splitlines())
+
+
+def test_a_night_with_dead_letters(shell, api, tmp_path):
+    (work,) = scripts("guide/jobs.md")
+    (tmp_path / "send-mail").write_text(SEND_MAIL)
+    (tmp_path / "send-mail").chmod(0o755)
+    (tmp_path / "down").touch()
+    shell.start(work)
+    until(lambda: api.queue_length("mails.dead").status == 200, "the queues exist", 30)
+    for address in ("bob", "eve@example.org"):
+        api.push("mails", address)
+    until(lambda: api.queue_length("mails.dead").json["length"] == 3, "three jobs die", 60, 0.05)
+    night = examples("guide/jobs.md")
+    dead = {item["value"]: item["job"] for item in api.all_items("mails.dead")}
+    jobs = {row.split()[0]: dead[row.split()[4]] for row in night[0][1].splitlines()[1:]}
+    for shown in night:
+        command, expected = (re.sub(r"\bj\w{12}\b", lambda job: jobs[job[0]], s) for s in shown)
+        if "resume" in command:
+            (tmp_path / "down").unlink()
+        assert rows(shell.run(command)) == rows(expected), command
+        if "pause" in command:
+            api.push("mails", "new@example.org")
+
+    def is_done(key):
+        queue = api.queue_length(key).json
+        return queue["length"] + queue["leased"] + queue["delayed"] == 0
+
+    until(lambda: is_done("mails"), "the mails are sent", 30, 0.05)
+    assert is_done("mails.dead")
+    sent = sorted((tmp_path / "sent").read_text().split())
+    assert sent == ["ada@example.org", "eve@example.org", "new@example.org"]
 
 
 def test_nobody_transfers_more_than_they_have(shell, api):
