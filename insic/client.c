@@ -139,17 +139,6 @@ static int client_code_of(const struct http_answer *answer, const char *type)
     }
 }
 
-/* A 404 for the path, not for a key. Releases without reasons end the message in this way. */
-static bool client_lacks_path(const struct http_answer *answer, const json_t *refusal)
-{
-    static const char end[] = "no such path";
-    const char *message = client_text_of(refusal, "message");
-    size_t len = strlen(message);
-    return answer->status == 404 &&
-           (strcmp(client_text_of(refusal, "reason"), "path") == 0 ||
-            (len >= sizeof(end) - 1 && strcmp(message + len - (sizeof(end) - 1), end) == 0));
-}
-
 /* What follows the subject of a conflict; NULL: the reason is not about it. */
 static const char *client_explain(const struct call *call, const char *reason)
 {
@@ -191,7 +180,7 @@ static int client_report_refusal(const struct call *call, const struct target *t
 {
     const char *type = client_text_of(json, "error_type");
     const char *message = client_text_of(json, "message");
-    if (client_lacks_path(answer, json)) {
+    if (failover_lacks_path(answer)) {
         print_error("Error", "%s has no path " CLIENT_API "%s (%s)", target->url, call->path, type);
         return E_IO;
     }

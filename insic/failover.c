@@ -68,6 +68,20 @@ static bool failover_is_refusal(const struct client_attempt *attempt, long statu
     return found;
 }
 
+/* Releases without reasons end the message in this way. */
+bool failover_lacks_path(const struct http_answer *answer)
+{
+    static const char end[] = "no such path";
+    json_t *json = answer->status == 404 ? http_answer_json(answer) : NULL;
+    const char *reason = json_string_value(json_object_get(json, "reason"));
+    const char *message = json_string_value(json_object_get(json, "message"));
+    size_t len = message ? strlen(message) : 0;
+    bool lacks = (reason && strcmp(reason, "path") == 0) ||
+                 (len >= strlen(end) && strcmp(message + len - strlen(end), end) == 0);
+    json_decref(json);
+    return lacks;
+}
+
 /* ---- before a write -------------------------------------------------------------------------- */
 
 /* Silent servers must leave the first share to the one that works. */
@@ -252,7 +266,8 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
         failover_try(failover, attempt, left);
         if (!attempt->error)
             round->counts = attempt;
-        if (!attempt->error && !failover_is_refusal(attempt, 503, "NO_LEADER")) {
+        if (!attempt->error && !failover_is_refusal(attempt, 503, "NO_LEADER") &&
+            !failover_lacks_path(&attempt->answer)) {
             client->first = index;
             break;
         }

@@ -1,8 +1,9 @@
 /* failover.h - takes one call to a server that responds to it. Nothing here prints.
  *
- * A call tries one server after the other. It goes to the next one if a server cannot be reached or
- * responds with 503 NO_LEADER, and repeats a read also if no response comes. After a 429 it waits
- * as long as the server asks. --timeout applies to one call, over all servers that it tries.
+ * A call tries one server after the other. It goes to the next one if a server cannot be reached,
+ * lacks the call, or responds with 503 NO_LEADER. It repeats a read also if no response comes.
+ * After a 429 it waits as long as the server asks. --timeout applies to one call, over all servers
+ * that it tries.
  *
  * A write that may have happened is repeated only with an idempotency key, until its outcome is
  * known. Servers of releases that don't know such keys would apply it again. So before its first
@@ -29,6 +30,9 @@ struct failover_round { /* of attempts, at most one at each server */
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
                    const struct condition_checks *checks, struct failover_round *round);
 void failover_round_fini(struct failover_round *round);
+
+/* Whether the response is a 404 for the path, not for a key. */
+bool failover_lacks_path(const struct http_answer *answer);
 
 /* For attempts that all ended without a response. A node without a leader says so only after
  * limits.requestTimeout, which may be more than its share of --timeout. So this asks for the reason

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from fake_server import DROP, FakeServer, answer
+from fake_server import DROP, FakeServer, answer, refusal
 from harness import quotas
 from harness.client import expect
 from harness.wait import until
@@ -228,6 +228,15 @@ def test_insic_repeats_a_batchget_at_the_next_node(shared, api, insic):
         both = f"{broken.url},http://127.0.0.1:{shared.http_port}"
         assert insic("--endpoint", both, "--key", api.token, "batchget", "a").text == "a\t1\n"
         assert {request.path for request in broken.asked} == {"/db/api/v1/batchget"}
+
+
+@pytest.mark.parametrize("words", [("atomic", "batchget", "a"), ("lock", "list")])
+def test_insic_passes_over_a_node_that_lacks_the_call(shared, api, insic, run, words):
+    with FakeServer(refusal(404, "NOT_FOUND", "no such path")) as old:
+        assert "has no path" in insic.at(old, *words).error
+        both = f"{old.url},http://127.0.0.1:{shared.http_port}"
+        served = insic("--endpoint", both, "--key", api.token, *words)
+    assert (served.status, served.text) == (0, run(*words).text)
 
 
 # ---- /lock/list
