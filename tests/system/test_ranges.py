@@ -107,7 +107,7 @@ def test_bad_parameters_are_refused_and_other_lists_ignore_the_new_ones(api):
 def test_a_large_limit(api):
     keys = [f"{number:05}" for number in range(10_001)]
     fill(api, "values", keys)
-    assert 1000 < len(page(api, limit=10_000)["data"]) <= 10_000
+    assert page(api, limit=10_000) == {"data": keys[:-1], "next": keys[-2]}
     assert walk(api, limit=10_000, reverse="true") == keys[::-1]
 
 

@@ -1,6 +1,8 @@
 /* page.c - takes the query of a list, and fills its page. */
 #include "procs/gateway/api/page.h"
 
+#include <sys/resource.h>
+
 #include "base/clock.h"
 #include "base/error.h"
 #include "procs/gateway/json/write.h"
@@ -9,7 +11,6 @@
 
 #define PAGE_BYTES (4u << 20) /* of keys and values; a page ends early beyond */
 #define PAGE_LIMIT_OTHERWISE 100
-#define PAGE_NS (20 * NS_PER_MS) /* see page.late_ns */
 
 void page_note_last(struct page *page, struct slice key)
 {
@@ -48,16 +49,22 @@ bool page_on_gone(struct slice key, void *arg)
     return page_count_records(arg, key, 1);
 }
 
-/* Keys that come from the disk take a thousand times as long as others. */
-static bool page_is_late(const struct page *page)
+/* Keys that come from the disk take a thousand times as long as others, and the loop waits for
+ * them. This counts faults, not time, so that a busy machine gives a page of the same size. */
+static bool page_waits_for_disk(struct page *page)
 {
-    return page->count >= LIMIT_SCAN_ITEMS && page->count % PAGE_LOOK_KEYS == 0 &&
-           clock_boot_ns() >= page->late_ns;
+    struct rusage usage;
+    if (page->count < LIMIT_SCAN_ITEMS || (page->count - LIMIT_SCAN_ITEMS) % PAGE_LOOK_KEYS != 0 ||
+        getrusage(RUSAGE_THREAD, &usage) != 0)
+        return false;
+    if (page->count == LIMIT_SCAN_ITEMS)
+        page->faults = usage.ru_majflt;
+    return usage.ru_majflt - page->faults >= PAGE_DISK_READS_MAX;
 }
 
 bool page_admit(struct page *page, size_t bytes)
 {
-    if (page->count == page->limit || page_is_late(page) ||
+    if (page->count == page->limit || page_waits_for_disk(page) ||
         (page->count > 0 && page->out->len + page->left_out_bytes + bytes > PAGE_BYTES)) {
         page->has_more = true;
         return false;
@@ -189,9 +196,7 @@ void page_resume(struct page *page, const struct page_place *place)
 
 static void page_open(struct page *page, struct request *request)
 {
-    const uint64_t now_ns = clock_boot_ns();
-    *page = (struct page){
-        .out = request_answer(request), .until_ns = now_ns + STEP_NS, .late_ns = now_ns + PAGE_NS};
+    *page = (struct page){.out = request_answer(request), .until_ns = clock_boot_ns() + STEP_NS};
     json_begin(page->out);
     json_open_array(page->out, "data");
 }

@@ -13,7 +13,8 @@
 
 #define PAGE_OFFSET_MAX 1000000 /* above that: 400. About 50 ms of work */
 #define PAGE_UNLISTED_MAX 20000 /* records that a page reads besides its items: about 1 ms */
-#define PAGE_LOOK_KEYS 64       /* passed over between two looks at the clock */
+#define PAGE_DISK_READS_MAX 100 /* after its first LIMIT_SCAN_ITEMS items; then the page ends */
+#define PAGE_LOOK_KEYS 64       /* between two looks at the clock, or at the faults */
 
 struct page_place {  /* how far a walk has come */
     uint64_t passed; /* keys that count for the offset */
@@ -27,7 +28,7 @@ struct page {
     uint64_t offset, limit;
     bool with_values, with_details;
     uint64_t until_ns; /* boot time: the step ends, unless the offset was reached */
-    uint64_t late_ns;  /* boot time: a page ends that has LIMIT_SCAN_ITEMS items or more */
+    long faults;       /* the thread's major faults when the page had LIMIT_SCAN_ITEMS items */
     struct page_place place;
     uint64_t seen, unlisted, count; /* since the last look at the clock; see above; items */
     size_t left_out_bytes;          /* of a value that is not in `out` (long_answer.h) */

@@ -184,22 +184,22 @@ Test(page, an_offset_in_steps_passes_over_as_many_keys_as_it_says)
     cr_assert_gt(most, 10, "the steps were not small enough to try anything");
 }
 
-static uint64_t fill_page(uint64_t late_ns)
+/* Plays a disk from which each key takes so many reads. Returns the number of items. */
+static uint64_t fill_page(long reads)
 {
     struct buf out;
     buf_init(&out, 1 << 20);
     cr_assert_eq(buf_append_text(&out, "["), 0);
-    struct page page = {.out = &out, .limit = LIMIT_RANGE_ITEMS, .late_ns = late_ns};
+    struct page page = {.out = &out, .limit = LIMIT_RANGE_ITEMS};
     while (page_add(&page, slice_text("k"), 0, NULL, NULL))
-        continue;
+        page.faults -= reads;
     cr_assert(page.has_more);
     buf_fini(&out);
     return page.count;
 }
 
-Test(page, only_a_large_page_ends_when_it_is_late)
+Test(page, only_a_large_page_ends_when_its_keys_come_from_the_disk)
 {
-    cr_assert_eq(fill_page(UINT64_MAX), LIMIT_RANGE_ITEMS);
-    cr_assert_geq(fill_page(0), LIMIT_SCAN_ITEMS);
-    cr_assert_leq(fill_page(0), LIMIT_SCAN_ITEMS + PAGE_LOOK_KEYS);
+    cr_assert_eq(fill_page(0), LIMIT_RANGE_ITEMS);
+    cr_assert_eq(fill_page(PAGE_DISK_READS_MAX), LIMIT_SCAN_ITEMS + PAGE_LOOK_KEYS);
 }
