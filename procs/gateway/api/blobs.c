@@ -88,7 +88,11 @@ static bool blobs_take_header(struct request *request, const char *name, bool is
  * that keeps them, unless the request is strict. */
 static bool blobs_take_headers(struct request *request, struct command *blob)
 {
+    const bool are_kept =
+        board_level(request->shared->board) >= command_level(COMMAND_BLOB_PUT_HEADERS);
     struct slice disposition = {0}, cache_control = {0};
+    if (!are_kept && !request->is_strict)
+        return true;
     if (!blobs_take_header(request, "content-disposition", false, &disposition) ||
         !blobs_take_header(request, "cache-control", true, &cache_control))
         return false;
@@ -96,15 +100,14 @@ static bool blobs_take_headers(struct request *request, struct command *blob)
     if (http_text_is(cache_control, "no-cache") &&
         http_text_is(http_header(request->http, "pragma"), "no-cache"))
         cache_control.len = 0;
-    if (board_level(request->shared->board) >= command_level(COMMAND_BLOB_PUT_HEADERS)) {
-        blob->content_disposition = disposition;
-        blob->cache_control = cache_control;
-    } else if (request->is_strict && disposition.len + cache_control.len > 0) {
+    if (!are_kept && disposition.len + cache_control.len > 0) {
         request_refuse(request, REPLY_UPGRADE_PENDING,
                        "blobs keep Content-Disposition and Cache-Control only when all nodes are "
                        "upgraded; nothing was written");
         return false;
     }
+    blob->content_disposition = disposition;
+    blob->cache_control = cache_control;
     return true;
 }
 

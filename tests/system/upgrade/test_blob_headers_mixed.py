@@ -16,6 +16,7 @@ def test_old_blobs_stay_as_they_are_and_new_ones_keep_their_headers(make_old, in
     token = upgrade.cluster.create_key("blobs")
     for node in (old, new):
         with closing(node.client(token)) as client:
+            expect(client.blob("PUT", node.id, b"", content_disposition="x" * 256), 200)
             expect(client.blob("PUT", node.id, CONTENT, content_type="a/b", **STORED), 200)
         flags = ["--endpoint", f"http://127.0.0.1:{node.http_port}", "--key", token]
         run = insic(*flags, "blob", "put", "k", "-", "--cache-control", "public", stdin=b"x")
