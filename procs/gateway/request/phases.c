@@ -39,7 +39,7 @@ static void phase_handle(struct request *request);
 static void phase_wait_to_read(struct request *request);
 static void phase_wait_for_step(struct request *request);
 
-static bool request_lacks_body(const struct request *request)
+static bool request_must_parse_body(const struct request *request)
 {
     return route_has(request->route, ROUTE_BODY_FIRST) && !request->read.looks;
 }
@@ -48,7 +48,7 @@ static bool request_lacks_body(const struct request *request)
 static void request_run(struct request *request)
 {
     int error = phase_read(request);
-    if (error == 0 && request->verdict == REQUEST_ADMITTED && request_lacks_body(request)) {
+    if (error == 0 && request->verdict == REQUEST_ADMITTED && request_must_parse_body(request)) {
         request->route->handle(request);
         if (request->verdict == REQUEST_ADMITTED)
             error = phase_read(request);
