@@ -205,7 +205,8 @@ def test_a_page_of_another_origin(make_cluster, origin, chromium):
         "pingInterval": "2",
         "mirror": ["bytes"],
         "job": "9",
-        "blob": [5, "text/plain", True, "hello"],
+        "blob": [5, "text/plain", True, "ello"],
+        "stored": ["inline", "no-cache"],
         "retryAfter": "1",
         "stranger": "AuthenticationFailed",
     }

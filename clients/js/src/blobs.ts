@@ -70,6 +70,8 @@ function headersOf(options: PutOptions): Record<string, string> {
     "content-type": options.contentType,
     "content-disposition": options.contentDisposition,
     "cache-control": options.cacheControl,
+    // fetch may add `Pragma: no-cache`, and beside that a node does not store `no-cache`.
+    pragma: options.cacheControl && "store",
     "content-digest":
       sha256 === undefined ? undefined : `sha-256=:${base64(new Uint8Array(sha256))}:`,
     "if-match": ifIndex === undefined ? undefined : `"${ifIndex}"`,

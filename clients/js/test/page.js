@@ -37,10 +37,13 @@ export async function tour({ endpoints, token }) {
   seen.job = (await db.get("done")).value;
 
   const file = new Blob(["hello"], { type: "text/plain" });
-  const index = await db.blobs.put("a/../b", file, { ifAbsent: true });
-  const blob = await db.blobs.get("a/../b");
+  const sha256 = await crypto.subtle.digest("SHA-256", await file.arrayBuffer());
+  const stored = { contentDisposition: "inline", cacheControl: "no-cache" };
+  const index = await db.blobs.put("a/../b", file, { ifAbsent: true, sha256, ...stored });
+  const blob = await db.blobs.get("a/../b", { offset: 1 });
   const text = await new Response(blob.body).text();
   seen.blob = [blob.size, blob.contentType, blob.index === index, text];
+  seen.stored = [blob.contentDisposition, blob.cacheControl];
   await db.blobs.delete("a/../b", { ifIndex: index });
 
   // The test limits the rate of the cache.

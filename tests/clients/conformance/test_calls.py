@@ -323,8 +323,8 @@ def test_a_blob_has_a_digest_headers_parts_and_an_address(db, proxy, token, tmp_
     assert "ASCII" in db.fails("blobs.put", content_disposition="é", **put).message
     assert db("blobs.stat", key=key) is None
 
-    stored = {"content_disposition": 'inline; filename="a.txt"', "cache_control": "max-age=60"}
-    db("blobs.put", sha256=hashlib.sha256(content).digest(), **put, **stored)
+    stored = {"content_disposition": 'inline; filename="a.txt"', "cache_control": "no-cache"}
+    db("blobs.put", sha256=hashlib.sha256(content).digest(), if_absent=True, **put, **stored)
     assert stored.items() <= db("blobs.stat", key=key).items()
     for part, expected in (
         ({"offset": 990}, content[990:]),
