@@ -92,12 +92,12 @@ func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
 	return tx
 }
 
-// Retry returns dead letters to the queues that they came from.
+// Retry returns dead letters to the queues that they came from, as Move does.
 func (tx *Tx) Retry(queue string, ids ...string) *Tx {
 	return tx.add("/queue/move", fields{"key": queue, "jobs": ids})
 }
 
-// Move moves jobs to another queue.
+// Move moves jobs to another queue. It stops after 4 MiB of them, and then its result has "more".
 func (tx *Tx) Move(queue, to string, ids ...string) *Tx {
 	return tx.add("/queue/move", fields{"key": queue, "to": to, "jobs": ids})
 }

@@ -85,8 +85,8 @@ export async function* listQueues(transport: Transport, prefix: string, options?
 }
 
 /**
- * A queue of jobs. A push or pop creates it with its settings, and again after it was deleted. Calls
- * that show or steer jobs create nothing. Except for `length` they throw QueueNotFound.
+ * A queue of jobs. A push or pop creates it with its settings, and again after it was deleted.
+ * Calls that show or steer jobs create nothing. Except for `length` they throw QueueNotFound.
  */
 export class Queue {
   readonly #context: Context;

@@ -119,11 +119,12 @@ export class Transaction {
     return this.#add("push", key, "/queue/push", fields, { queue, result });
   }
 
-  /** Returns these dead letters to the queues that they came from. */
+  /** Returns these dead letters to the queues that they came from, as `move` does. */
   retry(queue: Queue | string, ids: readonly string[]): this {
     return this.#steer("retry", "/queue/move", queue, { jobs: ids.slice() });
   }
 
+  /** Moves these jobs. It stops after 4 MiB of them, and then its result has `more`. */
   move(queue: Queue | string, to: string, ids: readonly string[]): this {
     return this.#steer("move", "/queue/move", queue, { to, jobs: ids.slice() });
   }

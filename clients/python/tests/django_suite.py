@@ -7,6 +7,7 @@ import asyncio
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 import django
 from django.conf import settings
@@ -92,6 +93,12 @@ class OwnTests(SimpleTestCase):
         self.assertEqual(cache.get_many(values), values)
         cache.delete_many(values)
         self.assertEqual(list(self.db.cache.list()), [])
+
+    def test_get_many_works_with_a_node_that_lacks_the_call(self):
+        cache.set("k", "v")
+        with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NotFound) as get_many:
+            self.assertEqual(cache.get_many(["missing", "k"]), {"k": "v"})
+        get_many.assert_called_once()
 
     def test_clear_leaves_other_entries_alone(self):
         self.db.cache.set("other", "v")

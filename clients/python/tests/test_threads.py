@@ -259,3 +259,9 @@ def test_slow_refusals_stay_a_known_outcome():
         db = insi.connect(f"http://127.0.0.1:{server.server_port}", timeout=2.2)
         with db, pytest.raises(insi.NoLeader):
             db.set("k", "v")
+
+
+def test_one_string_is_not_taken_for_a_list_of_its_characters(db):
+    for call in (db.get_many, db.queue("q").retry, db.queue("q").remove):
+        with pytest.raises(TypeError, match="single string"):
+            call("abc")

@@ -145,7 +145,7 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     expect(api.queue_new("jobs"), 200)
     (source := tmp_path / "source").write_bytes(b"x")
     proxy.change_answer = answer_of_0_3
-    db = connect(timeout=2)
+    db = connect(timeout=1)
     jobs, put = db.open("queue", name="jobs"), {"key": "k", "file": str(source)}
     calls = [
         jobs.start("queue.pause"),

@@ -192,10 +192,11 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         return self._add(name, path, queue if isinstance(queue, str) else queue._spec.name, body)
 
     def retry(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
-        """Returns these dead letters to the queues that they came from."""
+        """Returns these dead letters to the queues that they came from, as `move` does."""
         return self._steer("retry", "/queue/move", queue, jobs=as_list(ids))
 
     def move(self, queue: QueueT | str, to: str, ids: Iterable[str]) -> Self:
+        """Moves these jobs. It stops after 4 MiB of them, and then its result has `more`."""
         return self._steer("move", "/queue/move", queue, to=to, jobs=as_list(ids))
 
     def remove(self, queue: QueueT | str, ids: Iterable[str]) -> Self:
