@@ -44,10 +44,12 @@ int command_metrics(struct client *client, struct arguments *arguments)
         size_t len = (size_t)(end - line);
         if (!metrics_wants(line, len, name))
             continue;
-        if (!client->options->json)
-            print_bytes(stdout, slice_of(line, len));
-        else if (line[0] != '#')
+        if (!client->options->json) {
+            print_printable(stdout, slice_of(line, len)); /* tenants choose the names of queues */
+            putchar('\n');
+        } else if (line[0] != '#') {
             metrics_add(object, line, len);
+        }
     }
     if (!error && client->options->json) {
         print_json_value(stdout, object);

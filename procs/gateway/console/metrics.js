@@ -18,7 +18,8 @@ export class Reading {
 
   /** @param {string} text */
   constructor(text) {
-    for (const [, series, name, value] of text.matchAll(/^insi_((\w+).*) (\S+)$/gm)) {
+    // The name of a queue may hold what `^` and `$` would take for the end of a line.
+    for (const [, series, name, value] of text.matchAll(/\ninsi_((\w+)[^\n]*) (\S+)(?=\n)/g)) {
       const pairs = [...series.matchAll(/(\w+)="([^"]*)"/g)].map((match) => match.slice(1));
       this.#samples.set(series, { name, labels: Object.fromEntries(pairs), value: Number(value) });
     }
