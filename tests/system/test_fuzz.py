@@ -19,6 +19,8 @@ def samples(token):
         ("/batchset", {"items": [{"key": f"k{n}", "value": str(n)} for n in range(20)]}),
         ("/batchdelete", {"keys": ["a", "b"]}),
         ("/batchget", {"keys": ["a", "b"], "of": "cache"}),
+        ("/queue/move", {"key": "q", "to": "r", "jobs": ["j1111010203f4", "j100001"]}),
+        ("/queue/nack", {"key": "q", "ids": ["1-2-3", "4-5-6"], "error": "é"}),
     ]
     made = [request("POST", path, token, json.dumps(body).encode()) for path, body in bodies]
     chunked = b"1a\r\n" + b'{"key":"k","value":"vvvv"}' + b"\r\n0\r\n\r\n"
@@ -26,6 +28,7 @@ def samples(token):
     made.append(request("GET", "/get?key=%C3%A9&consistency=stale", token))
     made.append(request("GET", "/iterate/prefix?prefix=k&limit=10&offset=2&values=true", token))
     made.append(request("GET", "/iterate/prefix?from=a&to=z&reverse=true&details=true", token))
+    made.append(request("GET", "/queue/items?key=q&state=delayed&after=2-17-4&max_bytes=9", token))
     return made
 
 

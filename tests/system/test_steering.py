@@ -1,12 +1,14 @@
 """Jobs that can be seen and steered: their names, lists, errors, moves, removals and pauses."""
 
 import base64
+import threading
 import time
+from contextlib import closing
 from unittest.mock import ANY
 
 import pytest
 
-from harness import metrics, quotas
+from harness import manual, metrics, quotas
 from harness.client import NO_JOB, expect
 from harness.maps import wait_for_pops
 from harness.wait import until
@@ -145,8 +147,14 @@ def test_values_may_be_any_bytes_or_be_left_out(jobs):
         assert shown(jobs, field=field, values="false") == wanted
 
 
-def test_pages_and_moves_of_large_jobs_are_bounded(make_cluster):
-    client = make_cluster(limits={"maxValue": "6MiB"}).start().tenant("large")
+@pytest.fixture
+def large(make_cluster):
+    """A node that takes large values."""
+    return make_cluster(limits={"maxValue": "6MiB", "maxBody": "16MiB"}).start().nodes[0]
+
+
+def test_pages_and_moves_of_large_jobs_are_bounded(large):
+    client = large.root()
     values = ["a" * 5 * MIB, "b" * 3 * MIB, "c", "d" * 2 * MIB]
     expect(client.queue_new("q", dead="dead"), 200)
     named = [expect(client.push("q", value), 200).json["job"] for value in values]
@@ -160,6 +168,31 @@ def test_pages_and_moves_of_large_jobs_are_bounded(make_cluster):
     assert values.index(client.queue_items("q", job=named[1]).data[0]["value"]) == 1
     assert values.index(client.queue_peek("q").json["value"]) == 0
     assert result(client.queue_move("q", to="dead")) == {"moved": 1, "more": True}
+    client.close()
+
+
+def test_a_large_value_stays_whole_while_the_first_item_changes(large):
+    """It is copied in steps, and items of one transaction have the same index."""
+    client, values, stopping = large.root(), ["\n" * 2 * MIB, "\t" * 2 * MIB], threading.Event()
+    expect(client.queue_new("q"), 200)
+    push(client, values)
+    lease = client.pop("q", lease=LONG).json["id"]
+
+    def delay_the_first():
+        with closing(large.root()) as consumer:
+            while not stopping.wait(0.003):
+                expect(consumer.nack("q", lease, delay=0.002), 200)
+
+    thread = threading.Thread(target=delay_the_first)
+    thread.start()
+    try:
+        for _ in range(5):
+            found = [client.queue_peek("q").json, *client.queue_items("q", limit=1).data]
+            found += client.queue_items("q", state="delayed").data
+            assert all(item["value"] in values for item in found)
+    finally:
+        stopping.set()
+        thread.join()
     client.close()
 
 
@@ -315,7 +348,8 @@ def test_a_pause_stops_only_pops_and_keeps_the_settings(jobs, send):
     expect(jobs.queue_peek("q"), 404, "QUEUE_EMPTY")
     expect(jobs.ack("q", lease), 200)
     assert shown(jobs) == named[1:2] and jobs.push("q", "more").json["new_length"] == 2
-    length, peek = transact(jobs, [{"call": f"/queue/{it}", "key": "q"} for it in ("length", "peek")])
+    reads = [{"call": path, "key": "q"} for path in ("/queue/length", "/queue/peek")]
+    length, peek = transact(jobs, reads)
     assert (length["paused"], peek, jobs.queue_length("q").json["paused"]) == (True, None, True)
     expect(send(jobs, "/queue/new", {"key": "q", "paused": False}), 200)
     assert jobs.pop("q").json["job"] == named[1]
@@ -413,10 +447,20 @@ def test_a_job_of_another_tenant_is_unknown(jobs, tenant):
     assert shown(jobs) == named
 
 
-# ---- metrics
+# ---- for operators
 
 
-def test_metrics_show_a_bounded_number_of_queues(cluster, node):
+def test_the_runbook_leads_from_dead_letters_to_their_retry(shared, api, insic):
+    expect(api.queue_new("jobs", lease=LONG, max_attempts=1, dead="jobs.dead"), 200)
+    job = kill(api, "mail", "jobs")
+    server = ["--endpoint", f"http://127.0.0.1:{shared.http_port}", "--key", api.token]
+    steps = manual.blocks("Dead letters") + manual.blocks("Nobody works on a queue")
+    runs = [insic(*server, *line.split()[1:]) for step in steps for line in step]
+    assert [run.status for run in runs] == [0] * 4
+    assert "failed 1" in runs[0].text and job in runs[-1].text
+
+
+def test_metrics_show_a_bounded_number_of_queues(cluster, node, insic):
     root, odd = node.root(), 'a"\\n\n\r\u2028é' + '"' * 460
     expect(root.queue_new("q", lease=LONG, max_attempts=1, dead=odd), 200)
     kill(root, "x")
@@ -431,6 +475,8 @@ def test_metrics_show_a_bounded_number_of_queues(cluster, node):
     assert seen.get("queue_paused", **labels) == seen.get("queue_paused") == 1
     assert seen.samples["insi_queue_dead_letters"] == [(labels | {"dead": odd}, 1)]
     assert seen.samples["insi_queues_omitted"] == [({}, 0)]
+    server = ["--endpoint", f"http://127.0.0.1:{node.http_port}", "--key", root.token]
+    assert r'queue="a\"\\n\n?' in insic(*server, "metrics", "insi_queue_paused").text
 
     for number in range(21):
         client = cluster.tenant(f"tenant{number}")

@@ -88,14 +88,18 @@ CALLS = [
 ]
 
 
+VARYING = ("id", "fence", "job")
+
+
 def comparable(result):
     """Without what depends on the log or the clock."""
     if isinstance(result, list):
         return [comparable(item) for item in result]
     if not isinstance(result, dict):
         return result
-    varying = {name: type(result[name]) for name in ("id", "fence") if name in result}
+    varying = {name: type(result[name]) for name in VARYING if name in result}
     varying |= {"ttl": round(result["ttl"] / 60)} if "ttl" in result else {}
+    varying |= {"oldest": result["oldest"] >= 0} if "oldest" in result else {}
     return {name: comparable(value) for name, value in result.items() if name != "index"} | varying
 
 

@@ -1,5 +1,5 @@
-/* queues.h - what the calls of queues share with those of jobs, and with the metrics. Functions that
- * read the map return 0, E_IO or E_CORRUPT. */
+/* queues.h - what the calls of queues share with those of jobs, and with the metrics. Functions
+ * that read the map return 0, E_IO or E_CORRUPT. */
 #ifndef INSI_GATEWAY_API_QUEUES_H
 #define INSI_GATEWAY_API_QUEUES_H
 
