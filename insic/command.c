@@ -235,7 +235,8 @@ const struct insic_command command_table[] = {
      .run = command_queue_items},
     {"queue retry", "<dead-queue> [job]...", TOKEN,
      "send dead letters back to their queues\n"
-     "Their attempts start again. Without jobs, insic sends all that the queue has now.",
+     "Their attempts start again. Without jobs, insic sends all that the queue has now.\n"
+     "For jobs that have no FROM in 'queue items', use 'queue move'.",
      .run = command_queue_retry},
     {"queue move", "<key> <to> [job]...", TOKEN,
      "move jobs to the end of another queue\n"

@@ -83,7 +83,8 @@ def popped(value="v", attempt=1):
 
 def test_it_waits_for_a_queue_and_its_pause_and_hands_over_any_bytes(work, api, insic):
     value = bytes(range(256)) * 2048
-    with work('cat > value; echo "$INSI_QUEUE $INSI_JOB $INSI_ATTEMPT"; ls /proc/$$/fd') as running:
+    script = 'echo "$INSI_QUEUE $INSI_JOB $INSI_ATTEMPT"; ls /proc/$$/fd; cat > value'
+    with work(script) as running:
         running.wait_error("QUEUE_NOT_FOUND", 30)
         expect(api.queue_new("q", paused=True), 200)
         job = insic("queue", "push", "q", "-", "--print-job", stdin=value).text.strip()
@@ -114,7 +115,7 @@ def test_a_failed_job_keeps_the_end_of_stderr(work, api):
 
 def test_a_command_that_cannot_start_costs_no_attempt(work, api, insic):
     fill(api, *"abcdef", max_attempts=1, dead="dead")
-    run = insic("work", "q", "--jobs", "3", "--", "./missing")
+    run = insic("work", "q", "--", "./missing")
     assert run.status == 127 and "cannot run './missing'" in run.error
     assert attempts(api) == [(value, 0) for value in "abcdef"]
 
