@@ -257,7 +257,7 @@ int command_fetch_page(struct client *client, struct call call, uint64_t limit, 
 int command_fetch_list(struct client *client, const char *path, const struct arguments *arguments,
                        json_t *rows)
 {
-    char *query = url_query("prefix", arguments->count > 0 ? arguments->list[0] : "", NULL);
+    char *query = URL_QUERY("prefix", arguments->count > 0 ? arguments->list[0] : "");
     char *after = NULL;
     int error;
     do {

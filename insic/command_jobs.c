@@ -73,8 +73,8 @@ static int jobs_print_table(struct client *client, const char *key, const char *
     static const char *const titles[] = {"JOB",  "ATTEMPTS", "AGE",   "DUE",
                                          "FROM", "VALUE",    "ERROR", NULL};
     bool is_json = client->options->json;
-    char *query = url_query("key", key, "state", state, "max_bytes",
-                            is_json ? NULL : JOBS_VALUE_BYTES_MAX, NULL);
+    char *query =
+        URL_QUERY("key", key, "state", state, "max_bytes", is_json ? NULL : JOBS_VALUE_BYTES_MAX);
     const struct call call = {.path = "/queue/items", .query = query};
     json_t *rows = json_array();
     char *after = NULL;
@@ -135,7 +135,7 @@ static void jobs_print_members(json_t *item)
 
 static int jobs_print_one(struct client *client, const char *key, const char *job, bool raw)
 {
-    char *query = url_query("key", key, "job", job, NULL);
+    char *query = URL_QUERY("key", key, "job", job);
     json_t *answer = NULL;
     int error =
         client_call(client, &(struct call){.path = "/queue/items", .query = query}, &answer);
@@ -229,7 +229,7 @@ static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
 /* Moves the first ready jobs by name. */
 static int jobs_move_first(struct jobs_change *change, uint64_t count)
 {
-    char *query = url_query("key", change->key, "values", "false", NULL), *after = NULL;
+    char *query = URL_QUERY("key", change->key, "values", "false"), *after = NULL;
     const struct call call = {.path = "/queue/items", .query = query, .keep_quiet = true};
     json_t *items = json_array(), *jobs = json_array();
     int error;
@@ -252,7 +252,7 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
  * meanwhile, so the last of several calls names its jobs. */
 static int jobs_move_all(struct jobs_change *change)
 {
-    char *query = url_query("key", change->key, NULL);
+    char *query = URL_QUERY("key", change->key);
     const struct call call = {.path = "/queue/length", .query = query, .keep_quiet = true};
     json_t *answer = NULL;
     int error = client_call(change->client, &call, &answer);

@@ -34,7 +34,7 @@ static int queue_add_number(const struct arguments *arguments, const char *flag,
 
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out)
 {
-    char *query = url_query("prefix", key, "limit", "1", NULL);
+    char *query = URL_QUERY("prefix", key, "limit", "1");
     const struct call call = {.path = "/queue/list", .query = query, .refusal = refusal};
     json_t *answer = NULL;
     int error = client_call(client, &call, &answer);

@@ -1,7 +1,6 @@
 /* url.c - query strings of requests. */
 #include "insic/url.h"
 
-#include <stdarg.h>
 #include <string.h>
 
 #include "base/check.h"
@@ -35,18 +34,13 @@ void url_add_number(struct buf *query, const char *name, unsigned long long valu
     CHECK(buf_printf(query, "%c%s=%llu", query->len ? '&' : '?', name, value) == 0);
 }
 
-char *url_query(const char *name, ...)
+char *url_query(const char *const *pairs)
 {
     struct buf query;
-    va_list args;
     buf_init(&query, SIZE_MAX);
-    va_start(args, name);
-    for (; name; name = va_arg(args, const char *)) {
-        const char *value = va_arg(args, const char *);
-        if (value)
-            url_add_text(&query, name, value);
-    }
-    va_end(args);
+    for (; pairs[0]; pairs += 2)
+        if (pairs[1])
+            url_add_text(&query, pairs[0], pairs[1]);
     CHECK(buf_append_byte(&query, '\0') == 0);
     return (char *)query.data;
 }

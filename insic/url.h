@@ -12,8 +12,9 @@ void url_encode(struct buf *out, const char *text);
 void url_add_text(struct buf *query, const char *name, const char *value);
 void url_add_number(struct buf *query, const char *name, unsigned long long value);
 
-/* A whole query from pairs of name and value, which end with NULL. A pair whose value is NULL is
- * left out. The caller frees the result. */
-char *url_query(const char *name, ...) __attribute__((sentinel));
+/* A whole query from pairs of name and value. A pair whose value is NULL is left out. The caller
+ * frees the result. */
+#define URL_QUERY(...) url_query((const char *const[]){__VA_ARGS__, NULL})
+char *url_query(const char *const *pairs);
 
 #endif

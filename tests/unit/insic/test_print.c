@@ -127,7 +127,7 @@ Test(print, a_sparse_table_has_only_the_columns_that_a_row_fills)
 
 Test(url, a_query_leaves_out_parameters_without_a_value)
 {
-    char *query = url_query("key", "a b", "job", NULL, "state", "", NULL);
+    char *query = URL_QUERY("key", "a b", "job", NULL, "state", "");
     cr_expect_str_eq(query, "?key=a%20b&state=");
     free(query);
 }
