@@ -14,11 +14,11 @@
  *                                              items with a lease, or nacked ones. Bits of kind:
  *                                              1 delayed; 2 leased by a pop with a key, whose
  *                                              hash(16) follows the item's flags; 4 from level 3 on
- *   jobs       id(8) job                    -> number(8)         items that have moved
  *   taken      hash(16) id(8) number(8)     -> index(8) body_hash(8)  the items of such a pop; the
  *                                              highest bit of index: a repeated one got them, too
- *              hash(16) id(8) ~0(8)         -> session(8) sequence(8) number(8) body_hash(8)
+ *              hash(16) line(8) ~0(8)       -> session(8) sequence(8) number(8) body_hash(8)
  *                                              such a pop that waits
+ *   jobs       id(8) job                    -> number(8)         items that have moved
  *   later      id(8) time_ms(8) number(8)   -> kind(1) ...       what happens to a queue at a time:
  *                                              0                 the leased item comes back
  *                                              1 item            a delayed item can be popped

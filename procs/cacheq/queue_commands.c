@@ -273,7 +273,8 @@ static int queues_length(struct cacheq *cacheq, const struct worker_turn *turn,
     bytes_put_u64(others, queue.leased);
     bytes_put_u64(others + 8, queue.delayed);
     error = queue_ready_since(cacheq->map, turn->txn, &queue, &since_ms);
-    bytes_put_u64(others + 16, since_ms != 0 ? turn->stamp_ms - since_ms : 0);
+    bytes_put_u64(others + 16,
+                  since_ms != 0 && since_ms < turn->stamp_ms ? turn->stamp_ms - since_ms : 0);
     others[24] = queue.is_paused;
     const size_t len = turn->level >= JOB_ID_LEVEL ? sizeof(others) : 16;
     const struct part_found found = {queue.tail - queue.head, slice_of(others, len)};
