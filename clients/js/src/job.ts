@@ -24,15 +24,14 @@ export interface NackOptions extends CallOptions {
 const LONGEST_ERROR = 1024;
 
 /** The text of anything that can be thrown, cut at a character. */
-function describe(error: unknown): string | undefined {
-  let text: string | undefined;
+function describe(error: unknown): string {
+  let text = "an error without a text";
   try {
-    text =
-      typeof error === "string" || error instanceof Error ? String(error) : JSON.stringify(error);
+    text = String(error);
+    if (text === "[object Object]") text = JSON.stringify(error);
   } catch {
-    // A value without a text must not prevent the nack.
+    // This must not prevent the nack.
   }
-  if (text === undefined) return undefined;
   const bytes = new Uint8Array(LONGEST_ERROR);
   const { written } = new TextEncoder().encodeInto(text, bytes);
   return new TextDecoder().decode(bytes.subarray(0, written));
@@ -94,7 +93,8 @@ export class Job extends Payload {
   async nack(options?: NackOptions): Promise<void> {
     this.settle();
     this.#wasReturned = true; // the cluster would still take an ack
-    const fields = { delay: options?.delay, error: describe(options?.error) };
+    const { delay, error } = options ?? {};
+    const fields = { delay, error: error === undefined ? undefined : describe(error) };
     await this.#send("/queue/nack", fields, options);
   }
 

@@ -85,11 +85,15 @@ class Job(HasValue):
         self._calls.clear()
         self._lease.end()
 
-    async def nack(self, delay: float | None = None, *, error: str | None = None) -> None:
+    async def nack(
+        self, delay: float | None = None, *, error: str | Exception | None = None
+    ) -> None:
         """Returns the job to the queue as a failed attempt. `tx` is dropped.
 
         The job keeps the first KiB of `error`, which `items` shows.
         """
+        if isinstance(error, Exception):
+            error = "".join(traceback.format_exception_only(error)).strip()
         error = error and error.encode(errors="replace")[:_MAX_ERROR_BYTES].decode(errors="ignore")
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
@@ -359,11 +363,9 @@ class _Worker:
         except Exception as error:  # noqa: BLE001 (a failed job must not end the worker)
             log.exception("attempt %d of a job of queue %r failed", job.attempt, job.queue)
             if not job._is_settled:
-                cause = "".join(traceback.format_exception_only(error)).strip()
+                delay = round(backoff(job.attempt, first=1, longest=300), 3)
                 with contextlib.suppress(errors.LeaseLost):
-                    await job.nack(
-                        round(backoff(job.attempt, first=1, longest=300), 3), error=cause
-                    )
+                    await job.nack(delay, error=error)
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
