@@ -98,7 +98,8 @@ int command_take_wait(const struct arguments *arguments, uint64_t *out_ms);
 json_t *command_join_body(const struct config_node *node);
 
 /* Prints the items in the response to a pop, each after its id and a tab if it has a lease. raw:
- * without newlines. with_jobs: each line begins with the job and a tab. Returns E_IO after reporting an incomplete response. */
+ * without newlines. with_jobs: each line begins with the job and a tab. Returns E_IO after
+ * reporting an incomplete response. */
 int command_print_popped(json_t *answer, bool raw, bool with_jobs);
 
 /* Returns 0 with the row that /queue/list has for a queue, which the caller decrefs, or with NULL

@@ -1,9 +1,9 @@
 /* lease.h - keeps a lock or a job while a command runs.
  *
  * A thread renews the lease. The main thread watches the command, and ends it before anybody else
- * can hold the lease, whatever the network does meanwhile: the lease ends a time to live after insic
- * sent the last renewal that succeeded, or later. Boot time measures this, because it includes the
- * time for which the machine was suspended.
+ * can hold the lease, whatever the network does meanwhile: the lease ends a time to live after
+ * insic sent the last renewal that succeeded, or later. Boot time measures this, because it
+ * includes the time for which the machine was suspended.
  */
 #ifndef INSI_INSIC_LEASE_H
 #define INSI_INSIC_LEASE_H

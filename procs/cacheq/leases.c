@@ -178,7 +178,8 @@ static int lease_extend(struct cacheq *cacheq, const struct worker_turn *turn,
 }
 
 /* A nack or an extend copies its items, and may give them to waiting pops. So it is refused if they
- * are more than one entry may handle. */
+ * are more than one entry may handle. An id counts whatever its hand, because the command itself
+ * may hand the item out again. */
 static int leases_check_size(const struct cacheq *cacheq, const struct worker_turn *turn,
                              const struct command *command, const struct queue_view *queue,
                              struct worker_result *result)
@@ -196,7 +197,7 @@ static int leases_check_size(const struct cacheq *cacheq, const struct worker_tu
         int error = queue_find_number(cacheq->map, turn->txn, queue, lease.number, &job);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
-        if (error != 0 || lease.queue != queue->id || job.item.hand != lease.hand)
+        if (error != 0 || lease.queue != queue->id)
             continue;
         bytes += job.item.data.len;
         largest = job.item.data.len > largest ? job.item.data.len : largest;

@@ -191,6 +191,19 @@ Test(jobs, a_nack_or_extend_of_too_many_bytes_is_refused_as_a_whole)
     cr_assert_str_eq(lengths("q"), "3 1 0");
 }
 
+/* Each of these ids becomes valid when the one before has given the item to the next waiter. */
+Test(jobs, a_nack_counts_an_item_for_each_of_its_ids)
+{
+    struct lease_id ids[4];
+    for (unsigned i = 0; i < 4; i++)
+        (void)wait_to_take(SESSION_A, "q", 5000, LEASE_MS);
+    const struct job_id job = push_job("q", filler(QUEUE_SETTLE_BYTES / 2), 0);
+    for (unsigned i = 0; i < 4; i++)
+        ids[i] = (struct lease_id){job.queue, job.number, .hand = 1 + i};
+    const struct command command = settle_command(COMMAND_QUEUE_NACK, "q", ids, 4);
+    cr_assert_eq(apply(&command), E_TRANSACTION_TOO_LARGE);
+}
+
 /* ---- moves ---- */
 
 static int try_to_move(const char *key, const char *to, const char *prefix)
