@@ -202,6 +202,15 @@ def half_seen_for_a_moment(generator):
     transfer.returned = generator.now
 
 
+def half_seen_in_one_read(generator):
+    transfer = move_to_queue(generator)
+    read = generator.alone("bank/batchget", of=("counter", "transfers"))
+    counter, transfers = map(int, read.result.split())
+    read.result = f"{counter + 1} {transfers}"
+    generator.now += 1
+    transfer.returned = generator.now
+
+
 # For those marked with 0 a lost answer elsewhere could be the explanation.
 FAULTS = [
     (stale_read, "values", 0.01),
@@ -225,6 +234,7 @@ FAULTS = [
     (part_applied_twice, "banks", 0.01),
     (part_of_a_refused_transaction, "banks", 0.01),
     (half_seen_for_a_moment, "banks", 0),
+    (half_seen_in_one_read, "banks", 0),
 ]
 SEEN_BY_INDEX = {
     stale_read,

@@ -43,6 +43,7 @@ ADD = {
 }
 BALANCE = {"value": "value", "counter": "new_value", "queue": "new_length"}  # in its answer
 AUDIT = [{"call": READ[name][0], "key": name} for name in Books._fields]
+PAIRS = [("value", "storage_moves"), ("counter", "transfers")]  # that one /batchget can read
 OPENING = [
     {"call": "/queue/new", "key": "queue"},
     {"call": "/set", "key": "journal", "value": ""},
@@ -76,6 +77,13 @@ def read(client, name, **parameters):
     return client.get_path(READ[name][0], key=name, **parameters)
 
 
+def read_pair(client, first, last):
+    """The keys between the two give a transfer time to come between them."""
+    keys = [first, *["missing"] * 100, last]
+    kind = "values" if first == "value" else "atomics"
+    return client.post("/batchget", {"keys": keys, "of": kind})
+
+
 def amount(name, result):
     """The number in the result of a read. A key that does not exist counts as 0."""
     return int((result or {}).get(READ[name][1], 0))
@@ -97,6 +105,8 @@ class Teller(Caller):
         call, arguments = bank_call(self.chance, f"{self.number}.{self.turn}")
         if self.only_reads and call != "bank/audit":
             call, arguments = "bank/read", {"of": self.chance.choice(ACCOUNTS + 2 * MOVES)}
+            if self.turn % 4 == 0:
+                call, arguments = "bank/batchget", {"of": self.chance.choice(PAIRS)}
         if "old" in arguments:  # a guess would rarely be right
             arguments["old"] = self.group.last_value or 1
         return call, "bank", arguments
@@ -104,6 +114,8 @@ class Teller(Caller):
     def _send(self, call, key, arguments):
         if call == "bank/read":
             return read(self.connection, arguments["of"])
+        if call == "bank/batchget":
+            return read_pair(self.connection, *arguments["of"])
         if call == "bank/audit":
             self.calls = AUDIT
         elif call == "bank/turn":
@@ -127,6 +139,9 @@ class Teller(Caller):
             History.end(operation, OK, REFUSED[answer.error_type])
         elif answer.status != 200:
             super()._note(operation, answer)
+        elif operation.call == "bank/batchget":
+            amounts = map(amount, arguments["of"], [answer.data[0], answer.data[-1]])
+            History.end(operation, OK, " ".join(map(str, amounts)))
         elif operation.call == "bank/audit":
             books = audited(answer)
             self.group.last_value = books.value
