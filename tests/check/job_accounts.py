@@ -14,7 +14,7 @@ Each push has a value of its own. An item is a dictionary with `job` and `value`
     nack     queue, jobs
     move     queue, to, jobs   their number. Without `jobs`, it may move any of them
     remove   queue, jobs       their number
-    purge    queues
+    purge    queues            None, or a count from just before it
     pause    queue, paused
     count                      {queue: [its jobs in all states, paused]}, with an index
     items    queue             some of its items, without an index
@@ -208,6 +208,8 @@ class _Accounts:
     remove = move
 
     def purge(self, operation: Operation) -> None:
+        if operation.result:
+            self.count(operation)
         queues = set(operation.arguments["queues"])
         for value, places in self.live().items():
             if places & queues:

@@ -53,8 +53,11 @@ class JobCalls:
         if kind == "pop":
             return "jobs/pop", {"queue": queue, "count": chance.choice([1, 3])}
         if kind == "purge":
-            # A job that is in WORK or DEAD is then surely gone, so later counts stay exact.
-            return "jobs/purge", {"queues": chance.choice([[SPARE], [SPARE], [WORK, DEAD]])}
+            # A job may be in WORK or DEAD. Purging both keeps later counts exact.
+            queues, counts = chance.choice(
+                [([SPARE], False), ([SPARE], True), ([WORK, DEAD], True)]
+            )
+            return "jobs/purge", {"queues": queues, "counts": counts}
         if kind == "pause":
             return "jobs/pause", {"queue": queue, "paused": chance.random() < 0.25}
         if kind == "count":

@@ -13,7 +13,7 @@ from check.random_jobs import JobCalls
 
 
 class JobServer:
-    """Leases end at random. Calls of unknown outcome are applied at once, or much later."""
+    """The three queues, whose leases end at random. It also chooses the calls of its clients."""
 
     def __init__(self, chance):
         self.chance, self.calls, self.index = chance, JobCalls(), 0
@@ -79,8 +79,10 @@ class JobServer:
             del self.queues[queue][job]
         return len(found)
 
-    def purge(self, queues):
+    def purge(self, queues, counts=False):
+        before = self.count() if counts else None
         self.queues |= {queue: {} for queue in queues}
+        return before
 
     def pause(self, queue, paused):
         self.paused[queue] = paused
@@ -156,8 +158,7 @@ def test_a_planted_fault_is_found(fault, text, is_purged_later):
             generator.alone("jobs/purge", queues=QUEUES)
         fault(generator, server, generator.alone("jobs/push", queue=SPARE, value="planted").result)
         if is_purged_later:
-            generator.alone("jobs/count")
-            generator.alone("jobs/purge", queues=QUEUES)
+            generator.alone("jobs/purge", queues=QUEUES, counts=True)
         assert text in finish(generator)[0], seed
 
 
@@ -209,6 +210,7 @@ def test_what_may_have_happened_passes(rows):
         ([PUSH, (*PURGE, FAIL), stock()], "v is lost"),
         ([PUSH, ("purge", {"queues": [WORK]}, UNKNOWN), stock()], "v is lost"),
         ([PUSH, ("remove", NAMED, OK, 0, 2), (*PURGE, UNKNOWN)], "one of ['v'] is lost"),
+        ([PUSH, ("count", {}, OK, dict.fromkeys(QUEUES, (0, False)), 2)], "a job is lost"),
         ([PUSH, stock(work=[ITEM])], "v is in the wrong queue"),
         ([PUSH, ("move", NAMED | {"to": WORK}, OK, 1, 2), pop(3)], "v is in the wrong queue"),
         ([(*PUSH[:2], UNKNOWN), pop(2), (*PURGE, OK, None, 3), pop(4)], "v is resurrected"),

@@ -13,6 +13,7 @@ from harness import disk, seeds
 from harness.bank import Bank
 from harness.cache_load import CacheLoad
 from harness.client import expect
+from harness.job_load import JobLoad
 from harness.nemesis import Nemesis
 from harness.network import Unavailable
 from harness.revocations import Revocations
@@ -58,12 +59,13 @@ def wait_for_room(client):
 def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
     with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
-        with CacheLoad(cluster.nodes, token, 3) as cache:
+        with JobLoad(cluster) as jobs, CacheLoad(cluster.nodes, token, 3) as cache:
             while time.monotonic() < end:
-                nemesis.step(work, bank, cache, keys)
+                nemesis.step(work, bank, jobs, cache, keys)
     wait_for_room(cluster.nodes[0].client(token))
     keys.check()
     bank.check()
+    jobs.check()
     work.check()
     root = cluster.nodes[0].root()
     expect(root.delete_key(token), 200)  # the next bank needs room for its queue

@@ -119,13 +119,16 @@ class Caller(threading.Thread):
             self.group.entries.append(key)
         return getattr(self.connection, call.replace("/", "_"))(key, *arguments.values())
 
-    def _call(self):
+    def _begin(self):
         call, key, arguments = self._choose()
-        operation = self.group.history.begin(
+        return self.group.history.begin(
             f"c{self.number}.{self.lives}", call, key, self.node.id, **arguments
         )
+
+    def _call(self):
+        operation = self._begin()
         try:
-            answer = self._send(call, key, arguments)
+            answer = self._send(operation.call, operation.key, operation.arguments)
         except Dropped as dropped:
             error = "hung" if isinstance(dropped, Hung) else "dropped"
             History.end(operation, UNKNOWN, error=error)
