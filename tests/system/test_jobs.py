@@ -9,6 +9,7 @@ import pytest
 
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
+from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from test_queues import Popper
 
@@ -303,9 +304,11 @@ def test_leases_and_delays_outlast_restarts(cluster, node):
     expect(client.push("q", "late", delay=600), 200)
     leases = [expect(client.pop("q"), 200).json["id"] for _ in range(2)]
     acked = expect(client.ack("q", leases[0]), 200).index
+    steered = SteeredJobs(cluster, node)
     for restart in (lambda: node.restart_worker("cacheq", 9), lambda: (node.stop(), node.start())):
         client.close()
         restart()
+        steered.check(node)
         client = node.client(token)
         assert lengths(client) == (1, 1, 1)
         assert expect(client.ack("q", leases[0]), 200).index == acked

@@ -15,6 +15,7 @@ import pytest
 from harness.client import expect
 from harness.nemesis import wipe
 from harness.restoring import back_up, command, restore, run_insid
+from harness.steered_jobs import SteeredJobs
 from harness.subscriber import Subscriber
 from harness.wait import until
 
@@ -247,7 +248,8 @@ class Life:
 
     def __init__(self, node, token):
         with closing(node.client(token)) as client:
-            self.first = expect(client.push("jobs", "new"), 200).index
+            pushed = expect(client.push("jobs", "new"), 200)
+            self.first, self.job = pushed.index, pushed.json["job"]
             self.ids = []
             for _ in range(3):
                 jobs = [expect(client.pop("jobs"), 200).json["id"] for _ in range(3)]
@@ -272,6 +274,7 @@ def test_nothing_repeats_however_often_a_backup_is_restored(cluster):
         done, held, returned = (expect(client.pop("jobs"), 200).json["id"] for _ in range(3))
         acked = expect(client.ack("jobs", done), 200).index
         expect(client.nack("jobs", returned), 200)
+    steered = SteeredJobs(cluster, node)
     backup = back_up(node)
     lives = [Life(node, token)]
 
@@ -280,12 +283,16 @@ def test_nothing_repeats_however_often_a_backup_is_restored(cluster):
         wipe(node)
         restore(node, backup)
         node.start()
+        steered.check(node)
 
     for _ in range(2):
         replace(backup)
         life = Life(node, token)
         assert lives[-1].position < life.positions[0] < life.first < life.fence < 2**53
         with closing(node.client(token)) as client:
+            lost = [earlier.job for earlier in lives]
+            assert life.job not in lost
+            assert expect(client.queue_remove("jobs", lost), 200).json["removed"] == 0
             mine = [expect(client.pop("jobs"), 200).json["id"] for _ in range(3)]
             repeated = expect(client.ack("jobs", mine[0]), 200).index
             for old in [job for earlier in lives for job in earlier.ids]:

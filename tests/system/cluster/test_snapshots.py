@@ -11,6 +11,7 @@ import time
 import pytest
 
 from harness.client import Dropped, expect
+from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from harness.writers import Writers
 
@@ -115,6 +116,7 @@ def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     lock = expect(client.acquire("l", ttl=3600), 200).json
     first = expect(client.post("/bump", {"key": "visits", "value": 1}, "visit 1"), 200)
     client.close()
+    steered = SteeredJobs(three, leader)
     outrun(three, token, follower)
     position = follower.log.size()
     follower.start()
@@ -128,6 +130,7 @@ def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):
     again = expect(client.post("/bump", {"key": "visits", "value": 1}, "visit 1"), 200)
     assert (again.headers["Idempotency-Replayed"], again.body) == ("true", first.body)
     client.close()
+    steered.check(follower)
     write(three, token, follower, 10, "after")
     three.wait_equal()
 
