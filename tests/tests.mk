@@ -398,6 +398,12 @@ bench-transactions: deps-bench
 	$(Q)$(MAKE) --no-print-directory all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/transactions.py $(BENCH_ARGS)
 
+## make bench-jobs    listing, removing and purging a million jobs; many keys (BENCH_ARGS=--help)
+.PHONY: bench-jobs
+bench-jobs: deps-bench
+	$(Q)$(MAKE) --no-print-directory all
+	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/jobs.py $(BENCH_ARGS)
+
 ## make bench-wakeups  how many threads a SET and a GET wake in each process (BENCH_ARGS=--help)
 bench-wakeups: all
 	$(Q)INSI_BUILD=$(abspath $(BUILD)) /usr/bin/python3 tests/bench/wakeups.py $(BENCH_ARGS)

@@ -58,13 +58,13 @@ def whole(data):
 class Small:
     """One connection that asks, waits for the answer, and rests."""
 
-    def __init__(self, node, token, number):
+    def __init__(self, node, token, number, space):
         self.kind = ("get", "set")[number % 2]
         body = f'{{"key":"small{number}","value":"{number}"}}'.encode()
         self.request = (
-            message(f"GET {BASE}/get?key=small{number + 1}", token)
+            message(f"GET {BASE}{space}/get?key=small{number + 1}", token)
             if self.kind == "get"
-            else message(f"POST {BASE}/set", token, body)
+            else message(f"POST {BASE}{space}/set", token, body)
         )
         self.socket, self.data, self.sent = connect(node), b"", None
         self.due = time.monotonic() + number * SMALL_PAUSE_S / SMALL_CLIENTS
@@ -85,10 +85,10 @@ class Small:
         return answer
 
 
-def run_small(nodes, token, end, out):
+def run_small(nodes, token, end, out, space=""):
     """Puts {kind: [latencies]} and {kind + status: count} of all small clients. They run until
-    the time end.value, which another process may change."""
-    clients = [Small(nodes[n % len(nodes)], token, n) for n in range(SMALL_CLIENTS)]
+    the time end.value, which another process may change. With the space "/cache" they use that."""
+    clients = [Small(nodes[n % len(nodes)], token, n, space) for n in range(SMALL_CLIENTS)]
     by_fd = {client.socket.fileno(): client for client in clients}
     poll = select.epoll()
     for fd in by_fd:

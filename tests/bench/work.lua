@@ -3,7 +3,9 @@
 --   wrk ... -s work.lua URL -- <server> <call> <token> [<bytes of a value>]
 --
 -- call: get, set, cache/get, cache/set, atomic/add, or queue: a push and a pop in turn, of one queue.
--- Also batchset, the transactions below, or mixed: two-workers and a set in turn.
+-- job: a push, a pop and an ack in turn, of that queue, which must have a lease.
+-- Also batchget of 100 keys, batchset, the transactions below, or mixed: two-workers and a set
+-- in turn.
 -- Keys are chosen at random from KEYS; values are 64 bytes unless told. etcd takes the same keys and values in
 -- base64 over its HTTP/JSON gateway.
 
@@ -64,8 +66,37 @@ local combined = {
     ["refused"] = transaction(SET, FAILING),
 }
 
+local function random_key()
+    return string.format("bench%06d", math.random(0, KEYS - 1))
+end
+
+local function batchget(headers)
+    local keys = {}
+    for n = 1, 100 do
+        keys[n] = random_key()
+    end
+    local body = '{"keys":["' .. table.concat(keys, '","') .. '"]}'
+    return wrk.format("POST", "/db/api/v1/batchget", headers, body)
+end
+
+-- Sends an ack for each pop. Only this load defines `response`, because it makes wrk slower.
+local function acknowledge_pops(headers)
+    local ids, push_or_pop = {}, request
+    function response(_, _, body)
+        ids[#ids + 1] = body:match('"id":("[^"]+")')
+    end
+    function request()
+        local id = table.remove(ids)
+        if not id then return push_or_pop() end
+        local body = '{"key":"queue","id":' .. id .. '}'
+        return wrk.format("POST", "/db/api/v1/queue/ack", headers, body)
+    end
+end
+
 local function insi(call, key, value, headers, i)
-    if call == "queue" then
+    if call == "batchget" then
+        return batchget(headers)
+    elseif call == "queue" or call == "job" then
         call = i % 2 == 1 and "queue/push" or "queue/pop"
     elseif call == "mixed" then
         call = i % 2 == 1 and "two-workers" or "set"
@@ -95,10 +126,11 @@ function init(args)
     local filler = string.rep("v", math.max(0, (tonumber(args[4]) or 64) - 64))
     math.randomseed(os.time())
     for i = 1, KEYS do
-        local key = string.format("bench%06d", math.random(0, KEYS - 1))
+        local key = random_key()
         local value = string.format("%064d", i) .. filler
         prepared[i] = server == "etcd" and etcd(call, key, value) or insi(call, key, value, headers, i)
     end
+    if call == "job" then acknowledge_pops(headers) end
 end
 
 function request()

@@ -1,0 +1,281 @@
+"""What it costs to list, remove and purge jobs, and to read and delete many keys.
+
+    pages     a page of items, a removal by job and a purge, with few jobs and with many
+    others    how long other clients wait beside these calls, and while memory is freed
+    speed     push, pop and ack; with --against, in turn with another build
+    batchget  /batchget of 100 keys, next to 100 GETs
+    prefix    deleting many keys by their prefix
+
+Each part has one node, which makes no snapshots meanwhile. Times are medians, as a Python client
+sees them, but a long queue is purged only once."""
+
+import argparse
+import contextlib
+import itertools
+import multiprocessing
+import statistics
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from pathlib import Path
+
+sys.path.insert(0, str(Path(__file__).parent.parent / "system"))
+
+from events import finish
+from large import at, run_small
+from steady import fill
+from transactions import CONNECTIONS, add_comparison, insid_of, take_turns
+
+from bench import TURNS, Table, load
+from bench import fill as fill_for_wrk
+from harness import binaries
+from harness.client import Answer, Client, expect
+from harness.cluster import Cluster
+from harness.quotas import ITEM, use
+from harness.wait import until
+
+QUEUE = "queue"  # as in work.lua
+VALUE = "x" * 64
+FEW = 1000
+BATCH = 1000
+PAGE = 100
+SAMPLES = 100
+BESIDE_SECONDS = 3
+DAY = 86_400
+STATES = ("ready", "leased", "delayed")
+SETTINGS = {"cache": {"maxBytes": "4GiB"}, "raft": {"snapshotLogSize": "16GiB"}}
+
+
+@contextlib.contextmanager
+def serving(insid: str = binaries.INSID) -> Iterator[Cluster]:
+    cluster = Cluster(**SETTINGS)
+    cluster.nodes[0].insid = insid
+    try:
+        yield cluster.start()
+    finally:
+        finish(cluster)
+
+
+def timed_ms(call: Callable[[], Answer]) -> float:
+    begin = time.perf_counter()
+    answer = call()
+    taken = time.perf_counter() - begin
+    expect(answer, 200)
+    return taken * 1000
+
+
+def median_ms(calls: Iterable[Callable[[], Answer]]) -> float:
+    return statistics.median(map(timed_ms, calls))
+
+
+@contextlib.contextmanager
+def beside(table: Table, what: str, cluster: Cluster, space: str = "/cache") -> Iterator[None]:
+    """Adds the latencies of sixteen small clients. Cache and queues have the same worker."""
+    out, end = multiprocessing.Queue(), multiprocessing.RawValue("d", float("inf"))
+    arguments = cluster.nodes, cluster.create_key("others"), end, out, space
+    small = multiprocessing.Process(target=run_small, args=arguments, daemon=True)
+    small.start()
+    yield
+    end.value = time.monotonic()
+    latencies, statuses = out.get()
+    small.join()
+    assert set(statuses) <= {"get 200", "get 404", "set 200"}, statuses
+    for kind in ("get", "set"):
+        for name, part in (("p99", 0.99), ("longest", 1)):
+            table.add(f"{what}: {space}/{kind} {name}", at(latencies.get(kind, []), part), "ms")
+
+
+class Queue:
+    """A queue in a scope of its own."""
+
+    def __init__(self, cluster: Cluster, **settings: int) -> None:
+        self.node, self.token = cluster.nodes[0], cluster.create_key("bench")
+        self.client = self.node.client(self.token)
+        expect(self.client.queue_new(QUEUE, **settings), 200)
+        self.empty_bytes = use(self.client, "queue_bytes")
+
+    def fill(self, count: int, state: str = "ready") -> None:
+        push = {"call": "/queue/push", "key": QUEUE, "value": VALUE}
+        push |= {"delay": DAY} if state == "delayed" else {}
+
+        def send(client: Client, batch: list[str]) -> Answer:
+            answer = client.post("/transaction", {"do": [push] * len(batch)})
+            if state == "leased" and answer.status == 200:
+                expect(client.pop(QUEUE, count=len(batch), lease=DAY), 200)
+            return answer
+
+        fill(self.node.http_port, self.token, count, BATCH, send)
+
+    def walk(self, count: int, state: str) -> tuple[list[str], str]:
+        """Jobs from all over the queue, and the `after` of a page at nine tenths of it."""
+        jobs, after, limit = [], {}, min(BATCH, count // 10)
+        for _ in range(count * 9 // 10 // limit):
+            answer = self.client.queue_items(
+                QUEUE, state=state, limit=limit, values="false", **after
+            )
+            page = expect(answer, 200).json
+            jobs += [item["job"] for item in page["data"][:: count // FEW]]
+            after = {"after": page["next"]}
+        return jobs, after["after"]
+
+    def page(self, state: str, **after: str) -> Answer:
+        return self.client.queue_items(QUEUE, state=state, limit=PAGE, **after)
+
+    def remove(self, job: str) -> Answer:
+        answer = expect(self.client.queue_remove(QUEUE, [job]), 200)
+        assert answer.json["removed"] == 1, answer
+        return answer
+
+    def purge(self) -> Answer:
+        return self.client.queue_purge(QUEUE)
+
+    def wait_freed(self) -> None:
+        def is_freed() -> bool:
+            return use(self.client, "queue_bytes") < self.empty_bytes + ITEM
+
+        until(is_freed, "the memory of the jobs is free", 600, 0.02)
+
+
+def costs(queue: Queue, count: int, state: str) -> dict[str, float]:
+    queue.fill(count, state)
+    jobs, after = queue.walk(count, state)
+    found = {
+        f"first page of {PAGE}": median_ms([partial(queue.page, state)] * SAMPLES),
+        "page near the end": median_ms([partial(queue.page, state, after=after)] * SAMPLES),
+        "removal by job": median_ms(partial(queue.remove, job) for job in jobs[::9]),
+        "purge": timed_ms(queue.purge),
+    }
+    queue.wait_freed()
+    return found
+
+
+def measure_pages(table: Table, options: argparse.Namespace) -> None:
+    for state in options.states:
+        with serving() as cluster:
+            queue = Queue(cluster)
+            few = [costs(queue, FEW, state) for _ in range(options.turns)]
+            many = costs(queue, options.size, state)
+        for what, taken in many.items():
+            base = statistics.median(turn[what] for turn in few)
+            table.add(f"{what}, {FEW:,} {state} jobs", base, "ms")
+            table.add(f"  {options.size:,} jobs", taken, "ms")
+            table.add("    ratio", taken / base, "", target="<= 2")
+
+
+def measure_others(table: Table, options: argparse.Namespace) -> None:
+    def keep_calling(calls: Iterable[Callable[[], Answer]]) -> None:
+        end = time.monotonic() + BESIDE_SECONDS
+        for call in itertools.takewhile(lambda _: time.monotonic() < end, calls):
+            expect(call(), 200)
+            time.sleep(0.003)  # or the client would take one of two processors for itself
+
+    with serving() as cluster:
+        queue = Queue(cluster)
+        queue.fill(options.size)
+        jobs, after = queue.walk(options.size, "ready")
+        with beside(table, f"{options.size:,} jobs at rest", cluster):
+            time.sleep(BESIDE_SECONDS)
+        with beside(table, "beside pages", cluster):
+            keep_calling(itertools.repeat(partial(queue.page, "ready", after=after)))
+        with beside(table, "beside removals", cluster):
+            keep_calling(partial(queue.remove, job) for job in jobs)
+        with beside(table, "beside a purge, until all is freed", cluster):
+            time.sleep(0.2)  # they have connected
+            begin = time.monotonic()
+            expect(queue.purge(), 200)
+            queue.wait_freed()
+            table.add("freeing the memory after a purge", time.monotonic() - begin, "s")
+
+
+def measure_speed(table: Table, options: argparse.Namespace) -> None:
+    def compare(what: str, call: str, queues: list[Queue]) -> list[float]:
+        loads = [
+            partial(load, one.node.http_port, ["insi", call, one.token], CONNECTIONS, 1)
+            for one in queues
+        ]
+        *others, rates = take_turns(options, "rate", *loads)
+        what += f", {CONNECTIONS} connections"
+        for base in others:
+            table.add(f"{what}, the other build", statistics.median(base), "/s")
+            add_comparison(table, "this build", rates, base, "/s", target_ratio=">= 0.95")
+        if not others:
+            table.add(what, statistics.median(rates), "/s")
+        return rates
+
+    builds = [options.against, binaries.INSID] if options.against else [binaries.INSID]
+    with contextlib.ExitStack() as stack:
+        clusters = [stack.enter_context(serving(insid)) for insid in builds]
+        queues = [Queue(cluster, lease=DAY) for cluster in clusters]
+        pushed = sum(compare("push", "queue/push", queues))
+        for queue in queues:  # no pop may find it empty
+            queue.fill(int(2 * pushed))
+        compare("pop with a lease", "queue/pop", queues)
+    for what, call, lease in (("push and pop", "queue", 0), ("push, pop and ack", "job", DAY)):
+        with contextlib.ExitStack() as stack:
+            queues = [Queue(stack.enter_context(serving(one)), lease=lease) for one in builds]
+            for queue in queues:
+                queue.fill(10 * FEW)
+            compare(f"{what} in turn", call, queues)
+
+
+def measure_batchget(table: Table, options: argparse.Namespace) -> None:
+    """wrk asks, because a Python client would take most of the time of a GET."""
+    with serving() as cluster, contextlib.closing(cluster.tenant("bench")) as client:
+        fill_for_wrk(client)
+        port = cluster.nodes[0].http_port
+        loads = [
+            partial(load, port, ["insi", call, client.token], 1, 1) for call in ("get", "batchget")
+        ]
+        gets, batches = take_turns(options, "p50", *loads)
+    base = [100 * one for one in gets]
+    table.add("100 GETs, one after the other", statistics.median(base), "ms")
+    add_comparison(table, "/batchget of 100 keys", batches, base, "ms", target_ratio="< 0.1")
+
+
+def measure_prefix(table: Table, options: argparse.Namespace) -> None:
+    def send(writer: Client, batch: list[str]) -> Answer:
+        return writer.batchset((key, VALUE) for key in batch)
+
+    with serving() as cluster, contextlib.closing(cluster.tenant("bench")) as client:
+        fill(cluster.nodes[0].http_port, client.token, options.size, BATCH, send)
+        with beside(table, "  beside it", cluster, ""):
+            time.sleep(0.2)  # they have connected
+            begin, deleted, answer = time.monotonic(), 0, {"more": True}
+            while answer["more"]:
+                answer = expect(client.post("/delete/prefix", {"prefix": "k"}), 200).json
+                deleted += answer["deleted"]
+            what = f"deleting {deleted:,} keys by prefix"
+            table.add(what, time.monotonic() - begin, "s", target="< 30 s for a million")
+
+
+PARTS = {
+    "pages": measure_pages,
+    "others": measure_others,
+    "speed": measure_speed,
+    "batchget": measure_batchget,
+    "prefix": measure_prefix,
+}
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=PARTS, help="these parts")
+    parser.add_argument("--states", nargs="+", choices=STATES, default=STATES, help="of pages")
+    parser.add_argument("--size", type=int, default=1_000_000, help="many jobs or keys (a million)")
+    parser.add_argument("--turns", type=int, default=TURNS, help=f"of each comparison ({TURNS})")
+    parser.add_argument("--against", type=insid_of, metavar="BUILD", help="a folder with insid")
+    options = parser.parse_args()
+    if options.size < FEW or options.turns < 1:
+        parser.error(f"--size must be at least {FEW}, and --turns at least 1")
+    for name in options.only:
+        table = Table()
+        PARTS[name](table, options)
+        table.print()
+        print(flush=True)
+
+
+if __name__ == "__main__":
+    main()
