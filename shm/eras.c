@@ -5,7 +5,8 @@
 
 #define ERAS_RECORD_BYTES (8 + 16 * ERAS_KEPT)
 #define ERAS_HANDS (UINT32_MAX / ERAS_KEPT + 1) /* values of hand for each era */
-/* For each index between two eras. An entry pushes fewer items, so their numbers cannot overlap. */
+/* For each index between two eras, which stands for a microsecond. No queue numbers as many items
+ * in that time, so their numbers cannot overlap. */
 #define ERAS_NUMBERS 1024
 
 static const char eras_meta[] = "eras";

@@ -45,7 +45,7 @@ static unsigned job_count, seed, served, moved_count, removed_count, buried_coun
 static uint64_t raised_ms; /* 0: not yet */
 static struct rng rng;
 
-#define EACH_JOB(each) for (struct job *each = jobs; each < jobs + job_count; each++)
+#define EACH_JOB(each) for (struct job * (each) = jobs; (each) < jobs + job_count; (each)++)
 #define EXPECT(condition) expect_true(condition, #condition, __LINE__)
 
 /* Criterion takes much longer for an assertion that holds. */
