@@ -162,6 +162,15 @@ async def test_a_source_that_fails_raises_its_own_error_and_stores_nothing(db):
     assert await db.blobs.stat("b") is None
 
 
+@with_client
+async def test_a_write_that_times_out_without_a_connection_has_not_happened(db):
+    await db.get("k")  # the connection of another call does not count
+    asyncio.get_running_loop().sock_connect = lambda *_: asyncio.Event().wait()
+    async with insi.aio.connect(timeout=0.1) as unreachable:
+        with pytest.raises(insi.Unavailable):
+            await unreachable.set("k", "v")
+
+
 def test_a_client_refuses_a_second_event_loop():
     db = insi.aio.connect()
     with asyncio.Runner() as first:

@@ -90,7 +90,7 @@ def test_a_pop_takes_the_lease_of_the_queue(db):
 def test_a_signal_ends_work_after_the_running_job(db, number):
     def handle(job):
         until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
-        os.kill(os.getpid(), number)
+        signal.raise_signal(number)  # the system may choose any thread for a signal
         until(lambda: signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
         job.tx.set("done", job.value)
 
@@ -245,18 +245,22 @@ def test_a_source_that_fails_raises_its_own_error_and_stores_nothing(db):
     assert db.blobs.stat("b") is None
 
 
-def test_slow_refusals_stay_a_known_outcome():
+@pytest.mark.parametrize(("seconds", "pause"), [(0, 19.5), (0.5, 18.2)])
+def test_no_attempt_begins_that_the_deadline_might_break_off(monkeypatch, seconds, pause):
+    """A write that was only refused would end with an unknown outcome."""
+
     class NoLeader(http.server.BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["Content-Length"]))
-            time.sleep(1.1)  # a node waits for a leader, too
+            time.sleep(seconds)  # a node waits for a leader, too
             self.send_response(503)
             self.end_headers()
             self.wfile.write(b'{"error_type":"NO_LEADER","message":"no leader"}')
 
+    monkeypatch.setattr("insi._session.backoff", lambda failures: pause)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), NoLeader) as server:
         threading.Thread(target=server.handle_request).start()
-        db = insi.connect(f"http://127.0.0.1:{server.server_port}", timeout=2.2)
+        db = insi.connect(f"http://127.0.0.1:{server.server_port}", timeout=20)
         with db, pytest.raises(insi.NoLeader):
             db.set("k", "v")
 

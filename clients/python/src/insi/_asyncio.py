@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Generic
@@ -14,11 +15,22 @@ from ._runtime import CONNECT_TIMEOUT, Coro, NetworkError, T
 _CONCURRENT_CALLS = 100
 _FAILURES = (aiohttp.ClientError, OSError)
 
+_is_connecting = contextvars.ContextVar("insi_is_connecting", default=False)
+
+
+class _Connector(aiohttp.TCPConnector):
+    """Notes a request that has got no connection. The error of a timeout does not show that."""
+
+    async def connect(self, *args: Any, **kwargs: Any) -> aiohttp.connector.Connection:
+        _is_connecting.set(True)
+        connection = await super().connect(*args, **kwargs)
+        _is_connecting.set(False)
+        return connection
+
 
 def _failure(error: BaseException) -> NetworkError:
-    unsent = isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError)
     untrusted = isinstance(error, aiohttp.ClientConnectorCertificateError)
-    return NetworkError(error, sent=not unsent, untrusted=untrusted)
+    return NetworkError(error, sent=not _is_connecting.get(), untrusted=untrusted)
 
 
 async def _send_once(
@@ -127,7 +139,7 @@ class AsyncioRuntime:
     ) -> _Response:
         loop = self._own_loop()
         self._http = self._http or aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, ssl=self._tls or True),
+            connector=_Connector(limit=0, ssl=self._tls or True),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
         )

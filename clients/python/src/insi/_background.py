@@ -22,6 +22,10 @@ FATAL = (
 )
 """Errors that no repetition cures. All others make a background task pause and try again."""
 
+# Python runs signal handlers only in the main thread. A signal does not wake it if it reaches
+# another thread, or comes just before the wait. So a long wait ends after this many seconds.
+_SIGNAL_CHECK = 0.5
+
 R = TypeVar("R", bound=Resource)
 
 _enclosing: contextvars.ContextVar[tuple["Background", ...]]
@@ -108,7 +112,8 @@ class Background(Closing):
     async def wait(self) -> None:
         """Waits for the end of the task, and raises the error that ended it, if any."""
         if self in self._session.resources:  # not in the child of a fork
-            await self._ended.wait()
+            while not await self._ended.wait(_SIGNAL_CHECK):
+                pass
         if self._error:
             raise self._error
 

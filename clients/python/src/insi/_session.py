@@ -250,6 +250,7 @@ class Session:
         extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
         error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
         failures, untrusted = 0, set()
+        margin = (deadline - now()) / 20  # an attempt may be slower than the one before it
         while not self.closed.is_set() and (began := now()) < deadline:
             endpoint = self.endpoint
             pause = reserve = 0.0
@@ -271,7 +272,7 @@ class Session:
                     request.may_be_written |= request.writes
                 elif request.writes and not request.may_be_written:
                     # Breaking off the next attempt would make a known outcome unknown.
-                    reserve = now() - began
+                    reserve = now() - began + margin
                 if isinstance(error, final):
                     break
                 if response.status == 429:
