@@ -1,13 +1,28 @@
+import { setImmediate } from "node:timers/promises";
+
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { connect } from "insi";
 import { KeyvInsi } from "insi/keyv";
 import Keyv from "keyv";
 import * as vitest from "vitest";
 
-const { afterAll, describe, expect, test } = vitest;
-const client = connect();
+const { afterAll, afterEach, describe, expect, test } = vitest;
+const requests: Promise<Response>[] = [];
+const client = connect({
+  fetch(url, init) {
+    const request = fetch(url, init);
+    requests.push(request);
+    return request;
+  },
+});
 const store = () => new KeyvInsi({ client });
 afterAll(() => client.close());
+
+// Some of Keyv's tests do not wait for their writes, which must not reach into a later test.
+afterEach(async () => {
+  await setImmediate();
+  await Promise.allSettled(requests.splice(0));
+});
 
 describe("Keyv's suite", () => keyvTestSuite(vitest, Keyv, store));
 describe("Keyv's suite for iterators", () => keyvIteratorTests(vitest, Keyv, store));

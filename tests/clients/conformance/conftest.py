@@ -13,11 +13,13 @@ from system.conftest import FAILED
 from .driver import NAMES, Driver
 from .proxy import Proxy
 
+NO_ELECTIONS = {"electionTimeout": "3s"}  # when a busy machine holds up the leader
+
 
 @pytest.fixture(scope="session")
 def three():
     """Tests must leave these nodes alone, and make their faults in a proxy."""
-    cluster = Cluster(3)
+    cluster = Cluster(3, raft=NO_ELECTIONS)
     try:
         cluster.start().wait_voters()
         yield cluster

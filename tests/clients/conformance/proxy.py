@@ -150,7 +150,7 @@ class Connection:
             await self.proxy.thawed[self.node].wait()
             self.writer.write(b"%x\r\n%s\r\n" % (len(piece), piece))
             await self.writer.drain()
-            self.proxy.pieces_passed += 1
+            self.proxy.pieces.append(piece)
         self.writer.write(b"0\r\n\r\n")
 
     def abort(self):
@@ -219,6 +219,16 @@ def delay(request_by=0, answer_by=0):
     return act
 
 
+def hold(event):
+    """The request passes once this threading.Event is set."""
+
+    async def act(connection, request):
+        await asyncio.to_thread(event.wait, 60)
+        await relay(connection, request)
+
+    return act
+
+
 @dataclasses.dataclass
 class Rule:
     concerns: object
@@ -235,7 +245,7 @@ class Proxy:
         self.addresses = [(node.http_host, node.http_port) for node in nodes]
         self.requests, self.rules, self.failures = [], [], []
         self.under_way = 0  # requests
-        self.pieces_passed = 0  # of all streams
+        self.pieces = []  # that have passed, of all streams
         self.change_request = lambda request: request
         self.change_answer = lambda request, answer: answer
         self.thawed = [asyncio.Event() for _ in nodes]

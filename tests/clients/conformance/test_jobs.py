@@ -188,17 +188,19 @@ def test_a_worker_outlasts_an_outage_and_the_deletion_of_its_queue(connect, api,
     assert work.next().value == "x"
 
 
-def test_a_job_that_is_done_during_an_outage_does_not_run_again(connect, api, proxy):
-    work = fill(connect(timeout=2), ["a"], lease=600).start("queue.work", concurrency=1)
+def test_a_job_that_is_done_during_an_outage_does_not_run_again(connect, db, api, proxy):
+    fill(db, ["a"], lease=600)
+    work = connect(timeout=2).open("queue", name="jobs").start("queue.work", concurrency=1)
     job = work.next()
     proxy.always(has("/queue/ack"), reply(refusal(503, "NO_LEADER")))
     job.answer(calls=EFFECT)
     first = proxy.wait_for(has("/queue/ack"))
     proxy.wait_for(lambda request: request.has("/queue/ack") and request.key != first.key)
+    assert not proxy.seen(has("/queue/nack"))
     proxy.heal()
     wait_empty(api)
     assert reading.counter(api, "effects") == 1
-    assert not proxy.seen(has("/queue/nack"))
+    assert not work.rest()
 
 
 def test_a_worker_whose_token_is_refused_ends(connect):

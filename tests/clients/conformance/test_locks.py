@@ -3,6 +3,7 @@
 import concurrent.futures
 import contextlib
 import itertools
+import threading
 import time
 
 import pytest
@@ -14,7 +15,7 @@ from harness.wait import until
 
 from . import reading
 from .driver import NAMES, PATIENCE
-from .proxy import delay, drop_answer, has, reply, swallow
+from .proxy import delay, drop_answer, has, hold, reply, swallow
 
 TTL = 4  # where a test waits for renewals; a shorter one is lost on a busy machine
 
@@ -55,8 +56,12 @@ def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, pr
     db("lock", key="l", ttl=300)
     waiter = db.start("lock", key="l", ttl=300, wait=600)
     until(lambda: api.get_path("/lock/get", key="l").json["waiting"], "it waits", PATIENCE, 0.02)
-    proxy.on(has("/lock/release"), delay(request_by=1))
-    db("close")
+    has_left = threading.Event()
+    proxy.always(has("/lock/release"), hold(has_left))
+    closing = db.start("close")
+    until(lambda: not reading.waiting(api, "l"), "the waiter leaves before the release", 20, 0.02)
+    has_left.set()
+    closing.result()
     waiter.error("Closed")
     assert not reading.holders(api, "l")
 
@@ -114,9 +119,9 @@ def test_two_holders_never_both_believe_in_their_lock(
     other = get_driver(NAMES[(NAMES.index(name) + 1) % len(NAMES)])
     rival = other.connect(endpoints=make_proxy(three).urls, token=token)
     proxy.on(has(last_answer), delay(request_by=0.15, answer_by=0.6))
+    lock = db.open("lock", key="l", ttl=TTL)  # which renews it, if the answer was very late
     proxy.always(has("/lock/renew"), swallow)
 
-    lock = db.open("lock", key="l", ttl=TTL)
     taken = rival("lock", key="l", ttl=300, wait=30)
     expect_lost(lock)
     assert taken["fence"] > lock.result()["fence"]

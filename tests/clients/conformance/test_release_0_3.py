@@ -8,6 +8,7 @@ import pytest
 from harness.cluster import Cluster
 
 from . import test_calls, test_connecting, test_jobs, test_locks, test_shops, test_streams
+from .conftest import NO_ELECTIONS
 
 RELEASES = os.environ.get("INSI_RELEASES", "").split()  # their folders, by level
 INSID = os.path.join(RELEASES[2], "bin", "insid") if RELEASES else ""
@@ -19,7 +20,7 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def three():
-    cluster = Cluster(3)
+    cluster = Cluster(3, raft=NO_ELECTIONS)
     for node in cluster.nodes:
         node.insid = INSID
     try:

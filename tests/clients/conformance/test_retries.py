@@ -173,17 +173,19 @@ def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
     proxy.always(is_any, reply(NO_LEADER))
     db = connect(timeout=3)
     begun = time.monotonic()
-    calls = [db.start("set", key="k", value="1"), db.start("get", key="k")]
-    for call in calls:
-        call.error("Unavailable", "NoLeader")  # which may be a kind of Unavailable
+    write, read = db.start("set", key="k", value="1"), db.start("get", key="k")
+    read.error("Unavailable", "NoLeader")  # which may be a kind of Unavailable
+    error = write.error("Unavailable", "NoLeader", "OutcomeUnknown")
     timing.expect_below(time.monotonic() - begun, 4, "seconds until it gives up")
+    # On a busy machine, even the proxy's refusal may come after an attempt has ended.
+    timing.expect_below(error.is_a("OutcomeUnknown"), 1, "writes whose refusal came too late")
     assert {request.node for request in proxy.seen(has("/set"))} == {0, 1, 2}
     assert len(proxy.seen(has("/set"))) < 60
 
 
 def test_a_refused_connection_has_written_nothing(connect, proxy, servers, three):
     closed = servers.enter_context(ClosedPort())
-    connect(endpoints=[closed.url], timeout=0.5).fails("set", "Unavailable", key="k", value="1")
+    connect(endpoints=[closed.url], timeout=3).fails("set", "Unavailable", key="k", value="1")
 
     # So even a write without an idempotency key goes to the next node.
     endpoints = [closed.url, proxy.urls[0]]

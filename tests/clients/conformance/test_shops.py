@@ -60,6 +60,7 @@ def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
     wait_line(serving, "open")
     wait_revenue(api, 20)
     expect(api.set("cfg/price", "7"), 200)
+    until(lambda: b"cfg/price" in b"".join(proxy.pieces), "the shop is told the price", PATIENCE)
     assert outcome(start(shop, "order", 10, 3)) == (0, "order 10 accepted")
     wait_revenue(api, 41)
     wait_line(serving, "revenue: 41")
@@ -72,10 +73,11 @@ def test_a_shop_sells_bills_and_reports(start, api, proxy, shop):
 
 
 @pytest.mark.slow
-def test_all_shops_sell_one_stock(start, api):
+def test_all_shops_sell_one_stock(start, api, proxy):
     servers = [start(shop, "serve") for shop in SHOPS]
     for serving in servers:
         wait_line(serving, "open")
+    proxy.wait_for(has("/queue/pop"), len(SHOPS))  # a shop in Python handles signals from then on
     stock = 2 * len(SHOPS) - 1
     expect(api.atomic_add("stock", stock), 200)
     orders = [start(shop, "order", number, 1) for number, shop in enumerate(SHOPS * 2)]

@@ -73,7 +73,7 @@ def test_a_subscriber_misses_nothing_while_it_is_away(db, api, proxy):
     for number in range(3):  # the first time, it has only the id that begins a stream
         proxy.wait_for_stream(number + 1)
         if number == 0:
-            until(lambda: proxy.pieces_passed, "the stream has its first id")
+            until(lambda: proxy.pieces, "the stream has its first id")
             db("get", key="k")  # whose answer follows that id
         proxy.cut()
         expect(api.publish("t", f"away {number}"), 200)
@@ -243,7 +243,7 @@ def test_a_frozen_node_costs_a_stream_at_most_ten_seconds(make_cluster, make_pro
             db.start(op, handler=note, **arguments)
     streams = 2 * len(NAMES)
     proxy.wait_for_stream(streams)
-    until(lambda: proxy.pieces_passed >= 2 * streams, "the streams are under way", PATIENCE)
+    until(lambda: len(proxy.pieces) >= 2 * streams, "the streams are under way", PATIENCE)
     proxy.heal()
 
     processes = frozen.all_processes()
