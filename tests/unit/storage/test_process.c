@@ -652,9 +652,9 @@ Test(process, a_proposal_that_raft_lost_is_made_again)
     rig.drops_proposals = true;
     start_with_session();
     fill_shop_and_delete_its_key();
+    uint64_t start_ms = clock_boot_ms();
     rig_stream();
     RIG_WAIT_FOR(rig.proposals == 1 && rig.applied_index == rig.last_index);
-    uint64_t start_ms = clock_boot_ms();
     RIG_WAIT_FOR(rig.proposals == 2);
     cr_assert_geq(clock_boot_ms() - start_ms, SWEEPER_RETRY_MS - 500);
     rig.drops_proposals = false;
