@@ -1,13 +1,15 @@
 # `promtool test rules` runs this (tests/system/test_monitoring.py): which queues are stalled, and
-# which hold dead letters. Node a leads, and node b is cut off.
+# which hold dead letters.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 
 tests:
+  # Node a leads, and node b is far behind it.
   - interval: 1m
     input_series:
       - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x30"}
       - {series: 'insi_raft_is_leader{job="insi",instance="b"}', values: "0x30"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="b"}', values: "1x30"}
       # Its last lease ends in minute 2. Pushes continue.
       - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="stalled"}'
         values: "0+60x30"
@@ -74,3 +76,35 @@ tests:
             exp_annotations:
               summary: The queue failed of INSI holds 3 dead letters
               description: Its scope is s. See "Dead letters" in docs/operations/runbook.md.
+
+  # The leader a dies in minute 20, and the next scrape shows that b has taken over. Node c is cut
+  # off. The alerts do not end in between, so nobody is called twice.
+  - interval: 1m
+    input_series:
+      - {series: 'insi_raft_is_leader{job="insi",instance="a"}', values: "1x19 stale"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="a"}', values: "1x19 stale"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="b"}', values: "0x20 1x2"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="b"}', values: "1x22"}
+      - {series: 'insi_raft_is_leader{job="insi",instance="c"}', values: "0x22"}
+      - {series: 'insi_raft_has_leader{job="insi",instance="c"}', values: "0x22"}
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="a",scope="s",queue="q"}'
+        values: "0+60x19 stale"
+      - series: 'insi_queue_dead_letters{job="insi",instance="a",scope="s",queue="q",dead="d"}'
+        values: "3x19 stale"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="b",scope="s",queue="q"}'
+        values: "0+60x22"
+      - series: 'insi_queue_dead_letters{job="insi",instance="b",scope="s",queue="q",dead="d"}'
+        values: "3x22"
+      - series: 'insi_queue_oldest_seconds{job="insi",instance="c",scope="s",queue="old"}'
+        values: "0+60x22"
+      - series: 'insi_queue_dead_letters{job="insi",instance="c",scope="s",queue="old",dead="e"}'
+        values: "3x22"
+    promql_expr_test:
+      - expr: sum by (queue, dead) (sum_over_time(ALERTS{scope="s",alertstate="firing"}[4m30s]))
+        eval_time: 22m
+        exp_samples:
+          - {labels: '{queue="q"}', value: 5}
+          - {labels: '{dead="d"}', value: 5}
+      - expr: ALERTS{scope="s",alertstate="pending"}
+        eval_time: 20m
+        exp_samples: []

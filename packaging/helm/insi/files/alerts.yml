@@ -92,11 +92,16 @@ groups:
           description: "They wait in a queue for dead letters. See \"Dead letters\" in docs/operations/runbook.md."
 
       # Every node reports every queue, and one that is cut off reports old numbers. So these two go
-      # by the leader.
+      # by the leader. After a change, the scrapes may show none for a moment. Then they go by the
+      # nodes that know one, so that the alerts do not end and fire again.
       - alert: InsiDeadLetters
         expr: >-
           max by (job, scope, dead) (
-            insi_queue_dead_letters > 0 and on (job, instance) insi_raft_is_leader == 1
+            insi_queue_dead_letters > 0
+            and on (job, instance) (
+              insi_raft_is_leader == 1
+              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+            )
           )
         for: 1m
         labels: {severity: warning}
@@ -110,7 +115,11 @@ groups:
       - alert: InsiQueueStalled
         expr: >-
           max by (job, scope, queue) (
-            (insi_queue_oldest_seconds > 600 and on (job, instance) insi_raft_is_leader == 1)
+            insi_queue_oldest_seconds > 600
+            and on (job, instance) (
+              insi_raft_is_leader == 1
+              or (insi_raft_has_leader == 1 unless on (job) insi_raft_is_leader == 1)
+            )
             unless ignoring (state) max_over_time(insi_queue_items{state="leased"}[10m]) > 0
             unless ignoring (state) resets(insi_queue_items{state="ready"}[10m]) > 0
             unless delta(insi_queue_oldest_seconds[10m]) < 540
