@@ -107,7 +107,7 @@ components:
       type: string
       pattern: '^[0-9a-z]{1,80}$'
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
-    JobState: &JobState {type: string, enum: [ready, leased, delayed], default: ready}
+    JobState: &JobState {type: string, enum: [ready, leased, delayed]}
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
     ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$'}
@@ -1253,7 +1253,7 @@ paths:
               properties:
                 delay: *Delay
                 counts: {type: boolean, default: true, description: Whether the attempt has failed.}
-                error: {type: string, maxLength: 1024, description: Why it has failed.}
+                error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.'}
       responses: *settled
   /queue/extend:
     post:
@@ -1347,7 +1347,7 @@ paths:
       summary: Show items in the order in which they will come
       parameters:
         - *KeyInQuery
-        - {name: state, in: query, schema: *JobState}
+        - {name: state, in: query, schema: {<<: *JobState, default: ready}}
         - {name: after, in: query, description: The last `next`., schema: {type: string}}
         - *PageLimit
         - {name: values, in: query, schema: {type: boolean, default: true}}
@@ -1376,7 +1376,7 @@ paths:
                       required: [bytes, attempts]
                       properties:
                         job: *Job
-                        state: *JobState
+                        state: {<<: *JobState, description: Only if the query has `job`.}
                         value: *Value
                         encoding: *Encoding
                         bytes: {<<: *Count, description: The size of the value.}
