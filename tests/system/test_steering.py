@@ -2,7 +2,7 @@
 
 import base64
 import threading
-import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from unittest.mock import ANY
 
@@ -171,6 +171,25 @@ def test_pages_and_moves_of_large_jobs_are_bounded(large):
     client.close()
 
 
+def test_a_nack_or_extend_of_too_many_bytes_changes_nothing(large):
+    """The limit is 16 MiB besides the largest item. An ack has none."""
+    client, ids = large.root(), []
+    expect(client.queue_new("q", lease=LONG), 200)
+    for size in (*[4 * MIB] * 5, 1):
+        expect(client.push("q", "x" * size), 200)
+        ids.append(client.pop("q").json["id"])
+    calls = {"/queue/extend": {"lease": 2 * LONG}, "/queue/nack": {"error": "down"}}
+    for path, fields in calls.items():
+        expect(client.post(path, {"key": "q", "ids": ids} | fields), 413, "PAYLOAD_TOO_LARGE")
+    dues = shown(client, field="due", state="leased", values="false")
+    assert len(dues) == 6 and max(dues) <= LONG + 1
+    for path, fields in calls.items():
+        assert result(client.post(path, {"key": "q", "ids": ids[:5]} | fields)) == {"lost": []}
+    assert lengths(client) == (5, 1, 0)
+    assert result(client.post("/queue/ack", {"key": "q", "ids": ids})) == {"lost": []}
+    client.close()
+
+
 def test_a_large_value_stays_whole_while_the_first_item_changes(large):
     """It is copied in steps, and items of one transaction have the same index."""
     client, values, stopping = large.root(), ["\n" * 2 * MIB, "\t" * 2 * MIB], threading.Event()
@@ -183,16 +202,16 @@ def test_a_large_value_stays_whole_while_the_first_item_changes(large):
             while not stopping.wait(0.003):
                 expect(consumer.nack("q", lease, delay=0.002), 200)
 
-    thread = threading.Thread(target=delay_the_first)
-    thread.start()
-    try:
-        for _ in range(5):
-            found = [client.queue_peek("q").json, *client.queue_items("q", limit=1).data]
-            found += client.queue_items("q", state="delayed").data
-            assert all(item["value"] in values for item in found)
-    finally:
-        stopping.set()
-        thread.join()
+    with ThreadPoolExecutor() as pool:
+        delaying = pool.submit(delay_the_first)
+        try:
+            for _ in range(5):
+                found = [client.queue_peek("q").json, *client.queue_items("q", limit=1).data]
+                found += client.queue_items("q", state="delayed").data
+                assert all(item["value"] in values for item in found)
+        finally:
+            stopping.set()
+    delaying.result()
     client.close()
 
 
@@ -206,10 +225,9 @@ def test_age_counts_from_the_push_and_oldest_from_the_return(jobs):
     until(lambda: min(oldest()) >= 0.2, "the item has waited")
     lease = jobs.pop("q").json["id"]
     assert oldest() == [0, 0, 0]
-    begun = time.monotonic()
     expect(jobs.nack("q", lease), 200)
-    assert max(oldest()) <= time.monotonic() - begun + 0.1
-    assert shown(jobs, field="age")[0] >= 0.2
+    since_the_return = max(oldest())
+    assert shown(jobs, field="age")[0] > since_the_return + 0.1
 
 
 # ---- errors, and lists of ids
@@ -393,6 +411,7 @@ def test_bad_requests_name_their_field_and_change_nothing(jobs):
         ("/queue/new", "create", ["false"], {}),
         ("/queue/move", "to", ["q", "", None], {}),
         ("/queue/move", "jobs", [[], None, named[1], [named[1], lease], [1]], {"to": "dead"}),
+        ("/queue/move", "job", [named[0]], {"to": "dead"}),
         ("/queue/remove", "jobs", [[], [""], [named[1], named[2] + "0"]], {}),
     ]:
         for value in values:
@@ -412,6 +431,7 @@ def test_bad_queries_name_their_parameter(jobs):
         {"state": "dead"},
         {"after": job},
         {"after": after, "state": "leased"},
+        *({"after": damaged} for damaged in (after[:3], after + "-1", after + "9" * 20)),
         {"limit": 1001},
         {"values": "no"},
         {"max_bytes": -1},
@@ -424,7 +444,7 @@ def test_bad_queries_name_their_parameter(jobs):
 
 @both_ways
 def test_jobs_cannot_be_moved_out_of_the_prefix(tenant, send):
-    owner, client = tenant.owner, tenant.key(prefix="in/")
+    owner, client = tenant.owner, tenant.alias(tenant.key(prefix="in/"))
     for key in ("in/q", "secret"):
         expect(owner.queue_new(key, lease=LONG, max_attempts=1, dead="in/dead"), 200)
     expect(owner.queue_new("in/leaks", dead="secret"), 200)

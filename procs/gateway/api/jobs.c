@@ -214,9 +214,15 @@ void call_jobs_move(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'to' must be another queue than 'key'");
         return;
     }
+    const struct body_value *body = params_object(request);
+    const bool names_jobs = body_find(body, "jobs") != NULL;
+    if (!names_jobs && body_find(body, "job") != NULL) { /* ignored, it would move all the others */
+        request_refuse(request, REPLY_BAD_REQUEST, "send 'job' in a list, as 'jobs'");
+        return;
+    }
     command.prefix = auth_prefix(&request->who);
     request->write.items = LIMIT_BATCH_ITEMS;
-    if (body_find(params_object(request), "jobs") == NULL || jobs_take_ids(request, &command.jobs))
+    if (!names_jobs || jobs_take_ids(request, &command.jobs))
         write_propose(request, &command);
 }
 
