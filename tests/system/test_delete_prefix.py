@@ -51,8 +51,8 @@ def test_a_watcher_gets_each_step_in_one_frame(shared, api, of):
         watcher.wait_map(dict.fromkeys(keys))
         assert delete(api, "k", of=of) == (5000, True)
         watcher.wait_map({keys[-1]: None})
-        deletes = [change for change in watcher.frames[-1]["changes"] if change["deleted"]]
-        assert len(deletes) == 5000
+        frames = [frame["changes"] for frame in watcher.frames[:]]  # the last may be a position
+        assert 5000 in [sum("deleted" in change for change in changes) for changes in frames]
         assert delete(api, "k", of=of) == (1, False)
         watcher.wait_map({})
 

@@ -250,7 +250,7 @@ class Proxy:
         self.change_answer = lambda request, answer: answer
         self.thawed = [asyncio.Event() for _ in nodes]
         self.is_cut = [False for _ in nodes]
-        self.connections = {}  # with their tasks
+        self.connections = set()
         self.loop = asyncio.new_event_loop()
         self.thread = threading.Thread(target=self.loop.run_forever, daemon=True)
         self.thread.start()
@@ -268,11 +268,11 @@ class Proxy:
             if self.is_cut[node]:
                 connection.abort()
                 return
-            self.connections[connection] = asyncio.current_task()
+            self.connections.add(connection)
             try:
                 await connection.serve()
             finally:
-                del self.connections[connection]
+                self.connections.remove(connection)
 
         self.loop.set_exception_handler(lambda _, context: self.failures.append(context))
         return await asyncio.start_server(accept, "127.0.0.1", 0, backlog=1024)
@@ -333,7 +333,10 @@ class Proxy:
         for server in self.servers:
             server.close()
         await self._set((), is_cut=True)
-        await asyncio.gather(*self.connections.values(), return_exceptions=True)
+        # A task that is left counts as a failure, also one that has only begun to accept.
+        while tasks := asyncio.all_tasks() - {asyncio.current_task()}:
+            await asyncio.wait(tasks)
+        await self.loop.shutdown_asyncgens()
 
     def close(self):
         self._run(self._close())
