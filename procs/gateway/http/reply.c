@@ -257,7 +257,9 @@ enum reply_error reply_of_outcome(int error, const char **message)
         *message = "no such queue";
         return REPLY_QUEUE_NOT_FOUND;
     case E_NO_ORIGIN:
-        *message = "a job has no 'from', so name its target with 'to'; nothing was moved";
+        *message =
+            "a job has no 'from' to return to, so nothing was moved; retry the queue that has "
+            "the dead letters, or move the job to a queue that you name";
         return REPLY_QUEUE_NOT_FOUND;
     case E_OUTSIDE_PREFIX:
         *message = "a target, or a 'dead' queue after it, is outside the prefix of this API key; "
