@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -45,6 +46,7 @@ static struct {
     char children[CHILD_PATH_BYTES]; /* the file that lists the children of this process */
     /* Children that the guard had from the program before exec, such as tee in "> >(tee log)". */
     struct child_list inherited;
+    struct child_list keepers; /* of the guard of a pool */
 
     bool is_in_pool; /* as a keeper */
     _Atomic bool is_stopping;
@@ -112,15 +114,15 @@ static bool child_is_in_our_group(pid_t pid)
     return getpgid(pid) == getpgrp();
 }
 
-static bool child_is_inherited(pid_t pid)
+static bool child_list_has(const struct child_list *list, pid_t pid)
 {
-    for (size_t i = 0; i < child_self.inherited.count; i++)
-        if (child_self.inherited.pids[i] == pid)
+    for (size_t i = 0; i < list->count; i++)
+        if (list->pids[i] == pid)
             return true;
     return false;
 }
 
-/* Each thread of the parent has its own children. */
+/* Each thread of the parent has its own children. Inherited ones and keepers are left out. */
 static void child_list_add(struct child_list *list, pid_t parent, bool with_daemons)
 {
     char pattern[CHILD_PATH_BYTES], word[16];
@@ -134,7 +136,8 @@ static void child_list_add(struct child_list *list, pid_t parent, bool with_daem
             continue;
         while (fscanf(children, "%15s", word) == 1) {
             pid_t pid = (pid_t)strtol(word, NULL, 10);
-            if (pid <= 0 || child_is_inherited(pid) || (!with_daemons && child_is_daemon(pid)))
+            if (pid <= 0 || child_list_has(&child_self.inherited, pid) ||
+                child_list_has(&child_self.keepers, pid) || (!with_daemons && child_is_daemon(pid)))
                 continue;
             list->pids = reallocarray(list->pids, list->count + 1, sizeof(pid));
             CHECK(list->pids);
@@ -267,6 +270,31 @@ _Noreturn static void child_exec(const struct child *child, int pipe)
     _exit(1);
 }
 
+static int child_report_failure(const char *program, int reason)
+{
+    print_error("Error", "cannot run '%s': %s", program, strerror(reason));
+    return reason == ENOENT ? 127 : 126;
+}
+
+int child_find(const char *program)
+{
+    const char *folders = strchr(program, '/') ? "" : getenv("PATH");
+    int reason = ENOENT;
+    if (!folders) /* execvp has a default */
+        return 0;
+    do {
+        char path[PATH_MAX];
+        int len = (int)strcspn(folders, ":");
+        snprintf(path, sizeof(path), "%.*s%s%s", len, folders, len > 0 ? "/" : "", program);
+        if (eaccess(path, X_OK) == 0)
+            return 0;
+        if (errno == EACCES)
+            reason = EACCES;
+        folders += len;
+    } while (*folders++ == ':');
+    return child_report_failure(program, reason);
+}
+
 int child_start(struct child *child)
 {
     int ends[2], reason = 0;
@@ -281,10 +309,7 @@ int child_start(struct child *child)
     if (read(ends[0], &reason, sizeof(reason)) > 0)
         CHECK(waitpid(child->pid, NULL, 0) == child->pid);
     close(ends[0]);
-    if (reason == 0)
-        return 0;
-    print_error("Error", "cannot run '%s': %s", child->words[0], strerror(reason));
-    return reason == ENOENT ? 127 : 126;
+    return reason == 0 ? 0 : child_report_failure(child->words[0], reason);
 }
 
 /* Acts on the deadline. Returns the time of its next step, or 0 if all processes were killed. */
@@ -412,12 +437,10 @@ static void child_adopt_orphans(void)
 }
 
 /* In the guard, after a keeper was killed. */
-_Noreturn static void child_abandon(void)
+static void child_kill_orphans(void)
 {
     for (; child_signal_all(SIGKILL, true, false); usleep(1000))
         (void)child_reap(0, NULL);
-    print_error("Error", "insic was killed, so the command was ended");
-    exit(1);
 }
 
 _Noreturn static void child_guard(pid_t keeper)
@@ -437,18 +460,21 @@ _Noreturn static void child_guard(pid_t keeper)
                  : WEXITSTATUS(status) == 128 + SIGINT ? SIGINT
                                                        : 0;
     bool is_ours = signal != 0 && sigismember(&received, signal);
-    if (WIFSIGNALED(status) && !is_ours)
-        child_abandon();
+    if (WIFSIGNALED(status) && !is_ours) {
+        child_kill_orphans();
+        print_error("Error", "insic was killed, so the command was ended");
+        exit(1);
+    }
     child_end_rest(&(struct child){0}, SIGTERM, false);
     if (is_ours)
         child_unblock(signal); /* returns only if insic ignores the signal */
     exit(WIFSIGNALED(status) ? 128 + signal : WEXITSTATUS(status));
 }
 
-static void child_signal_keepers(const struct child_list *keepers, int signal)
+static void child_signal_keepers(int signal)
 {
-    for (size_t i = 0; i < keepers->count; i++)
-        kill(keepers->pids[i], signal);
+    for (size_t i = 0; i < child_self.keepers.count; i++)
+        kill(child_self.keepers.pids[i], signal);
 }
 
 static bool child_list_remove(struct child_list *list, pid_t pid)
@@ -470,29 +496,38 @@ static void child_drop_echo(int signal)
 }
 
 /* result: the exit status so far. */
-_Noreturn static void child_guard_pool(struct child_list keepers, int result)
+_Noreturn static void child_guard_pool(int result)
 {
-    for (bool was_signalled = false; keepers.count > 0;) {
+    bool was_signalled = false, has_orphans = false;
+    while (child_self.keepers.count > 0) {
         bool of_terminal;
         int status;
         pid_t pid = waitpid(-1, &status, WNOHANG);
         int signal = pid > 0 ? 0 : child_await(CHILD_NEVER, &of_terminal);
-        if (child_list_remove(&keepers, pid)) {
+        if (child_list_remove(&child_self.keepers, pid)) {
+            child_signal_keepers(CHILD_STOP);
+            has_orphans |= WIFSIGNALED(status);
+            if (result == 0)
+                result = WIFSIGNALED(status) ? 1 : WEXITSTATUS(status);
             if (WIFSIGNALED(status))
-                child_abandon();
-            result = result ? result : WEXITSTATUS(status);
-            child_signal_keepers(&keepers, CHILD_STOP);
+                print_error("Error",
+                            "process %d of insic was ended by signal %d (%s), and so was its "
+                            "command; stopping when the other jobs are done",
+                            (int)pid, WTERMSIG(status), strsignal(WTERMSIG(status)));
         }
+        if (has_orphans) /* the end of each one leads here again */
+            child_signal_all(SIGKILL, true, false);
         if (signal == 0 || child_ignores(getpid(), signal))
             continue;
-        child_signal_keepers(&keepers, was_signalled ? CHILD_END : CHILD_STOP);
+        child_signal_keepers(was_signalled ? CHILD_END : CHILD_STOP);
         if (!was_signalled) {
             child_drop_echo(signal);
             print_note("Stopping when the running jobs are done. Another signal ends them.");
         }
         was_signalled = true;
     }
-    free(keepers.pids);
+    if (has_orphans)
+        child_kill_orphans();
     exit(result);
 }
 
@@ -514,7 +549,7 @@ static void child_become_guard(void)
 
 static void child_become_keeper(void)
 {
-    child_self.inherited.count = 0;
+    child_self.inherited.count = child_self.keepers.count = 0;
     child_adopt_orphans();
     child_block();
 }
@@ -531,18 +566,18 @@ void child_split(void)
 
 void child_split_pool(unsigned keepers)
 {
-    struct child_list list = {.pids = mem_alloc(keepers * sizeof(pid_t))};
+    struct child_list *list = &child_self.keepers;
     pid_t pid = 0;
+    list->pids = mem_alloc(keepers * sizeof(pid_t));
     child_become_guard();
-    while (list.count < keepers && (pid = child_fork(CHILD_WAKE)) > 0)
-        list.pids[list.count++] = pid;
+    while (list->count < keepers && (pid = child_fork(CHILD_WAKE)) > 0)
+        list->pids[list->count++] = pid;
     if (pid < 0) {
         print_error("Error", "cannot start %u processes: %s", keepers, strerror(errno));
-        child_signal_keepers(&list, CHILD_STOP);
+        child_signal_keepers(CHILD_STOP);
     }
     if (pid != 0)
-        child_guard_pool(list, pid < 0 ? 1 : 0);
-    free(list.pids);
+        child_guard_pool(pid < 0 ? 1 : 0);
     CHECK(setsid() > 0);
     child_self.is_in_pool = true;
     child_become_keeper();

@@ -60,7 +60,7 @@ struct child { /* zeroed before first use */
 void child_split(void);
 
 /* The same for a pool. It returns in each keeper, where those signals stay blocked. insic exits
- * with the first status of a keeper that is not 0. */
+ * with the first status of a keeper that is not 0, or with 1 if a keeper was killed. */
 void child_split_pool(unsigned keepers);
 
 /* Whether this keeper of a pool is to start no more commands. Any thread may call it. */
@@ -79,6 +79,10 @@ bool child_guard_is_gone(void);
 /* A new file with these bytes, as input. Unlike with a pipe, nobody waits for a command that does
  * not read them. The caller closes it. */
 int child_open_input(struct slice bytes);
+
+/* Looks for the program of a command without running it. Returns what child_start would, except
+ * for failures that only the start shows. */
+int child_find(const char *program);
 
 /* Blocks the signals, and starts the command. Returns 0, or the exit status of a shell (126, 127)
  * after reporting that it cannot run. */

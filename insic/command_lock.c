@@ -191,7 +191,7 @@ static int lock_run(struct lock *lock, char *const *words)
     http_disconnect(lock->client->http); /* the command must not inherit a connection */
     child_split();
     int failure = child_start(&child);
-    lease_start_renewals(&lock->lease);
+    CHECK(lease_start_renewals(&lock->lease) == 0);
     if (!failure)
         child_wait(&child);
     lock->was_cut = child.is_cut && !child_guard_is_gone();

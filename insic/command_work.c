@@ -74,14 +74,28 @@ static void work_pause(uint64_t failures)
 static bool work_report(const struct work *work, int error, const json_t *refusal)
 {
     const char *type = json_string_value(json_object_get(refusal, "error_type"));
-    uint64_t problem = 1 | (type ? hash_crc64(0, type, strlen(type)) : 0);
     bool is_final = error == E_DENIED || client_refusal_is(refusal, "NOT_FOUND") ||
                     client_refusal_is(refusal, "BAD_REQUEST") ||
                     client_refusal_is(refusal, "KEY_TOO_LONG");
-    if (atomic_exchange(work->problem, problem) != problem)
-        print_error(is_final ? "Error" : "Warning", "%s%s", work->client->problem,
-                    is_final ? "" : "; trying again");
+    uint64_t problem = (type ? hash_crc64(0, type, strlen(type)) << 2 : 0) | (is_final ? 2 : 1);
+    if (atomic_exchange(work->problem, problem) == problem)
+        return !is_final;
+    if (is_final)
+        print_error("Error", "%s", work->client->problem);
+    else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
+        print_error("Warning", "queue '%s' does not exist (%s); waiting for it", work->queue, type);
+    else
+        print_error("Warning", "%s; trying again", work->client->problem);
     return !is_final;
+}
+
+/* Takes the result of pthread_create. Many slots may reach the limit of a user or a container. */
+static int work_check_thread(int reason)
+{
+    if (reason != 0)
+        print_error("Error", "cannot start a thread: %s; lower --jobs, or allow more processes",
+                    strerror(reason));
+    return reason != 0 ? E_IO : 0;
 }
 
 static void work_report_success(const struct work *work)
@@ -165,12 +179,16 @@ static int work_open_input(struct work *work)
 }
 
 /* A lease that the wait or an outage has used up can be renewed until somebody else has the job. */
-static void work_confirm_lease(struct work *work)
+static int work_confirm_lease(struct work *work)
 {
-    for (uint64_t failures = 1; !child_is_stopping() && !lease_is_fresh(&work->lease) &&
-                                !atomic_load(&work->lease.is_lost);
-         failures++)
+    struct lease *lease = &work->lease;
+    for (uint64_t failures = 1;; failures++) {
+        if (child_is_stopping() || lease_is_fresh(lease) || atomic_load(&lease->is_lost))
+            return 0;
+        if (lease->error == E_DENIED && !work_report(work, lease->error, NULL))
+            return lease->error;
         work_pause(failures);
+    }
 }
 
 static void *work_run_take(void *arg)
@@ -180,7 +198,7 @@ static void *work_run_take(void *arg)
     if (work->job)
         work->error = work_open_input(work);
     if (work->job && !work->error)
-        work_confirm_lease(work);
+        work->error = work_confirm_lease(work);
     atomic_store(&work->has_results, true);
     child_wake();
     return NULL;
@@ -192,7 +210,8 @@ static int work_take(struct work *work)
     pthread_t thread;
     uint64_t until_ms = CHILD_NEVER;
     atomic_store(&work->has_results, false);
-    CHECK(pthread_create(&thread, NULL, work_run_take, work) == 0);
+    if (work_check_thread(pthread_create(&thread, NULL, work_run_take, work)) != 0)
+        return E_IO;
     while (!atomic_load(&work->has_results)) {
         if (clock_boot_ms() >= until_ms)
             _exit(0);
@@ -291,28 +310,63 @@ static bool work_was_terminated(int status)
                                                        : WEXITSTATUS(status) == 128 + SIGTERM);
 }
 
-/* Waits for the command, and settles its job. A command that insic has ended may exit with 0,
- * although its work is not done. */
+static void work_report_loss(const struct work *work)
+{
+    const char *cause = work->lease.error ? work->client->problem : "it was not extended in time";
+    if (atomic_load(&work->lease.is_lost))
+        cause = "the job was removed or moved, or another consumer has it";
+    print_error("Error", "the lease of job %s was lost, so the command was ended: %s",
+                work_name(work), cause);
+}
+
+/* SIGPIPE may have ended the command, and would end those of all other jobs, too. */
+static int work_stop_without_stdout(struct work *work)
+{
+    print_error("Error", "job %s failed while nobody reads stdout; giving it back, and stopping",
+                work_name(work));
+    (void)work_give_back(work);
+    return E_IO;
+}
+
+/* Waits for the command, ends the renewals, and settles the job. A command that insic has ended may
+ * exit with 0, although its work is not done. */
 static int work_finish(struct work *work, struct child *child)
 {
     char ending[WORK_TEXT_BYTES];
     int error = 0;
-    lease_start_renewals(&work->lease);
     child_wait(child);
     bool was_killed = WIFSIGNALED(child->status);
-    snprintf(ending, sizeof(ending), "%s %d", was_killed ? "ended by signal" : "exit status",
-             was_killed ? WTERMSIG(child->status) : WEXITSTATUS(child->status));
+    if (was_killed)
+        snprintf(ending, sizeof(ending), "ended by signal %d (%s)", WTERMSIG(child->status),
+                 strsignal(WTERMSIG(child->status)));
+    else
+        snprintf(ending, sizeof(ending), "exit status %d", WEXITSTATUS(child->status));
     json_t *stderr_end = relay_take(was_killed ? ending : NULL);
     lease_stop_renewals(&work->lease);
     if (child->is_cut ? child_is_ending() : work_was_terminated(child->status))
         error = work_give_back(work);
     else if (child->is_cut)
-        print_error("Error", "the lease of job %s was lost, so the command was ended",
-                    work_name(work));
+        work_report_loss(work);
+    else if (child->status == 0)
+        error = work_ack(work);
+    else if (print_reader_is_gone())
+        error = work_stop_without_stdout(work);
     else
-        error = child->status == 0 ? work_ack(work) : work_nack(work, stderr_end, ending);
+        error = work_nack(work, stderr_end, ending);
     json_decref(stderr_end);
     return error;
+}
+
+/* Starts the renewals and the command, or neither. Returns 0, E_IO, or minus an exit status. */
+static int work_start(struct work *work, struct child *child)
+{
+    work_set_variables(work);
+    if (work_check_thread(lease_start_renewals(&work->lease)) != 0)
+        return E_IO;
+    int status = child_start(child);
+    if (status != 0)
+        lease_stop_renewals(&work->lease);
+    return -status;
 }
 
 /* A command that cannot start would fail for every job, so it ends the slot. */
@@ -324,13 +378,12 @@ static int work_run(struct work *work)
                           .deadline = lease_deadline,
                           .arg = &work->lease};
     int failure = 0, error = 0;
-    work_set_variables(work);
     if (!atomic_load(&work->lease.is_lost)) {
-        bool runs = !child_is_stopping() && (failure = child_start(&child)) == 0;
+        bool runs = !child_is_stopping() && (failure = work_start(work, &child)) == 0;
         error = runs ? work_finish(work, &child) : work_give_back(work);
     }
     close(work->input);
-    return failure ? -failure : error == E_CONFLICT ? 0 : error;
+    return failure ? failure : error == E_CONFLICT ? 0 : error;
 }
 
 static int work_take_slots(const struct arguments *arguments, unsigned *out)
@@ -355,15 +408,17 @@ int command_work(struct client *client, struct arguments *arguments)
                         .words = (char *const *)arguments->list + 1,
                         .lease = {.client = client, .path = "/queue/extend"}};
     unsigned slots;
-    int error = 0;
     if (arguments_check_command(arguments, "work") != 0 || work_take_slots(arguments, &slots) != 0)
         return E_USAGE;
+    int status = child_find(work.words[0]); /* now, because the first job may come at night */
+    if (status != 0)
+        return -status;
     work.problem = mmap(NULL, sizeof(*work.problem), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(work.problem != MAP_FAILED);
     http_disconnect(client->http); /* the slots must not share a connection */
     child_split_pool(slots);
-    work.errors = relay_start();
+    int error = work_check_thread(relay_start(&work.errors));
     while (!error && !child_is_stopping()) {
         error = work_take(&work);
         if (!error && work.job)

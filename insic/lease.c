@@ -19,6 +19,7 @@ void lease_begin(struct lease *lease, uint64_t sent_ms, json_t *renewal)
 {
     json_decref(lease->renewal);
     lease->renewal = renewal;
+    lease->error = 0;
     atomic_store(&lease->end_ms, sent_ms + lease->ttl_ms);
     atomic_store(&lease->is_lost, false);
 }
@@ -48,6 +49,7 @@ static int lease_renew(struct lease *lease, bool is_urgent)
         atomic_store(&lease->is_lost, true);
     json_decref(answer);
     json_decref(refusal);
+    lease->error = error;
     return error;
 }
 
@@ -92,10 +94,10 @@ static void *lease_run_renewals(void *arg)
     return NULL;
 }
 
-void lease_start_renewals(struct lease *lease)
+int lease_start_renewals(struct lease *lease)
 {
     CHECK(sem_init(&lease->stop, 0, 0) == 0);
-    CHECK(pthread_create(&lease->thread, NULL, lease_run_renewals, lease) == 0);
+    return pthread_create(&lease->thread, NULL, lease_run_renewals, lease);
 }
 
 void lease_stop_renewals(struct lease *lease)

@@ -25,6 +25,7 @@ struct lease { /* zeroed before first use */
 
     _Atomic uint64_t end_ms; /* boot time until which nobody else can hold it */
     _Atomic bool is_lost;    /* a server has refused a renewal for good */
+    int error;               /* of the last renewal; the client has its `problem` */
 
     /* of lease.c */
     json_t *renewal;
@@ -41,8 +42,8 @@ void lease_fini(struct lease *lease);
 bool lease_is_fresh(struct lease *lease);
 
 /* Between these two calls the thread renews the lease, and only it may use the client. Call
- * child_split first. */
-void lease_start_renewals(struct lease *lease);
+ * child_split first. Starting returns 0, or the error of pthread_create. */
+int lease_start_renewals(struct lease *lease);
 void lease_stop_renewals(struct lease *lease);
 
 /* The deadline of a struct child whose arg is the lease. */

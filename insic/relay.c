@@ -66,16 +66,17 @@ _Noreturn static void *relay_run(void *arg)
     }
 }
 
-int relay_start(void)
+int relay_start(int *out)
 {
     pthread_t thread;
     int ends[2];
     CHECK(pipe2(ends, O_CLOEXEC) == 0);
     relay.pipe = ends[0];
     buf_init(&relay.tail, RELAY_TAIL_BYTES + RELAY_READ_BYTES);
-    CHECK(pthread_create(&thread, NULL, relay_run, NULL) == 0);
-    CHECK(pthread_detach(thread) == 0);
-    return ends[1];
+    *out = ends[1];
+    int reason = pthread_create(&thread, NULL, relay_run, NULL);
+    CHECK(reason != 0 || pthread_detach(thread) == 0);
+    return reason;
 }
 
 json_t *relay_take(const char *last_line)

@@ -10,8 +10,9 @@
 
 #include "base/slice.h"
 
-/* Starts the thread. Returns the descriptor to which commands write. Call it once. */
-int relay_start(void);
+/* Starts the thread. *out is the descriptor to which commands write. Returns 0, or the error of
+ * pthread_create. Call it once. */
+int relay_start(int *out);
 
 /* Passes on what has been written so far. Returns the end of it since the last call, and then the
  * last line unless that is NULL, as relay_error makes it. */

@@ -4,6 +4,7 @@ import os
 import pty
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -16,6 +17,7 @@ from insic_tool import INSIC, KEY
 HOLD = "name=$(cat); echo $$ > $name.new; mv $name.new $name; until [ -e go ]; do sleep 0.02; done"
 STOPPING = "Another signal ends them."
 OK = answer(index=7)
+REVOKED = refusal(401, "AUTHENTICATION_FAILED")
 
 
 @pytest.fixture
@@ -64,7 +66,8 @@ class Script(FakeServer):
     def _respond(self, asked):
         name = asked.path.rpartition("/")[2]
         left = self.left.get(name)
-        return left.pop(0) if left else HANG if name == "pop" else OK
+        response = left.pop(0) if left else HANG if name == "pop" else OK
+        return response() if callable(response) else response
 
     def calls(self, name):
         return [asked for asked in self.asked if asked.path.endswith(f"/queue/{name}")]
@@ -85,7 +88,7 @@ def test_it_waits_for_a_queue_and_its_pause_and_hands_over_any_bytes(work, api, 
     value = bytes(range(256)) * 2048
     script = 'echo "$INSI_QUEUE $INSI_JOB $INSI_ATTEMPT"; ls /proc/$$/fd; cat > value'
     with work(script) as running:
-        running.wait_error("QUEUE_NOT_FOUND", 30)
+        running.wait_error("queue 'q' does not exist", 30)
         expect(api.queue_new("q", paused=True), 200)
         job = insic("queue", "push", "q", "-", "--print-job", stdin=value).text.strip()
         assert running.out == b""
@@ -102,8 +105,8 @@ def test_a_failed_job_keeps_the_end_of_stderr(work, api):
         r"yes é | head -n 50000 >&2; printf 'the \377 end\n' >&2; exit 1": "é\n" * 338
         + "the ? end",
         "exit 3": "exit status 3",
-        "echo working >&2; kill -KILL $$": "working\nended by signal 9",
-        "kill 0": "ended by signal 15",
+        "echo working >&2; kill -KILL $$": "working\nended by signal 9 (Killed)",
+        "kill 0": "ended by signal 15 (Terminated)",
     }
     fill(api, *scripts, max_attempts=1, dead="dead")
     with work('eval "$(cat)"') as running:
@@ -115,9 +118,28 @@ def test_a_failed_job_keeps_the_end_of_stderr(work, api):
 
 def test_a_command_that_cannot_start_costs_no_attempt(work, api, insic):
     fill(api, *"abcdef", max_attempts=1, dead="dead")
-    run = insic("work", "q", "--", "./missing")
-    assert run.status == 127 and "cannot run './missing'" in run.error
+    os.chmod(insic.write("script", "#!/missing\n"), 0o755)
+    run = insic("work", "q", "--", "./script")
+    assert run.status == 127 and "cannot run './script'" in run.error
     assert attempts(api) == [(value, 0) for value in "abcdef"]
+
+
+@pytest.mark.parametrize("program, status", [("./missing", 127), ("missing", 127), ("text", 126)])
+def test_a_wrong_command_is_reported_before_the_first_job(insic, program, status):
+    insic.write("text", "")
+    with FakeServer() as server:
+        run = insic.at(server, "work", "q", "--", program, env={"PATH": "/missing:"})
+    assert run.status == status and f"cannot run '{program}'" in run.error and not server.asked
+
+
+def test_a_stdout_that_nobody_reads_costs_no_attempt(work, api, insic):
+    fill(api, "a", "b", max_attempts=1, dead="dead")
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as stdout:
+        run = insic("work", "q", "--", "cat", stdout=stdout)
+    assert run.status == 1 and "nobody reads stdout" in run.error
+    assert attempts(api) == [("a", 0), ("b", 0)]
 
 
 def test_a_daemon_holds_up_no_job_and_keeps_its_stderr(work, api, insic):
@@ -189,6 +211,16 @@ def test_a_job_may_take_longer_than_its_lease(work, api):
 
 
 # ---- outages
+
+
+def test_a_key_that_is_revoked_during_a_wait_stops_the_worker(insic):
+    def late():
+        time.sleep(0.6)  # more than half of the lease, so it is extended before the command starts
+        return popped()
+
+    with Script(insic, {"lease": 1}, pop=[late], extend=[REVOKED] * 1000):
+        run = insic("work", "q", "--", "echo", "began")
+    assert (run.status, run.out) == (1, b"") and "AUTHENTICATION_FAILED" in run.error
 
 
 def test_a_pop_and_an_ack_outlast_an_outage(insic):
@@ -266,6 +298,19 @@ def test_a_second_signal_ends_the_commands_and_gives_their_attempts_back(work, a
         assert running.end(last, 30).status == (0 if last == signal.SIGTERM else -last)
     until(lambda: attempts(api) == [("a", 0), ("b", 0)], "the jobs are back", 30)
     assert not any(map(runs, pids))
+
+
+def test_a_killed_slot_ends_only_its_own_command(work, api, insic):
+    fill(api, "a", "b", lease=600)
+    with work(f"sh -c '{HOLD}'; true", "--jobs", "2") as running:
+        lost, other = (pid_of(insic, name) for name in "ab")
+        os.kill(os.getsid(lost), signal.SIGKILL)  # each slot leads a session
+        running.wait_error("was ended by signal 9", 30)
+        until(lambda: not runs(lost), "its command has ended", 30)
+        assert runs(other)
+        (insic.folder / "go").touch()
+        assert running.end(timeout=30).status == 1
+    assert attempts(api, "leased") == [("a", 1)] and attempts(api) == []
 
 
 def test_sigterm_for_every_process_costs_no_attempt(work, api, insic):

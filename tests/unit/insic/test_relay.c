@@ -47,7 +47,8 @@ Test(relay, all_is_passed_on_and_each_command_has_its_own_end)
     static char flood[60000];
     memset(flood, 'x', sizeof(flood) - 1);
     capture_begin();
-    int fd = relay_start();
+    int fd;
+    cr_assert_eq(relay_start(&fd), 0);
     cr_assert_eq(file_write(fd, slice_text(flood)), 0);
     json_t *first = relay_take(NULL), *second = relay_take(NULL);
     cr_assert_eq(file_write(fd, slice_text("half a line")), 0);
