@@ -412,6 +412,12 @@ def test_bad_requests_name_their_field_and_change_nothing(jobs):
         ("/queue/move", "to", ["q", "", None], {}),
         ("/queue/move", "jobs", [[], None, named[1], [named[1], lease], [1]], {"to": "dead"}),
         ("/queue/move", "job", [named[0]], {"to": "dead"}),
+        ("/queue/move", "ids", [[lease]], {"to": "dead"}),
+        ("/queue/move", "state", ["delayed"], {"to": "dead"}),
+        ("/queue/purge", "jobs", [named[:1], []], {}),
+        ("/queue/purge", "job", [named[0]], {}),
+        ("/queue/purge", "id", [lease], {}),
+        ("/queue/purge", "state", ["delayed"], {}),
         ("/queue/remove", "jobs", [[], [""], [named[1], named[2] + "0"]], {}),
     ]:
         for value in values:

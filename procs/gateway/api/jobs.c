@@ -204,6 +204,20 @@ static bool jobs_take_ids(struct request *request, struct slice *out)
     return true;
 }
 
+/* A call that takes all items must not ignore a field that was meant to select some. */
+static bool jobs_check_no_selection(struct request *request, const char *advice)
+{
+    static const char *const names[] = {"job", "jobs", "id", "ids", "state", NULL};
+    for (const char *const *name = names; *name != NULL; name++) {
+        if (body_find(params_object(request), *name) != NULL) {
+            request_refuse_about(request, REPLY_BAD_REQUEST, "this call takes no '",
+                                 slice_text(*name), advice);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Only the worker knows each item's `from`, so it holds the targets against the prefix. */
 void call_jobs_move(struct request *request)
 {
@@ -214,12 +228,9 @@ void call_jobs_move(struct request *request)
         request_refuse(request, REPLY_BAD_REQUEST, "'to' must be another queue than 'key'");
         return;
     }
-    const struct body_value *body = params_object(request);
-    const bool names_jobs = body_find(body, "jobs") != NULL;
-    if (!names_jobs && body_find(body, "job") != NULL) { /* ignored, it would move all the others */
-        request_refuse(request, REPLY_BAD_REQUEST, "send 'job' in a list, as 'jobs'");
+    const bool names_jobs = body_find(params_object(request), "jobs") != NULL;
+    if (!names_jobs && !jobs_check_no_selection(request, "'; list the items to move in 'jobs'"))
         return;
-    }
     command.prefix = auth_prefix(&request->who);
     request->write.items = LIMIT_BATCH_ITEMS;
     if (!names_jobs || jobs_take_ids(request, &command.jobs))
@@ -263,4 +274,12 @@ void call_jobs_removed(struct request *request, const struct inflight_outcome *o
     json_put_uint(out, "removed", bytes_get_u64(outcome->detail.data));
     json_end(out);
     request_reply(request);
+}
+
+void call_jobs_purge(struct request *request)
+{
+    struct command command;
+    if (write_take(request, &command) &&
+        jobs_check_no_selection(request, "'; it deletes all items, unlike /queue/remove"))
+        write_propose(request, &command);
 }
