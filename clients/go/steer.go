@@ -6,7 +6,6 @@ import (
 	"errors"
 	"iter"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 )
@@ -103,24 +102,27 @@ func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item,
 }
 
 // Move moves jobs to the end of another queue, where their attempts start again. It takes several
-// writes for many jobs, and returns how many it has moved, even with an error.
+// writes for many jobs, and returns how many it has moved, even with an error. Without ids it moves
+// nothing.
 func (q *Queue) Move(ctx context.Context, to string, ids ...string) (int, error) {
 	return q.steer(ctx, "/queue/move", fields{"key": q.name, "to": to}, ids)
 }
 
-// MoveAll is Move for all ready jobs.
+// MoveAll is Move for all ready jobs. It ends once as many have moved as were ready at first, even
+// if more arrive.
 func (q *Queue) MoveAll(ctx context.Context, to string) (int, error) {
-	return q.client.postInSteps(ctx, "/queue/move", fields{"key": q.name, "to": to})
+	return q.moveAll(ctx, fields{"key": q.name, "to": to})
 }
 
-// Retry moves dead letters back to the queues that they came from, as Move does.
+// Retry moves dead letters back to the queues that they came from, as Move does. Without ids it
+// moves nothing.
 func (q *Queue) Retry(ctx context.Context, ids ...string) (int, error) {
 	return q.steer(ctx, "/queue/move", fields{"key": q.name}, ids)
 }
 
-// RetryAll is Retry for all ready jobs.
+// RetryAll is Retry for all ready jobs, and ends as MoveAll does.
 func (q *Queue) RetryAll(ctx context.Context) (int, error) {
-	return q.client.postInSteps(ctx, "/queue/move", fields{"key": q.name})
+	return q.moveAll(ctx, fields{"key": q.name})
 }
 
 // Remove deletes jobs in whichever state, and returns how many of them the queue had.
@@ -146,13 +148,29 @@ func (q *Queue) setPaused(ctx context.Context, paused bool) error {
 	return q.client.post(ctx, "/queue/new", fields{"key": q.name, "paused": paused, "create": false}, nil)
 }
 
-func (q *Queue) steer(ctx context.Context, path string, body fields, ids []string) (total int, err error) {
-	for part := range slices.Chunk(ids, maxJobsPerCall) {
-		body["jobs"] = part
-		count, err := q.client.postInSteps(ctx, path, body)
-		if total += count; err != nil {
-			return total, err
-		}
+func (q *Queue) moveAll(ctx context.Context, body fields) (int, error) {
+	left, err := q.Length(ctx)
+	if err != nil {
+		return 0, err
 	}
-	return total, nil
+	return q.client.postInSteps(ctx, "/queue/move", body, func(count int, more bool) bool {
+		left.Ready -= count
+		return more && left.Ready > 0
+	})
+}
+
+// steer sends ids in parts. A job that was moved is not named again, because it may be back.
+func (q *Queue) steer(ctx context.Context, path string, body fields, ids []string) (int, error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	body["jobs"] = ids[:min(len(ids), maxJobsPerCall)]
+	return q.client.postInSteps(ctx, path, body, func(count int, more bool) bool {
+		if !more {
+			count = maxJobsPerCall
+		}
+		ids = ids[min(len(ids), count):]
+		body["jobs"] = ids[:min(len(ids), maxJobsPerCall)]
+		return len(ids) > 0
+	})
 }

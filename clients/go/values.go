@@ -168,5 +168,6 @@ func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix 
 }
 
 func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (int, error) {
-	return c.postInSteps(ctx, "/delete/prefix", fields{"prefix": prefix}.with("of", string(of)))
+	body := fields{"prefix": prefix}.with("of", string(of))
+	return c.postInSteps(ctx, "/delete/prefix", body, func(_ int, more bool) bool { return more })
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"iter"
@@ -187,16 +188,20 @@ func (c *Client) write(ctx context.Context, path string, body fields) (uint64, e
 	return result.Index, err
 }
 
-// postInSteps posts a body until the node has no more to do. It returns how many keys or jobs that
-// has concerned, even with an error.
-func (c *Client) postInSteps(ctx context.Context, path string, body fields) (total int, err error) {
+// postInSteps posts a body, and again while next returns true; next may change the body. It returns
+// how many keys or jobs that has concerned, even with an error.
+func (c *Client) postInSteps(ctx context.Context, path string, body fields, next func(count int, more bool) bool) (total int, err error) {
 	for {
 		var step struct {
 			Deleted, Moved, Removed int // a call has one of these
 			More                    bool
 		}
 		err := c.post(ctx, path, maps.Clone(body), &step)
-		if total += step.Deleted + step.Moved + step.Removed; err != nil || !step.More {
+		if total > 0 && errors.Is(err, ErrUnavailable) { // which would claim that nothing was written
+			return total, giveUp(true, c.interrupted(ctx), err)
+		}
+		count := step.Deleted + step.Moved + step.Removed
+		if total += count; err != nil || !next(count, step.More) {
 			return total, err
 		}
 	}

@@ -63,7 +63,7 @@ export class Space {
   /** Deletes the keys with this prefix in steps, and counts them. An empty prefix needs `all`. */
   deletePrefix(prefix: string, options?: CallOptions & { all?: boolean }): Promise<number> {
     const fields = { prefix, of: kindName(this.#of), all: options?.all };
-    return this.#transport.writeInSteps("/delete/prefix", "deleted", [fields], options);
+    return this.#transport.writeInSteps("/delete/prefix", "deleted", fields, options);
   }
 }
 

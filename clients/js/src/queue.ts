@@ -70,8 +70,10 @@ type QueueBody = Omit<QueueInfo, "paused"> & {
 
 const DEFAULT_LEASE = 30;
 
-/** The server's limit for `jobs`. */
-const MOST_IDS = 1000;
+function checkIds(ids: readonly string[]): readonly string[] {
+  if (!Array.isArray(ids)) throw new TypeError("ids must be an array");
+  return ids as readonly string[];
+}
 
 function lengthOf({ length, leased, delayed, oldest, paused = false }: QueueBody): QueueLength {
   return { ready: length, leased, delayed, oldest, paused };
@@ -161,22 +163,22 @@ export class Queue {
 
   /** Moves dead letters back to the queues that they came from, as `move` does. */
   async retry(ids?: readonly string[], options?: CallOptions): Promise<number> {
-    return this.#context.transport.writeInSteps("/queue/move", "moved", this.#bodies(ids), options);
+    return this.#move({ key: this.name }, ids, options);
   }
 
   /**
    * Moves these jobs, or all ready ones, to the end of another queue, and counts them. Their
-   * attempts start again. Many jobs take several steps.
+   * attempts start again. Many jobs take several steps. Without `ids`, these end once as many have
+   * moved as were ready at first, even if more arrive.
    */
   async move(to: string, ids?: readonly string[], options?: CallOptions): Promise<number> {
-    const bodies = this.#bodies(ids).map((body) => ({ ...body, to }));
-    return this.#context.transport.writeInSteps("/queue/move", "moved", bodies, options);
+    return this.#move({ key: this.name, to }, ids, options);
   }
 
   /** Deletes these jobs in whichever state, and counts those that the queue had. */
   async remove(ids: readonly string[], options?: CallOptions): Promise<number> {
-    const bodies = this.#bodies(ids);
-    return this.#context.transport.writeInSteps("/queue/remove", "removed", bodies, options);
+    const fields = { key: this.name, jobs: checkIds(ids) };
+    return this.#context.transport.writeInSteps("/queue/remove", "removed", fields, options);
   }
 
   /** Deletes all jobs at once. The settings stay. */
@@ -224,14 +226,10 @@ export class Queue {
     this.#isPrepared = true;
   }
 
-  /** The requests for these jobs, or the one for all. */
-  #bodies(ids: readonly string[] | undefined): object[] {
-    if (ids === undefined) return [{ key: this.name }];
-    if (!Array.isArray(ids)) throw new TypeError("ids must be an array");
-    return Array.from({ length: Math.ceil(ids.length / MOST_IDS) }, (_, part) => ({
-      key: this.name,
-      jobs: ids.slice(part * MOST_IDS, (part + 1) * MOST_IDS),
-    }));
+  async #move(route: object, ids?: readonly string[], options?: CallOptions): Promise<number> {
+    const fields = ids === undefined ? { ...route } : { ...route, jobs: checkIds(ids) };
+    const enough = ids ? Infinity : (await this.length(options)).ready;
+    return this.#context.transport.writeInSteps("/queue/move", "moved", fields, options, enough);
   }
 
   async #setPaused(paused: boolean, options: CallOptions | undefined): Promise<void> {

@@ -38,6 +38,9 @@ const PATIENCE = 6;
 /** A large body gets time to travel at this many bytes a second. */
 const SLOW_LINK = 256 * 1024;
 
+/** The server's limit for `jobs`. */
+const MOST_JOBS = 1000;
+
 export function withQuery(path: string, query: Query): string {
   let separator = "?";
   for (const [name, value] of Object.entries(query)) {
@@ -123,22 +126,27 @@ export class Transport {
     }
   }
 
-  /** Sends each body until the server has no more to do. Sums up the field `counted`. */
+  /**
+   * Writes until the server has no more to do, or the sum of `counted` is `enough`. The `jobs` go
+   * in parts. One that was moved is not named again, because it may be back.
+   */
   async writeInSteps(
     path: string,
     counted: "deleted" | "moved" | "removed",
-    bodies: object[],
+    fields: Record<string, unknown> & { jobs?: readonly string[] },
     options?: CallOptions,
+    enough = Infinity,
   ): Promise<number> {
     type Step = Record<typeof counted, number> & { more?: boolean };
+    const jobs = fields.jobs?.slice();
     let total = 0;
     try {
-      for (const body of bodies) {
-        let step: Step;
-        do {
-          step = await this.write<Step>(path, body, options);
-          total += step[counted];
-        } while (step.more);
+      while (jobs?.length !== 0) {
+        const part = { ...fields, jobs: jobs?.slice(0, MOST_JOBS) };
+        const step = await this.write<Step>(path, part, options);
+        total += step[counted];
+        if (jobs) jobs.splice(0, step.more ? step[counted] : MOST_JOBS);
+        else if (!step.more || total >= enough) break;
       }
       return total;
     } catch (error) {

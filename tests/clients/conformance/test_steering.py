@@ -1,11 +1,14 @@
 """Seeing and steering jobs."""
 
+import dataclasses
+
+from fake_server import answer, refusal
 from harness.client import expect
 from harness.wait import until
 
 from . import reading
 from .driver import PATIENCE
-from .proxy import has
+from .proxy import has, reply
 
 
 def fill(db, name, values, **settings):
@@ -49,7 +52,7 @@ def test_a_job_keeps_its_id_and_its_error_until_it_is_retried(db):
     assert ids_in(jobs) == [first]
 
 
-def test_moves_and_removals_hide_their_steps(db, api, proxy):
+def test_moves_and_removals_hide_their_steps(db, api):
     jobs, ids = fill(db, "jobs", ["x"] * 1003)
     other, _ = fill(db, "other", ["stays"])
     assert ids_in(jobs) == ids
@@ -60,6 +63,30 @@ def test_moves_and_removals_hide_their_steps(db, api, proxy):
     assert [item["value"] for item in other("queue.items")] == ["stays"]
     other("queue.purge")
     assert reading.items(api, "jobs") == reading.items(api, "other") == (0, 0, 0)
+
+
+def moved(count):
+    """A step of a move whose jobs have failed again at once, and are back."""
+    return reply(answer(index=1, moved=count, more=True))
+
+
+def test_a_move_does_not_chase_jobs_that_return(db, proxy):
+    jobs, ids = fill(db, "jobs", ["x"] * 3)
+    other, _ = fill(db, "other", ["stays"])
+    proxy.on(has("/queue/move"), moved(1))
+    assert jobs("queue.move", to="other", ids=ids) == 3
+    assert ids_in(jobs) == ids[:1]
+
+    proxy.on(has("/queue/move"), moved(2), times=10)
+    assert other("queue.retry") == 4  # two steps cover the three jobs that it had
+
+
+def test_a_move_that_gives_up_halfway_does_not_claim_that_nothing_was_written(db, proxy):
+    jobs, ids = fill(db, "jobs", ["x"] * 2)
+    limited = dataclasses.replace(refusal(429, "RATE_LIMITED"), headers={"retry-after": "3600"})
+    proxy.on(has("/queue/move"), moved(1))
+    proxy.always(has("/queue/move"), reply(limited))
+    jobs.fails("queue.move", "OutcomeUnknown", to="other", ids=ids)
 
 
 def test_a_transaction_steers_jobs(db, api):

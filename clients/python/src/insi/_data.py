@@ -55,7 +55,7 @@ class Space:
         An empty prefix needs `all=True`.
         """
         body = {"prefix": prefix, "of": kind_name(self._kind), "all": all or None}
-        return await self._session.write_in_steps("/delete/prefix", "deleted", [body])
+        return await self._session.write_in_steps("/delete/prefix", "deleted", body)
 
 
 class Keys(Space):

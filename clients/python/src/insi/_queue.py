@@ -1,6 +1,7 @@
 """Queues, their jobs, and the worker that runs them."""
 
 import contextlib
+import functools
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Literal, TypeAlias
@@ -10,7 +11,7 @@ from ._background import FATAL, OUTAGE, Background
 from ._lease import Lease
 from ._lock import Lock
 from ._runtime import Flag, Mailbox, log, now
-from ._session import Reply, Session, backoff, write_request
+from ._session import MAX_JOBS_A_CALL, Reply, Session, backoff, write_request
 from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call, with_queues
 from ._values import (
     HasValue,
@@ -30,7 +31,6 @@ DEFAULT_LEASE = 30.0
 
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
-_MAX_JOBS_A_CALL = 1000
 _MAX_ERROR_BYTES = 1024
 
 Handler: TypeAlias = Callable[["Job"], Awaitable[object]]
@@ -179,27 +179,26 @@ class Queue:
 
     async def retry(self, ids: Iterable[str] | None = None) -> int:
         """Moves dead letters back to the queues that they came from, as `move` does."""
-        return await self._steer("/queue/move", "moved", None if ids is None else as_list(ids))
+        return await self._move({"key": self.name}, ids)
 
     async def move(self, to: str, ids: Iterable[str] | None = None) -> int:
         """Moves these jobs, or all ready ones, to the end of another queue, and counts them.
 
-        Their attempts start again. Many jobs take several steps.
+        Their attempts start again. Many jobs take several steps. Without `ids`, these end once as
+        many have moved as were ready at first, even if more arrive.
         """
-        return await self._steer("/queue/move", "moved", None if ids is None else as_list(ids), to)
+        return await self._move({"key": self.name, "to": to}, ids)
+
+    async def _move(self, body: Json, ids: Iterable[str] | None) -> int:
+        write = functools.partial(self._session.write_in_steps, "/queue/move", "moved")
+        if ids is None:
+            return await write(body, enough=(await self.length()).ready)
+        return await write(body | {"jobs": as_list(ids)})
 
     async def remove(self, ids: Iterable[str]) -> int:
         """Deletes these jobs in whichever state, and counts those that the queue had."""
-        return await self._steer("/queue/remove", "removed", as_list(ids))
-
-    async def _steer(
-        self, path: str, counted: str, ids: list[str] | None, to: str | None = None
-    ) -> int:
-        body, most = {"key": self.name, "to": to}, _MAX_JOBS_A_CALL
-        bodies: list[Json] = [body]
-        if ids is not None:
-            bodies = [body | {"jobs": ids[at : at + most]} for at in range(0, len(ids), most)]
-        return await self._session.write_in_steps(path, counted, bodies)
+        body = {"key": self.name, "jobs": as_list(ids)}
+        return await self._session.write_in_steps("/queue/remove", "removed", body)
 
     async def purge(self) -> None:
         """Deletes all jobs at once. The settings stay."""
@@ -298,7 +297,7 @@ class _Worker:
                 await self._idle.get()
                 idle += 1
             try:
-                jobs = [] if self._stop.is_set() else await self._pop(min(idle, _MAX_JOBS_A_CALL))
+                jobs = [] if self._stop.is_set() else await self._pop(min(idle, MAX_JOBS_A_CALL))
             except errors.Error as error:
                 if self._stop.is_set():
                     return

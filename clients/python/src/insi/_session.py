@@ -22,6 +22,7 @@ Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
 BASE_PATH = "/db/api/v1"
 ATTEMPT_TIMEOUT = 6.0  # a node that is alive answers within limits.requestTimeout, 5 s by default
 MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
+MAX_JOBS_A_CALL = 1000
 _SLOWEST_BYTES_PER_SECOND = 1e6
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
@@ -192,19 +193,26 @@ class Session:
             if (after := page.get("next")) is None:
                 return
 
-    async def write_in_steps(self, path: str, counted: str, bodies: Iterable[Json]) -> int:
-        """Sends each body until the server has no more to do. Sums up the field `counted`."""
-        total = 0
-        for body in bodies:
-            step: Json = {"more": True}
-            while step.get("more"):
-                try:
-                    step = await self.write(path, **body)
-                except errors.Unavailable as error:
-                    if not total:
-                        raise
-                    raise errors.OutcomeUnknown(f"{counted} only {total}: {error}") from error
-                total += step[counted]
+    async def write_in_steps(
+        self, path: str, counted: str, body: Json, *, enough: float = math.inf
+    ) -> int:
+        """Writes until the server has no more to do, or the sum of `counted` is `enough`.
+
+        The `jobs` of the body go in parts. One that was moved is not named again: it may be back.
+        """
+        total, jobs = 0, copy.copy(body.get("jobs"))
+        while jobs != []:
+            try:
+                step = await self.write(path, **body | {"jobs": jobs and jobs[:MAX_JOBS_A_CALL]})
+            except (errors.Unavailable, errors.Closed) as error:
+                if not total:
+                    raise
+                raise errors.OutcomeUnknown(f"{counted} only {total}: {error}") from error
+            total += step[counted]
+            if jobs:
+                del jobs[: step[counted] if step.get("more") else MAX_JOBS_A_CALL]
+            elif not step.get("more") or total >= enough:
+                break
         return total
 
     async def need_level_3(self, what: str) -> None:
