@@ -45,6 +45,7 @@ type request struct {
 	effect       effect
 	key          string        // for idempotency
 	isStrict     bool          // the node must refuse fields that it does not know
+	isRange      bool          // a node before 0.4.0 ignores its bounds, so only a strict answer counts
 	isBulk       bool          // it transfers a blob or a backup
 	wait         time.Duration // how long the node may hold it back on purpose
 	patience     time.Duration // replaces attemptTimeout
@@ -167,12 +168,18 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 	if err == nil {
 		body := &watchedBody{resp.Body, ctx, cancel, watchdog, silence}
 		resp.Body = body
+		path, _, _ := strings.Cut(r.path, "?")
 		if resp.StatusCode/100 == 2 {
+			if r.isRange && resp.Header.Get("Preference-Applied") == "" {
+				body.Close()
+				message := "a list with Start, End or Reverse needs release 0.4.0 at " + req.Host
+				return false, &Error{Code: ErrUpgradePending, Message: message, Call: -1, Path: path,
+					Status: http.StatusServiceUnavailable}
+			}
 			if err = accept(&response{resp, body, node, sent}); err == nil {
 				return true, nil
 			}
 		} else {
-			path, _, _ := strings.Cut(r.path, "?")
 			var refusal *Error
 			if refusal, err = readRefusal(resp, path); err == nil {
 				return refusal.mayHaveWritten(), refusal

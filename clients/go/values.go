@@ -151,20 +151,14 @@ func (c *Client) getMany(ctx context.Context, of Space, keys []string) ([]Entry,
 }
 
 func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix string, options ListOptions) iter.Seq2[Entry, error] {
-	return func(yield func(Entry, error) bool) {
-		query := url.Values{"prefix": {prefix}, "values": {"true"}, "details": {"true"}}
-		if options.Start != "" || options.End != "" || options.Reverse {
-			if err := c.needLevel3(ctx, "a list with Start, End or Reverse"); err != nil {
-				yield(Entry{}, err)
-				return
-			}
-			query.Set("from", options.Start)
-			query.Set("to", options.End)
-			query.Set("reverse", strconv.FormatBool(options.Reverse))
-		}
-		items := pages[item](ctx, c, path, query, options.Limit)
-		convert(items, func(it item) (Entry, error) { return it.entry(of) })(yield)
+	query := url.Values{"prefix": {prefix}, "values": {"true"}, "details": {"true"}}
+	if options.Start != "" || options.End != "" || options.Reverse {
+		query.Set("from", options.Start)
+		query.Set("to", options.End)
+		query.Set("reverse", strconv.FormatBool(options.Reverse))
 	}
+	items := pages[item](ctx, c, path, query, options.Limit)
+	return convert(items, func(it item) (Entry, error) { return it.entry(of) })
 }
 
 func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (int, error) {

@@ -219,7 +219,9 @@ func pages[T any](ctx context.Context, c *Client, path string, filter url.Values
 				Next string
 			}
 			query.Set("limit", strconv.Itoa(min(left, 1000)))
-			if err := c.get(ctx, path, query, &page); err != nil {
+			isRange := query.Has("from") || query.Has("to") || query.Has("reverse")
+			r := &request{method: http.MethodGet, path: path + "?" + query.Encode(), isStrict: isRange, isRange: isRange}
+			if _, err := c.do(ctx, r, &page); err != nil {
 				yield(*new(T), err)
 				return
 			}

@@ -9,6 +9,8 @@ export interface HttpRequest {
   /** The path below the base path, with its query. */
   path: string;
   headers?: Record<string, string>;
+  /** A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts. */
+  isRange?: boolean;
   body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
 }
 

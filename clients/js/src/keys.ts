@@ -49,9 +49,6 @@ export class Space {
   /** The entries whose keys begin with the prefix, in byte order. This is not a snapshot. */
   async *list(prefix = "", options: ListOptions = {}): AsyncGenerator<Entry, void> {
     const { start, end, reverse, limit } = options;
-    if ([start, end, reverse].some(Boolean)) {
-      await this.#transport.needLevel3("a list with start, end or reverse", options);
-    }
     const path = `${BASES[this.#of]}/iterate/prefix`;
     const query = { prefix, from: start, to: end, reverse, values: true, details: true };
     type Item = EntryBody & { key: string };

@@ -113,12 +113,13 @@ export class Transport {
     options?: CallOptions,
     limit = Infinity,
   ): AsyncGenerator<Item, void> {
+    const isRange = [query.from, query.to, query.reverse].some(Boolean);
+    const headers: Record<string, string> = isRange ? { prefer: "handling=strict" } : {};
     for (let after: string | undefined; limit !== 0;) {
-      type Page = { data: Item[]; next?: string };
-      const page = await this.read<Page>(
-        path,
-        { ...query, limit: Math.min(limit, 1000), after },
-        options,
+      const target = withQuery(path, { ...query, limit: Math.min(limit, 1000), after });
+      const { body: page } = await this.send<{ data: Item[]; next?: string }>(
+        { method: "GET", path: target, headers, isRange },
+        { effect: "none", signal: options?.signal },
       );
       yield* page.data;
       limit -= page.data.length;
@@ -195,8 +196,13 @@ export class Transport {
     const exchange = new Exchange(node, this.closed, signal);
     const travel = typeof request.body === "string" ? request.body.length / SLOW_LINK : 0;
     try {
-      await this.start(exchange, request, patience + travel);
-      return { body: await exchange.json<Body>(patience), sentAt: exchange.sentAt };
+      const { headers } = await this.start(exchange, request, patience + travel);
+      const body = await exchange.json<Body>(patience);
+      if (request.isRange && !headers.has("preference-applied")) {
+        const message = `a list with start, end or reverse needs release 0.4.0 at ${node}`;
+        throw new UpgradePending(message);
+      }
+      return { body, sentAt: exchange.sentAt };
     } finally {
       exchange.close();
     }

@@ -150,9 +150,6 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     calls = [
         jobs.start("queue.pause"),
         jobs.start("queue.resume"),
-        db.start("list", prefix="", reverse=True),
-        db.start("cache.list", prefix="", start="a"),
-        db.start("counters.list", prefix="", end="a"),
         db.start("blobs.put", sha256=bytes(32), **put),
         db.start("blobs.put", cache_control="no-store", **put),
         db.start("blobs.put", content_disposition="inline", **put),
@@ -162,7 +159,27 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     assert not proxy.seen()
 
     asked = len(proxy.seen(has("/healthz")))
-    waiting = connect().start("list", prefix="", reverse=True)
+    waiting = connect().open("queue", name="jobs").start("queue.pause")
     proxy.wait_for(has("/healthz"), asked + 2)
     proxy.change_answer = lambda request, answer: answer  # the upgrade is done
-    assert waiting.result() == []
+    waiting.result()
+    assert api.queue_length("jobs").json["paused"]
+
+
+def test_a_range_comes_from_a_node_that_knows_ranges(connect, db, api, proxy):
+    def to_mixed_cluster(request):
+        if request.node not in old:
+            return request
+        for name in ("from", "to", "reverse", "details"):
+            request = without_parameter(request, name)
+        return without_header(request, "prefer")
+
+    expect(api.batchset([(key, "x") for key in "abc"]), 200)
+    proxy.change_request, proxy.change_answer = to_mixed_cluster, answer_of_0_3
+    old = {0, 1, 2}
+    assert len(db("list", prefix="")) == 3
+    connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)
+
+    old = {0, 1}
+    for options, keys in (({"reverse": True}, "cba"), ({"start": "b"}, "bc"), ({"end": "b"}, "a")):
+        assert [entry["key"] for entry in connect()("list", prefix="", **options)] == list(keys)

@@ -46,3 +46,7 @@ test_events = test_streams.test_events_arrive_in_order_and_resume_after_a_cursor
 test_mirrors = test_streams.test_a_mirror_equals_the_database_also_after_a_reset
 test_a_shop = test_shops.test_a_shop_sells_bills_and_reports
 start = test_shops.start  # its fixture
+
+
+def test_a_range_is_refused_and_not_ignored(connect):
+    connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)

@@ -43,8 +43,6 @@ class Space:
         `start <= key < end` narrows the list, also in `reverse`. It ends after `limit` entries.
         """
         bounds = {"from": start, "to": end, "reverse": "true" if reverse else None}
-        if any(bounds.values()):
-            await self._session.need_level_3("a list with start, end or reverse")
         query = bounds | {"prefix": prefix, "values": "true", "details": "true"}
         async for item in self._session.pages(self._base + "/iterate/prefix", limit, **query):
             yield read_entry(item["key"], item, self._kind)

@@ -62,6 +62,8 @@ class Request:
     """Seconds for which the node may hold back its response."""
     streams: bool = False
     """The caller reads the body of a success itself."""
+    is_range: bool = False
+    """A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts."""
     may_be_written: bool = False
     """An attempt has had an unknown outcome."""
 
@@ -186,7 +188,10 @@ class Session:
         """The items of all pages of a list, up to `limit`."""
         after, left = None, math.inf if limit is None else limit
         while left:
-            page = await self.read(path, limit=str(min(left, 1000)), after=after, **query)
+            request = read_request(path, query | {"limit": str(min(left, 1000)), "after": after})
+            if any(query.get(name) for name in ("from", "to", "reverse")):
+                request.is_range, request.headers["Prefer"] = True, "handling=strict"
+            page = (await self.send(request)).json
             for item in page["data"]:
                 yield item
             left -= len(page["data"])
@@ -286,7 +291,7 @@ class Session:
                 if response.status == 429:
                     after = response.headers.get("Retry-After", "")
                     pause = int(after) if after.isdecimal() else 1
-                elif response.status in (502, 503, 504):
+                elif response.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
                     self.leave(endpoint)
                 elif request.is_idempotent and _is_verdict(error, response):
                     raise error
@@ -325,6 +330,9 @@ class Session:
             response.close()
             raise
         if isinstance(answer, dict) and succeeded:
+            if request.is_range and "Preference-Applied" not in response.headers:
+                message = f"a list with start, end or reverse needs release 0.4.0 at {endpoint}"
+                return errors.UpgradePending(message), response
             return Reply(answer, response, endpoint, sent)
         if isinstance(answer, dict) and "error_type" in answer:
             error = errors.Error.from_response(answer)
