@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"net/url"
 	"strconv"
@@ -75,8 +76,10 @@ type ItemsOptions struct {
 
 // An Item is a job as a list shows it.
 type Item struct {
-	ID       string
+	ID       string // empty while the cluster has a node before 0.4.0
+	State    State
 	Value    []byte
+	Size     int // of the value, also if that is left out
 	Attempts int
 	Age      time.Duration // since the push; 0 for a job of a release before 0.4.0
 	Due      time.Duration // until the lease or delay ends
@@ -84,21 +87,42 @@ type Item struct {
 	Origin   string        // the queue that a dead letter came from
 }
 
+// Text returns the value as a string.
+func (it Item) Text() string { return string(it.Value) }
+
+type listedItem struct {
+	item
+	Job, Error, From string
+	State            State // only if it was asked for by its id
+	Bytes, Attempts  int
+	Age, Due         seconds
+}
+
+func (it listedItem) in(state State) (Item, error) {
+	entry, err := it.entry(OfValues)
+	return Item{ID: it.Job, State: state, Value: entry.Value, Size: it.Bytes, Attempts: it.Attempts,
+		Age: time.Duration(it.Age), Due: time.Duration(it.Due), Error: it.Error, Origin: it.From}, err
+}
+
 // Items yields the jobs of a state, in the order in which they will come. A job that changes its
 // place during the loop may be missed, or come twice. An error is the last item.
 func (q *Queue) Items(ctx context.Context, options ItemsOptions) iter.Seq2[Item, error] {
-	type listed struct {
-		item
-		Job, Error, From string
-		Attempts         int
-		Age, Due         seconds
+	state := cmp.Or(options.State, Ready)
+	query := url.Values{"key": {q.name}, "state": {string(state)}, "values": {strconv.FormatBool(!options.NoValues)}}
+	items := pages[listedItem](ctx, q.client, "/queue/items", query, 0)
+	return convert(items, func(it listedItem) (Item, error) { return it.in(state) })
+}
+
+// Item returns the job of an id, in whichever state, or [ErrNotFound] if the queue does not have it.
+func (q *Queue) Item(ctx context.Context, id string) (Item, error) {
+	var page struct{ Data []listedItem }
+	if err := q.client.get(ctx, "/queue/items", url.Values{"key": {q.name}, "job": {id}}, &page); err != nil {
+		return Item{}, err
 	}
-	state, values := string(cmp.Or(options.State, Ready)), strconv.FormatBool(!options.NoValues)
-	query := url.Values{"key": {q.name}, "state": {state}, "values": {values}}
-	return convert(pages[listed](ctx, q.client, "/queue/items", query, 0), func(it listed) (Item, error) {
-		entry, err := it.entry(OfValues)
-		return Item{it.Job, entry.Value, it.Attempts, time.Duration(it.Age), time.Duration(it.Due), it.Error, it.From}, err
-	})
+	if len(page.Data) == 0 {
+		return Item{}, fmt.Errorf("%w: the queue %q has no job %s", ErrNotFound, q.name, id)
+	}
+	return page.Data[0].in(page.Data[0].State)
 }
 
 // Move moves jobs to the end of another queue, where their attempts start again. It takes several

@@ -13,7 +13,7 @@ export type { Job, NackOptions } from "./job.js";
 export type { Cache, CacheOptions, Counter, ListOptions, Space } from "./keys.js";
 export type { Lock, LockInfo, LockOptions } from "./lock.js";
 export type { Item, ItemsOptions, PopOptions, PushOptions, Queue } from "./queue.js";
-export type { QueueInfo, QueueLength, QueueOptions } from "./queue.js";
+export type { QueueInfo, QueueLength, QueueOptions, State } from "./queue.js";
 export type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from "./recipes.js";
 export type { ConnectOptions } from "./settings.js";
 export type { Stream, StreamOptions } from "./stream.js";

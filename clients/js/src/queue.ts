@@ -4,7 +4,7 @@ import { Job, type JobBody } from "./job.js";
 import { waitInLine } from "./line.js";
 import { checkDuration, now } from "./time.js";
 import type { CallOptions, Transport } from "./transport.js";
-import { decode, encode, type Value } from "./value.js";
+import { decode, encode, Payload, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
 
 export interface QueueOptions {
@@ -30,19 +30,38 @@ export interface ItemsOptions extends CallOptions {
   values?: boolean | undefined;
 }
 
+export type State = "ready" | "leased" | "delayed";
+
 /** A job as a list shows it. */
-export interface Item {
-  id: string;
-  value: Value | undefined;
-  attempts: number;
+export class Item extends Payload<Value | undefined> {
+  /** Empty while the cluster has a node before 0.4.0. */
+  readonly id: string;
+  /** The bytes of the value. */
+  readonly size: number;
+  readonly attempts: number;
   /** The seconds since the push. A job of a release before 0.4.0 has none. */
-  age: number | undefined;
+  readonly age: number | undefined;
   /** The seconds until the lease or delay ends. */
-  due: number | undefined;
+  readonly due: number | undefined;
   /** Why the last attempt has failed. */
-  error: string | undefined;
+  readonly error: string | undefined;
   /** The queue that a dead letter came from. */
-  origin: string | undefined;
+  readonly origin: string | undefined;
+
+  /** @internal */
+  constructor(
+    body: ItemBody,
+    readonly state: State,
+  ) {
+    super(body.value && decode(body.value, body.encoding));
+    this.id = body.job ?? "";
+    this.size = body.bytes;
+    this.attempts = body.attempts;
+    this.age = body.age;
+    this.due = body.due;
+    this.error = body.error;
+    this.origin = body.from;
+  }
 }
 
 /** The jobs of a queue by their state. */
@@ -60,7 +79,13 @@ export interface QueueInfo extends QueueLength, QueueOptions {
   name: string;
 }
 
-type ItemBody = Item & { job?: string; value?: string; encoding?: string; from?: string };
+type ItemBody = Pick<Item, "attempts" | "age" | "due" | "error"> & {
+  job?: string;
+  value?: string;
+  encoding?: string;
+  bytes: number;
+  from?: string;
+};
 type QueueBody = Omit<QueueInfo, "paused"> & {
   key: string;
   length: number;
@@ -145,20 +170,19 @@ export class Queue {
   }
 
   /** The jobs of a state, in the order in which they will come. This is not a snapshot. */
-  async *items(
-    state: "ready" | "leased" | "delayed" = "ready",
-    options?: ItemsOptions,
-  ): AsyncGenerator<Item, void> {
+  async *items(state: State = "ready", options?: ItemsOptions): AsyncGenerator<Item, void> {
     const query = { key: this.name, state, values: options?.values };
-    for await (const body of this.#context.transport.pages<ItemBody>(
-      "/queue/items",
-      query,
-      options,
-    )) {
-      const { job: id = "", attempts, age, due, error, from: origin } = body;
-      const value = body.value && decode(body.value, body.encoding);
-      yield { id, value, attempts, age, due, error, origin };
-    }
+    const bodies = this.#context.transport.pages<ItemBody>("/queue/items", query, options);
+    for await (const body of bodies) yield new Item(body, state);
+  }
+
+  /** The job with this id, in whichever state, or undefined if the queue does not have it. */
+  async item(id: string, options?: CallOptions): Promise<Item | undefined> {
+    type Page = { data: (ItemBody & { state: State })[] };
+    // The id undefined, which a push may resolve to, would list all jobs; the server refuses "".
+    const query = { key: this.name, job: id || "" };
+    const [body] = (await this.#context.transport.read<Page>("/queue/items", query, options)).data;
+    return body && new Item(body, body.state);
   }
 
   /** Moves dead letters back to the queues that they came from, as `move` does. */

@@ -10,12 +10,13 @@ export type Kind = "values" | "cache" | "counters";
 /** The server's name for a kind of keys. */
 export const kindName = (of: Kind | undefined) => (of === "counters" ? "atomics" : of);
 
-/** A value that was read. */
-export class Payload {
-  constructor(readonly value: Value) {}
+/** A value that was read. A list may leave it out; then `bytes` and `text` throw a TypeError. */
+export class Payload<Read extends Value | undefined = Value> {
+  constructor(readonly value: Read) {}
 
   /** The value as bytes, even if it is text. */
   get bytes(): Uint8Array {
+    if (this.value === undefined) throw new TypeError("the value was left out");
     return bytesOf(this.value);
   }
 

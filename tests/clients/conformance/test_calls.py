@@ -295,11 +295,12 @@ def test_blobs(db, api, tmp_path):
 
     db("blobs.put", key="a/b", file=str(source), content_type="image/png", if_absent=True)
     assert api.blob("GET", "a/b").body == content
-    assert db("blobs.get", key="a/b", file=str(copy))["size"] == len(content)
+    download = db("blobs.get", key="a/b", file=str(copy))
     assert copy.read_bytes() == content
     described = db("blobs.stat", key="a/b")
     expected = {"key": "a/b", "size": len(content), "content_type": "image/png"}
     assert expected.items() <= described.items()
+    assert (download["size"], download["index"]) == (len(content), described["index"])
     assert db("blobs.list", prefix="a/") == [described]
 
     source.write_bytes(b"")

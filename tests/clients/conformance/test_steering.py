@@ -31,10 +31,15 @@ def test_a_job_keeps_its_id_and_its_error_until_it_is_retried(db):
     first, later = jobs("queue.push", value=b"\xff"), jobs("queue.push", value="x", delay=600)
     (item,) = jobs("queue.items", state="delayed", values=False)
     assert (item["id"], item.get("value"), item["attempts"]) == (later, None, 0)
+    assert (item["state"], item["size"]) == ("delayed", 1)
     assert 300 < item["due"] <= 600
 
     job = jobs.open("queue.pop")
     assert [job("job.id")] == [first] == ids_in(jobs, state="leased")
+    found = {"id": first, "state": "leased", "value": b"\xff", "attempts": 1}
+    assert found.items() <= jobs("queue.item", id=first).items()
+    assert dead("queue.item", id=first) is None
+    jobs.fails("queue.item", "BadRequest", id=None)  # and not a list of all jobs
     job("job.nack", error="why\0")
     assert jobs("queue.items")[0]["error"] == "why\0"
 
@@ -129,6 +134,7 @@ def test_a_misspelt_queue_is_not_created(db, api):
     assert typo("queue.length")["ready"] == 0
     for op in ("items", "retry", "purge", "pause", "resume"):
         typo.fails(f"queue.{op}", "QueueNotFound")
+    typo.fails("queue.item", "QueueNotFound", id=ids[0])
     typo.fails("queue.remove", "QueueNotFound", ids=ids)
     typo.fails("queue.move", "QueueNotFound", to="jobs")
     jobs.fails("queue.move", "QueueNotFound", to="jbos")

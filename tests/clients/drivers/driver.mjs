@@ -17,6 +17,7 @@ const valueOut = (value) => (typeof value === "string" ? value : base64(value));
 const eventIn = (args) => ("base64" in args ? valueIn(args) : args.data);
 const entryOut = (entry) => entry && { ...entry, value: valueOut(entry.value) };
 const jobOut = (job) => job && { value: valueOut(job.value), attempt: job.attempt };
+const itemOut = (item) => item && { ...item, value: item.value && valueOut(item.value) };
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
@@ -143,11 +144,8 @@ const OPERATIONS = {
     return keep(id, job, jobOut(job));
   },
   "queue.length": (queue) => queue.length(),
-  "queue.items": (queue, a) =>
-    collect(queue.items(a.state, a), (item) => ({
-      ...item,
-      value: item.value && valueOut(item.value),
-    })),
+  "queue.items": (queue, a) => collect(queue.items(a.state, a), itemOut),
+  "queue.item": async (queue, a) => itemOut(await queue.item(a.id)),
   "queue.retry": (queue, a) => queue.retry(a.ids),
   "queue.move": (queue, a) => queue.move(a.to, a.ids),
   "queue.remove": (queue, a) => queue.remove(a.ids),

@@ -130,18 +130,18 @@ def add_calls(tx, calls):
     return tx
 
 
-BLOB = ("size", "content_type", "content_disposition", "cache_control")
+BLOB = ("index", "size", "content_type", "content_disposition", "cache_control")
 LENGTH = ("ready", "leased", "delayed", "oldest", "paused")
 SHOWN = {
     "Entry": ("key", "value", "index", "ttl"),
     "Job": ("value", "attempt"),
     "Lock": ("fence",),
     "RateLimit": ("allowed", "remaining", "retry_after"),
-    "BlobInfo": ("key", "index", *BLOB),
+    "BlobInfo": ("key", *BLOB),
     "Download": BLOB,
     "QueueLength": LENGTH,
     "QueueInfo": ("name", "lease", "max_attempts", "dead", *LENGTH),
-    "Item": ("id", "value", "attempts", "age", "due", "error", "origin"),
+    "Item": ("id", "state", "value", "size", "attempts", "age", "due", "error", "origin"),
     "LockInfo": ("key", "holders", "waiting"),
     "Holder": ("owner", "fence", "ttl"),
     "ApiKey": ("id", "key"),

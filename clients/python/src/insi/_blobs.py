@@ -119,6 +119,9 @@ class Download(Closing):
         self.content_disposition = headers.get("Content-Disposition")
         self.cache_control = headers.get("Cache-Control")
         self._etag = headers.get("ETag")
+        version = re.search(r"\d+", self._etag or "")
+        self.index = int(version[0]) if version else None
+        """The version of the blob, for `if_index`. A backup has none."""
         self._session, self._path, self._reply = session, path, reply
         self._offset = int(part[1]) if part else 0
         self._end = self._offset + length

@@ -4,7 +4,7 @@ import contextlib
 import functools
 import traceback
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Literal, TypeAlias
+from typing import TypeAlias
 
 from . import errors
 from ._background import FATAL, OUTAGE, Background
@@ -18,6 +18,7 @@ from ._values import (
     Item,
     Json,
     QueueLength,
+    State,
     Value,
     as_list,
     decode,
@@ -90,7 +91,7 @@ class Job(HasValue):
     ) -> None:
         """Returns the job to the queue as a failed attempt. `tx` is dropped.
 
-        The job keeps the first KiB of `error`, which `items` shows.
+        The job keeps the first KiB of `error`, which `items` shows to all who may read the queue.
         """
         if isinstance(error, Exception):
             error = "".join(traceback.format_exception_only(error)).strip()
@@ -169,13 +170,17 @@ class Queue:
             return QueueLength()
         return QueueLength(*length_fields(found))
 
-    async def items(
-        self, state: Literal["ready", "leased", "delayed"] = "ready", *, values: bool = True
-    ) -> AsyncIterator[Item]:
+    async def items(self, state: State = "ready", *, values: bool = True) -> AsyncIterator[Item]:
         """The jobs of a state, in the order in which they will come. This is not a snapshot."""
         query = {"key": self.name, "state": state, "values": None if values else "false"}
         async for item in self._session.pages("/queue/items", **query):
-            yield read_item(item)
+            yield read_item(item, state)
+
+    async def item(self, id: str) -> Item | None:
+        """The job with this id, in whichever state, or None if the queue does not have it."""
+        # The id None, which a push may return, would list all jobs; the server refuses "".
+        found = (await self._session.read("/queue/items", key=self.name, job=id or ""))["data"]
+        return read_item(found[0], found[0]["state"]) if found else None
 
     async def retry(self, ids: Iterable[str] | None = None) -> int:
         """Moves dead letters back to the queues that they came from, as `move` does."""

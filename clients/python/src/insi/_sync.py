@@ -142,6 +142,7 @@ class Queue(_Wrapper[_queue.Queue]):
     push = _blocking(_queue.Queue.push)
     length = _blocking(_queue.Queue.length)
     items = _iterating(_queue.Queue.items)
+    item = _blocking(_queue.Queue.item)
     retry = _blocking(_queue.Queue.retry)
     move = _blocking(_queue.Queue.move)
     remove = _blocking(_queue.Queue.remove)
@@ -210,7 +211,7 @@ class Mirror(MirrorView, _Closing[_streams.Mirror]):
 class Download(_Closing[_blobs.Download]):
     def __init__(self, inner: _blobs.Download) -> None:
         super().__init__(inner)
-        self.size, self.content_type = inner.size, inner.content_type
+        self.size, self.content_type, self.index = inner.size, inner.content_type, inner.index
         self.content_disposition = inner.content_disposition
         self.cache_control = inner.cache_control
 

@@ -10,6 +10,7 @@ Value: TypeAlias = str | bytes
 """Text or any bytes. A value that is read is a `str` exactly if it is UTF-8."""
 
 Kind: TypeAlias = Literal["values", "cache", "counters"]
+State: TypeAlias = Literal["ready", "leased", "delayed"]
 Json: TypeAlias = dict[str, Any]
 
 
@@ -63,7 +64,7 @@ class HasValue:
     @property
     def text(self) -> str:
         """The value as text. Raises UnicodeDecodeError if it is not UTF-8."""
-        return self.value if isinstance(self.value, str) else self.value.decode()
+        return self.value if isinstance(self.value, str) else self.bytes.decode()
 
     @property
     def bytes(self) -> builtins.bytes:
@@ -101,12 +102,16 @@ class RateLimit:
 
 
 @dataclass(frozen=True, slots=True)
-class Item:
+class Item(HasValue):
     """A job as a list shows it."""
 
     id: str
-    value: Value | None
-    """None with `values=False`."""
+    """Empty while the cluster has a node before 0.4.0."""
+    state: State
+    value: Value | None  # type: ignore[assignment]
+    """None with `values=False`; then `text` and `bytes` raise TypeError."""
+    size: int
+    """The bytes of the value."""
     attempts: int
     age: float | None
     """Seconds since the push; None for a job of a release before 0.4.0."""
@@ -118,10 +123,10 @@ class Item:
     """The queue that a dead letter came from."""
 
 
-def read_item(item: Json) -> Item:
+def read_item(item: Json, state: State) -> Item:
     value = decode(item) if "value" in item else None
     optional = (item.get(name) for name in ("age", "due", "error", "from"))
-    return Item(item.get("job", ""), value, item["attempts"], *optional)
+    return Item(item.get("job", ""), state, value, item["bytes"], item["attempts"], *optional)
 
 
 @dataclass(frozen=True, slots=True)

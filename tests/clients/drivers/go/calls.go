@@ -256,11 +256,10 @@ func (r request) queue(queue *insi.Queue, op string) (any, error) {
 		return showLength(length), err
 	case "items":
 		options := insi.ItemsOptions{State: insi.State(r.State), NoValues: r.Values != nil && !*r.Values}
-		return collect(queue.Items(r.ctx, options), func(item insi.Item) any {
-			return object{"id": item.ID, "value": value(item.Value), "attempts": item.Attempts,
-				"age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
-				"error": known(item.Error), "origin": known(item.Origin)}
-		})
+		return collect(queue.Items(r.ctx, options), showItem)
+	case "item":
+		item, err := queue.Item(r.ctx, r.ID)
+		return found(showItem(item), nil, err)
 	case "retry":
 		if r.IDs == nil {
 			return queue.RetryAll(r.ctx)
@@ -513,6 +512,12 @@ func showEntry(entry insi.Entry) any {
 		shown["ttl"] = entry.TTL.Seconds()
 	}
 	return shown
+}
+
+func showItem(item insi.Item) any {
+	return object{"id": item.ID, "state": item.State, "value": value(item.Value), "size": item.Size,
+		"attempts": item.Attempts, "age": item.Age.Seconds(), "due": known(item.Due.Seconds()),
+		"error": known(item.Error), "origin": known(item.Origin)}
 }
 
 func showLength(length insi.QueueLength) object {
