@@ -196,7 +196,7 @@ export class Queue {
    * moved as were ready at first, even if more arrive.
    */
   async move(to: string, ids?: readonly string[], options?: CallOptions): Promise<number> {
-    return this.#move({ key: this.name, to }, ids, options);
+    return this.#move({ key: this.name, to: to || "" }, ids, options); // undefined would retry
   }
 
   /** Deletes these jobs in whichever state, and counts those that the queue had. */

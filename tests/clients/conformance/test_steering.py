@@ -52,6 +52,8 @@ def test_a_job_keeps_its_id_and_its_error_until_it_is_retried(db):
     assert item["error"].endswith("x" + "😀" * item["error"].count("😀"))
     assert 1020 < len(item["error"].encode()) <= 1024
 
+    for nowhere in ({}, {"to": None}):
+        dead.fails("queue.move", **nowhere)  # and is not a retry
     assert dead("queue.retry", ids=[]) == 0
     assert dead("queue.retry", ids=[first]) == 1
     assert ids_in(jobs) == [first]

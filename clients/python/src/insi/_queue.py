@@ -192,7 +192,7 @@ class Queue:
         Their attempts start again. Many jobs take several steps. Without `ids`, these end once as
         many have moved as were ready at first, even if more arrive.
         """
-        return await self._move({"key": self.name, "to": to}, ids)
+        return await self._move({"key": self.name, "to": to or ""}, ids)  # None would be a retry
 
     async def _move(self, body: Json, ids: Iterable[str] | None) -> int:
         write = functools.partial(self._session.write_in_steps, "/queue/move", "moved")
