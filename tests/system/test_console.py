@@ -1,9 +1,11 @@
 """The console (docs/guide/console.md) in a real browser."""
 
 import base64
+import contextlib
 import pathlib
 import re
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,7 +17,10 @@ from harness.wait import until
 
 FILES = pathlib.Path(binaries.SOURCE, "procs/gateway/console")
 MARKUP = "<img src=x onerror=alert(1)>&amp; +%2F#?é"
-DATA_VIEWS = ["Values", "Cache", "Counters", "Queues", "Blobs"]
+DATA_VIEWS = ["Values", "Cache", "Counters", "Locks", "Queues", "Blobs"]
+PNG = base64.b64decode(  # 3 by 2 pixels
+    "iVBORw0KGgoAAAANSUhEUgAAAAMAAAACAQAAAAC1D1u3AAAADElEQVR4nGNgYGAAAAAEAAH2FzhVAAAAAElFTkSuQmCC"
+)
 
 
 @pytest.fixture
@@ -51,6 +56,24 @@ def downloaded(chromium, tmp_path):
 
 def create_key(root, name, **fields):
     return expect(root.post("/admin/api/create", {"key_name": name} | fields), 200).json
+
+
+def set_bytes(client, key, value):
+    body = {"key": key, "value": base64.b64encode(value).decode(), "encoding": "base64"}
+    expect(client.post("/set", body), 200)
+
+
+def fail_jobs(client, key, values):
+    """Makes a queue whose dead letters have these values. Returns their jobs."""
+    expect(client.queue_new(key, lease=600, max_attempts=1, dead=f"{key}.dead"), 200)
+    jobs = [expect(client.push(key, value), 200).json["job"] for value in values]
+    for value in values:
+        expect(client.nack(key, client.pop(key).json["id"], error=f"cannot {value}"), 200)
+    return jobs
+
+
+def values_in(client, key):
+    return [item["value"] for item in client.all_items(key, 1000)]
 
 
 def publish_all(client, topic, items):
@@ -101,10 +124,13 @@ def test_a_token_is_checked_and_kept_nowhere(console, api, token):
 def test_a_new_tenant_sees_empty_views_until_its_key_ends(console, root):
     token = create_key(root, "root")["key"]  # The name gives it no rights.
     console.sign_in(token)
-    assert console.texts("nav a") == DATA_VIEWS + ["Events", "Usage"]
-    for view, noun in zip(DATA_VIEWS, ("keys", "cache entries", "counters", "queues", "blobs")):
+    assert console.texts("#views a") == DATA_VIEWS + ["Events", "Usage"]
+    nouns = {"Values": "keys", "Cache": "cache entries"}
+    for view in DATA_VIEWS:
         console.go(view)
-        console.wait_text(f"No {noun} yet.")
+        none = f"No {nouns.get(view, view.lower())} yet."
+        console.wait_text("Nobody holds a lock." if view == "Locks" else none)
+    assert console.texts(".hint") == []
     console.run("location.hash = '#cluster'")
     console.wait_text("This view needs the root token.")
     expect(root.delete_key(token), 200)
@@ -116,18 +142,44 @@ def test_keys_with_few_rights_see_their_part(console, root, shared):
     client = shared.client(owner["key"])
     expect(client.batchset([("public/a", "1"), ("private/b", "2")]), 200)
     expect(client.queue_new("public/jobs", max_attempts=2, dead="private/dead"), 200)
+    [job] = fail_jobs(client, "public/mail", ["send"])
+    expect(client.atomic_add("public/hits", 1), 200)
+    expect(client.acquire("public/lock", ttl=600), 200)
+    expect(client.blob("PUT", "public/blob", b"bytes"), 200)
 
-    def sign_in_with(right):
-        key = create_key(root, right, scope=owner["id"], rights=[right], prefix="public/")
+    def sign_in_with(*rights):
+        key = create_key(root, rights[0], scope=owner["id"], rights=rights, prefix="public/")
         console.sign_in(key["key"])
-        return console.texts("nav a")
+        return console.texts("#views a")
 
     assert sign_in_with("read") == DATA_VIEWS + ["Usage"]
-    console.wait_column("Key", ["public/a"])
+    console.wait_column("Key", ["a"])
+    assert console.buttons() == ["Refresh", "Search"]
     console.submit("private/")
     console.wait_text("must begin with 'public/'")
     console.go("Queues")
     assert console.wait_row(Queue="public/jobs")["Dead letters"] == "–"
+    for view, place, loaded in (
+        ("values", {"key": "public/a"}, "Written at"),
+        ("counters", {}, "hits"),
+        ("locks", {"key": "public/lock"}, "Fence"),
+        ("queues", {"key": "public/mail", "state": "dead"}, "cannot send"),
+        ("queues", {"key": "public/mail.dead", "job": job}, "cannot send"),
+        ("blobs", {"key": "public/blob"}, "Written at"),
+    ):
+        console.visit(view, **place)
+        console.wait_text(loaded)
+        assert set(console.buttons()) <= {"Search", "Find", "Download"}, view
+        assert console.texts("[type=checkbox]") == []
+    console.click("Sign out")
+
+    sign_in_with("read", "write")
+    console.visit("values", prefix="pub")  # That is more than the key may delete.
+    console.wait_column("Key", ["public/a"])
+    assert console.buttons() == ["New key", "Refresh", "Search"]
+    console.visit("queues", key="public/jobs")
+    console.wait_text("This key cannot change the queue")
+    assert console.buttons() == ["Find"]
     console.click("Sign out")
 
     assert sign_in_with("subscribe") == ["Events", "Usage"]
@@ -168,54 +220,270 @@ def test_a_tenant_sees_its_limits_and_root_sees_its_key(open_console, node):
     assert row["Expires"][:10] == root.list_keys().data[0]["expires_at"][:10]
     assert re.fullmatch(r"\S+ (\d\d):00–\1:59 UTC", row["Last used"])
     console.wait_row(Name=f"{MARKUP} (alias of {key['id']})", Id=alias["id"])
-    console.wait_row(Name="(a scope without keys; the last was old)")
+    console.wait_row(Name="None; the last was old")
+    console.go("Tenants")
+    row = console.wait_row(**{"API keys": "2"})
+    assert row["Tenant"].startswith(MARKUP) and row["Values, counters, locks"].endswith("of 1 MiB")
+    console.submit("old")
+    console.wait_column("API keys", ["0"])
+    console.go("Values")
+    console.wait_text("sees no tenant's data", ".hint")
 
 
-# ---- data
+def test_root_creates_limits_and_revokes_keys(console, root, tenant, shared):
+    expect(tenant.owner.set("public/a", "1"), 200)
+    expect(root.post("/admin/limits", {"scope": tenant.scope, "blob_bytes": 5}), 200)
+    console.sign_in(root.token)
+    console.visit("tenants", scope=tenant.scope)
+    console.click("New API key")
+    for label, text in (("Name", MARKUP), ("Prefix", "public/"), ("Expires in", "soon")):
+        console.fill(label, text)
+    for label in ("write", "publish", "Create"):
+        console.click(label)
+    console.wait_text("“Expires in” must be a time", "dialog")
+    console.fill("Expires in", "2h")
+    console.confirm("Create", "Created.")
+    [secret] = console.texts("dialog pre")
+    console.press("Escape")
+    console.wait_text("The secret is not shown again.", "dialog")
+    console.click("Close")
+    console.wait_row(Name=MARKUP, Rights="read, subscribe", Prefix="public/")
+    assert secret not in console.run("document.body.outerHTML")
+    client = shared.client(secret)
+    assert expect(client.get("public/a"), 200).data == "1"
+    assert tenant.rows()[1]["expires_at"] is not None
+
+    console.click("Set limits")
+    console.fill("Cache", "1.5 MiB")
+    console.fill("Blobs", "")
+    expect(root.post("/admin/limits", {"scope": tenant.scope, "subscribers": 7}), 200)
+    console.confirm("Save", "Saved.")
+    limits = client.get_path("/limits").json["limits"]
+    assert {name: limit for name, limit in limits.items() if limit is not None} == {
+        "cache_bytes": 3 << 19,
+        "subscribers": 7,
+    }
+
+    console.click(f"Revoke {MARKUP}")
+    console.wait_text(f"Programs that use {MARKUP}", "dialog")
+    console.confirm("Revoke", "Revoked.")
+    console.wait_column("Name", ["owner"])
+    expect(client.ping(), 401)
+    client.close()
+
+
+# ---- links and trees
 
 
 def test_keys_are_searched_and_paged_with_the_keyboard_alone(console, api, token):
-    keys = [f"user/{number:03}" for number in range(70)]
-    expect(api.batchset([(key, f"I am {key}") for key in ["a", *keys, "z"]]), 200)
+    names = [f"{number:03}" for number in range(70)]
+    expect(api.batchset([("a", ""), *((f"user/{name}", f"I am {name}") for name in names)]), 200)
     console.wait_text("", "input:focus")
     console.type(token)
     console.press("Enter")
-    console.wait_column("Key", ["a", *keys[:49]])
-    console.press("Tab")
+    console.wait_column("Key", ["a", "user/ 70\xa0keys"])
+    console.press("Tab", "Tab", "Tab")
     console.type("user/")
     console.press("Enter")
-    console.wait_column("Key", keys[:50])
-    console.press("Tab", "Tab", "Tab", "Enter")
-    console.wait_column("Key", keys[50:])
+    console.wait_column("Key", names[:50])
+    console.press("Tab", "Tab", "Tab", "Tab", "Enter")
+    console.wait_column("Key", names[50:])
     console.press("Enter", "Tab", "Enter")  # There is no next page.
-    console.wait_text("I am user/050", "dialog")
-    console.press("Escape")
-    console.wait_text("user/050", "button:focus")
+    console.wait_text("I am 050", "pre")
+    console.press("Tab", "Tab", "Enter")
+    console.wait_text("This deletes user/050", "dialog")
+    console.press("Enter")  # The focus is on Cancel.
+    console.wait_text("Delete", "#view button:focus")
+    expect(api.get("user/050"), 200)
+    console.run("history.back()")
+    console.wait_column("Key", names[50:])
     console.click("Previous")
-    console.wait_column("Key", keys[:50])
+    console.wait_column("Key", names[:50])
     console.submit("nobody")
     console.wait_text("No keys begin with “nobody”.")
 
 
-def test_large_and_binary_values(console, api, token, downloaded):
-    large, binary = "€" * 349525, b"\xff\x00INSI"
-    expect(api.batchset([("empty", ""), ("large", large)]), 200)
-    body = {"key": "binary", "value": base64.b64encode(binary).decode(), "encoding": "base64"}
-    expect(api.post("/set", body), 200)
+def test_a_link_outlasts_a_reload_and_signing_in(console, api, token):
+    key = f"a/{MARKUP}\u202e\n"
+    expect(api.batchset([(key, "found"), ("a/b", "")]), 200)
     console.sign_in(token)
-    console.wait_column("Value", ["base64 /wBJTlNJ", "empty", "€" * 120 + "…"])
+    console.click("a/")
+    console.click(f"{MARKUP}\\u202e\\u000a")
+    console.wait_text("found", "pre")
+    console.reload()
+    console.sign_in(token)
+    console.wait_text("found", "pre")
+    console.run("history.back()")
+    console.wait_row(Key="b")
+
+
+def test_a_tree_leaps_over_large_folders_and_deletes_one(console, api, token):
+    for start in range(0, 6000, 1000):
+        expect(api.batchset([(f"big/{start + n:04}", "") for n in range(1000)]), 200)
+    greatest = "big/" + "\U0010ffff" * 119
+    small = [f"c{folder:02}:{key}" for folder in range(60) for key in range(3)]
+    expect(api.batchset([(key, "") for key in ("a/only", greatest, "big0", *small)]), 200)
+    rows = ["a/only", "big/ 250+\xa0keys", "big0", *(f"c{n:02}: 3\xa0keys" for n in range(60))]
+    console.sign_in(token)
+    console.wait_column("Key", rows[:50])
+    requests = "performance.getEntries().filter(({name}) => name.includes('/iterate/')).length"
+    assert console.run(requests) <= 3
+    console.click("Next")
+    console.wait_column("Key", rows[50:])
+    console.choose("Folders", "/ only")
+    console.wait_column("Key", rows[:3] + small[:47])
+    console.click("big/")
+    console.click("Delete all")
+    console.wait_text("all keys that begin with big/", "dialog")
+    console.confirm("Delete all", "Deleted 6,001 keys.")
+    console.wait_text("No keys begin with “big/”.")
+    assert api.iterate_all() == ["a/only", "big0", *small]
+
+
+# ---- values and the cache
+
+
+def test_large_and_binary_values_and_json(console, api, token, downloaded):
+    large, binary = "€" * 349525, b"\xff\x00INSI"
+    stored = '{"b":18446744073709551617,"1":[1.10,{ },"a,\\":{"],"b":[]}'
+    expect(api.batchset([("empty", ""), ("json", stored), ("large", large)]), 200)
+    set_bytes(api, "binary", binary)
+    console.sign_in(token)
+    console.wait_column("Value", ["base64 /wBJTlNJ", "empty", stored, "not loaded"])
     for key, shown, whole in (
-        ("large", "the first 64 KiB are shown", large.encode()),
+        ("large", "Only the beginning is shown", large.encode()),
         ("binary", "ff 00 49 4e 53 49", binary),
     ):
-        console.click(key)
-        console.wait_text(shown, "dialog")
+        console.visit("values", key=key)
+        console.wait_text(shown)
         console.click("Download")
         assert downloaded(key) == whole
-        console.click("Close")
-    expect(api.delete("empty"), 200)
-    console.click("empty")
-    console.wait_text("does not exist", "dialog")
+    console.visit("values", key="json")
+    lines = ['"b": 18446744073709551617,', '"1": [', "  1.10,", "  { },", '  "a,\\":{"', "],"]
+    console.wait_text("\n  ".join(["{", *lines, '"b": []\n}']), "pre")
+    console.click("Show as stored")
+    assert console.texts("pre") == [stored]
+    console.visit("values", key="never")
+    console.wait_text("This key does not exist.")
+
+
+def test_a_new_value_and_an_edit_overwrite_nothing(console, api, token):
+    expect(api.set("taken", "theirs"), 200)
+    console.sign_in(token)
+    console.click("New key")
+    console.fill("Key", "taken")
+    console.fill("Value", "mine")
+    console.click("Create")
+    console.wait_text("already exists", "dialog")
+    console.fill("Key", "free")
+    console.confirm("Create", "Created.")
+    assert [api.get(key).data for key in ("taken", "free")] == ["theirs", "mine"]
+
+    console.click("Edit")
+    console.append("Value", ", edited")
+    expect(api.set("free", "newer"), 200)
+    console.click("Save")
+    console.wait_text("newer", "dialog pre")
+    console.click("Save")  # as in a double click
+    console.wait_text("newer", "#view pre")  # The view has refreshed behind the dialog.
+    assert api.get("free").data == "newer"
+    console.click("Replace the newer value")
+    console.confirm("Save", "Saved.")
+    assert api.get("free").data == "mine, edited"
+
+    console.wait_text("mine, edited", "#view pre")
+    console.click("Edit")
+    console.append("Value", " twice")
+    console.visit("values")  # as with the back button
+    expect(api.delete("free"), 200)
+    console.click("Save")
+    console.click("Create it again")
+    console.confirm("Save", "Saved.")
+    assert api.get("free").data == "mine, edited twice"
+
+    console.click("free")
+    console.click("Delete")
+    console.confirm("Delete", "Deleted.")
+    console.wait_column("Key", ["taken"])
+
+
+def test_an_edit_keeps_the_bytes_that_it_leaves_alone(console, api, token):
+    console.sign_in(token)
+    for number, (before, typed, added) in enumerate(
+        (
+            (b"\xef\xbb\xbf\r\na\r\n", "b\n", b"b\r\n"),
+            (b"\na\n", "b\n", b"b\n"),
+            ("a\r\né\n".encode(), "DQ==", b"\r"),  # Mixed line ends are edited in base64.
+            (b"\xff\x00\xfe", "AQ==", b"\x01"),
+        )
+    ):
+        set_bytes(api, str(number), before)
+        console.visit("values", key=number)
+        console.click("Edit")
+        console.append("Value", typed)
+        console.confirm("Save", "Saved.")
+        found = api.get(str(number)).json
+        after = base64.b64decode(found["data"]) if "encoding" in found else found["data"].encode()
+        assert after == before + added
+
+
+def test_an_edit_of_the_cache_compares_the_value_and_keeps_the_time(console, api, token):
+    console.sign_in(token)
+    console.go("Cache")
+    console.click("New cache entry")
+    for label, text in (("Key", "session"), ("Value", "ada"), ("Time to live", "20h")):
+        console.fill(label, text)
+    console.confirm("Create", "Created.")
+    console.click("Edit")
+    assert 19 * 3600 < api.cache_get("session").json["ttl"] <= 20 * 3600
+    console.fill("Value", "bob")
+    expect(api.cache_set("session", "eve", 5 * 3600), 200)
+    console.click("Save")
+    console.wait_text("eve", "dialog pre")
+    console.click("Replace the newer value")
+    console.confirm("Save", "Saved.")
+    entry = api.cache_get("session").json
+    assert entry["data"] == "bob" and 4 * 3600 < entry["ttl"] <= 5 * 3600
+    console.go("Cache")
+    assert console.wait_row(Key="session", Value="bob")["Expires in"].startswith(("4 h", "5 h"))
+
+
+# ---- counters, locks and blobs
+
+
+def test_counters_are_exact(console, api, token):
+    console.sign_in(token)
+    console.go("Counters")
+    console.click("New counter")
+    console.fill("Key", "most")
+    console.fill("Value", str(2**63 - 1))
+    console.confirm("Create", "Created.")
+    console.wait_row(Key="most", Value="9,223,372,036,854,775,807")
+    for how, amount, shown in (("Subtract", "2", "9,223,372,036,854,775,805"), ("Set to", "7", "7")):
+        console.click("Change most")
+        console.choose("Change", how)
+        console.fill("Amount", amount)
+        console.confirm("Save", "Saved.")
+        console.wait_row(Key="most", Value=shown)
+    console.click("Delete most")
+    console.confirm("Delete", "Deleted.")
+    assert api.atomic_iterate().data == []
+
+
+def test_a_lock_shows_who_holds_it_and_who_waits(console, api, token, shared):
+    fence = api.acquire("report", ttl=600, owner=MARKUP).json["fence"]
+    console.sign_in(token)
+    with ThreadPoolExecutor() as pool, contextlib.closing(shared.client(token, timeout=90)) as bob:
+        waiter = pool.submit(bob.acquire, "report", wait=60, ttl=600, owner="bob")
+        until(lambda: api.lock_get("report").json["waiting"], "bob waits")
+        console.go("Locks")
+        console.wait_row(Lock="report", Holders=MARKUP, Waiting="1")
+        console.click("report")
+        console.wait_column("Waiter", ["bob"])
+        console.click(f"Release fence {fence}")
+        console.confirm("Release", "Released.")
+        expect(waiter.result(), 200)
+    console.wait_column("Holder", ["bob"])
 
 
 def test_blobs_are_shown_in_part_and_saved_whole(console, api, token, downloaded):
@@ -224,28 +492,73 @@ def test_blobs_are_shown_in_part_and_saved_whole(console, api, token, downloaded
     for path, content in blobs.items():
         expect(api.call("PUT", f"/blobs/{path}", content, {"Content-Type": "text/html"}), 200)
     console.sign_in(token)
+    for key, shown in (("nothing", "It is empty."), ("a/../+ b?", "odd name"), ("..", "dots")):
+        console.go("Blobs")
+        console.click(key)
+        console.wait_text(shown, "section")
     console.go("Blobs")
     console.wait_row(Key="page", Type="text/html", Size="2 MiB")
-    for key, shown in (("nothing", "0 bytes"), ("a/../+ b?", "odd name"), ("..", "dots")):
-        console.click(key)
-        console.wait_text(shown, "dialog")
-        console.click("Close")
     console.click("page")
-    console.wait_text(f"{len(page):,} bytes · text/html · the first 64 KiB", "dialog")
+    console.wait_text("Only the beginning is shown")
+    assert console.facts()["Size"] == f"{len(page):,} bytes"
     console.click("Download")
     assert downloaded("page") == page
 
 
-def test_a_download_can_be_cancelled_and_ends_with_its_dialog(open_console, relay, api, token):
+def test_images_are_shown_by_their_bytes_and_svg_is_text(console, api, token):
+    svg = '<svg xmlns="http://www.w3.org/2000/svg" onload="alert(1)"/>'
+    set_bytes(api, "image", PNG)
+    expect(api.blob("PUT", "image", PNG + bytes(1 << 20), content_type="text/html"), 200)
+    expect(api.blob("PUT", "drawing", svg.encode(), content_type="image/svg+xml"), 200)
+    expect(api.blob("PUT", "broken", PNG[:20], content_type="image/png"), 200)
+    console.sign_in(token)
+    for view in ("values", "blobs"):
+        console.visit(view, key="image")
+        console.wait_text("3 × 2 pixels")
+        assert console.run("document.querySelector('#view img').src").startswith("blob:")
+    for key, shown in (("drawing", svg), ("broken", "89 50 4e 47")):
+        console.visit("blobs", key=key)
+        console.wait_text(shown, "pre")
+        assert console.texts("#view :is(img, svg)") == []
+    assert token not in console.run("JSON.stringify(performance.getEntries())")
+
+
+def test_blobs_are_uploaded_replaced_and_deleted(console, api, token, tmp_path):
+    (file := tmp_path / "a+b.png").write_bytes(PNG)
+    kept = {"cache_control": "max-age=60", "content_disposition": 'inline; filename="€"'.encode()}
+    expect(api.blob("PUT", "img/a+b.png", b"theirs", **kept), 200)
+    console.sign_in(token)
+    console.visit("blobs", prefix="img/")
+    console.click("New blob")
+    console.attach(file)
+    console.click("Upload")
+    console.wait_text("already exists", "dialog")
+    console.fill("Key", "img/new")
+    console.confirm("Upload", "Uploaded.")
+    console.wait_text("3 × 2 pixels")
+    assert api.blob("GET", "img/new").body == PNG
+
+    console.visit("blobs", key="img/a+b.png")
+    console.click("Replace")
+    console.attach(file)
+    console.confirm("Replace", "Uploaded.")
+    console.wait_text("3 × 2 pixels")
+    facts = {"Type": "image/png", "Content-Disposition": 'inline; filename="€"'}
+    assert console.facts().items() > (facts | {"Cache-Control": "max-age=60"}).items()
+    console.click("Delete")
+    console.confirm("Delete", "Deleted.")
+    console.wait_column("Key", ["new"])
+
+
+def test_a_download_can_be_cancelled_and_ends_with_its_view(open_console, relay, api, token):
     expect(api.call("PUT", "/blobs/film", b"frames"), 200)
     console = open_console(relay)
     console.sign_in(token)
-    console.go("Blobs")
-    for ending in ("Cancel download", "Close", "Sign out"):
-        if not console.texts("dialog"):
-            console.click("film")
-        console.wait_text("frames", "dialog")
-        relay.stall = "film"
+    for ending in ("Cancel download", "Blobs", "Sign out"):
+        console.go("Blobs")
+        console.click("film")
+        console.wait_text("frames", "pre")
+        relay.stall = "/blob/get"
         console.click("Download")
         until(lambda: relay.stalled, "the download runs")
         relay.stall = None
@@ -254,22 +567,120 @@ def test_a_download_can_be_cancelled_and_ends_with_its_dialog(open_console, rela
         assert console.texts(".notice") == []
 
 
-def test_counters_are_exact_and_queues_are_live(console, api, token):
-    expect(api.atomic_add("most", 2**63 - 1), 200)
-    expect(api.queue_new("mail", lease=90, max_attempts=1, dead="failed"), 200)
-    for item, delay in (("poison", 0), ("b", 0), ("c", 0), ("d", 600)):
-        expect(api.push("mail", item, delay=delay), 200)
-    lease = api.pop("mail").json["id"]
+# ---- queues
+
+
+def test_jobs_are_shown_by_state_and_a_refresh_keeps_focus_and_choice(console, api, token):
+    fail_jobs(api, "mail", ["send"])
+    jobs = [api.push("mail", value).json["job"] for value in ("a", "b", "c", "x" * 5000)]
+    expect(api.push("mail", "later", delay=7000), 200)
+    expect(api.pop("mail"), 200)
     console.sign_in(token)
-    console.go("Counters")
-    console.wait_row(Counter="most", Value="9,223,372,036,854,775,807")
     console.go("Queues")
-    console.wait_row(Queue="mail", Ready="2", Leased="1", Delayed="1", Lease="1.5 min")
-    console.press("Tab", "Tab", "Tab")
-    expect(api.nack("mail", lease), 200)
-    assert console.wait_row(Queue="mail", Leased="0")["Dead letters"] == "1 in failed"
-    console.press("Enter")  # The focus has outlasted the refresh.
-    console.wait_text("poison", "dialog")
+    counts = {"Ready": "3", "Leased": "1", "Delayed": "1", "Dead letters": "1"}
+    console.wait_row(Queue="mail", Lease="10 min", **counts)
+    console.click("1 dead letter of mail")
+    row = console.wait_row(Value="send", Error="cannot send", From="mail", Attempts="1")
+    assert row["Age"].endswith((" s", " min"))
+    console.click("Leased 1")
+    assert " min" in console.wait_row(Job=jobs[0], Attempts="1")["Lease ends in"]
+    console.click("Delayed 1")
+    assert console.wait_row(Value="later")["Ready in"].startswith("1 h")
+    console.click("Ready 3")
+    console.wait_column("Value", ["b", "c", "not loaded"])
+    console.click(f"Choose {jobs[2]}")
+    expect(api.pop("mail"), 200)
+    console.wait_column("Job", jobs[2:])
+    focused = "[document.activeElement.ariaLabel, document.activeElement.checked]"
+    assert console.run(focused) == [f"Choose {jobs[2]}", True]
+    console.fill("Job id", jobs[3])
+    console.press("Enter")
+    console.wait_text("x" * 5000, "pre")
+    assert console.facts()["State"] == "ready"
+
+
+def test_dead_letters_are_retried_moved_and_removed(console, api, token):
+    jobs = fail_jobs(api, "mail", "abcdefg")
+    expect(api.queue_new("other"), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="dead")
+    console.confirm(f"Retry {jobs[1]}", "Retried 1 job.")
+    for job in jobs[2:5]:
+        console.click(f"Choose {job}")
+    expect(api.queue_remove("mail.dead", [jobs[2]]), 200)
+    console.confirm("Retry chosen", "Retried 2 jobs. 1 had left the queue.")
+    assert values_in(api, "mail") == ["b", "d", "e"]
+    console.wait_column("Value", ["a", "f", "g"])
+    console.click(f"Remove {jobs[0]}")
+    console.wait_text(f"the job {jobs[0]} of mail.dead", "dialog")
+    console.confirm("Remove", "Removed 1 job.")
+    console.click(f"Choose {jobs[5]}")
+    console.click("Move chosen")
+    console.fill("To the queue", "missing")
+    console.click("Move")
+    console.wait_text("QUEUE_NOT_FOUND", "dialog")
+    console.fill("To the queue", "other")
+    console.confirm("Move", "Moved 1 job.")
+    assert values_in(api, "other") == ["f"]
+    console.click("Purge dead letters")
+    console.wait_text("all jobs of mail.dead", "dialog")
+    console.confirm("Purge", "Purged.")
+    console.wait_text("No dead letters.")
+    assert values_in(api, "mail") == ["b", "d", "e"]
+
+
+def test_retry_all_takes_several_steps(console, api, token):
+    expect(api.queue_new("mail", lease=600, max_attempts=1, dead="dead"), 200)
+    for _ in range(2):
+        calls = [{"call": "/queue/push", "key": "mail", "value": ""}] * 600
+        expect(api.post("/transaction", {"do": calls}), 200)
+        ids = [item["id"] for item in api.pop("mail", count=600).json["items"]]
+        expect(api.post("/queue/nack", {"key": "mail", "ids": ids}), 200)
+    console.sign_in(token)
+    console.visit("queues", key="dead")
+    console.click("Retry all")
+    console.confirm("Retry", "Retried 1,200 jobs.")
+    assert [api.queue_length(key).json["length"] for key in ("mail", "dead")] == [1200, 0]
+
+
+def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, token):
+    console = open_console(relay)
+    console.sign_in(token)
+    console.go("Queues")
+    console.click("New queue")
+    console.fill("Name", "mail")
+    console.fill("Lease", "90s")
+    console.confirm("Create", "Created.")
+    console.click("Settings")
+    console.fill("Max. attempts", "3")
+    console.fill("Dead-letter queue", "failed")
+    expect(api.queue_new("mail", lease=120), 200)
+    console.confirm("Save", "Saved.")
+    [queue] = api.get_path("/queue/list", prefix="mail").data
+    assert (queue["lease"], queue["max_attempts"], queue["dead"]) == (120, 3, "failed")
+
+    console.click("New job")  # Its answer is lost, and the user tries again.
+    console.fill("Value", "once")
+    relay.stall = "/queue/push"
+    console.click("Add")
+    until(lambda: relay.stalled, "the answer is held back")
+    relay.stall = None
+    console.expire_timeouts()
+    console.wait_text("The change may have been made.", "dialog")
+    console.confirm("Add", "Added.")
+    assert values_in(api, "mail") == ["once"]
+
+    console.confirm("Pause", "Paused.")
+    console.wait_text("This queue is paused.")
+    expect(api.pop("mail"), 404, "QUEUE_EMPTY")
+    console.confirm("Resume", "Resumed.")
+    expect(api.queue_peek("mail"), 200)
+    console.click("Purge")
+    console.confirm("Purge", "Purged.")
+    assert values_in(api, "mail") == []
+    console.click("Delete")
+    console.confirm("Delete", "Deleted.")
+    expect(api.queue_length("mail"), 404, "QUEUE_NOT_FOUND")
 
 
 def test_long_markup_stays_text_and_fits_a_phone(console, api, token):
@@ -278,28 +689,50 @@ def test_long_markup_stays_text_and_fits_a_phone(console, api, token):
         api.set(text, text),
         api.cache_set(text, text, 600),
         api.atomic_add(text, 1),
-        api.queue_new(text),
-        api.push(text, text),
+        api.acquire(text, ttl=600, owner=text[:200]),
+        api.blob("PUT", text, text.encode()),
+        api.publish(text, text),
     ):
         expect(answer, 200)
+    [job] = fail_jobs(api, text, [text])
     console.use_screen(PHONE, "dark")
     console.sign_in(token)
-    for view in ("Values", "Cache", "Counters", "Queues", "Events"):
+
+    def check(selector):
+        console.wait_text(text[:100], selector)
+        assert console.texts(":is(#view, dialog) img") == []
+        too_wide = f"""[...document.querySelectorAll('*')].filter((e) =>
+            e.getBoundingClientRect().right > {PHONE[0]}).map((e) => e.cloneNode().outerHTML)"""
+        assert console.run(too_wide) == []
+
+    for view in [*DATA_VIEWS, "Events"]:
         console.go(view)
-        if view == "Events":
-            console.wait_text("live")
-            expect(api.publish(text, text), 200)
-        console.wait_text(text, "td")
-        if view in ("Values", "Cache", "Queues"):
-            console.click(text)
-            console.wait_text(text, "dialog pre")
-        assert console.texts("#view img") == []
-        edges = "[...document.querySelectorAll('*')].map((e) => e.getBoundingClientRect().right)"
-        assert max(console.run(edges)) <= PHONE[0], view
-        console.press("Escape")
+        check("td")
+    for view in ("values", "cache", "blobs"):
+        console.visit(view, key=text)
+        check("pre")
+    console.visit("queues", key=text, state="dead")
+    check("td")
+    console.click(job)
+    check("pre")
+    console.click("Remove")
+    check("dialog")
 
 
 # ---- events
+
+
+def test_retained_events_are_shown_unless_only_new_ones_are_wanted(console, api, token):
+    expect(api.publish("earlier", {"id": 2**64 + 1}), 200)
+    console.sign_in(token)
+    console.go("Events")
+    console.click("earlier")
+    console.wait_text('{\n  "id": 18446744073709551617\n}', "dialog pre")
+    console.click("Close")
+    console.choose("Show", "Only new")
+    console.wait_text("live 0 received")
+    expect(api.publish("later", 1), 200)
+    console.wait_column("Topic", ["later"])
 
 
 def test_events_resume_and_a_flood_is_bounded(open_console, cluster, node):
@@ -319,7 +752,7 @@ def test_events_resume_and_a_flood_is_bounded(open_console, cluster, node):
     expect(client.post("/events", {"topic": "bytes", "data": "/w==", "encoding": "base64"}), 200)
     console.wait_row(Topic="bytes", Data='base64 "/w=="')
     expect(client.publish("large", "x" * 1000000), 200)
-    console.wait_row(Topic="large", Data='"' + "x" * 499 + "…")
+    console.wait_row(Topic="large", Data='"' + "x" * 199 + "…")
     for start in range(0, 20000, 1000):
         publish_all(client, "flood", range(start, start + 1000))
     console.wait_text("20,005 received")
@@ -392,8 +825,8 @@ def test_over_tls_and_http_2(open_console, make_cluster, tmp_path):
     expect(root.call("PUT", "/blobs/song", b"la" * 100000), 200)
     console.go("Blobs")
     console.click("song")
-    console.wait_text("200,000 bytes", "dialog")
-    assert console.texts("dialog pre") == ["la" * 32768]
+    console.wait_text("200,000 bytes")
+    assert console.texts("pre") == ["la" * 32768 + "…"]
 
 
 def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):

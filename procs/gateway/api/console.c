@@ -12,19 +12,33 @@
     X(index, html, CONSOLE_HTML)                                                                   \
     X(icon, svg, "image/svg+xml")                                                                  \
     X(style, css, "text/css; charset=utf-8")                                                       \
-    X(access, js, CONSOLE_SCRIPT)                                                                  \
+    X(api_keys, js, CONSOLE_SCRIPT)                                                                \
+    X(blobs, js, CONSOLE_SCRIPT)                                                                   \
     X(chart, js, CONSOLE_SCRIPT)                                                                   \
     X(client, js, CONSOLE_SCRIPT)                                                                  \
     X(cluster, js, CONSOLE_SCRIPT)                                                                 \
-    X(data, js, CONSOLE_SCRIPT)                                                                    \
+    X(content, js, CONSOLE_SCRIPT)                                                                 \
+    X(counters, js, CONSOLE_SCRIPT)                                                                \
+    X(dialog, js, CONSOLE_SCRIPT)                                                                  \
     X(dom, js, CONSOLE_SCRIPT)                                                                     \
+    X(editor, js, CONSOLE_SCRIPT)                                                                  \
     X(events, js, CONSOLE_SCRIPT)                                                                  \
+    X(fields, js, CONSOLE_SCRIPT)                                                                  \
     X(format, js, CONSOLE_SCRIPT)                                                                  \
+    X(jobs, js, CONSOLE_SCRIPT)                                                                    \
+    X(json, js, CONSOLE_SCRIPT)                                                                    \
     X(list, js, CONSOLE_SCRIPT)                                                                    \
+    X(locks, js, CONSOLE_SCRIPT)                                                                   \
     X(main, js, CONSOLE_SCRIPT)                                                                    \
     X(metrics, js, CONSOLE_SCRIPT)                                                                 \
+    X(queue_actions, js, CONSOLE_SCRIPT)                                                           \
+    X(queues, js, CONSOLE_SCRIPT)                                                                  \
+    X(route, js, CONSOLE_SCRIPT)                                                                   \
     X(stream, js, CONSOLE_SCRIPT)                                                                  \
-    X(value, js, CONSOLE_SCRIPT)                                                                   \
+    X(tenants, js, CONSOLE_SCRIPT)                                                                 \
+    X(tree, js, CONSOLE_SCRIPT)                                                                    \
+    X(usage, js, CONSOLE_SCRIPT)                                                                   \
+    X(values, js, CONSOLE_SCRIPT)                                                                  \
     X(view, js, CONSOLE_SCRIPT)
 
 /* The assembler includes each file as a string, so the build generates no source. */
@@ -49,11 +63,12 @@ static const struct console_file {
 
 /* The page holds a token and shows what others stored. So it may load only from this node and send
  * only to it, and the browser refuses to turn any string into markup or code (Trusted Types).
+ * Stored images come as blob: addresses, because the page fetches them with the token in a header.
  * Without a cache, the files of two releases are never mixed after an upgrade. */
 static const struct reply_header console_headers[] = {
     {"content-security-policy",
-     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
-     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; "
+     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
      "require-trusted-types-for 'script'; trusted-types 'none'"},
     {"x-content-type-options", "nosniff"},
     {"referrer-policy", "no-referrer"},

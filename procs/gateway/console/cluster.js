@@ -1,11 +1,11 @@
 // cluster.js - the view of the cluster: its nodes and load, and this node's workers and calls.
 
 import { Chart } from "./chart.js";
-import { Refusal } from "./client.js";
+import { hasStatus, Refusal } from "./client.js";
 import { badge, card, code, empty, html, notice, table, tiles } from "./dom.js";
 import * as format from "./format.js";
 import { quantile, Reading } from "./metrics.js";
-import { live } from "./view.js";
+import { Heading, Live } from "./view.js";
 
 /**
  * @typedef {"lag" | "data_bytes" | "memory_bytes" | "reads_per_second" | "writes_per_second" |
@@ -93,7 +93,8 @@ const total = (members, name) => members.reduce((sum, member) => sum + (member[n
 const worst = (members, name) => Math.max(0, ...members.map((member) => member[name] ?? 0)) || null;
 
 /** @param {import("./view.js").Context} context */
-export function clusterView({ client, who, signal }) {
+export function clusterView(context) {
+  const { client, who } = context;
   const requests = new Chart("Requests per second", format.count);
   const latency = new Chart("Latency, worst p99", format.microseconds);
   /** @type {Reading[]} */
@@ -111,21 +112,27 @@ export function clusterView({ client, who, signal }) {
     ];
   }
 
-  return live(signal, POLL_MS, async () => {
+  async function load() {
     /** @type {Cluster | Refusal} The metrics need no raft process, and show that it is down. */
-    const cluster = await client.json("/admin/cluster").catch((error) => {
-      if (error instanceof Refusal && error.status === 503) return error;
+    const cluster = await client.get("/admin/cluster").catch((error) => {
+      if (hasStatus(error, 503)) return error;
       throw error;
     });
-    const reading = new Reading(await client.get("/metrics", (response) => response.text()));
+    const reading = new Reading(await client.send("/metrics", (response) => response.text()));
     readings = [...readings.filter(({ at }) => at > reading.at - CALLS_SPAN_MS), reading];
-    return [
-      ...(cluster instanceof Refusal
-        ? [notice(`Could not list the nodes: ${cluster.message}`)]
-        : allNodes(cluster, reading)),
-      html("div", { class: "pair" },
-        card(`Workers of ${who.node}`, workersTable(reading)),
-        card(`Calls at ${who.node}`, callsTable(reading.callsSince(readings[0])))),
-    ];
-  });
+    return { cluster, reading };
+  }
+
+  /** @param {{cluster: Cluster | Refusal, reading: Reading}} state */
+  const draw = ({ cluster, reading }) => [
+    ...(cluster instanceof Refusal
+      ? [notice(`Could not list the nodes: ${cluster.message}`)]
+      : allNodes(cluster, reading)),
+    html("div", { class: "pair" },
+      card(`Workers of ${who.node}`, workersTable(reading)),
+      card(`Calls at ${who.node}`, callsTable(reading.callsSince(readings[0])))),
+  ];
+
+  const live = new Live(context, { load, draw, pauseMs: POLL_MS, needsLeader: false });
+  return [new Heading("Cluster").element, ...live.elements];
 }

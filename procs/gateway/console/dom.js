@@ -1,10 +1,13 @@
 // dom.js - builds elements. Strings always become text, so stored data can never become markup.
 
+import { NONE, visible } from "./format.js";
+
 /** @typedef {Node | string} Child */
+/** @typedef {"id" | "date" | "number" | "wide" | "actions"} ColumnKind */
 
 /**
  * @template Row
- * @typedef {[title: string, cell: (row: Row) => Child, kind?: "number" | "wide"]} Column
+ * @typedef {[title: string, cell: (row: Row) => Child, kind?: ColumnKind]} Column
  */
 
 /**
@@ -34,23 +37,39 @@ export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 }
 
+/** @param {Node} node */
+const keyOf = (node) => (node instanceof HTMLElement ? node.dataset.key : undefined);
+
+/** @param {ChildNode} old @param {Node} made */
+function patch(old, made) {
+  if (old.isEqualNode(made)) return;
+  if (old.nodeName !== "BUTTON" && old.cloneNode().isEqualNode(made.cloneNode())) {
+    update(old, ...made.childNodes);
+    return;
+  }
+  const hadFocus = old === document.activeElement;
+  old.replaceWith(made);
+  if (hadFocus && made instanceof HTMLElement) made.focus({ preventScroll: true });
+}
+
 /**
  * Gives an element these children, but keeps the nodes that did not change, and with them the focus
- * and the selection. So buttons that are equal must do the same.
+ * and the selection. So buttons that are equal must do the same. An element with `data-key` only
+ * stands for one with the same key, wherever that is now.
  * @param {Node} parent
  * @param {Node[]} children
  */
 export function update(parent, ...children) {
-  const before = [...parent.childNodes];
+  const keys = new Set(children.map(keyOf));
+  for (const old of [...parent.childNodes]) {
+    if (keyOf(old) !== undefined && !keys.has(keyOf(old))) old.remove();
+  }
   children.forEach((child, place) => {
-    const old = before[place];
-    if (!old) parent.appendChild(child);
-    else if (old.isEqualNode(child)) return;
-    else if (old.nodeName === "BUTTON" || !old.cloneNode().isEqualNode(child.cloneNode())) {
-      old.replaceWith(child);
-    } else update(old, ...child.childNodes);
+    const old = parent.childNodes[place];
+    if (old && keyOf(old) === keyOf(child)) patch(old, child);
+    else parent.insertBefore(child, old ?? null);
   });
-  for (const old of before.slice(children.length)) old.remove();
+  for (const old of [...parent.childNodes].slice(children.length)) old.remove();
 }
 
 /**
@@ -61,20 +80,47 @@ export function say(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-/** @param {string} label @param {() => void} action @param {string} kind */
-export function button(label, action, kind = "") {
-  const made = html("button", { type: "button", class: kind }, label);
-  made.addEventListener("click", action);
+/**
+ * @param {string} label @param {() => void} action @param {string} kind
+ * @param {string} [object] what it acts on, for screen readers, if other buttons have this label
+ */
+export function button(label, action, kind = "", object) {
+  const name = object === undefined ? undefined : { "aria-label": `${label} ${object}` };
+  const made = html("button", { type: "button", class: kind, ...name }, label);
+  // In a row, the second half of a double click could hit the row that has moved up.
+  made.addEventListener("click", ({ detail }) => (detail > 1 && made.closest("tr")) || action());
   return made;
 }
 
-/** @param {string} text */
-export const code = (text) => html("code", {}, text);
+/** @param {Child[]} made */
+export const buttons = (...made) => html("div", { class: "buttons" }, ...made);
 
-/** @param {string} text */
-export const empty = (text) => html("p", { class: "empty" }, text);
+/** @param {string} href @param {Child[]} content */
+export const link = (href, ...content) => html("a", { href }, ...content);
 
-/** @param {string} text @param {"info" | "good" | "bad"} kind */
+/** @param {string} href @param {boolean} isCurrent @param {Child[]} content */
+export const tabLink = (href, isCurrent, ...content) =>
+  html("a", { href, ...(isCurrent && { "aria-current": "page" }) }, ...content);
+
+/**
+ * A name or a piece of data that a user chose.
+ * @param {string} text
+ */
+export const code = (text) => html("code", {}, visible(text));
+
+/** @param {Child[]} content */
+export const paragraph = (...content) => html("p", {}, ...content);
+
+/** @param {Child[]} content */
+export const muted = (...content) => html("span", { class: "muted" }, ...content);
+
+/** @param {Child[]} content */
+export const hint = (...content) => html("p", { class: "hint" }, ...content);
+
+/** @param {Child[]} content */
+export const empty = (...content) => html("p", { class: "empty" }, ...content);
+
+/** @param {string} text @param {"info" | "good" | "warn" | "bad"} kind */
 export const badge = (text, kind) => html("span", { class: `badge ${kind}` }, text);
 
 /** The place for an error. It is invisible while it has no text. */
@@ -85,7 +131,7 @@ export function card(title, ...content) {
   return html("section", { class: "card" }, html("h2", {}, title), ...content);
 }
 
-/** @param {Record<string, string>} facts by their names */
+/** @param {Record<string, Child>} facts by their names */
 export function tiles(facts) {
   return html("div", { class: "tiles" }, ...Object.entries(facts).map(([name, fact]) =>
     html("p", { class: "card" }, html("span", { class: "muted" }, name),
@@ -96,29 +142,20 @@ export function tiles(facts) {
  * @template Row
  * @param {Row[]} rows
  * @param {Column<Row>[]} columns
+ * @param {(row: Row) => string | undefined} [identify] tells a row from all others
  */
-export function table(rows, columns) {
-  const head = columns.map(([title, , kind = ""]) => html("th", { class: kind }, title));
-  const body = rows.map((row) => html("tr", {}, ...columns.map(([title, cell, kind = ""]) =>
-    html("td", { class: kind, "data-title": title }, cell(row)))));
+export function table(rows, columns, identify) {
+  const head = columns.map(([title, , kind = ""]) =>
+    html("th", { class: kind, scope: "col" }, html("span", {}, title)));
+  const body = rows.map((row) => {
+    const key = identify?.(row);
+    return html("tr", key === undefined ? {} : { "data-key": key },
+      ...columns.map(([title, cell, kind = ""]) => {
+        const content = cell(row);
+        const classes = content === NONE ? `${kind} none` : kind;
+        return html("td", { class: classes, "data-title": title }, content);
+      }));
+  });
   return html("div", { class: "table" },
     html("table", {}, html("thead", {}, html("tr", {}, ...head)), html("tbody", {}, ...body)));
-}
-
-/**
- * A form with one field and one button.
- * @param {string} label
- * @param {string} value the field's first text
- * @param {string} verb on the button
- * @param {(text: string) => void} action
- */
-export function searchForm(label, value, verb, action) {
-  const field = html("input", { value, autocapitalize: "off", spellcheck: "false" });
-  const form = html("form", { class: "bar", role: "search" },
-    html("label", {}, label, field), html("button", { class: "primary" }, verb));
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    action(field.value);
-  });
-  return form;
 }

@@ -1,21 +1,31 @@
-// events.js - the view of events as they come. Memory and drawing are bounded at any rate.
+// events.js - the view of retained and new events. Memory and drawing are bounded at any rate.
 
-import { badge, button, code, empty, html, notice, say, searchForm, table, update } from "./dom.js";
+import { withEncoding } from "./content.js";
+import { show } from "./dialog.js";
+import {
+  badge, button, code, empty, html, muted, notice, paragraph, say, table, update,
+} from "./dom.js";
+import { input, searchForm, select } from "./fields.js";
 import * as format from "./format.js";
+import { indented } from "./json.js";
+import { address, go } from "./route.js";
 import { Stream } from "./stream.js";
-import { withEncoding } from "./value.js";
-import { repeat } from "./view.js";
+import { Heading, repeat } from "./view.js";
 
 /**
  * An event, or a gap if it has no topic.
- * @typedef {{topic: string, data: string, encoding?: string, index: number, time: string}} Row
+ * @typedef {{topic: string, data: string, encoding?: string, index: number, time: string,
+ *   id?: string}} Row
  */
 
+/** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./stream.js").State} State */
 
 const KEPT_ROWS = 200;
-const KEPT_CHARACTERS = 500;
+const KEPT_CHARACTERS = 16384;
+const LISTED_CHARACTERS = 200;
 const DRAW_MS = 250;
+const BEGINNINGS = { "": "All retained", new: "Only new" };
 const DATA_FIELD = ',"data":';
 const ENCODING_FIELD = ',"encoding":"base64"';
 
@@ -24,10 +34,22 @@ const STATE_KINDS = {
   connecting: "info", live: "good", reconnecting: "bad", refused: "bad", paused: "info",
 };
 
-/** @type {import("./dom.js").Column<Row>[]} */
-const COLUMNS = [
-  ["Topic", ({ topic }) => (topic ? code(topic) : badge("gap", "bad"))],
-  ["Data", ({ data, encoding }) => withEncoding(data, encoding), "wide"],
+/** @param {Context} context @param {Row} row */
+function showEvent(context, { topic, data, encoding, index, time }) {
+  show(context, "Event", [
+    paragraph(code(topic)),
+    html("pre", { tabindex: "0" }, indented(data) ?? data),
+    muted(`Index ${index}, ${time} UTC${encoding ? `, in ${encoding}` : ""}`),
+  ]);
+}
+
+/** @param {Context} context @returns {import("./dom.js").Column<Row>[]} */
+const columns = (context) => [
+  ["Topic", (row) => (row.topic
+    ? button(format.visible(row.topic), () => showEvent(context, row), "key")
+    : badge("gap", "bad"))],
+  ["Data", ({ data, encoding }) => withEncoding(format.clip(data, LISTED_CHARACTERS), encoding),
+    "wide"],
   ["Time (UTC)", ({ time }) => time, "number"],
   ["Index", ({ index }) => String(index), "number"],
 ];
@@ -47,8 +69,9 @@ function rowOf(frame) {
   if (frame.endsWith(ENCODING_FIELD, end)) end -= ENCODING_FIELD.length;
   const envelope = JSON.parse(frame.slice(0, start) + frame.slice(end));
   const data = format.clip(frame.slice(start + DATA_FIELD.length, end), KEPT_CHARACTERS);
+  const time = envelope.emitted_at.slice(0, -1).replace("T", " ");
   // A slice keeps the whole string alive that it was cut from. A copy does not.
-  return { ...envelope, data: structuredClone(data), time: envelope.emitted_at.slice(11, -1) };
+  return { ...envelope, data: structuredClone(data), time };
 }
 
 /** The latest events of one subscription. It listens to a Stream. */
@@ -60,10 +83,11 @@ class Latest {
   state = "connecting";
   problem = "";
   isDrawn = false;
+  #frames = 0;
 
   /** @param {string} frame */
   onFrame(frame) {
-    const row = rowOf(frame);
+    const row = { ...rowOf(frame), id: String(this.#frames++) };
     if (row.topic) this.received++;
     if (this.rows.unshift(row) > KEPT_ROWS) this.rows.pop();
     this.isDrawn = false;
@@ -77,27 +101,21 @@ class Latest {
   }
 }
 
-/** @param {import("./view.js").Context} context */
-export function eventsView({ client, who, signal }) {
-  const everything = `${who.prefix}*`;
+/** @param {Context} context */
+export function eventsView(context) {
+  const { client, who, params, signal } = context;
+  const topic = input(params.topic ?? `${who.prefix}*`);
+  const beginning = select(BEGINNINGS, params.show);
   const state = html("span", { role: "status" });
-  const total = html("span", { class: "muted" });
+  const total = muted();
   const problem = notice();
-  const rows = html("div", { class: "card" });
+  const rows = html("div", { class: "card needs-leader" });
   const toggle = button("Pause", () => (stream.isPaused ? stream.resume() : stream.pause()));
-  /** @type {Latest} */
-  let latest;
+  const latest = new Latest();
+  const position = beginning.value === "new" ? undefined : "0";
   /** @type {Stream} */
-  let stream;
+  const stream = new Stream(client, params.topic || topic.value, latest, position);
   let resumesWhenShown = false;
-
-  /** @param {string} topic */
-  function subscribe(topic) {
-    stream?.pause();
-    latest = new Latest();
-    stream = new Stream(client, topic || everything, latest);
-    stream.resume();
-  }
 
   function followVisibility() {
     if (document.hidden) {
@@ -115,14 +133,17 @@ export function eventsView({ client, who, signal }) {
     say(toggle, stream.isPaused ? "Resume" : "Pause");
     say(problem, latest.problem);
     update(rows, latest.rows.length > 0
-      ? table(latest.rows, COLUMNS)
+      ? table(latest.rows, columns(context), ({ id }) => id)
       : empty("No events yet. They appear here as they are published."));
   }
 
-  subscribe(everything);
+  stream.resume();
   signal.addEventListener("abort", () => stream.pause());
   document.addEventListener("visibilitychange", followVisibility, { signal });
   repeat(signal, DRAW_MS, draw);
-  const status = html("div", { class: "bar" }, html("p", {}, state, " ", total), toggle);
-  return [searchForm("Topic", everything, "Subscribe", subscribe), status, problem, rows];
+  const heading = new Heading("Events");
+  heading.offer(toggle);
+  const subscribe = () => go(address("events", { topic: topic.value, show: beginning.value }));
+  const form = searchForm({ Topic: topic, Show: beginning }, "Subscribe", subscribe);
+  return [heading.element, form, paragraph(state, " ", total), problem, rows];
 }

@@ -1,4 +1,4 @@
-// format.js - numbers, sizes and times as people read them.
+// format.js - numbers, sizes, times and names as people read them.
 
 /** @typedef {number | null | undefined} Amount */
 
@@ -7,8 +7,8 @@ export const NONE = "–";
 
 const WHOLE = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const ROUNDED = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
-const BYTE_UNITS = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 };
-const TIME_UNITS = { d: 86400, h: 3600, min: 60, s: 1, ms: 1e-3, µs: 1e-6 };
+export const BYTE_UNITS = { TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 };
+export const TIME_UNITS = { d: 86400, h: 3600, min: 60, s: 1, ms: 1e-3, µs: 1e-6 };
 
 /** @param {Amount} amount @param {Record<string, number>} units the largest first */
 function scaled(amount, units) {
@@ -20,6 +20,9 @@ function scaled(amount, units) {
 /** @param {Amount | bigint} amount */
 export const count = (amount) => (amount == null ? NONE : WHOLE.format(amount));
 
+/** @param {number} amount @param {string} noun in the singular */
+export const several = (amount, noun) => `${count(amount)} ${noun}${amount === 1 ? "" : "s"}`;
+
 /** @param {number} amount */
 export const rate = (amount) => (amount < 10 ? ROUNDED : WHOLE).format(amount);
 
@@ -28,6 +31,20 @@ export const bytes = (amount) => scaled(amount, BYTE_UNITS);
 
 /** @param {Amount} amount */
 export const seconds = (amount) => scaled(amount, TIME_UNITS);
+
+/**
+ * An age or a time that is left, in its two largest units: 2 h 5 min.
+ * @param {Amount} amount
+ */
+export function span(amount) {
+  if (amount == null) return NONE;
+  if (amount < 1) return "< 1 s";
+  const [whole, units] = [Math.floor(amount), Object.entries(TIME_UNITS)];
+  const place = units.findIndex(([, size]) => whole >= size);
+  const [[unit, size], [smaller, smallerSize]] = units.slice(place);
+  const rest = Math.floor(whole % size / smallerSize);
+  return `${count(Math.floor(whole / size))} ${unit}${rest > 0 ? ` ${rest} ${smaller}` : ""}`;
+}
 
 /** @param {Amount} amount */
 export const microseconds = (amount) => seconds(amount && amount / 1e6);
@@ -44,4 +61,14 @@ export const hour = (text) => date(text).replace(/(\d\d):\d\d/, "$1:00–$1:59")
  */
 export function clip(text, length) {
   return text.length <= length ? text : `${text.slice(0, length).replace(/[\ud800-\udbff]$/, "")}…`;
+}
+
+/**
+ * Spells out the characters that are invisible or turn the text around, so that a name cannot pass
+ * for another one.
+ * @param {string} text
+ */
+export function visible(text) {
+  const hidden = /[\p{Cc}\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff]/gu;
+  return text.replace(hidden, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);
 }

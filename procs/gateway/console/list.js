@@ -1,113 +1,178 @@
-// list.js - a table of what a call lists, one page at a time, with a search by prefix.
+// list.js - a table of rows, one page at a time. The page is a part of the address.
 
-import { explain } from "./client.js";
-import { button, empty, html, notice, say, searchForm, table, update } from "./dom.js";
-import { REFRESH_MS, repeat } from "./view.js";
+import { button, buttons, empty, html, muted, table } from "./dom.js";
+import { checkbox, input, option, searchForm } from "./fields.js";
+import { count, visible } from "./format.js";
+import { address, go } from "./route.js";
+import { Live } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
+/** @template Row @typedef {import("./dom.js").Column<Row>} Column */
+
+/**
+ * A page is costly if it takes many requests or bytes. It is then not loaded again by itself.
+ * @template Row @typedef {{data: Row[], next?: string, isCostly?: boolean}} Page
+ */
 
 /**
  * @template Row
  * @typedef {object} Source
- * @property {string} noun what it lists, in the plural
- * @property {string} path
- * @property {import("./client.js").Query} [query]
- * @property {boolean} [isHeavy] a page can have megabytes, so it is not refreshed by itself
- * @property {import("./dom.js").Column<Row>[]} columns
+ * @property {(after: string | undefined) => Promise<Page<Row>>} load
+ * @property {(row: Row) => string | undefined} identify
+ * @property {(rows: Row[]) => Column<Row>[]} columns
+ * @property {string} nothing is shown if there are no rows at all
+ * @property {() => Node[]} [above] what else `load` has found out
+ * @property {(rows: Row[], chosen: string[]) => Node[]?} [actions] the buttons for the chosen rows,
+ *   or for all if none is chosen. With null, the user cannot choose rows
  */
 
-const PAGE_ROWS = 50;
+export const PAGE_ROWS = 50;
 
 /** @template Row */
 export class List {
-  #client;
+  #context;
   #source;
-  #prefix;
+  #live;
   /** @type {string[]} `after` of each page from the second to the current one */
-  #trail = [];
+  #trail;
   /** @type {string | undefined} */
   #next;
-  #requests = 0;
-  #isLoading = false;
-  #isLoaded = false;
-  #problem = notice();
-  #rows = html("div", { class: "card" }, empty("Loading…"));
-  #page = html("span", { class: "muted", role: "status" });
-  #back = button("Previous", () => this.#trail.length > 0 && this.#turn(this.#trail.slice(0, -1)));
-  #forward = button("Next", () => this.#next && this.#turn([...this.#trail, this.#next]));
-  #pager = html("div", { class: "bar", hidden: "" }, this.#page, this.#back, this.#forward);
-  elements = [this.#pager, this.#problem, this.#rows];
+  /** @type {string[]} the ids of the rows that are shown */
+  #shown = [];
+  /** @type {Set<string>} A row stays chosen while it is not shown. */
+  #chosen = new Set();
 
   /** @param {Context} context @param {Source<Row>} source */
-  constructor({ client, who, signal }, source) {
-    this.#client = client;
+  constructor(context, source) {
+    const { after } = context.params;
+    this.#context = context;
     this.#source = source;
-    this.#prefix = who.prefix;
-    repeat(signal, REFRESH_MS, async () => {
-      if (!this.#isLoading && !(source.isHeavy && this.#isLoaded)) await this.#load();
+    this.#trail = after ? history.state?.trail ?? [after] : [];
+    this.#live = new Live(context, {
+      load: () => source.load(this.#trail.at(-1)),
+      draw: (page) => this.#draw(page),
+      isCostly: (page) => page.isCostly === true,
     });
+    this.elements = this.#live.elements;
   }
 
-  /** @param {string} prefix */
-  search(prefix) {
-    this.#prefix = prefix;
-    this.#turn([]);
+  /** @param {string[]} ids @param {boolean} isChosen */
+  choose(ids, isChosen) {
+    for (const id of ids) {
+      if (isChosen) this.#chosen.add(id);
+      else this.#chosen.delete(id);
+    }
+    this.#live.draw();
   }
 
   /** @param {string[]} trail */
   #turn(trail) {
+    const { view, params } = this.#context;
     this.#trail = trail;
     this.#next = undefined;
-    this.#isLoaded = false;
-    this.#load();
+    history.replaceState({ trail }, "", address(view, { ...params, after: trail.at(-1) }));
+    this.#live.refresh();
   }
 
-  /** Responses can overtake each other, so only that of the latest request counts. */
-  async #load() {
-    const request = ++this.#requests;
-    const { path, query } = this.#source;
-    const place = { prefix: this.#prefix || undefined, after: this.#trail.at(-1) };
-    this.#isLoading = true;
-    try {
-      const page = await this.#client.json(path, { ...query, ...place, limit: PAGE_ROWS });
-      if (request === this.#requests) this.#show(page);
-    } catch (error) {
-      if (request === this.#requests) this.#fail(error);
-    }
-  }
-
-  /** @param {{data: Row[], next?: string}} page */
-  #show({ data, next }) {
-    const { noun, columns } = this.#source;
-    this.#isLoading = false;
-    this.#isLoaded = true;
-    this.#next = next;
-    this.#pager.hidden = !next && this.#trail.length === 0;
+  #pager() {
+    const back = button("Previous", () => this.#turn(this.#trail.slice(0, -1)));
+    const forward = button("Next", () => this.#next && this.#turn([...this.#trail, this.#next]));
     // A button that is really disabled would lose the keyboard's focus on the last page.
-    this.#back.setAttribute("aria-disabled", String(this.#trail.length === 0));
-    this.#forward.setAttribute("aria-disabled", String(!next));
-    say(this.#page, `Page ${this.#trail.length + 1}`);
-    say(this.#problem, "");
-    const where = this.#prefix ? `begin with “${this.#prefix}”` : "yet";
-    const nothing = `No ${noun} ${this.#pager.hidden ? where : "on this page"}.`;
-    update(this.#rows, data.length > 0 ? table(data, columns) : empty(nothing));
+    back.ariaDisabled = String(this.#trail.length === 0);
+    forward.ariaDisabled = String(!this.#next);
+    return html("nav", { "aria-label": "Pages", "data-key": "pager" }, buttons(back, forward));
   }
 
-  /** @param {unknown} error */
-  #fail(error) {
-    this.#isLoading = false;
-    say(this.#problem, explain(error));
-    if (!this.#isLoaded) update(this.#rows, empty(`Could not list the ${this.#source.noun}.`));
+  /** @param {() => string[]} ids @param {Record<string, string>} attributes */
+  #box(ids, attributes = {}) {
+    // As an attribute, the state makes `update` replace the box when it changes.
+    const isChecked = ids().length > 0 && ids().every((id) => this.#chosen.has(id));
+    const made = checkbox({ ...attributes, ...(isChecked && { checked: "" }) });
+    made.addEventListener("change", () => this.choose(ids(), made.checked));
+    return made;
+  }
+
+  /** @param {Node[]} actions */
+  #chooser(actions) {
+    const { size } = this.#chosen;
+    const clear = button("Clear", () => this.choose([...this.#chosen], false), "quiet");
+    return html("div", { class: "buttons", "data-key": "chooser" },
+      option(this.#box(() => this.#shown), "All on this page"), ...actions,
+      ...(size > 0 ? [muted(`${count(size)} chosen`), clear] : []));
+  }
+
+  /** @param {Column<Row>} column @returns {Column<Row>} */
+  #withBoxes([title, cell, kind]) {
+    return [title, (row) => {
+      const id = this.#source.identify(row);
+      const boxes = id ? [this.#box(() => [id], { "aria-label": `Choose ${id}` })] : [];
+      return html("span", { class: "option" }, ...boxes, cell(row));
+    }, kind];
+  }
+
+  /** @param {Page<Row>} page */
+  #draw({ data, next }) {
+    const { identify, nothing, above } = this.#source;
+    this.#next = next;
+    this.#shown = data.flatMap((row) => identify(row) ?? []);
+    const isPaged = Boolean(next) || this.#trail.length > 0;
+    const actions = this.#source.actions?.(data, [...this.#chosen]);
+    const tools = [
+      ...(actions ? [this.#chooser(actions)] : []),
+      ...(isPaged ? [this.#pager()] : []),
+    ];
+    const [first, ...others] = this.#source.columns(data);
+    const columns = [actions ? this.#withBoxes(first) : first, ...others];
+    return [...(above?.() ?? []), html("div", { class: "card", "data-key": "list" },
+      html("div", { class: "tools" }, ...tools),
+      data.length > 0
+        ? table(data, columns, identify)
+        : empty(isPaged ? "Nothing is on this page." : nothing))];
   }
 }
 
 /**
- * @template Row
+ * The prefix that the address asks for, or else that of the token.
  * @param {Context} context
- * @param {Source<Row>} source
  */
-export function searchableList(context, source) {
-  const list = new List(context, source);
-  const form = searchForm("Prefix", context.who.prefix, "Search", (text) => list.search(text));
-  return [form, ...list.elements];
+export const prefixOf = ({ params, who }) => params.prefix ?? who.prefix;
+
+/**
+ * A first text for the name of something new.
+ * @param {Context} context
+ */
+export const newName = (context) =>
+  (prefixOf(context).startsWith(context.who.prefix) ? prefixOf(context) : context.who.prefix);
+
+/** @param {string} noun in the plural @param {string} prefix */
+export const noneWith = (noun, prefix) =>
+  (prefix ? `No ${noun} begin with “${visible(prefix)}”.` : `No ${noun} yet.`);
+
+/**
+ * The search for a prefix, and the list of what a call finds with it.
+ * @template {{key: string}} Row
+ * @param {Context} context @param {string} path @param {string} nothing
+ * @param {Column<Row>[]} columns
+ */
+export function searchableList(context, path, nothing, columns) {
+  const { client, view } = context;
+  const prefix = prefixOf(context);
+  const text = input(prefix);
+  const list = new List(context, {
+    load: (after) => client.get(path, { prefix, after, limit: PAGE_ROWS }),
+    identify: (/** @type {Row} */ { key }) => key,
+    columns: () => columns,
+    nothing,
+  });
+  const search = () => go(address(view, { prefix: text.value }));
+  return [searchForm({ Prefix: text }, "Search", search), ...list.elements];
+}
+
+/**
+ * Returns what a call lists about one key, or null.
+ * @param {Context} context @param {string} path @param {string} key
+ */
+export async function findOne({ client }, path, key) {
+  const { data: [first] } = await client.get(path, { prefix: key, limit: 1 });
+  return first?.key === key ? first : null;
 }

@@ -1,14 +1,22 @@
 // main.js - signs in and out, chooses the view, and reports when the node is in trouble.
 
-import { apiKeysView, usageView } from "./access.js";
-import { Client, explain, Refusal } from "./client.js";
+import { apiKeysView } from "./api_keys.js";
+import { blobsView } from "./blobs.js";
+import { Client, explain, hasStatus } from "./client.js";
 import { clusterView } from "./cluster.js";
-import { blobsView, cacheView, countersView, queuesView, valuesView } from "./data.js";
-import { empty, html, say } from "./dom.js";
+import { countersView } from "./counters.js";
+import { empty, hint, html, link, say, tabLink, update } from "./dom.js";
 import { eventsView } from "./events.js";
-import { repeat } from "./view.js";
+import { visible } from "./format.js";
+import { locksView } from "./locks.js";
+import { queuesView } from "./queues.js";
+import { address, currentRoute } from "./route.js";
+import { tenantsView } from "./tenants.js";
+import { usageView } from "./usage.js";
+import { cacheView, valuesView } from "./values.js";
+import { FULL_LEVEL, Heading, repeat } from "./view.js";
 
-/** @typedef {import("./view.js").Context} Context */
+/** @typedef {import("./view.js").Session} Session */
 
 // Out of step with the views, or it could take all that a low limit of requests allows.
 const PING_MS = 3000;
@@ -17,15 +25,17 @@ const UNKNOWN_TOKEN = "The cluster does not know this token. It may be mistyped,
   "revoked.";
 
 const VIEWS = [
-  { hash: "#cluster", title: "Cluster", needs: "root", build: clusterView },
-  { hash: "#values", title: "Values", needs: "read", build: valuesView },
-  { hash: "#cache", title: "Cache", needs: "read", build: cacheView },
-  { hash: "#counters", title: "Counters", needs: "read", build: countersView },
-  { hash: "#queues", title: "Queues", needs: "read", build: queuesView },
-  { hash: "#blobs", title: "Blobs", needs: "read", build: blobsView },
-  { hash: "#events", title: "Events", needs: "subscribe", build: eventsView },
-  { hash: "#usage", title: "Usage", needs: "", build: usageView },
-  { hash: "#keys", title: "API keys", needs: "root", build: apiKeysView },
+  { name: "cluster", title: "Cluster", needs: "root", build: clusterView },
+  { name: "values", title: "Values", needs: "read", build: valuesView },
+  { name: "cache", title: "Cache", needs: "read", build: cacheView },
+  { name: "counters", title: "Counters", needs: "read", build: countersView },
+  { name: "locks", title: "Locks", needs: "read", build: locksView },
+  { name: "queues", title: "Queues", needs: "read", build: queuesView },
+  { name: "blobs", title: "Blobs", needs: "read", build: blobsView },
+  { name: "events", title: "Events", needs: "subscribe", build: eventsView },
+  { name: "usage", title: "Usage", needs: "", build: usageView },
+  { name: "tenants", title: "Tenants", needs: "root", build: tenantsView },
+  { name: "keys", title: "API keys", needs: "root", build: apiKeysView },
 ];
 
 /** @param {string} id */
@@ -35,33 +45,50 @@ const tokenField = /** @type {HTMLInputElement} */ (part("token"));
 let signedIn = new AbortController();
 let viewing = new AbortController();
 
-/** @param {unknown} error @param {number} status */
-const hasStatus = (error, status) => error instanceof Refusal && error.status === status;
+const rootHint = () => hint("The root token has a scope of its own, and sees no tenant's data. " +
+  "To see a ", link(address("tenants"), "tenant"), "'s data, sign in with one of its API keys.");
 
-/** @param {Context} context */
-function showView({ client, who }) {
-  const held = [who.role, ...who.rights.split(",")];
+/** @param {Session} session */
+function showView(session) {
+  const { role, rights } = session.who;
+  const held = [role, ...rights.split(",")];
   const allowed = VIEWS.filter(({ needs }) => !needs || held.includes(needs));
-  const view = VIEWS.find(({ hash }) => hash === location.hash) ?? allowed[0];
+  const route = currentRoute();
+  const view = VIEWS.find(({ name }) => name === route.view) ?? allowed[0];
   const missing = view.needs === "root" ? "the root token" : `a key with the right “${view.needs}”`;
-  const heading = html("h1", { tabindex: "-1" }, view.title);
+  const focused = part("view").contains(document.activeElement) && document.activeElement?.id;
   viewing.abort();
   viewing = new AbortController();
-  part("views").replaceChildren(...allowed.map(({ hash, title }) =>
-    html("a", { href: hash, ...(hash === view.hash && { "aria-current": "page" }) }, title)));
-  part("view").replaceChildren(heading, ...(allowed.includes(view)
-    ? view.build({ client, who, signal: viewing.signal })
-    : [empty(`This view needs ${missing}.`)]));
-  document.title = `${view.title} · INSI console`;
-  heading.focus({ preventScroll: true });
+  update(part("views"), ...allowed.map(({ name, title }) =>
+    tabLink(address(name), name === view.name, title)));
+  const context = { ...session, ...route, view: view.name, signal: viewing.signal };
+  const [heading, ...content] = allowed.includes(view)
+    ? view.build(context)
+    : [new Heading(view.title).element, empty(`This view needs ${missing}.`)];
+  const hints = role === "root" && view.needs !== "root" ? [rootHint()] : [];
+  part("view").replaceChildren(heading, ...hints, ...content);
+  const title = part("view").querySelector("h1");
+  document.title = `${title?.textContent} · INSI console`;
+  // After a search, the keyboard stays in its field.
+  (document.getElementById(focused || "") ?? title)?.focus({ preventScroll: true });
 }
 
-/** @param {Context} context */
-async function checkNode({ client, signal }) {
+/**
+ * The level never goes down.
+ * @param {Session} session
+ */
+async function learnLevel({ client, cluster }) {
+  if ((cluster.level ?? 0) < FULL_LEVEL) cluster.level = (await client.get("/healthz")).level;
+}
+
+/** @param {Session} session */
+async function checkNode(session) {
+  const { client, signedIn: signal } = session;
   let trouble = "";
   try {
-    const { node, leader } = await client.json("/ping");
+    const { node, leader } = await client.get("/ping");
     if (!leader) trouble = `${node} knows no leader. Most of the nodes must be up to elect one.`;
+    await learnLevel(session);
   } catch (error) {
     if (hasStatus(error, 401) && !signal.aborted) signOut("The key has expired or was revoked.");
     if (!hasStatus(error, 429)) trouble = `${explain(error)} The console keeps trying.`;
@@ -74,26 +101,38 @@ async function signIn(token) {
   // fetch refuses other characters in a header, which would look like a node that is down.
   if (!/^[!-~]+$/.test(token)) throw new Error(UNKNOWN_TOKEN);
   const client = new Client(token);
-  const who = { prefix: "", ...await client.json("/ping") };
-  signedIn = new AbortController();
-  const context = { client, who, signal: signedIn.signal };
+  const who = { prefix: "", ...await client.get("/ping") };
+  const { signal } = (signedIn = new AbortController());
+  /** @type {Session} */
+  const session = {
+    client,
+    who,
+    mayWrite: who.rights.split(",").includes("write"),
+    cluster: {},
+    changes: new EventTarget(),
+    report: (text) => signal.aborted || part("report").replaceChildren(html("p", {}, text)),
+    signedIn: signal,
+  };
+  await learnLevel(session);
   tokenField.value = "";
   part("entrance").hidden = true;
   part("console").hidden = false;
-  say(part("identity"), `${who.entity} at ${who.node}`);
-  addEventListener("hashchange", () => showView(context), { signal: context.signal });
-  showView(context);
-  repeat(context.signal, PING_MS, () => checkNode(context));
+  part("identity").replaceChildren(html("bdi", {}, visible(who.entity)), ` at ${who.node}`);
+  addEventListener("hashchange", () => showView(session), { signal });
+  showView(session);
+  repeat(signal, PING_MS, () => checkNode(session));
 }
 
-/** @param {string} reason */
+/**
+ * The address stays, so that the next token continues at the same place.
+ * @param {string} reason
+ */
 function signOut(reason) {
   signedIn.abort();
   viewing.abort();
-  for (const id of ["view", "views", "identity", "trouble"]) part(id).replaceChildren();
+  for (const id of ["view", "views", "identity", "trouble", "report"]) part(id).replaceChildren();
   part("console").hidden = true;
   part("entrance").hidden = false;
-  history.replaceState(null, "", location.pathname);
   document.title = "INSI console";
   askForToken(reason);
 }
@@ -105,7 +144,10 @@ function askForToken(reason) {
   tokenField.select();
 }
 
-part("sign-out").addEventListener("click", () => signOut(""));
+part("sign-out").addEventListener("click", () => {
+  history.replaceState(null, "", location.pathname);
+  signOut("");
+});
 part("sign-in").addEventListener("submit", async (event) => {
   event.preventDefault();
   say(part("refusal"), "");

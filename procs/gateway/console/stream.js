@@ -2,7 +2,7 @@
 //
 // It uses fetch, because an EventSource could send the token only in its address.
 
-import { explain, Refusal } from "./client.js";
+import { explain, isFinal } from "./client.js";
 import { sleep } from "./view.js";
 
 /** @typedef {"connecting" | "live" | "reconnecting" | "refused" | "paused"} State */
@@ -45,26 +45,24 @@ async function readBlocks({ body }, onBlock) {
   }
 }
 
-/** @param {unknown} error */
-const isFinal = (error) => error instanceof Refusal && error.status < 500 && error.status !== 429;
-
 export class Stream {
   #client;
   #topic;
   #listener;
   #retryMs = 1000;
-  /** @type {string | undefined} */
   #position;
   /** @type {AbortController | null} that of the current request; null while paused */
   #control = null;
 
   /**
    * @param {import("./client.js").Client} client @param {string} topic @param {Listener} listener
+   * @param {string} [position] after which the events begin; without it, they begin now
    */
-  constructor(client, topic, listener) {
+  constructor(client, topic, listener, position) {
     this.#client = client;
     this.#topic = topic;
     this.#listener = listener;
+    this.#position = position;
   }
 
   get isPaused() {
@@ -105,7 +103,7 @@ export class Stream {
     };
     const query = { topic: this.#topic, after: this.#position, rewind: "true", ping: PING_SECONDS };
     const options = { query, signal, silenceMs: SILENCE_MS };
-    await this.#client.get("/events/stream", (response) => readBlocks(response, onBlock), options);
+    await this.#client.send("/events/stream", (response) => readBlocks(response, onBlock), options);
     if (!isAccepted) throw new Error(NOT_ACCEPTED);
   }
 }

@@ -1,7 +1,9 @@
-// view.js - what all views share: their context, and how they stay up to date.
+// view.js - what all views share: their context, their heading, and how they stay up to date.
 
 import { explain } from "./client.js";
-import { empty, html, notice, say, update } from "./dom.js";
+import { buttons, empty, html, notice, say, update } from "./dom.js";
+
+/** @typedef {import("./dom.js").Child} Child */
 
 /**
  * The answer to GET /ping.
@@ -15,14 +17,46 @@ import { empty, html, notice, say, update } from "./dom.js";
  */
 
 /**
- * A view is a function that takes this, and returns its elements.
- * @typedef {object} Context
+ * What lasts from signing in to signing out.
+ * @typedef {object} Session
  * @property {import("./client.js").Client} client
  * @property {Identity} who
- * @property {AbortSignal} signal ends when the user leaves the view
+ * @property {boolean} mayWrite
+ * @property {{level?: number}} cluster its level is missing while the node does not know it
+ * @property {EventTarget} changes gets the event "change" when the data must be loaded again
+ * @property {(text: string) => void} report shows what an action has done
+ * @property {AbortSignal} signedIn
  */
 
-export const REFRESH_MS = 2000;
+/**
+ * A view is a function that takes this, and returns its elements. The signal ends when the user
+ * leaves the view.
+ * @typedef {Session & import("./route.js").Route & {signal: AbortSignal}} Context
+ */
+
+/**
+ * @template Data
+ * @typedef {object} Subject
+ * @property {() => Promise<Data>} load
+ * @property {(data: Data) => Node[]} draw
+ * @property {(data: Data) => boolean} [isCostly] it is loaded again only by `refresh`
+ * @property {number} [pauseMs]
+ * @property {boolean} [needsLeader] it is out of date while the node has no leader
+ */
+
+const REFRESH_MS = 2000;
+
+/** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
+export const FULL_LEVEL = 3;
+
+/** @param {Session} session */
+export const isUpgrading = ({ cluster }) => (cluster.level ?? FULL_LEVEL) < FULL_LEVEL;
+
+/**
+ * Loads the data of the view again.
+ * @param {Session} session
+ */
+export const refresh = ({ changes }) => changes.dispatchEvent(new Event("change"));
 
 /** @param {number} ms */
 export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
@@ -38,20 +72,85 @@ export async function repeat(signal, pauseMs, task) {
   }
 }
 
+/** The title of a view, the links to the views above it, and its buttons. */
+export class Heading {
+  #buttons = buttons();
+
+  /** @param {Child} title @param {Node[]} above */
+  constructor(title, above = []) {
+    const path = above.length > 0 ? [html("nav", { "aria-label": "Path" }, ...above)] : [];
+    this.element = html("div", { class: "heading" },
+      ...path, html("h1", { tabindex: "-1" }, title), this.#buttons);
+  }
+
+  /** @param {Node[]} made */
+  offer(...made) {
+    update(this.#buttons, ...made);
+  }
+}
+
 /**
- * Elements that show what `load` returns, again and again. After an error the last content stays.
- * @param {AbortSignal} signal @param {number} pauseMs @param {() => Promise<Node[]>} load
+ * Shows data, and loads them again and again. After an error the last content stays.
+ * @template Data
  */
-export function live(signal, pauseMs, load) {
-  const problem = notice();
-  const content = html("div", { class: "stack" }, empty("Loading…"));
-  repeat(signal, pauseMs, async () => {
-    try {
-      update(content, ...await load());
-      say(problem, "");
-    } catch (error) {
-      say(problem, explain(error));
+export class Live {
+  #subject;
+  /** @type {{data: Data} | undefined} */
+  #last;
+  #isWanted = true;
+  #wake = () => {};
+  #problem = notice();
+  #content = html("div", { class: "stack" }, empty("Loading…"));
+  elements = [this.#problem, this.#content];
+
+  /** @param {Context} context @param {Subject<Data>} subject */
+  constructor({ changes, signal }, subject) {
+    this.#subject = subject;
+    this.#content.classList.toggle("needs-leader", subject.needsLeader ?? true);
+    changes.addEventListener("change", () => this.refresh(), { signal });
+    this.#follow(signal);
+  }
+
+  /** Loads the data at once. An answer that is under way may be too old, and does not count. */
+  refresh() {
+    this.#isWanted = true;
+    this.#wake();
+  }
+
+  /** Draws the same data again. */
+  draw() {
+    if (this.#last) update(this.#content, ...this.#subject.draw(this.#last.data));
+  }
+
+  /** @param {AbortSignal} signal */
+  async #follow(signal) {
+    const { isCostly, pauseMs = REFRESH_MS } = this.#subject;
+    while (!signal.aborted) {
+      const isKept = this.#last && !this.#problem.textContent && isCostly?.(this.#last.data);
+      if (this.#isWanted || !(document.hidden || isKept)) await this.#load();
+      else if (!document.hidden) this.draw();
+      if (this.#isWanted) continue;
+      await new Promise((resolve) => {
+        this.#wake = () => resolve(null);
+        setTimeout(resolve, pauseMs);
+      });
     }
-  });
-  return [problem, content];
+  }
+
+  async #load() {
+    this.#isWanted = false;
+    let data;
+    try {
+      data = await this.#subject.load();
+    } catch (error) {
+      if (this.#isWanted) return;
+      say(this.#problem, explain(error));
+      if (!this.#last) update(this.#content);
+      return;
+    }
+    if (this.#isWanted) return;
+    this.#last = { data };
+    say(this.#problem, "");
+    this.draw();
+  }
 }

@@ -8,6 +8,7 @@ import socket
 import socketserver
 import threading
 
+from .client import query
 from .wait import Timeout, until
 
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
@@ -55,7 +56,8 @@ class Relay(socketserver.ThreadingTCPServer):
             if not (data := source.recv(1 << 16)):
                 return
             if source is browser:
-                line = data.split(b"\r\n")[0].decode()
+                if (first := data.split(b"\r\n")[0]).endswith(b" HTTP/1.1"):
+                    line = first.decode()
                 node.sendall(data)
             elif self.stall and self.stall in line:
                 if data.startswith(b"HTTP/"):
@@ -104,9 +106,60 @@ class Console:
         self.type(text)
         self.press("Enter")
 
+    def _use(self, selector, label, script):
+        """Waits for the element `e` with this label, within the dialog if one is open. Then it
+        gives it the focus, and runs the script."""
+        within = "(document.querySelector('dialog') ?? document)"
+        labels = "[e.textContent, e.ariaLabel, e.labels?.[0]?.textContent]"
+        found = f"""[...{within}.querySelectorAll({json.dumps(selector)})].find((e) =>
+            e.checkVisibility() && e.ariaDisabled !== 'true' &&
+            {labels}.includes({json.dumps(label)}))"""
+        self.wait(lambda: self.run(f"((e) => e && (e.focus(), {script}, true))({found})"), label)
+
     def click(self, label):
-        found = f"{self._visible('a, button')}.find((e) => e.textContent === {json.dumps(label)})"
-        self.page.wait(f"((e) => (e?.click(), Boolean(e)))({found})", f"a click on {label}")
+        self._use("a, button, input", label, "e.click()")
+
+    def fill(self, label, text):
+        """Replaces the text of a field."""
+        self._use("input, textarea", label, "e.select()")
+        self.type(text)
+
+    def append(self, label, text):
+        self._use("textarea", label, "e.setSelectionRange(e.value.length, e.value.length)")
+        self.type(text)
+
+    def choose(self, label, text):
+        option = f"[...e.options].find((one) => one.text === {json.dumps(text)})"
+        change = "e.dispatchEvent(new Event('change'))"
+        self._use("select", label, f"{option}.selected = true, {change}")
+
+    def attach(self, path):
+        """Chooses a file in the dialog."""
+        chooser = {"expression": "document.querySelector('dialog [type=file]')"}
+        found = self.page.call("Runtime.evaluate", chooser)["result"]["objectId"]
+        self.page.call("DOM.setFileInputFiles", {"objectId": found, "files": [str(path)]})
+
+    def confirm(self, verb, report=""):
+        """Presses the button that starts an action, and waits for its report."""
+        self.run("report.replaceChildren()")
+        self.click(verb)
+        self.wait_text(report, "#report p")
+
+    def visit(self, view, **parameters):
+        """Follows a link, and waits for the view that it opens."""
+        fragment = query(f"#{view}", **parameters)
+        self.run(f"window.left = view.firstChild, location.hash = {json.dumps(fragment)}")
+        self.page.wait("!left?.isConnected", fragment)
+
+    def reload(self):
+        self.run("window.isOld = true")
+        self.page.call("Page.reload")
+
+        def is_loaded():
+            with contextlib.suppress(AssertionError):  # The old page can end during the question.
+                return self.run("!window.isOld && document.readyState === 'complete'")
+
+        self.wait(is_loaded, "the new page")
 
     @contextlib.contextmanager
     def hidden(self):
@@ -123,7 +176,7 @@ class Console:
 
     def go(self, view):
         self.click(view)
-        self.wait_text(view, "h1")
+        self.wait(lambda: self.texts("h1") == [view], view)
 
     # ---- what a person sees
 
@@ -134,6 +187,13 @@ class Console:
 
     def texts(self, selector):
         return self.run(f"{self._visible(selector)}.map((e) => e.innerText)")
+
+    def facts(self):
+        """The tiles, as {name: text}."""
+        return dict(zip(self.texts(".tiles .muted"), self.texts(".tiles strong")))
+
+    def buttons(self):
+        return self.texts("#view button")
 
     def is_dimmed(self):
         return self.run("[...view.children].some((e) => getComputedStyle(e).opacity < 1)")

@@ -1,0 +1,211 @@
+// queue_actions.js - what a user can do to a queue, and to its jobs.
+
+import { ask, attempt } from "./dialog.js";
+import { code, paragraph } from "./dom.js";
+import { Editor } from "./editor.js";
+import { countIn, field, input, isChanged, secondsIn, typed } from "./fields.js";
+import * as format from "./format.js";
+import { findOne, newName } from "./list.js";
+import { address, go } from "./route.js";
+import { isUpgrading } from "./view.js";
+
+/** @typedef {import("./view.js").Context} Context */
+/** @typedef {import("./dialog.js").Tools} Tools */
+
+/**
+ * An item of /queue/list.
+ * @typedef {{key: string, length: number, leased: number, delayed: number, oldest?: number,
+ *   paused?: boolean, lease?: number, max_attempts?: number, dead?: string,
+ *   dead_length?: number}} Queue
+ */
+
+/**
+ * Jobs of one queue: those that `ids` names, or else the `ready` ones that it had when the user
+ * asked. Jobs that fail at once come back, so a move must not wait for an empty queue.
+ * @typedef {{key: string, ids: string[], ready?: undefined} |
+ *   {key: string, ids?: undefined, ready: number}} Jobs
+ */
+
+const BATCH_JOBS = 1000;
+const NAMED_JOBS = 5;
+
+/** @param {Context} context @param {string} key @returns {Promise<Queue?>} */
+export const findQueue = (context, key) => findOne(context, "/queue/list", key);
+
+/**
+ * A queue takes no writes of a token if its dead letters leave the token's prefix. The list then
+ * omits `dead`.
+ * @param {Context} context @param {Queue} queue
+ */
+export const mayChange = ({ mayWrite }, { max_attempts, dead }) =>
+  mayWrite && !(max_attempts && !dead);
+
+/** @param {Partial<Queue>} queue */
+function settingsFields({ lease, max_attempts, dead }) {
+  const fields = {
+    lease: input(typed(lease, format.TIME_UNITS)),
+    attempts: input(typed(max_attempts), { inputmode: "numeric" }),
+    dead: input(dead, dead ? { required: "" } : {}), // No call removes this setting.
+  };
+  return {
+    elements: [
+      field("Lease", fields.lease,
+        "How long a consumer has a job, such as 30s or 5m. Empty: each pop decides."),
+      field("Max. attempts", fields.attempts, "Empty: no limit."),
+      field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt."),
+    ],
+    /** Returns only what the user has changed, so that changes of others stay. */
+    read: () => ({
+      ...(isChanged(fields.lease) && { lease: secondsIn(fields.lease) ?? 0 }),
+      ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
+        { max_attempts: countIn(fields.attempts) ?? 0, dead: fields.dead.value || undefined }),
+    }),
+  };
+}
+
+/** @param {Context} context */
+export function createQueue(context) {
+  const [name, settings] = [input(newName(context), { required: "" }), settingsFields({})];
+  ask(context, {
+    title: "New queue",
+    body: [field("Name", name), ...settings.elements],
+    verb: "Create",
+    async run({ write }) {
+      if (await findQueue(context, name.value)) throw new Error("This queue already exists.");
+      await write("/queue/new", { key: name.value, ...settings.read() });
+      return "Created.";
+    },
+  }, () => go(address("queues", { key: name.value })));
+}
+
+/** @param {Context} context @param {Queue} queue */
+export function editSettings(context, queue) {
+  const settings = settingsFields(queue);
+  ask(context, {
+    title: "Settings of the queue",
+    body: [paragraph(code(queue.key)), ...settings.elements],
+    verb: "Save",
+    async run({ write }) {
+      const create = isUpgrading(context) ? undefined : false;
+      await write("/queue/new", { key: queue.key, ...settings.read(), create });
+      return "Saved.";
+    },
+  });
+}
+
+/** @param {Context} context @param {string} key @param {boolean} paused */
+export function setPaused(context, key, paused) {
+  const verb = paused ? "Pause" : "Resume";
+  attempt(context, {
+    title: `${verb} the queue`,
+    body: [paragraph(code(key))],
+    verb,
+    async run({ write }) {
+      await write("/queue/new", { key, paused, create: false });
+      return paused ? "Paused. Consumers get no jobs until you resume it." : "Resumed.";
+    },
+  });
+}
+
+/** @param {Context} context @param {string} key */
+export function purgeQueue(context, key) {
+  ask(context, {
+    title: "Purge this queue?",
+    body: [paragraph("This removes all jobs of ", code(key),
+      ": ready, leased and delayed. The queue and its settings stay. It cannot be undone.")],
+    verb: "Purge",
+    destroys: true,
+    run: ({ write }) => write("/queue/purge", { key }).then(() => "Purged."),
+  });
+}
+
+/** @param {Context} context @param {string} key */
+export function deleteQueue(context, key) {
+  ask(context, {
+    title: "Delete this queue?",
+    body: [paragraph("This deletes ", code(key),
+      " with its jobs and settings. It cannot be undone.")],
+    verb: "Delete",
+    destroys: true,
+    run: ({ write }) => write("/queue/delete", { key }).then(() => "Deleted."),
+  }, () => go(address("queues")));
+}
+
+/** @param {Context} context @param {string} key */
+export function addJob(context, key) {
+  const [editor, delay] = [new Editor(), input()];
+  ask(context, {
+    title: "New job",
+    body: [paragraph(code(key)), ...editor.elements,
+      field("Delay", delay, "Such as 90s, 10m or 2h. Empty: it is ready at once.")],
+    verb: "Add",
+    run: ({ write }) =>
+      write("/queue/push", { key, ...editor.read(), delay: secondsIn(delay) }).then(() => "Added."),
+  });
+}
+
+/**
+ * The words that name some jobs.
+ * @param {Jobs} jobs
+ */
+function named({ key, ids, ready }) {
+  if (!ids) return [`the ${format.several(ready, "ready job")} of `, code(key)];
+  if (ids.length > NAMED_JOBS) return [`${format.count(ids.length)} chosen jobs of `, code(key)];
+  return [ids.length === 1 ? "the job " : "the jobs ", code(ids.join(", ")), " of ", code(key)];
+}
+
+/**
+ * Moves or removes jobs in as many steps as it takes, and says how many it found.
+ * @param {Tools} tools @param {"move" | "remove"} call @param {Jobs} jobs @param {string} done
+ * @param {string} [to]
+ */
+async function inSteps({ write, progress }, call, { key, ids, ready }, done, to) {
+  const wanted = ids ? ids.length : ready;
+  let total = 0;
+  for (let start = 0; start < wanted && total < wanted;) {
+    const jobs = ids?.slice(start, start + BATCH_JOBS);
+    const { moved, removed, more } = await write(`/queue/${call}`, { key, to, jobs });
+    total += moved ?? removed;
+    progress(`${format.count(total)} of ${format.count(wanted)}…`);
+    if (!more) start = ids ? start + BATCH_JOBS : wanted;
+  }
+  const missing = total < wanted ? ` ${format.count(wanted - total)} had left the queue.` : "";
+  return `${done} ${format.several(total, "job")}.${missing}`;
+}
+
+/** @param {Context} context @param {Jobs} jobs @param {() => void} [onDone] */
+export function retryJobs(context, jobs, onDone) {
+  (jobs.ids ? attempt : ask)(context, {
+    title: "Retry dead letters",
+    body: [paragraph("This returns ", ...named(jobs),
+      " to where each came from. The attempts start again.")],
+    verb: "Retry",
+    run: (tools) => inSteps(tools, "move", jobs, "Retried"),
+  }, onDone);
+}
+
+/** @param {Context} context @param {Jobs} jobs @param {() => void} [onDone] */
+export function moveJobs(context, jobs, onDone) {
+  const { key, state } = context.params;
+  const to = input(state === "dead" ? key : context.who.prefix, { required: "" });
+  ask(context, {
+    title: "Move to another queue",
+    body: [
+      paragraph("This moves ", ...named(jobs), ". The attempts start again."),
+      field("To the queue", to),
+    ],
+    verb: "Move",
+    run: (tools) => inSteps(tools, "move", jobs, "Moved", to.value),
+  }, onDone);
+}
+
+/** @param {Context} context @param {Jobs} jobs @param {() => void} [onDone] */
+export function removeJobs(context, jobs, onDone) {
+  ask(context, {
+    title: jobs.ids?.length === 1 ? "Remove this job?" : "Remove these jobs?",
+    body: [paragraph("This removes ", ...named(jobs), ". It cannot be undone.")],
+    verb: "Remove",
+    destroys: true,
+    run: (tools) => inSteps(tools, "remove", jobs, "Removed"),
+  }, onDone);
+}

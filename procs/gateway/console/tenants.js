@@ -1,0 +1,161 @@
+// tenants.js - the views of all tenants with their use, and of the limits and keys of one.
+
+import { createKey, identifyKey, keyColumns, shortScope } from "./api_keys.js";
+import { nullIfMissing } from "./client.js";
+import { ask } from "./dialog.js";
+import { badge, button, card, code, empty, html, link, muted, paragraph, table } from "./dom.js";
+import { bytesIn, countIn, field, input, isChanged, searchForm, typed } from "./fields.js";
+import * as format from "./format.js";
+import { List, PAGE_ROWS } from "./list.js";
+import { address, go } from "./route.js";
+import { percentUsed, RESOURCES, usageCard } from "./usage.js";
+import { Heading, Live, refresh } from "./view.js";
+
+/** @typedef {import("./view.js").Context} Context */
+/** @typedef {import("./api_keys.js").ApiKey} ApiKey */
+/** @typedef {import("./usage.js").Usage} Usage */
+
+/**
+ * A tenant has no name of its own, so it gets that of its oldest key.
+ * @typedef {{scope: string, name: string, keys: ApiKey[]}} Tenant
+ */
+
+const PAGE_KEYS = 1000;
+const NEARLY_FULL_PERCENT = 90;
+
+/**
+ * No call lists the scopes, so this reads all API keys.
+ * @param {Context} context
+ */
+async function allTenants({ client, signal }) {
+  /** @type {Map<string, Tenant>} */
+  const tenants = new Map();
+  let after;
+  do {
+    /** @type {{data: ApiKey[], next?: string}} */
+    const page = await client.json("/admin/api/list",
+      { query: { after, limit: PAGE_KEYS }, signal });
+    for (const key of page.data) {
+      const { scope, key_name, last_key_name } = key;
+      const name = key_name || last_key_name || scope;
+      const tenant = tenants.get(scope) ?? { scope, name, keys: [] };
+      if (key.id) tenant.keys.push(key);
+      tenants.set(scope, tenant);
+    }
+    after = page.next;
+  } while (after);
+  return tenants;
+}
+
+/** @param {Context} context @param {string} scope @returns {Promise<Usage?>} */
+const usageOf = ({ client, signal }, scope) =>
+  client.json("/limits", { query: { scope }, signal }).catch(nullIfMissing);
+
+/** @param {Context} context @param {Tenant & Usage} tenant */
+function editLimits(context, { scope, name, limits }) {
+  const fields = RESOURCES.map(({ field: id, title, print }) => {
+    const isSize = print === format.bytes;
+    const control = input(typed(limits[id], isSize ? format.BYTE_UNITS : {}));
+    return { id, title, control, read: isSize ? bytesIn : countIn };
+  });
+  ask(context, {
+    title: "Limits of the tenant",
+    body: [
+      paragraph(code(name), ". Sizes are such as 64KiB, 10MiB or 2GiB. Empty: no limit."),
+      html("div", { class: "columns" },
+        ...fields.map(({ title, control }) => field(title, control))),
+    ],
+    verb: "Save",
+    async run({ write }) {
+      const changed = fields.filter(({ control }) => isChanged(control))
+        .map(({ id, control, read }) => [id, read(control) ?? null]);
+      if (changed.length === 0) return "Nothing has changed.";
+      await write("/admin/limits", { scope, ...Object.fromEntries(changed) });
+      return "Saved.";
+    },
+  });
+}
+
+/** @param {Context} context @param {string} scope */
+function tenantView(context, scope) {
+  const heading = new Heading(`Tenant ${format.visible(shortScope(scope))}`,
+    [link(address("tenants"), "Tenants")]);
+  /** @type {(Tenant & Usage)?} */
+  let last = null;
+
+  async function load() {
+    const tenant = (await allTenants(context)).get(scope);
+    const usage = tenant && await usageOf(context, scope);
+    return (last = tenant && usage ? { ...tenant, ...usage } : null);
+  }
+
+  /** @param {(Tenant & Usage)?} tenant */
+  function draw(tenant) {
+    heading.offer(...(tenant ? [
+      button("New API key", () => createKey(context, scope), "primary"),
+      button("Set limits", () => last && editLimits(context, last)),
+      button("Refresh", () => refresh(context)),
+    ] : []));
+    if (!tenant) return [empty("This tenant does not exist.")];
+    const columns = keyColumns(context).filter(([title]) => title !== "Tenant");
+    return [
+      paragraph(code(tenant.name), muted(" has the scope ", code(scope))),
+      usageCard(tenant),
+      card("API keys", tenant.keys.length > 0
+        ? table(tenant.keys, columns, identifyKey)
+        : empty("No key opens this tenant. Its data stay until you delete them.")),
+    ];
+  }
+
+  return [heading.element, ...new Live(context, { load, draw, isCostly: () => true }).elements];
+}
+
+/** @param {Usage} usage @param {(typeof RESOURCES)[number]} resource */
+function useCell(usage, { field: id, print }) {
+  const [used, limit, percent] = [print(usage.use[id]), usage.limits[id], percentUsed(usage, id)];
+  if (percent === null) return used;
+  return html("span", {}, percent >= NEARLY_FULL_PERCENT ? badge(used, "bad") : used,
+    muted(` of ${print(limit)}`));
+}
+
+/** @type {import("./dom.js").Column<Tenant & Usage>[]} */
+const COLUMNS = [
+  ["Tenant", ({ scope, name }) => html("span", {},
+    link(address("tenants", { scope }), code(name)), " ", muted(code(shortScope(scope))))],
+  ["API keys", ({ keys }) => format.count(keys.length), "number"],
+];
+for (const resource of RESOURCES.filter(({ print }) => print === format.bytes)) {
+  COLUMNS.push([resource.title, (tenant) => useCell(tenant, resource), "number"]);
+}
+
+/** @param {Context} context */
+export function tenantsView(context) {
+  const { scope, name = "" } = context.params;
+  if (scope) return tenantView(context, scope);
+
+  /** @param {string | undefined} after */
+  async function load(after) {
+    const found = [...(await allTenants(context)).values()].filter((tenant) =>
+      [tenant.name, ...tenant.keys.map((key) => key.key_name)].some((one) => one.includes(name)));
+    const rest = found.slice(found.findIndex((tenant) => tenant.scope === after) + 1);
+    const rows = await Promise.all(rest.slice(0, PAGE_ROWS).map(async (tenant) => {
+      const usage = await usageOf(context, tenant.scope);
+      return usage ? [{ ...tenant, ...usage }] : [];
+    }));
+    const next = rest.length > PAGE_ROWS ? rest[PAGE_ROWS - 1].scope : undefined;
+    return { data: rows.flat(), next, isCostly: true };
+  }
+
+  const heading = new Heading("Tenants");
+  heading.offer(button("New tenant", () => createKey(context), "primary"),
+    button("Refresh", () => refresh(context)));
+  const list = new List(context, {
+    load,
+    identify: (tenant) => tenant.scope,
+    columns: () => COLUMNS,
+    nothing: name ? "No API key has this in its name." : "No tenants yet.",
+  });
+  const text = input(name);
+  const search = () => go(address("tenants", { name: text.value }));
+  return [heading.element, searchForm({ Name: text }, "Search", search), ...list.elements];
+}

@@ -1,0 +1,30 @@
+"""The console of a node of this release, while the others run an earlier one."""
+
+from contextlib import closing
+
+from harness.client import expect
+from harness.console import Console
+
+
+def test_below_level_3_it_offers_what_works_and_says_why(make_old, chromium):
+    upgrade = make_old(new=1, level=2)
+    token = upgrade.cluster.create_key("console")
+    with closing(upgrade.nodes[0].client(token)) as client:
+        for answer in (client.queue_new("q"), client.push("q", "old"), client.set("a/k", "1")):
+            expect(answer, 200)
+        console = Console(chromium, upgrade.nodes[0])
+        console.sign_in(token)
+        console.visit("values", prefix="a/")
+        console.wait_row(Key="k", Value="1")
+        assert "Delete all" not in console.buttons()
+        console.click("k")
+        console.click("Edit")
+        console.fill("Value", "2")
+        console.confirm("Save", "Saved.")
+        assert client.get("a/k").data == "2"
+
+    console.visit("queues", key="q")
+    console.wait_row(Job="–", Value="old", Age="–")
+    console.wait_text("The cluster is at level 2.", ".hint")
+    assert console.buttons() == ["New job", "Settings", "Delete"]
+    assert chromium.faults == []
