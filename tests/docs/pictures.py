@@ -17,17 +17,20 @@ from harness.cluster import Cluster
 from harness.console import PHONE, Console
 
 CHART_SECONDS = 60
+ERRORS = ["550 mailbox unavailable", "timed out after 30 s", "KeyError: 'address'"]
+CHECKOUT = '{"currency":"EUR","free_shipping_from":49.90,"methods":["card","invoice"]}'
 
 
-def fill_queues(shop):
-    for name, ready, leased, failed in (("invoices", 4, 1, 0), ("mail", 128, 6, 3)):
-        expect(shop.queue_new(name, lease=300, max_attempts=3, dead=f"{name}.dead"), 200)
-        for number in range(ready + leased + failed):
-            expect(shop.push(name, json.dumps({"order": number})), 200)
-        expect(shop.push(name, "reminder", delay=3600), 200)
-        for _ in range(3 * failed):
-            expect(shop.nack(name, shop.pop(name).json["id"]), 200)
-        expect(shop.pop(name, count=leased), 200)
+def fill(shop):
+    expect(shop.queue_new("mail", lease=300, max_attempts=3, dead="mail.dead"), 200)
+    for number in range(137):
+        expect(shop.push("mail", json.dumps({"order": 1042 + number, "kind": "receipt"})), 200)
+    expect(shop.push("mail", "reminder", delay=3600), 200)
+    for error in ERRORS:
+        for _ in range(3):
+            expect(shop.nack("mail", shop.pop("mail").json["id"], error=error), 200)
+    expect(shop.pop("mail", count=6), 200)
+    expect(shop.set("config/shop/checkout", CHECKOUT), 200)
 
 
 def keep_busy(clients):
@@ -46,7 +49,7 @@ def take_pictures(cluster, console):
     token = cluster.create_key("shop")
     clients = [node.client(token) for node in cluster.nodes]
     shop = clients[0]
-    fill_queues(shop)
+    fill(shop)
 
     console.use_screen((1200, 940))
     console.sign_in(cluster.settings.root_token())
@@ -55,10 +58,15 @@ def take_pictures(cluster, console):
 
     console.click("Sign out")
     console.sign_in(token)
-    console.use_screen((1200, 405), "dark")
-    console.go("Queues")
-    console.wait_row(Queue="mail")
+    console.use_screen((1200, 540), "dark")
+    console.visit("queues", key="mail", state="dead")
+    console.wait_column("Error", ERRORS)
     yield "queues"
+
+    console.use_screen((1200, 540))
+    console.visit("values", key="config/shop/checkout")
+    console.wait_text("currency")
+    yield "value"
 
     console.use_screen(PHONE)
     console.go("Events")
@@ -76,6 +84,7 @@ def main(folder):
         cluster.start().wait_voters()
         browser = stack.enter_context(contextlib.closing(Browser(os.devnull)))
         console = Console(browser, cluster.nodes[0])
+        console.page.call("Emulation.setScrollbarsHidden", {"hidden": True})
         for name in take_pictures(cluster, console):
             (folder / f"console-{name}.png").write_bytes(console.picture())
 
