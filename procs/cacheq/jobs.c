@@ -7,7 +7,7 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/state.h"
 
-/* Removes an item that was found. Only one that was handed out can be in "held". */
+/* Removes an item that was found. If it is neither ready nor in "held", its push has delayed it. */
 static int jobs_drop(struct cacheq *cacheq, const struct worker_turn *turn,
                      struct queue_view *queue, const struct queue_job *job)
 {
@@ -15,12 +15,10 @@ static int jobs_drop(struct cacheq *cacheq, const struct worker_turn *turn,
 
     if (job->state == QUEUE_READY)
         return items_drop(cacheq, turn, queue, &job->item);
-    if (job->item.hand == 0)
-        return queue_timers_drop_item(cacheq, turn->txn, queue, &job->item);
     int error = leased_get(cacheq, turn->txn, queue, job->item.number, &leased);
-    if (error != 0)
-        return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return leased_drop(cacheq, turn, queue, &leased);
+    if (error == E_NOT_FOUND)
+        return queue_timers_drop_item(cacheq, turn->txn, queue, &job->item);
+    return error != 0 ? error : leased_drop(cacheq, turn, queue, &leased);
 }
 
 /* ---- QUEUE_REMOVE ---------------------------------------------------------------------------- */

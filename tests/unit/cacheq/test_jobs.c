@@ -262,6 +262,15 @@ Test(jobs, a_move_of_large_items_takes_steps)
     cr_assert(move_jobs("q", "r", jobs, 5) == 1 && !last_more());
 }
 
+/* Gateways refuse an id with hand 0, but no entry of the log may end the worker. */
+Test(jobs, an_item_that_is_held_but_was_never_handed_out_can_be_removed)
+{
+    const struct job_id job = push_job("q", "item", 0);
+    cr_assert_eq(extend("q", (struct lease_id){job.queue, job.number, .hand = 0}, LEASE_MS), 0);
+    cr_assert_eq(remove_jobs("q", &job, 1), 1);
+    cr_assert_str_eq(lengths("q"), "0 0 0");
+}
+
 Test(jobs, a_command_takes_only_whole_ids_and_at_most_a_thousand)
 {
     static uint8_t bytes[(LIMIT_BATCH_ITEMS + 1) * 3];
