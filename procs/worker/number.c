@@ -1,9 +1,6 @@
 /* number.c - parses, formats and adds integers that are stored as text. */
 #include "procs/worker/number.h"
 
-#include <inttypes.h>
-#include <stdio.h>
-
 #include "base/error.h"
 
 static bool number_is_digit(char byte)
@@ -33,9 +30,11 @@ int number_parse(struct slice text, int64_t *out)
 
 struct slice number_format(int64_t number, char out[NUMBER_TEXT_BYTES])
 {
-    int len = snprintf(out, NUMBER_TEXT_BYTES, "%" PRId64, number);
-
-    return slice_of(out, (size_t)len);
+    if (number >= 0)
+        return decimal_format((uint64_t)number, out);
+    const size_t len = 1 + decimal_format(-(uint64_t)number, out).len;
+    out[NUMBER_TEXT_BYTES - len] = '-';
+    return slice_of(out + NUMBER_TEXT_BYTES - len, len);
 }
 
 int number_bump(int64_t current, int64_t delta, bool is_exact, int64_t *out)

@@ -9,13 +9,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/decimal.h"
 #include "base/slice.h"
 
-#define NUMBER_TEXT_BYTES 21 /* the longest number with its NUL */
+#define NUMBER_TEXT_BYTES DECIMAL_BYTES /* of the longest number, with its sign */
 
 /* Returns E_NOT_A_NUMBER, or E_OVERFLOW if the text looks like a number but does not fit. */
 int number_parse(struct slice text, int64_t *out);
 
+/* Returns the text, which is a part of `out` and has no NUL. */
 struct slice number_format(int64_t number, char out[NUMBER_TEXT_BYTES]);
 
 /* Calculates current + delta. A negative sum becomes 0, or with is_exact E_CONFLICT. Returns

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/decimal.h"
 #include "base/error.h"
 #include "base/memory.h"
 #include "base/version.h"
@@ -17,7 +18,6 @@
 #include "procs/gateway/request/write.h"
 #include "shm/metrics.h"
 
-#define METRICS_DIGITS 20         /* of the largest value */
 #define METRICS_QUOTAS_READ 20000 /* scopes of a map, with or without limits */
 #define METRICS_QUEUES 1000
 #define METRICS_QUEUES_OF_SCOPE 50
@@ -40,17 +40,15 @@ static void metrics_text_family(struct buf *out, const char *name, const char *t
 /* There may be thousands of lines, so this does without printf. */
 static void metrics_text_line(struct buf *out, const char *name, const char *labels, uint64_t value)
 {
-    char digits[METRICS_DIGITS + 1] = "", *digit = digits + METRICS_DIGITS;
+    char text[DECIMAL_BYTES];
+    const struct slice digits = decimal_format(value, text);
     uint8_t *line =
-        buf_reserve(out, strlen(name) + strlen(labels) + sizeof("insi_{} \n") + METRICS_DIGITS);
+        buf_reserve(out, strlen(name) + strlen(labels) + sizeof("insi_{} \n") + digits.len);
     CHECK(line != NULL);
-    do
-        *--digit = (char)('0' + value % 10);
-    while ((value /= 10) > 0);
     char *at = stpcpy(stpcpy((char *)line, "insi_"), name);
     if (*labels)
         at = stpcpy(stpcpy(stpcpy(at, "{"), labels), "}");
-    at = stpcpy(stpcpy(stpcpy(at, " "), digit), "\n");
+    at = stpcpy(mempcpy(stpcpy(at, " "), digits.data, digits.len), "\n");
     out->len += (size_t)(at - (char *)line);
 }
 

@@ -6,6 +6,7 @@
 #include <nghttp2/nghttp2.h>
 
 #include "base/check.h"
+#include "base/decimal.h"
 #include "base/limits.h"
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/h2o_private.h"
@@ -284,16 +285,10 @@ static nghttp2_nv http2_field(const h2o_iovec_t *name, h2o_iovec_t value)
                         NGHTTP2_NV_FLAG_NO_COPY_NAME | NGHTTP2_NV_FLAG_NO_COPY_VALUE};
 }
 
-/* snprintf would take 3 % of the time of a GET. */
 static h2o_iovec_t http2_digits(h2o_mem_pool_t *pool, uint64_t number)
 {
-    const size_t max_len = sizeof(H2O_UINT64_LONGEST_STR);
-    char *end = (char *)h2o_mem_alloc_pool(pool, max_len) + max_len, *first = end;
-    do {
-        *--first = (char)('0' + number % 10);
-        number /= 10;
-    } while (number > 0);
-    return h2o_iovec_init(first, (size_t)(end - first));
+    const struct slice digits = decimal_format(number, h2o_mem_alloc_pool(pool, DECIMAL_BYTES));
+    return h2o_iovec_init(digits.data, digits.len);
 }
 
 static void http2_answer_begin(struct http2_stream *stream)

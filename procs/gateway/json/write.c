@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/base64.h"
+#include "base/decimal.h"
 #include "base/hash.h"
 #include "base/utf8.h"
 #include "procs/gateway/json/scan.h"
@@ -179,14 +180,10 @@ void json_put_hex(struct buf *out, const char *name, const void *bytes, size_t l
     buf_append_byte(out, '"');
 }
 
-/* Nearly every answer has an index, so this does without printf. */
 void json_put_uint(struct buf *out, const char *name, uint64_t number)
 {
-    char digits[JSON_NUMBER_BYTES], *end = digits + sizeof(digits), *first = end;
-    do
-        *--first = (char)('0' + number % 10);
-    while ((number /= 10) > 0);
-    json_put_raw(out, name, slice_of(first, (size_t)(end - first)));
+    char digits[DECIMAL_BYTES];
+    json_put_raw(out, name, decimal_format(number, digits));
 }
 
 void json_put_counter(struct buf *out, int64_t number)
