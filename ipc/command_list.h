@@ -141,10 +141,11 @@
     X(QUEUE_NACK_ERROR,         89, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
         KEY, LEASES, DELAY_MS, REFUNDS, ERROR, LIMIT_BYTES)                                        \
     X(QUEUE_PURGE,              59, 3, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY)                 \
-    /* It may create a queue, but it also resumes one, which is how space becomes free. */         \
+    /* Resuming a queue is how space becomes free. limit_bytes bounds the queues it creates. */    \
     X(QUEUE_CONFIGURE,         124, 3, LIVE, CALL,  KEEPS, ASKS, YES,  STEP,                       \
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE, MUST_EXIST)                         \
-    X(QUEUE_MOVE,              125, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    /* No limit bounds it, and small items may take several times their space afterwards. */       \
+    X(QUEUE_MOVE,              125, 3, LIVE, CALL,  GROWS, FREE, NO,   STEP,                       \
         KEY, TO, JOBS, PREFIX)                                                                     \
     X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY, JOBS)           \
     /* Events                          scope runs   growth quota watch copies operands */          \
