@@ -212,9 +212,10 @@ static int applier_raise(struct applier *applier, uint32_t level, uint64_t stamp
         return E_VERSION;
     if (level <= applier->level)
         return 0;
+    const bool begins_jobs = applier->level < JOB_ID_LEVEL && level >= JOB_ID_LEVEL;
     applier->level = level;
     int error = map_meta_put(applier->map, applier->txn, applier_meta_level, level);
-    if (error == 0 && level >= JOB_ID_LEVEL)
+    if (error == 0 && begins_jobs)
         error = map_meta_put(applier->map, applier->txn, MAP_META_RAISED, stamp_ms);
     if (error != 0 || level < command_level(COMMAND_QUOTA_COUNT))
         return error;

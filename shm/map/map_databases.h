@@ -48,7 +48,7 @@ enum map_database {
 #define MAP_META_STATE_HASH "state_hash" /* a number */
 #define MAP_META_LINEAGE "lineage"       /* the id of the cluster whose log the state comes from */
 #define MAP_META_LEVEL "level"           /* the cluster's */
-#define MAP_META_RAISED "raised_ms"      /* the stamp of the last raise to level 3 or higher */
+#define MAP_META_RAISED "raised_ms"      /* the stamp of the raise that reached level 3 */
 #define MAP_META_CHANGES "changes"       /* not part of the state either */
 
 #endif
