@@ -42,6 +42,8 @@ def fields(path, name):
         return {"key": name, "exists": False}
     if path == "/delete/prefix":
         return {"prefix": name}
+    if path == "/queue/purge":
+        return {"key": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]
     values = {"value": "1", "new_value": "1", "delta": 1, "data": 1, "id": "1-1-1", "lease": 1}
