@@ -27,11 +27,11 @@ type KeyOptions struct {
 	ExpiresIn time.Duration // until the cluster revokes it
 }
 
-// An APIKey describes an API key. CreateKey sets only ID, Name and Token.
+// An APIKey describes an API key. CreateKey sets only ID, Name and Key.
 type APIKey struct {
 	ID         string    `json:"id"` // empty for a scope without keys
 	Name       string    `json:"key_name"`
-	Token      string    `json:"key"` // the secret; only CreateKey returns it
+	Key        string    `json:"key"` // the secret token; only CreateKey returns it
 	Scope      string    `json:"scope"`
 	Rights     []string  `json:"rights"`
 	Prefix     string    `json:"prefix"`
@@ -169,7 +169,7 @@ func (a Admin) Backup(ctx context.Context, w io.Writer) error {
 		return fmt.Errorf("insi: the backup is incomplete: %w", err)
 	}
 	if !bytes.Equal(sum.Sum(nil), end.Bytes()) {
-		return fmt.Errorf("%w: the backup does not match its checksum", ErrUnexpected)
+		return fmt.Errorf("%w: the backup does not match its checksum", ErrBadResponse)
 	}
 	return nil
 }

@@ -21,8 +21,8 @@ type Blobs struct{ client *Client }
 // Blobs returns the blobs.
 func (c *Client) Blobs() Blobs { return Blobs{c} }
 
-// A Blob describes one version of a blob.
-type Blob struct {
+// A BlobInfo describes one version of a blob.
+type BlobInfo struct {
 	Key                string `json:"key"`
 	Size               int64  `json:"bytes"`
 	ContentType        string `json:"content_type"`
@@ -89,7 +89,7 @@ func (b Blobs) Put(ctx context.Context, key string, content io.Reader, options P
 
 // Get opens a blob, or returns [ErrNotFound]. ctx also bounds the reads. Close the reader.
 func (b Blobs) Get(ctx context.Context, key string) (*BlobReader, error) {
-	r := &BlobReader{Blob: Blob{Key: key}, client: b.client, ctx: ctx}
+	r := &BlobReader{BlobInfo: BlobInfo{Key: key}, client: b.client, ctx: ctx}
 	if err := r.open(); err != nil {
 		return nil, err
 	}
@@ -103,14 +103,14 @@ func (b Blobs) URL(key, token string) string {
 }
 
 // Stat describes a blob, or returns [ErrNotFound].
-func (b Blobs) Stat(ctx context.Context, key string) (Blob, error) {
+func (b Blobs) Stat(ctx context.Context, key string) (BlobInfo, error) {
 	// The 404 of a HEAD would not tell a missing blob from a wrong endpoint.
-	var page struct{ Data []Blob }
+	var page struct{ Data []BlobInfo }
 	if err := b.client.get(ctx, "/blobs", url.Values{"prefix": {key}, "limit": {"1"}}, &page); err != nil {
-		return Blob{}, err
+		return BlobInfo{}, err
 	}
 	if len(page.Data) == 0 || page.Data[0].Key != key {
-		return Blob{}, fmt.Errorf("%w: the blob %q does not exist", ErrNotFound, key)
+		return BlobInfo{}, fmt.Errorf("%w: the blob %q does not exist", ErrNotFound, key)
 	}
 	return page.Data[0], nil
 }
@@ -130,8 +130,8 @@ func (b Blobs) delete(ctx context.Context, key string, header http.Header) error
 }
 
 // List yields the blobs whose keys begin with prefix, as [Client.List] does.
-func (b Blobs) List(ctx context.Context, prefix string) iter.Seq2[Blob, error] {
-	return pages[Blob](ctx, b.client, "/blobs", url.Values{"prefix": {prefix}}, 0)
+func (b Blobs) List(ctx context.Context, prefix string) iter.Seq2[BlobInfo, error] {
+	return pages[BlobInfo](ctx, b.client, "/blobs", url.Values{"prefix": {prefix}}, 0)
 }
 
 // blobPath escapes slashes and dots, so that no proxy turns a/../b into b.
@@ -145,7 +145,7 @@ func etag(index uint64) string { return `"` + strconv.FormatUint(index, 10) + `"
 // node. If the blob was replaced or deleted by then, it returns [ErrPreconditionFailed] or
 // [ErrNotFound].
 type BlobReader struct {
-	Blob
+	BlobInfo
 	client   *Client
 	ctx      context.Context
 	resp     *response
@@ -161,11 +161,11 @@ func (r *BlobReader) open() error {
 	return r.client.send(r.ctx, req, func(resp *response) error {
 		index, err := strconv.ParseUint(strings.Trim(resp.Header.Get("ETag"), `"`), 10, 64)
 		if r.Index == 0 && err == nil && resp.ContentLength >= 0 {
-			r.Blob = Blob{r.Key, resp.ContentLength, resp.Header.Get("Content-Type"),
+			r.BlobInfo = BlobInfo{r.Key, resp.ContentLength, resp.Header.Get("Content-Type"),
 				resp.Header.Get("Content-Disposition"), resp.Header.Get("Cache-Control"), index}
 		} else if err != nil || index != r.Index || resp.ContentLength != r.Size-r.offset {
 			resp.Body.Close()
-			return fmt.Errorf("%w: the response lacks the blob's ETag or length", ErrUnexpected)
+			return fmt.Errorf("%w: the response lacks the blob's ETag or length", ErrBadResponse)
 		}
 		r.resp = resp
 		return nil

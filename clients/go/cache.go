@@ -21,19 +21,19 @@ func (c Cache) Get(ctx context.Context, key string) (Entry, error) {
 }
 
 // Set writes an entry.
-func (c Cache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) error {
-	return c.client.post(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl), nil)
+func (c Cache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) (index uint64, err error) {
+	return c.client.write(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl))
 }
 
 // Create writes an entry, or returns [ErrConflict] if it exists.
-func (c Cache) Create(ctx context.Context, key string, value []byte, ttl time.Duration) error {
-	return c.client.post(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl), nil)
+func (c Cache) Create(ctx context.Context, key string, value []byte, ttl time.Duration) (index uint64, err error) {
+	return c.client.write(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl))
 }
 
 // CAS replaces the value old, or returns [ErrConflict] if the entry does not have it.
-func (c Cache) CAS(ctx context.Context, key string, old, value []byte, ttl time.Duration) error {
+func (c Cache) CAS(ctx context.Context, key string, old, value []byte, ttl time.Duration) (index uint64, err error) {
 	body := fields{"key": key, "old_value": old, "new_value": value}
-	return c.client.post(ctx, "/cache/cas", body.with("ttl", ttl), nil)
+	return c.client.write(ctx, "/cache/cas", body.with("ttl", ttl))
 }
 
 // Touch gives an entry a new time to live, or returns [ErrNotFound].
@@ -49,8 +49,8 @@ func (c Cache) Add(ctx context.Context, key string, amount int64, ttl time.Durat
 }
 
 // Delete removes an entry. It need not exist.
-func (c Cache) Delete(ctx context.Context, key string) error {
-	return c.client.post(ctx, "/cache/delete", fields{"key": key}, nil)
+func (c Cache) Delete(ctx context.Context, key string) (index uint64, err error) {
+	return c.client.write(ctx, "/cache/delete", fields{"key": key})
 }
 
 // GetMany reads entries at one moment, as [Client.GetMany] does.
@@ -65,7 +65,12 @@ func (c Cache) List(ctx context.Context, prefix string, options ListOptions) ite
 
 // DeletePrefix removes the entries whose keys begin with prefix, as [Client.DeletePrefix] does.
 func (c Cache) DeletePrefix(ctx context.Context, prefix string) (int, error) {
-	return c.client.deletePrefix(ctx, OfCache, prefix)
+	return c.client.deleteKeys(ctx, OfCache, fields{"prefix": prefix})
+}
+
+// DeleteAll is DeletePrefix for all entries.
+func (c Cache) DeleteAll(ctx context.Context) (int, error) {
+	return c.client.deleteKeys(ctx, OfCache, fields{"prefix": "", "all": true})
 }
 
 func (c Cache) bump(ctx context.Context, key string, amount int64, ttl time.Duration) (int64, time.Duration, error) {
@@ -78,8 +83,8 @@ func (c Cache) bump(ctx context.Context, key string, amount int64, ttl time.Dura
 	return sum, time.Duration(result.TTL), err
 }
 
-// A Rate is the decision of [Client.RateLimit].
-type Rate struct {
+// A RateLimit is the decision of [Client.RateLimit].
+type RateLimit struct {
 	Allowed    bool
 	Remaining  int64         // requests that this window still allows
 	RetryAfter time.Duration // until the window ends; 0 if the request is allowed
@@ -87,15 +92,15 @@ type Rate struct {
 
 // RateLimit counts one request in the cache entry key, and allows limit of them in each window. A
 // window begins with its first request, and lasts for per.
-func (c *Client) RateLimit(ctx context.Context, key string, limit int64, per time.Duration) (Rate, error) {
+func (c *Client) RateLimit(ctx context.Context, key string, limit int64, per time.Duration) (RateLimit, error) {
 	if per <= 0 {
-		return Rate{}, fmt.Errorf("%w: the window of a rate limit must be above 0", ErrBadRequest)
+		return RateLimit{}, fmt.Errorf("%w: the window of a rate limit must be above 0", ErrBadRequest)
 	}
 	count, left, err := c.Cache().bump(ctx, key, 1, per)
 	if err != nil || count > limit {
-		return Rate{RetryAfter: left}, err
+		return RateLimit{RetryAfter: left}, err
 	}
-	return Rate{Allowed: true, Remaining: limit - count}, nil
+	return RateLimit{Allowed: true, Remaining: limit - count}, nil
 }
 
 // A Registration is a cache entry that exists while the program lives.
@@ -125,7 +130,8 @@ func (c *Client) Register(ctx context.Context, key string, value []byte, ttl tim
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), max(ttl, time.Second))
 		defer cancel()
-		return c.Cache().Delete(ctx, key)
+		_, err := c.Cache().Delete(ctx, key)
+		return err
 	})
 	if err != nil {
 		return nil, err

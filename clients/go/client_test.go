@@ -130,7 +130,7 @@ func TestAdmin(t *testing.T) {
 	limits, _, err := admin.Limits(ctx, key.ID)
 	wantErr(t, err)
 	want(t, [2]int64{limits["value_bytes"], limits["blob_bytes"]}, [2]int64{0, insi.Unlimited})
-	limits, _, err = connect(t, insi.WithToken(key.Token)).Admin().Limits(ctx, "")
+	limits, _, err = connect(t, insi.WithToken(key.Key)).Admin().Limits(ctx, "")
 	wantErr(t, err)
 	want(t, limits["value_bytes"], 0)
 	for listed, err := range admin.ListKeys(ctx) {
@@ -212,7 +212,7 @@ func TestContextBoundsOnlyTheWaitForALock(t *testing.T) {
 }
 
 func TestCloseLeavesNothingBehind(t *testing.T) {
-	token := insi.WithToken(newKey().Token)
+	token := insi.WithToken(newKey().Key)
 	ctx, other := t.Context(), connect(t, token)
 	must(other.Queue("q").Push(ctx, nil))
 	before := runtime.NumGoroutine()

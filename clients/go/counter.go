@@ -79,5 +79,10 @@ func (c Counters) List(ctx context.Context, prefix string, options ListOptions) 
 
 // DeletePrefix removes the counters whose keys begin with prefix, as [Client.DeletePrefix] does.
 func (c Counters) DeletePrefix(ctx context.Context, prefix string) (int, error) {
-	return c.client.deletePrefix(ctx, OfCounters, prefix)
+	return c.client.deleteKeys(ctx, OfCounters, fields{"prefix": prefix})
+}
+
+// DeleteAll is DeletePrefix for all counters.
+func (c Counters) DeleteAll(ctx context.Context) (int, error) {
+	return c.client.deleteKeys(ctx, OfCounters, fields{"prefix": "", "all": true})
 }

@@ -19,16 +19,25 @@ func (c Code) Error() string {
 	return "insi: " + strings.ToLower(strings.ReplaceAll(string(c), "_", " "))
 }
 
-// Is makes [ErrInsufficient] match [ErrConflict], too.
-func (c Code) Is(target error) bool { return c == ErrInsufficient && target == ErrConflict }
+// Is makes [ErrInsufficient] match [ErrConflict], too, and the codes for an argument that is too
+// long or too large match [ErrBadRequest].
+func (c Code) Is(target error) bool {
+	switch c {
+	case ErrInsufficient:
+		return target == ErrConflict
+	case ErrKeyTooLong, ErrValueTooLarge, ErrTTLTooLong, ErrBatchTooLarge:
+		return target == ErrBadRequest
+	}
+	return false
+}
 
 // These codes come from the library.
 const (
 	ErrUnavailable    Code = "UNAVAILABLE"     // the call gave up, and has written nothing
 	ErrOutcomeUnknown Code = "OUTCOME_UNKNOWN" // the call gave up, and its write may happen or not
 	ErrInsufficient   Code = "INSUFFICIENT"    // a counter has less than Take asked for; also an ErrConflict
-	ErrNoSuchCall     Code = "NO_SUCH_CALL"    // the endpoint is wrong, or the node is too old
-	ErrUnexpected     Code = "UNEXPECTED"      // the response is not one of an INSI node
+	ErrNoSuchCall     Code = "NO_SUCH_CALL"    // the endpoints are wrong, or their nodes are too old
+	ErrBadResponse    Code = "BAD_RESPONSE"    // the response is not one of an INSI node
 	ErrClosed         Code = "CLOSED"          // the client was closed
 )
 
@@ -107,7 +116,7 @@ func readRefusal(resp *http.Response, path string) (*Error, error) {
 	}
 	e := &Error{Call: -1}
 	if json.Unmarshal(body, e) != nil || e.Code == "" {
-		e = &Error{Call: -1, Code: ErrUnexpected, Message: resp.Status + " from " + resp.Request.Host}
+		e = &Error{Call: -1, Code: ErrBadResponse, Message: resp.Status + " from " + resp.Request.Host}
 	}
 	// Nodes before 0.4.0 give no reason.
 	if e.Code == ErrNotFound && (e.Reason == "path" || e.Message == "no such path") {
@@ -126,14 +135,14 @@ func (e *Error) isTemporary() bool {
 // mayHaveWritten reports whether the request may have been applied despite the error. A proxy that
 // has lost the response sends a 5xx of its own.
 func (e *Error) mayHaveWritten() bool {
-	return e.Code == ErrOutcomeUnknown || e.Code == ErrUnexpected && e.Status >= 500
+	return e.Code == ErrOutcomeUnknown || e.Code == ErrBadResponse && e.Status >= 500
 }
 
 // isVerdict reports whether an earlier attempt must have had the same result. Other refusals come
 // from a node that has not looked at the idempotency key.
 func (e *Error) isVerdict() bool {
 	switch e.Code {
-	case ErrAuthenticationFailed, ErrForbidden, ErrNoSuchCall, ErrUnexpected:
+	case ErrAuthenticationFailed, ErrForbidden, ErrNoSuchCall, ErrBadResponse:
 		return false
 	}
 	return e.Status < 500

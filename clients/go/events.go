@@ -10,11 +10,11 @@ import (
 
 // An Event is an event of a topic, or a gap.
 type Event struct {
-	Topic  string          `json:"topic"`
-	Data   json.RawMessage `json:"data"`
-	Index  uint64          `json:"index"` // the events of one transaction share it
-	Time   time.Time       `json:"emitted_at"`
-	Cursor string          `json:"-"` // Subscribe resumes after this event with it
+	Topic     string          `json:"topic"`
+	Data      json.RawMessage `json:"data"`
+	Index     uint64          `json:"index"` // the events of one transaction share it
+	EmittedAt time.Time       `json:"emitted_at"`
+	Cursor    string          `json:"-"` // Subscribe resumes after this event with it
 	// Gap is not nil if events may be missing at this place. Then only Cursor is set, too.
 	Gap *Gap `json:"gap"`
 

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	os.Setenv("SSL_CERT_FILE", caFile)
 	root = must(insi.Connect(insi.WithToken(os.Getenv("INSI_TEST_ROOT"))))
 	defer root.Close()
-	os.Setenv("INSI_API_KEY", newKey().Token)
+	os.Setenv("INSI_API_KEY", newKey().Key)
 	m.Run()
 }
 
@@ -45,7 +45,7 @@ func newKey() insi.APIKey {
 
 // connect returns a client with an empty scope.
 func connect(t *testing.T, options ...insi.Option) *insi.Client {
-	db := must(insi.Connect(append([]insi.Option{insi.WithCA(caFile), insi.WithToken(newKey().Token)}, options...)...))
+	db := must(insi.Connect(append([]insi.Option{insi.WithCA(caFile), insi.WithToken(newKey().Key)}, options...)...))
 	t.Cleanup(func() { db.Close() })
 	return db
 }

@@ -73,6 +73,7 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	deadline, patience := time.Now().Add(c.timeout), c.patienceFor(ctx, r)
 	var last error
 	unknown := false // an attempt may have written
+	tried := map[uint64]bool{}
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
 		node, began := c.moves.Load(), time.Now()
 		delivered, err := c.attempt(ctx, r, node, r.wait+min(patience, deadline.Sub(began)), accept)
@@ -84,7 +85,10 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		}
 		unknown = unknown || delivered && r.effect != reads
 		refusal, isRefusal := err.(*Error)
-		if isRefusal && (!refusal.isTemporary() || refusal.Code == r.final) {
+		tried[node%uint64(len(c.endpoints))] = true
+		// Another node may have a later release.
+		asksNext := isRefusal && refusal.Code == ErrNoSuchCall && len(tried) < len(c.endpoints)
+		if isRefusal && !asksNext && (!refusal.isTemporary() || refusal.Code == r.final) {
 			if unknown && !refusal.isVerdict() {
 				return giveUp(true, nil, err)
 			}

@@ -96,7 +96,7 @@ func TestBrokenUploadStartsAgainOnlyIfItCanSeek(t *testing.T) {
 func TestDamagedBackupIsAnError(t *testing.T) {
 	t.Parallel()
 	db := fakeNode(t, func(_ int32, w http.ResponseWriter, _ *http.Request) { w.Write(make([]byte, 100)) })
-	wantErr(t, db.Admin().Backup(t.Context(), io.Discard), insi.ErrUnexpected)
+	wantErr(t, db.Admin().Backup(t.Context(), io.Discard), insi.ErrBadResponse)
 }
 
 func TestUnknownCAIsNamed(t *testing.T) {

@@ -1,6 +1,7 @@
 package insi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,7 +31,7 @@ type txCall struct {
 // Tx begins a transaction.
 func (c *Client) Tx() *Tx { return &Tx{client: c} }
 
-// Get reads a value; see [Result.Entry].
+// Get reads a value; see [Commit.Entry].
 func (tx *Tx) Get(key string) *Tx { return tx.add("/get", fields{"key": key}) }
 
 // Set writes a value.
@@ -62,10 +63,10 @@ func (tx *Tx) DeletePrefix(prefix string) *Tx {
 	return tx.add("/delete/prefix", fields{"prefix": prefix})
 }
 
-// CounterGet reads a counter; see [Result.Count].
+// CounterGet reads a counter; see [Commit.Count].
 func (tx *Tx) CounterGet(key string) *Tx { return tx.add("/atomic/get", fields{"key": key}) }
 
-// Add adds an amount to a counter; see [Result.Count].
+// Add adds an amount to a counter; see [Commit.Count].
 func (tx *Tx) Add(key string, amount int64) *Tx {
 	return tx.add("/atomic/add", fields{"key": key, "delta": amount})
 }
@@ -173,30 +174,30 @@ func (tx *Tx) Call(path string, body any) *Tx {
 
 // Commit applies the calls. If one is refused, nothing happens, and the [*Error] names that call.
 // For the Tx of a [Job], the last call is the job's ack.
-func (tx *Tx) Commit(ctx context.Context) (Result, error) {
+func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.job != nil {
 		whole := *tx
 		whole.job = nil
 		return whole.Ack(tx.job).Commit(ctx)
 	}
-	if tx.err != nil || len(tx.calls) == 0 {
-		return Result{}, tx.err
+	if tx.err != nil {
+		return Commit{}, tx.err
 	}
 	body := []byte(`{"do":[`)
 	for _, call := range tx.calls {
 		if call.pushed != nil {
 			if err := call.pushed.prepare(ctx); err != nil {
-				return Result{}, err
+				return Commit{}, err
 			}
 		}
 		body = append(append(body, call.body...), ',')
 	}
-	body = append(body[:len(body)-1], "]}"...)
+	body = append(bytes.TrimSuffix(body, []byte(",")), "]}"...)
 
 	for created := 0; ; created++ {
 		r := newPost("/transaction", body) // with a new key: the old one has its refusal
 		r.isStrict = true
-		result := Result{calls: tx.calls}
+		result := Commit{calls: tx.calls}
 		_, err := tx.client.do(ctx, r, &result)
 		if err == nil {
 			for _, call := range tx.calls {
@@ -208,18 +209,18 @@ func (tx *Tx) Commit(ctx context.Context) (Result, error) {
 		}
 		refusal, ok := err.(*Error)
 		if !ok || refusal.Call < 0 || refusal.Call >= len(tx.calls) {
-			return Result{}, err
+			return Commit{}, err
 		}
 		call := tx.calls[refusal.Call]
 		refusal.Path = call.path
 		if call.isTake {
-			return Result{}, asInsufficient(err)
+			return Commit{}, asInsufficient(err)
 		}
 		if refusal.Code != ErrQueueNotFound || call.pushed == nil || created > len(tx.calls) {
-			return Result{}, err
+			return Commit{}, err
 		}
 		if err := call.pushed.create(ctx); err != nil {
-			return Result{}, err
+			return Commit{}, err
 		}
 	}
 }
@@ -253,15 +254,15 @@ func asInsufficient(err error) error {
 	return err
 }
 
-// A Result is what a transaction has returned. Its calls are counted from 0.
-type Result struct {
+// A Commit is what a transaction has returned. Its calls are counted from 0.
+type Commit struct {
 	Index   uint64            `json:"index"`
 	Results []json.RawMessage `json:"results"` // the response of each call, as in the HTTP API
 	calls   []txCall
 }
 
 // Entry returns what the [Tx.Get] at this place has read, as [Client.Get] does.
-func (r Result) Entry(call int) (Entry, error) {
+func (r Commit) Entry(call int) (Entry, error) {
 	it := item{Key: r.calls[call].key}
 	if err := unmarshal(r.Results[call], &it); err != nil {
 		return Entry{}, err
@@ -274,7 +275,7 @@ func (r Result) Entry(call int) (Entry, error) {
 }
 
 // Count returns the counter after the [Tx.Add], [Tx.Take] or [Tx.CounterGet] at this place.
-func (r Result) Count(call int) (int64, error) {
+func (r Commit) Count(call int) (int64, error) {
 	var it *item
 	if err := unmarshal(r.Results[call], &it); err != nil || it == nil { // a missing counter is null
 		return 0, err
@@ -283,7 +284,7 @@ func (r Result) Count(call int) (int64, error) {
 }
 
 // JobID returns the id of the job that the push at this place has added, as [Queue.Push] does.
-func (r Result) JobID(call int) (string, error) {
+func (r Commit) JobID(call int) (string, error) {
 	var pushed struct{ Job string }
 	err := unmarshal(r.Results[call], &pushed)
 	return pushed.Job, err

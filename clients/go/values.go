@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// A Space is a kind of keys. The same key may exist in each.
-type Space string
+// A Kind tells values, cache entries and counters apart. The same key may exist in each.
+type Kind string
 
-// These are the spaces that can be watched.
+// These are the kinds of keys.
 const (
-	OfValues   Space = ""
-	OfCache    Space = "cache"
-	OfCounters Space = "atomics"
+	OfValues   Kind = ""
+	OfCache    Kind = "cache"
+	OfCounters Kind = "atomics"
 )
 
 // An Entry is a key with its value, as it was read.
@@ -27,7 +27,7 @@ type Entry struct {
 	Value []byte        // nil exactly if the key does not exist
 	Index uint64        // of the last write; 0 for a cache entry, and in a mirror
 	TTL   time.Duration // what a cache entry has left
-	of    Space
+	of    Kind
 }
 
 // Text returns the value as a string.
@@ -89,7 +89,12 @@ func (c *Client) List(ctx context.Context, prefix string, options ListOptions) i
 // DeletePrefix removes the values whose keys begin with prefix, which must not be empty. It takes
 // several writes for many keys, and returns how many it has removed, even with an error.
 func (c *Client) DeletePrefix(ctx context.Context, prefix string) (int, error) {
-	return c.deletePrefix(ctx, OfValues, prefix)
+	return c.deleteKeys(ctx, OfValues, fields{"prefix": prefix})
+}
+
+// DeleteAll is DeletePrefix for all values. The cache, counters and everything else stay.
+func (c *Client) DeleteAll(ctx context.Context) (int, error) {
+	return c.deleteKeys(ctx, OfValues, fields{"prefix": "", "all": true})
 }
 
 // Update replaces a value with what change makes of it, and returns the new entry. If another
@@ -116,7 +121,7 @@ func (c *Client) Update(ctx context.Context, key string, change func(Entry) ([]b
 	}
 }
 
-func (c *Client) getEntry(ctx context.Context, path string, of Space, key string) (Entry, error) {
+func (c *Client) getEntry(ctx context.Context, path string, of Kind, key string) (Entry, error) {
 	it := item{Key: key}
 	if err := c.get(ctx, path, url.Values{"key": {key}}, &it); err != nil {
 		return Entry{Key: key, of: of}, err
@@ -124,7 +129,7 @@ func (c *Client) getEntry(ctx context.Context, path string, of Space, key string
 	return it.entry(of)
 }
 
-func (c *Client) getMany(ctx context.Context, of Space, keys []string) ([]Entry, error) {
+func (c *Client) getMany(ctx context.Context, of Kind, keys []string) ([]Entry, error) {
 	if len(keys) == 0 {
 		return nil, nil
 	}
@@ -138,7 +143,7 @@ func (c *Client) getMany(ctx context.Context, of Space, keys []string) ([]Entry,
 		return nil, err
 	}
 	if len(result.Data) != len(keys) {
-		return nil, fmt.Errorf("%w: %d entries for %d keys", ErrUnexpected, len(result.Data), len(keys))
+		return nil, fmt.Errorf("%w: %d entries for %d keys", ErrBadResponse, len(result.Data), len(keys))
 	}
 	entries := make([]Entry, len(keys))
 	for i, it := range result.Data {
@@ -150,7 +155,7 @@ func (c *Client) getMany(ctx context.Context, of Space, keys []string) ([]Entry,
 	return entries, nil
 }
 
-func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix string, options ListOptions) iter.Seq2[Entry, error] {
+func (c *Client) listEntries(ctx context.Context, path string, of Kind, prefix string, options ListOptions) iter.Seq2[Entry, error] {
 	query := url.Values{"prefix": {prefix}, "values": {"true"}, "details": {"true"}}
 	if options.Start != "" || options.End != "" || options.Reverse {
 		query.Set("from", options.Start)
@@ -161,7 +166,7 @@ func (c *Client) listEntries(ctx context.Context, path string, of Space, prefix 
 	return convert(items, func(it item) (Entry, error) { return it.entry(of) })
 }
 
-func (c *Client) deletePrefix(ctx context.Context, of Space, prefix string) (int, error) {
-	body := fields{"prefix": prefix}.with("of", string(of))
+func (c *Client) deleteKeys(ctx context.Context, of Kind, body fields) (int, error) {
+	body = body.with("of", string(of))
 	return c.postInSteps(ctx, "/delete/prefix", body, func(_ int, more bool) bool { return more })
 }

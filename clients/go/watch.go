@@ -12,7 +12,7 @@ import (
 
 // WatchOptions are the options of [Client.Watch].
 type WatchOptions struct {
-	Of    Space
+	Of    Kind
 	Exact bool   // watch one key instead of a prefix
 	After uint64 // resume after this index; with 0, the state comes first
 }
@@ -73,7 +73,7 @@ func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions)
 // A Mirror is a local copy of the keys below a prefix that stays current. It always shows a state
 // that the database has had; during an outage, that is the last one. It is safe for concurrent use.
 type Mirror struct {
-	of   Space
+	of   Kind
 	stop func() error
 
 	mu      sync.RWMutex
@@ -99,7 +99,7 @@ func (c Counters) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
 	return c.client.mirror(ctx, prefix, OfCounters)
 }
 
-func (c *Client) mirror(ctx context.Context, prefix string, of Space) (_ *Mirror, err error) {
+func (c *Client) mirror(ctx context.Context, prefix string, of Kind) (_ *Mirror, err error) {
 	m := &Mirror{of: of, changed: make(chan struct{})}
 	loaded := m.changed
 	m.stop, err = c.background.start(func(open context.Context) error {

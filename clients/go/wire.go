@@ -87,7 +87,7 @@ func marshal(value any) ([]byte, error) {
 
 func unmarshal(data []byte, result any) error {
 	if err := json.Unmarshal(data, result); err != nil {
-		return fmt.Errorf("%w: cannot decode the response: %w", ErrUnexpected, err)
+		return fmt.Errorf("%w: cannot decode the response: %w", ErrBadResponse, err)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (it *item) text() (text string, exists bool) {
 	return text, exists
 }
 
-func (it *item) entry(of Space) (Entry, error) {
+func (it *item) entry(of Kind) (Entry, error) {
 	e := Entry{Key: it.Key, Index: it.Index, TTL: time.Duration(it.TTL), of: of}
 	var err error
 	if text, exists := it.text(); it.Encoding == "base64" {

@@ -1,6 +1,6 @@
-import { OutcomeUnknown, Unavailable, UnexpectedResponse } from "./errors.js";
+import { BadResponse, OutcomeUnknown, Unavailable } from "./errors.js";
 import { Exchange } from "./exchange.js";
-import { isTransient } from "./failures.js";
+import { ifMissing, isTransient } from "./failures.js";
 import { withQuery, type CallOptions, type Policy, type Transport } from "./transport.js";
 import { base64, bytesOf, isBytes, type Value } from "./value.js";
 
@@ -184,7 +184,7 @@ export class Blobs {
       throw new RangeError("offset must be an integer of at least 0, and length of at least 1");
     }
     const opening = download(this.#transport, pathOf(key), { signal }, offset, length);
-    const opened = await this.#transport.orMissing(opening, options);
+    const opened = await opening.catch(ifMissing);
     if (!opened) return undefined;
     const { headers, body } = opened;
     return {
@@ -247,7 +247,7 @@ export async function download(
     });
     if (!headers.range || response.status === 206) return response;
     exchange.close();
-    throw new UnexpectedResponse("a proxy has ignored the range of a download");
+    throw new BadResponse("a proxy has ignored the range of a download");
   }
   const { headers } = await open(0);
   const etag = headers.get("etag");

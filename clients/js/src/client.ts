@@ -11,10 +11,10 @@ import type { RateLimit, RateLimitOptions, RegisterOptions, Registration } from 
 import { settingsOf, type ConnectOptions } from "./settings.js";
 import type { Stream, StreamOptions } from "./stream.js";
 import { backoff, sleep } from "./time.js";
-import { Transaction } from "./transaction.js";
+import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { encode, Entry, eventFields, type Value } from "./value.js";
-import { Mirror, watch, type MirrorOptions, type Update, type WatchOptions } from "./watch.js";
+import { Mirror, watch, type Batch, type MirrorOptions, type WatchOptions } from "./watch.js";
 
 /** The server refuses a longer `wait`. */
 const LONGEST_WAIT = 60;
@@ -45,10 +45,10 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     this.admin = new Admin(context.transport);
   }
 
-  /** Adds to the end of a value, which need not exist. Resolves to its new length in bytes. */
+  /** Adds to the end of a value, which need not exist. */
   async append(key: string, value: Value, options?: CallOptions): Promise<number> {
     const fields = { key, ...encode({ value }) };
-    return (await this.#transport.write<{ length: number }>("/append", fields, options)).length;
+    return (await this.#transport.write("/append", fields, options)).index;
   }
 
   /** Replaces a value by what `change` makes of it. Calls it again if somebody else was faster. */
@@ -93,8 +93,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
     return this.#transport.pages("/lock/list", { prefix }, options);
   }
 
-  tx(): Transaction {
-    return new Transaction(this.#transport);
+  tx(): Tx {
+    return new Tx(this.#transport);
   }
 
   /** Publishes a Uint8Array, or anything that JSON can hold. Resolves to the event's index. */
@@ -108,7 +108,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
   }
 
   /** The keys with a prefix, and then every change of them. */
-  watch(prefix: string, options: WatchOptions = {}): Stream<Update> {
+  watch(prefix: string, options: WatchOptions = {}): Stream<Batch> {
     return watch(this.#transport, prefix, options);
   }
 

@@ -33,7 +33,9 @@ export class Unavailable extends InsiError {}
 /** The client has given up, and the write may or may not have happened. */
 export class OutcomeUnknown extends InsiError {}
 /** A response did not come from an INSI server. Check the endpoint. */
-export class UnexpectedResponse extends InsiError {}
+export class BadResponse extends InsiError {}
+/** No endpoint has the path: they are wrong, or their nodes are too old for the call. */
+export class NoSuchCall extends InsiError {}
 /** The client was closed. */
 export class Closed extends InsiError {}
 /** A condition is not met, or somebody else holds the lock. */
@@ -45,11 +47,11 @@ export class Insufficient extends Conflict {}
 export class ApiKeyNotFound extends InsiError {}
 export class AuthenticationFailed extends InsiError {}
 export class BadRequest extends InsiError {}
-export class BatchTooLarge extends InsiError {}
+export class BatchTooLarge extends BadRequest {}
 export class Forbidden extends InsiError {}
 export class Internal extends InsiError {}
 export class KeyReused extends InsiError {}
-export class KeyTooLong extends InsiError {}
+export class KeyTooLong extends BadRequest {}
 export class LeaseLost extends InsiError {}
 export class LockLost extends InsiError {}
 export class MethodNotAllowed extends InsiError {}
@@ -63,10 +65,10 @@ export class QueueEmpty extends InsiError {}
 export class QueueNotFound extends InsiError {}
 export class QuotaExceeded extends InsiError {}
 export class RangeNotSatisfiable extends InsiError {}
-export class RateLimited extends InsiError {}
+export class RateLimited extends Unavailable {}
 export class StorageFull extends InsiError {}
 export class TooManySessions extends Unavailable {}
-export class TtlTooLong extends InsiError {}
+export class TtlTooLong extends BadRequest {}
 export class UpgradePending extends Unavailable {}
 export class UpgradeRequired extends InsiError {}
-export class ValueTooLarge extends InsiError {}
+export class ValueTooLarge extends BadRequest {}

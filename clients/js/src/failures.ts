@@ -40,6 +40,11 @@ export function refusalOf(node: string, response: Response, text: string): error
   }
   if (typeof body?.error_type === "string") {
     const { error_type: type, message = type, reason, call } = body;
+    // Nodes before 0.4.0 give no reason.
+    if (reason === "path" || message === "no such path") {
+      const [url = ""] = response.url.split("?");
+      return new errors.NoSuchCall(`no such path: ${url || node}`, { status, reason });
+    }
     const known = reason === "below_zero" ? errors.Insufficient : classOf(type);
     const Class = known ?? (status === 503 ? errors.Unavailable : errors.InsiError);
     return new Class(message, { status, reason, call, retryAfter });
@@ -48,7 +53,7 @@ export function refusalOf(node: string, response: Response, text: string): error
   if (status === 429) return new errors.RateLimited(message, { status, retryAfter });
   // A proxy also answers like this when it has lost the node's response.
   if (status >= 500) return new errors.OutcomeUnknown(message, { status });
-  return new errors.UnexpectedResponse(message, { status });
+  return new errors.BadResponse(message, { status });
 }
 
 /** The error for a failure of fetch. Browsers do not tell whether the request was sent. */
@@ -60,7 +65,7 @@ export function breakdownOf(node: string, cause: unknown): errors.InsiError {
   const message = `${node}: ${root.message}`;
   if (TLS_REFUSED.test(String(root.code))) return new Untrusted(message, { cause });
   if (root.message === "unexpected redirect") {
-    return new errors.UnexpectedResponse(`${message}; check the endpoint`, { cause });
+    return new errors.BadResponse(`${message}; check the endpoint`, { cause });
   }
   const isUnsent =
     root.syscall === "connect" ||
@@ -72,11 +77,7 @@ export function breakdownOf(node: string, cause: unknown): errors.InsiError {
 
 /** Whether the same request may succeed in a moment, perhaps at another node. */
 export function isTransient(error: unknown): error is errors.InsiError {
-  return (
-    error instanceof errors.Unavailable ||
-    error instanceof errors.OutcomeUnknown ||
-    error instanceof errors.RateLimited
-  );
+  return error instanceof errors.Unavailable || error instanceof errors.OutcomeUnknown;
 }
 
 /** Whether work in the background should wait for the cause to pass, which may take long. */
@@ -86,8 +87,13 @@ export function isOutage(error: unknown): error is errors.InsiError {
 
 /** Whether the refusal of a repeated write shows that its earlier attempts had no effect either. */
 export function isVerdict(error: unknown): boolean {
-  if (error instanceof errors.UnexpectedResponse || error instanceof errors.NotFound) {
-    return error.reason === "key";
-  }
+  if (error instanceof errors.BadResponse || error instanceof errors.NoSuchCall) return false;
+  if (error instanceof errors.NotFound) return error.reason === "key";
   return error instanceof errors.InsiError && [400, 404, 409, 413].includes(error.status ?? 0);
+}
+
+/** Turns the failure of a read into undefined if its key does not exist. */
+export function ifMissing(error: unknown): undefined {
+  if (!(error instanceof errors.NotFound)) throw error;
+  return undefined;
 }

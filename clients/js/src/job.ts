@@ -1,6 +1,6 @@
 import { LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
-import { Transaction } from "./transaction.js";
+import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { decode, Payload } from "./value.js";
 
@@ -46,7 +46,7 @@ export class Job extends Payload {
   /** Counts from 1. */
   readonly attempt: number;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
-  readonly tx: Transaction;
+  readonly tx: Tx;
   readonly #transport: Transport;
   readonly #lease: Lease;
   #isSettled = false;
@@ -64,7 +64,7 @@ export class Job extends Payload {
     this.id = body.job;
     this.attemptId = body.id;
     this.attempt = body.attempt;
-    this.tx = new Transaction(transport).ack(this);
+    this.tx = new Tx(transport).ack(this);
     this.#transport = transport;
     const fields = { key: queue, id: body.id, lease: ttl };
     const expired = () => new LeaseLost(`the lease of a job of '${queue}' is over`);

@@ -1,7 +1,8 @@
 // Values, the cache and counters.
 
 import { Conflict, Insufficient, NotFound } from "./errors.js";
-import { Transaction, takeFields } from "./transaction.js";
+import { ifMissing } from "./failures.js";
+import { Tx, takeFields } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { digits, encode, entryOf, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Kind, Value } from "./value.js";
@@ -81,7 +82,7 @@ export abstract class Keys<WriteOptions extends CallOptions> extends Space {
   /** The entry, or undefined if the key does not exist. */
   async get(key: string, options?: CallOptions): Promise<Entry | undefined> {
     const read = this.#transport.read<EntryBody>(`${this.#base}/get`, { key }, options);
-    const body = await this.#transport.orMissing(read, options);
+    const body = await read.catch(ifMissing);
     return body && entryOf(this.#of, key, body);
   }
 
@@ -127,8 +128,7 @@ export class Cache extends Keys<CacheOptions> {
       await this.#transport.write("/cache/touch", { key, ttl }, options);
       return true;
     } catch (error) {
-      // Without a reason, the node is too old to know this call.
-      if (error instanceof NotFound && error.reason === "key") return false;
+      if (error instanceof NotFound) return false;
       throw error;
     }
   }
@@ -179,7 +179,7 @@ export class Counter {
     if (amount < 0) throw new RangeError(`a counter cannot be set to ${amount}`);
     // Nodes before 0.4.0 ignore the `value` of this call.
     const zero = { key: this.key, overwrite: true };
-    const tx = new Transaction(this.#transport).call("/atomic/new", zero);
+    const tx = new Tx(this.#transport).call("/atomic/new", zero);
     await tx.add(this.key, amount).commit(options);
   }
 

@@ -1,6 +1,6 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
-import { BatchTooLarge, Conflict, connect, NotFound, PayloadTooLarge } from "./index.js";
+import { BatchTooLarge, Conflict, connect, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions } from "./index.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
@@ -40,7 +40,7 @@ export class KeyvInsi {
       return entries.map((entry) => entry?.text);
     } catch (error) {
       // A node before 0.4.0 does not know the call.
-      if (error instanceof NotFound) return Promise.all(keys.map((key) => this.get(key)));
+      if (error instanceof NoSuchCall) return Promise.all(keys.map((key) => this.get(key)));
       const isTooMuch = error instanceof BatchTooLarge || error instanceof PayloadTooLarge;
       if (!isTooMuch || keys.length === 1) throw error;
     }

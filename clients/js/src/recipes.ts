@@ -5,7 +5,7 @@ import { Conflict, NotANumber } from "./errors.js";
 import { isOutage } from "./failures.js";
 import type { Keys } from "./keys.js";
 import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
-import { Transaction } from "./transaction.js";
+import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 import { encode, type Value } from "./value.js";
 
@@ -109,7 +109,7 @@ export function every(
       }
       if (entry && Number(entry.value) >= slot) return false;
       try {
-        const tx = new Transaction(context.transport).check(name, entry);
+        const tx = new Tx(context.transport).check(name, entry);
         // Without the signal: a claim that is cut short may lose its slot for everybody.
         await tx.set(name, String(slot)).commit();
         return true;

@@ -1,6 +1,6 @@
 // Follows a stream of Server-Sent Events from node to node.
 
-import { InsiError, RateLimited, Unavailable, UnexpectedResponse } from "./errors.js";
+import { BadResponse, InsiError, Unavailable } from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { isOutage } from "./failures.js";
 import { now, Scope, sleep } from "./time.js";
@@ -154,7 +154,7 @@ async function* connect(transport: Transport, exchange: Exchange, path: string) 
   const request = { method: "GET", path, headers: { accept: ACCEPT } };
   const { headers } = await transport.start(exchange, request, transport.patience);
   if (!headers.get("content-type")?.startsWith("text/event-stream")) {
-    throw new UnexpectedResponse(`the response of ${node} is not a stream of an INSI server`);
+    throw new BadResponse(`the response of ${node} is not a stream of an INSI server`);
   }
   const ping = Number(headers.get("ping-interval"));
   let isAccepted = false;
@@ -167,6 +167,5 @@ async function* connect(transport: Transport, exchange: Exchange, path: string) 
 }
 
 function nothingWritten(error: InsiError): InsiError {
-  const isClear = error instanceof Unavailable || error instanceof RateLimited;
-  return isClear ? error : new Unavailable(error.message, { cause: error });
+  return error instanceof Unavailable ? error : new Unavailable(error.message, { cause: error });
 }

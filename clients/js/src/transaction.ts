@@ -6,7 +6,7 @@ import type { CallOptions, Transport } from "./transport.js";
 import { digits, encode, entryOf, eventFields, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Value } from "./value.js";
 
-export interface Committed {
+export interface Commit {
   /** The place of the transaction in the cluster's log. */
   index: number;
   /**
@@ -36,7 +36,7 @@ export function takeFields(key: string, amount: Amount): object {
 }
 
 /** Calls that happen together or not at all. Nothing is sent before `commit`. */
-export class Transaction {
+export class Tx {
   readonly #transport: Transport;
   readonly #steps: Step[] = [];
   #isSealed = false;
@@ -191,7 +191,7 @@ export class Transaction {
   }
 
   /** Applies the calls. The error of a refusal names the call that caused it. */
-  async commit(options?: CallOptions): Promise<Committed> {
+  async commit(options?: CallOptions): Promise<Commit> {
     this.#checkOpen();
     this.seal();
     return this.send(options);
@@ -201,7 +201,7 @@ export class Transaction {
    * Commits, even if that was tried before.
    * @internal
    */
-  async send(options: CallOptions | undefined): Promise<Committed> {
+  async send(options: CallOptions | undefined): Promise<Commit> {
     const steps = this.#steps;
     const fields = { do: steps.map((step) => step.body) };
     for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);

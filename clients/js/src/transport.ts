@@ -1,6 +1,6 @@
 // Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
-import { InsiError, NotFound, OutcomeUnknown, RateLimited } from "./errors.js";
+import { InsiError, NoSuchCall, OutcomeUnknown, RateLimited } from "./errors.js";
 import { Unavailable, UpgradePending } from "./errors.js";
 import { Exchange, type HttpRequest } from "./exchange.js";
 import { isTransient, isVerdict, Untrusted } from "./failures.js";
@@ -67,7 +67,6 @@ export class Transport {
   readonly nodeCount: number;
   readonly #settings: Settings;
   #current = 0;
-  #hasRightPath = false;
   #hasLevel3 = false;
 
   constructor(
@@ -167,21 +166,6 @@ export class Transport {
     this.#hasLevel3 = true;
   }
 
-  /** The result of a read, or undefined if its key does not exist. */
-  async orMissing<Result>(read: Promise<Result>, options?: CallOptions) {
-    try {
-      return await read;
-    } catch (error) {
-      if (!(error instanceof NotFound) || error.reason === "path") throw error;
-      // Nodes before 0.4.0 answer a wrong base path in the same way, but then ping fails, too.
-      if (error.reason === undefined && !this.#hasRightPath) {
-        await this.read("/ping", {}, options);
-        this.#hasRightPath = true;
-      }
-      return undefined;
-    }
-  }
-
   /** Makes a call whose response is JSON. */
   send<Body>(request: HttpRequest, policy: Policy): Promise<Reply<Body>> {
     return this.retry(policy, (node) => this.ask<Body>(node, request, policy));
@@ -226,6 +210,7 @@ export class Transport {
     const deadline = now() + timeout;
     let doubt: Error | undefined; // why an attempt may have written
     let untrusted = 0;
+    const untried = new Set(this.#settings.nodes);
     for (let failures = 1; ; failures++) {
       const { node } = this;
       let isUnderWay = false;
@@ -239,7 +224,9 @@ export class Transport {
         if (effect !== "none" && (stopped ? isUnderWay : error instanceof OutcomeUnknown)) {
           doubt = error instanceof Error ? error : new Error(String(error));
         }
-        if (!stopped && isTransient(error)) {
+        untried.delete(node);
+        // Another node may have a later release.
+        if (!stopped && (isTransient(error) || (error instanceof NoSuchCall && untried.size))) {
           if (!(error instanceof RateLimited)) this.leave(node);
           untrusted = error instanceof Untrusted ? untrusted + 1 : 0;
           const pause = this.pause(error, failures, policy.patience);

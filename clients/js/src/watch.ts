@@ -20,13 +20,13 @@ export interface Change {
 }
 
 /** Changes that happened together, or a part of the state that follows a reset. */
-export interface Update {
+export interface Batch {
   /** Forget all keys first. The whole state follows, and is complete at the next `index`. */
   reset: boolean;
   changes: Change[];
   /** If present, the keys are now as they were at this place in the cluster's log. */
   index: number | undefined;
-  /** Pass it as `after` to resume after this update. */
+  /** Pass it as `after` to resume after this batch. */
   cursor: string | undefined;
 }
 
@@ -41,7 +41,7 @@ interface Frame {
   changes: { key: string; value?: string; text?: string; encoding?: string; ttl?: number }[];
 }
 
-function parse(frame: Frame, cursor: string | undefined): Update {
+function parse(frame: Frame, cursor: string | undefined): Batch {
   const changes = frame.changes.map(({ key, value, text = value, encoding, ttl }) => {
     return { key, value: text === undefined ? undefined : decode(text, encoding), ttl };
   });
@@ -58,13 +58,13 @@ export function watch(transport: Transport, prefix: string, options: WatchOption
  * During an outage it keeps the last one. Once it no longer follows, reading it throws the cause.
  */
 export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
-  readonly #updates: Stream<Update>;
+  readonly #batches: Stream<Batch>;
   #shown = new Map<string, Value>();
   #index = 0;
   #failure: Error | undefined;
 
-  private constructor(updates: Stream<Update>) {
-    this.#updates = updates;
+  private constructor(batches: Stream<Batch>) {
+    this.#batches = batches;
   }
 
   /** @internal */
@@ -140,7 +140,7 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
 
   async close(): Promise<void> {
     this.#failure ??= new Closed("the mirror is closed");
-    await this.#updates.return();
+    await this.#batches.return();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -154,7 +154,7 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
 
   async #follow(announce: () => void): Promise<void> {
     let loading: Map<string, Value> | undefined;
-    for await (const { reset, changes, index } of this.#updates) {
+    for await (const { reset, changes, index } of this.#batches) {
       if (reset) loading = new Map();
       const map = loading ?? this.#shown;
       for (const { key, value } of changes) {

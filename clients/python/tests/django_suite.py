@@ -96,7 +96,7 @@ class OwnTests(SimpleTestCase):
 
     def test_get_many_works_with_a_node_that_lacks_the_call(self):
         cache.set("k", "v")
-        with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NotFound) as get_many:
+        with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NoSuchCall) as get_many:
             self.assertEqual(cache.get_many(["missing", "k"]), {"k": "v"})
         get_many.assert_called_once()
 

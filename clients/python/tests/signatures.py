@@ -27,7 +27,7 @@ async def coroutines(db: insi.aio.Client) -> None:
     assert_type(await db.get("k"), insi.Entry | None)
     async for event in db.subscribe("t"):
         assert_type(event, insi.Event | insi.Gap)
-    assert_type(await db.watch(), insi.aio.Stream[insi.Changes])
+    assert_type(await db.watch(), insi.aio.Stream[insi.Batch])
     async with db.lock("l") as lock:
         assert_type(await db.tx().holds(lock).commit(), insi.Commit)
     db.set("k", "v")  # type: ignore[unused-coroutine]

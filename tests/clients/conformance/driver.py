@@ -51,6 +51,7 @@ class Failed(AssertionError):
         super().__init__(f"{call}: {error}")
         self.type, self.message = error["type"], error["message"]
         self.reason, self.call = error.get("reason"), error.get("call")
+        self.kinds = [self._plain(kind) for kind in error["kinds"]]
 
     def is_a(self, *types):
         """types: as the HTTP API or a library writes them."""

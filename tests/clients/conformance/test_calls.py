@@ -45,6 +45,16 @@ def test_a_conflict_has_its_reason(db):
     assert db.fails("create", "Conflict", key="a", value="2").reason == "exists"
 
 
+def test_a_transaction_needs_a_call(db):
+    db.fails("tx", "BadRequest", calls=[])
+
+
+def test_a_write_returns_its_index(db):
+    first = db("cache.set", key="a", value="1")
+    for op in ("set", "append"):
+        assert first < db(op, key="a", value="1") == db("get", key="a")["index"]
+
+
 def test_lists_and_deletes_of_a_prefix_hide_their_pages(db, api):
     many = [(f"many/{number:04}", str(number)) for number in range(5100)]
     for begin in range(0, len(many), 1000):
@@ -83,6 +93,8 @@ def test_ranges_and_reads_of_many_keys(db, proxy, of):
     assert missing["value"] == "0" if of == "counters." else missing is None
     assert db(f"{of}get_many", keys=[]) == []
     assert db(f"{of}delete_prefix", prefix="c") == 1
+    db.fails(f"{of}delete_prefix", "BadRequest", prefix="")
+    assert db(f"{of}delete_prefix", prefix="", all=True) == 3
 
 
 def test_keys_stay_as_they_are(db, api):

@@ -1,11 +1,12 @@
 """Endpoints, tokens and TLS, and nodes of release 0.3.0."""
 
+import dataclasses
 import json
 import subprocess
 
 import pytest
 
-from fake_server import Answer, FakeServer
+from fake_server import Answer, FakeServer, refusal
 from harness import binaries
 from harness.certificates import Authority
 from harness.client import BASE, expect
@@ -32,12 +33,25 @@ def test_an_endpoint_may_have_the_base_path(connect, proxy, api):
 def test_a_wrong_path_does_not_read_as_a_missing_key(connect, proxy, tmp_path, answering):
     if answering == "another server":
         proxy.always(is_any, reply(Answer(404, b"<h1>404</h1>", {"content-type": "text/html"})))
-    db = connect(endpoints=[f"{proxy.urls[0]}/wrong"], timeout=5)
+    db = connect(endpoints=[f"{proxy.urls[0]}/wrong"])
+    error = "NoSuchCall" if answering == "a node" else "BadResponse"
     for op in ("get", "cache.get", "counter.get", "blobs.stat"):
-        db.fails(op, key="k")
-    db.fails("cache.touch", key="k", ttl=1)
-    db.fails("blobs.get", key="k", file=str(tmp_path / "copy"))
-    db.open("queue", name="jobs").fails("queue.pop")
+        db.fails(op, error, key="k")
+    db.fails("cache.touch", error, key="k", ttl=1)
+    db.fails("blobs.get", error, key="k", file=str(tmp_path / "copy"))
+    db.open("queue", name="jobs").fails("queue.pop", error)
+
+
+def test_errors_are_of_the_same_kinds(db, proxy):
+    too_large = ("KEY_TOO_LONG", "VALUE_TOO_LARGE", "TTL_TOO_LONG", "BATCH_TOO_LARGE")
+    for error in too_large:
+        proxy.on(has("/set"), reply(refusal(400, error)))
+        assert db.fails("set", error, key="k", value="1").kinds == ["badrequest"]
+    limited = dataclasses.replace(refusal(429, "RATE_LIMITED"), headers={"retry-after": "3600"})
+    proxy.on(has("/set"), reply(limited))
+    assert db.fails("set", key="k", value="1").kinds == ["unavailable"]
+    assert db.fails("counter.take", "Insufficient", key="k", amount="1").kinds == ["conflict"]
+    assert db.fails("call", "NoSuchCall", path="/nowhere").kinds == []
 
 
 def test_a_redirect_is_not_followed(connect, proxy, servers):
@@ -164,6 +178,22 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     proxy.change_answer = lambda request, answer: answer  # the upgrade is done
     waiting.result()
     assert api.queue_length("jobs").json["paused"]
+
+
+def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):
+    expect(api.set("k", "1"), 200)
+    old = {0, 1, 2}
+    lacking = reply(refusal(404, "NOT_FOUND", "no such path"))
+    proxy.always(lambda request: request.node in old, lacking)
+    connect().fails("get_many", "NoSuchCall", keys=["k"])
+    assert [request.node for request in proxy.seen()] == [0, 1, 2]
+
+    proxy.cut(2)  # a node that is down does not make the call last until its timeout
+    connect().fails("get_many", "NoSuchCall", keys=["k"])
+
+    old = {0}
+    assert connect()("get_many", keys=["k"])[0]["value"] == "1"
+    assert connect()("delete_prefix", prefix="k") == 1
 
 
 def test_a_range_comes_from_a_node_that_knows_ranges(connect, db, api, proxy):

@@ -48,5 +48,9 @@ test_a_shop = test_shops.test_a_shop_sells_bills_and_reports
 start = test_shops.start  # its fixture
 
 
+def test_a_call_of_0_4_0_is_missing(db):
+    db.fails("cache.touch", "NoSuchCall", key="k", ttl=1)
+
+
 def test_a_range_is_refused_and_not_ignored(connect):
     connect(timeout=1).fails("list", "UpgradePending", "Unavailable", prefix="", reverse=True)

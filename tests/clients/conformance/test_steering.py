@@ -141,4 +141,7 @@ def test_a_misspelt_queue_is_not_created(db, api):
     typo.fails("queue.move", "QueueNotFound", to="jobs")
     jobs.fails("queue.move", "QueueNotFound", to="jbos")
     db.fails("tx", "QueueNotFound", calls=[{"op": "purge", "queue": typo}])
+    typo = db.open("queue", name="jbos")  # without settings, which a push would apply first
+    calls = [{"op": "purge", "queue": typo}, {"op": "push", "queue": typo, "value": "x"}]
+    assert db.fails("tx", "QueueNotFound", calls=calls).call == 0
     expect(api.queue_length("jbos"), 404)

@@ -2,7 +2,7 @@
 import { createReadStream, createWriteStream, readFileSync } from "node:fs";
 import { pipeline } from "node:stream/promises";
 
-import { connect } from "insi";
+import { BadRequest, Conflict, connect, NotFound, Unavailable } from "insi";
 
 const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
@@ -98,7 +98,7 @@ function keyOperations(prefix, keysOf) {
     delete: (keys, a) => keys.delete(a.key),
     get_many: async (keys, a) => (await keys.getMany(a.keys)).map(entryOut),
     list: (keys, a) => collect(keys.list(a.prefix, a), entryOut),
-    delete_prefix: (keys, a) => keys.deletePrefix(a.prefix),
+    delete_prefix: (keys, a) => keys.deletePrefix(a.prefix, a),
   };
   return Object.fromEntries(
     Object.entries(operations).map(([name, operation]) => [
@@ -234,7 +234,10 @@ async function serve({ id, on, op, args }) {
     write({ id, result: typeof result === "bigint" ? String(result) : result });
   } catch (error) {
     const { name: type, message, reason, call } = error;
-    write({ id, error: { type, message, reason, call } });
+    const kinds = [Unavailable, BadRequest, Conflict, NotFound]
+      .filter((kind) => error instanceof kind)
+      .map((kind) => kind.name);
+    write({ id, error: { type, kinds, message, reason, call } });
   }
 }
 

@@ -165,7 +165,7 @@ def items_of(item):
             yield {"topic": item.topic, "base64": data, "cursor": item.cursor}
         case insi.Event():
             yield {"topic": item.topic, "data": item.data, "cursor": item.cursor}
-        case insi.Changes():
+        case insi.Batch():
             if item.reset:
                 yield {"reset": True}
             for change in item.changes:
@@ -254,6 +254,8 @@ async def serve(message):
         write(id=request, result=show(objects[request]))
     except Exception as error:  # noqa: BLE001
         details = {name: getattr(error, name, None) for name in ("reason", "call")}
+        kinds = (insi.Unavailable, insi.BadRequest, insi.Conflict, insi.NotFound)
+        details["kinds"] = [kind.__name__ for kind in kinds if isinstance(error, kind)]
         write(id=request, error={"type": type(error).__name__, "message": str(error)} | details)
     finally:
         stop(request)

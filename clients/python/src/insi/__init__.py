@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from ._admin import ApiKey
 from ._blobs import BlobInfo
-from ._streams import Changes, Deleted, Event, Gap
+from ._streams import Batch, Deleted, Event, Gap
 from ._sync import (
     Admin,
     Background,
@@ -44,6 +44,7 @@ from .errors import (
     LockLost,
     MethodNotAllowed,
     NoLeader,
+    NoSuchCall,
     NotANumber,
     NotFound,
     OutcomeUnknown,
@@ -82,11 +83,11 @@ __all__ = [
     "Background",
     "BadRequest",
     "BadResponse",
+    "Batch",
     "BatchTooLarge",
     "BlobInfo",
     "Blobs",
     "Cache",
-    "Changes",
     "Client",
     "Closed",
     "Commit",
@@ -115,6 +116,7 @@ __all__ = [
     "MethodNotAllowed",
     "Mirror",
     "NoLeader",
+    "NoSuchCall",
     "NotANumber",
     "NotFound",
     "OutcomeUnknown",

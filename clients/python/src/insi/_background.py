@@ -18,6 +18,7 @@ FATAL = (
     errors.BadRequest,
     errors.Closed,
     errors.Forbidden,
+    errors.NoSuchCall,
     errors.NotANumber,
 )
 """Errors that no repetition cures. All others make a background task pause and try again."""

@@ -232,9 +232,7 @@ class Blobs:
             request.headers["Range"] = f"bytes={offset}-{offset + length - 1 if length else ''}"
         try:
             reply = await self._session.send(request)
-        except errors.NotFound as error:
-            if error.reason == "path":
-                raise
+        except errors.NotFound:
             return None
         if request.headers and reply.response.status != 206:
             reply.response.close()

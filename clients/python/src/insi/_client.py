@@ -15,7 +15,7 @@ from ._lock import Lock
 from ._queue import Queue
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
-from ._streams import Changes, Event, Gap, Mirror, Stream
+from ._streams import Batch, Event, Gap, Mirror, Stream
 from ._tx import event_body
 from ._values import (
     Holder,
@@ -115,7 +115,7 @@ class Client(Values, Closing):
         of: Kind = "values",
         exact: bool = False,
         after: str | int | None = None,
-    ) -> OpeningStream[Stream[Changes], Changes]:
+    ) -> OpeningStream[Stream[Batch], Batch]:
         """The keys that begin with `prefix`, or with `exact` that one key, and their changes."""
         return OpeningStream(lambda: _streams.watch(self._session, prefix, of, after, exact))
 

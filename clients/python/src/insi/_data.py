@@ -70,9 +70,7 @@ class Keys(Space):
         """The entry of a key, or None."""
         try:
             found = await self._session.read(self._base + "/get", key=key)
-        except errors.NotFound as error:
-            if error.reason == "path":
-                raise
+        except errors.NotFound:
             return None
         return read_entry(key, found, self._kind)
 
@@ -110,12 +108,12 @@ class Values(Keys):
         return self.tx().check(entry) if entry else self.tx().check(key, exists=False)
 
     async def update(
-        self, key: str, change: Callable[[Entry | None], Value | None | Awaitable[Value | None]]
-    ) -> Entry | None:
+        self, key: str, change: Callable[[Entry | None], Value | Awaitable[Value]]
+    ) -> Entry:
         """Replaces a value by `change(entry)`, and returns the new entry.
 
-        None stands for a missing key, in both directions. `change` is called again whenever
-        somebody else has written the key in between.
+        `change` gets None for a missing key. It is called again whenever somebody else has written
+        the key in between.
         """
         conflicts = 0
         while True:
@@ -125,9 +123,6 @@ class Values(Keys):
                 value = await value
             tx = self._unchanged(key, old)
             try:
-                if value is None:
-                    await tx.delete(key).commit()
-                    return None
                 return Entry(key, value, (await tx.set(key, value).commit()).index)
             except errors.Conflict:
                 conflicts += 1
@@ -155,9 +150,7 @@ class Cache(Keys):
         """Gives an entry a new time to live. Returns whether it exists."""
         try:
             await self._write("/touch", key, {}, ttl)
-        except errors.NotFound as error:
-            if error.reason == "path":
-                raise
+        except errors.NotFound:
             return False
         return True
 

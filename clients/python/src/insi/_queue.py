@@ -12,7 +12,7 @@ from ._lease import Lease
 from ._lock import Lock
 from ._runtime import Flag, Mailbox, log, now
 from ._session import MAX_JOBS_A_CALL, Reply, Session, backoff, write_request
-from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call, with_queues
+from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call
 from ._values import (
     HasValue,
     Item,
@@ -132,9 +132,8 @@ class Queue:
         Returns its id, or None while the cluster has a node before 0.4.0.
         """
         session, body = self._session, encode(value=value)
-        pushed = await with_queues(
+        pushed = await self._spec.use(
             session,
-            [self._spec],
             lambda: session.write("/queue/push", key=self.name, delay=delay, **body),
         )
         return pushed.get("job")
@@ -154,7 +153,7 @@ class Queue:
 
         while True:
             try:
-                reply = await with_queues(session, [self._spec], send)
+                reply = await self._spec.use(session, send)
             except errors.QueueEmpty:
                 return None
             job = Job(session, self.name, reply.json, lease, reply.sent)
@@ -327,7 +326,7 @@ class _Worker:
             return await session.send_until(request, now() + session.timeout, stop=self._stop)
 
         try:
-            reply = await with_queues(session, [self._queue._spec], send)
+            reply = await self._queue._spec.use(session, send)
         except errors.QueueEmpty:
             return []
         items = reply.json.get("items", [reply.json])  # before 0.4.0, a count of 1 has no items

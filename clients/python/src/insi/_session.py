@@ -262,10 +262,10 @@ class Session:
             attempt_timeout = self.timeout
         extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
         error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
-        failures, untrusted = 0, set()
+        failures, tried, untrusted = 0, set(), set()
         margin = (deadline - now()) / 20  # an attempt may be slower than the one before it
         while not self.closed.is_set() and (began := now()) < deadline:
-            endpoint = self.endpoint
+            tried.add(endpoint := self.endpoint)
             pause = reserve = 0.0
             timeout = min(attempt_timeout, deadline - began) + extra
             try:
@@ -293,12 +293,16 @@ class Session:
                     pause = int(after) if after.isdecimal() else 1
                 elif response.status in (502, 503, 504) or isinstance(error, errors.UpgradePending):
                     self.leave(endpoint)
+                elif isinstance(error, errors.NoSuchCall):
+                    if len(tried) == len(self.endpoints):
+                        break
+                    self.leave(endpoint)  # another node may have a later release
                 elif request.is_idempotent and _is_verdict(error, response):
                     raise error
                 else:
                     break
             failures += 1
-            pause += backoff(failures)
+            pause += 0 if isinstance(error, errors.NoSuchCall) else backoff(failures)
             if (
                 (request.source and not request.source.can_repeat())
                 or (request.may_be_written and not request.is_idempotent)
@@ -336,7 +340,7 @@ class Session:
             return Reply(answer, response, endpoint, sent)
         if isinstance(answer, dict) and "error_type" in answer:
             error = errors.Error.from_response(answer)
-            if error.reason == "path":
+            if isinstance(error, errors.NoSuchCall):
                 error.args = (f"no such path: {endpoint}{request.path.partition('?')[0]}",)
         elif response.status in (429, 502, 503, 504):
             error = errors.Unavailable(f"a proxy at {endpoint} answered {response.status}")
@@ -353,7 +357,7 @@ def _leaves_outcome_open(error: errors.Error, response: Response) -> bool:
 
 def _is_verdict(error: errors.Error, response: Response) -> bool:
     """Whether a refusal came from the log, and so also speaks for earlier attempts."""
-    if error.error_type is None or error.reason == "path":
+    if error.error_type is None:
         return False
     return response.status in (404, 409, 412) or "Idempotency-Replayed" in response.headers
 

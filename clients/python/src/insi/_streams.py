@@ -5,6 +5,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Generic, Self
 
 from . import errors
@@ -23,7 +24,7 @@ class Event:
     data: Any
     """What was published. Bytes arrive as `str` if they are UTF-8."""
     index: int
-    emitted_at: str
+    emitted_at: datetime
     cursor: str
     """Pass it as `after` to resume after this event."""
 
@@ -42,7 +43,7 @@ class Deleted:
 
 
 @dataclass(frozen=True, slots=True)
-class Changes:
+class Batch:
     """Changes that happened together, or a part of the state that follows a reset."""
 
     reset: bool
@@ -169,8 +170,8 @@ async def subscribe(session: Session, topic: str, after: str | int | None) -> St
     def convert(frame: Json, cursor: str) -> Event | Gap:
         if "gap" in frame:
             return Gap(cursor)
-        data = decode(frame, "data")
-        return Event(frame["topic"], data, frame["index"], frame["emitted_at"], cursor)
+        data, emitted_at = decode(frame, "data"), datetime.fromisoformat(frame["emitted_at"])
+        return Event(frame["topic"], data, frame["index"], emitted_at, cursor)
 
     stream = Stream(session, "/events/stream", {"topic": topic, "rewind": "true"}, after, convert)
     await stream._connect()
@@ -188,15 +189,15 @@ async def subscribe(session: Session, topic: str, after: str | int | None) -> St
 
 async def watch(
     session: Session, prefix: str, of: Kind, after: str | int | None, exact: bool = False
-) -> Stream[Changes]:
-    def convert(frame: Json, cursor: str) -> Changes:
+) -> Stream[Batch]:
+    def convert(frame: Json, cursor: str) -> Batch:
         changes = [
             Deleted(item["key"], item.get("expired", False))
             if item.get("deleted")
             else read_entry(item["key"], item, of)
             for item in frame["changes"]
         ]
-        return Changes(frame.get("reset", False), changes, frame.get("index"))
+        return Batch(frame.get("reset", False), changes, frame.get("index"))
 
     query = {"key" if exact else "prefix": prefix, "of": kind_name(of)}
     stream = Stream(session, "/watch", query, after, convert)
@@ -214,7 +215,7 @@ class Replica:
         self.error: Exception | None = None
         self._loading: dict[str, Value] | None = None
 
-    def apply(self, frame: Changes) -> None:
+    def apply(self, frame: Batch) -> None:
         if frame.reset:
             self._loading = {}
         with self.lock:
@@ -277,7 +278,7 @@ class MirrorView(Mapping[str, Value]):
 class Mirror(MirrorView, Closing):
     """A mapping that follows the cluster. During an outage it keeps its last state."""
 
-    def __init__(self, stream: Stream[Changes], replica: Replica) -> None:
+    def __init__(self, stream: Stream[Batch], replica: Replica) -> None:
         self._stream = stream
         self._state = replica
         stream._session.runtime.spawn(self._follow())

@@ -10,7 +10,7 @@ from typing import Concatenate, Generic, ParamSpec, Self, TypeVar, get_args
 from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _queue, _streams
 from ._runtime import Coro, T
 from ._session import Authority, Endpoints, Resource, Session, inherited
-from ._streams import Changes, Event, Gap, MirrorView, Replica
+from ._streams import Batch, Event, Gap, MirrorView, Replica
 from ._threads import ThreadRuntime, iterate, run
 from ._tx import Commit, TxBuilder
 from ._values import Entry, HasValue, Kind, Value
@@ -315,7 +315,7 @@ class Client(_Closing[_client.Client]):
     call = _blocking(_client.Client.call)
 
     @_like(_client.Client.update)
-    def update(self, key: str, change: Callable[[Entry | None], Value | None]) -> Entry | None:
+    def update(self, key: str, change: Callable[[Entry | None], Value]) -> Entry:
         return run(self._inner.update(key, change))
 
     @_like(_client.Client.tx)
@@ -361,7 +361,7 @@ class Client(_Closing[_client.Client]):
         of: Kind = "values",
         exact: bool = False,
         after: str | int | None = None,
-    ) -> Stream[Changes]:
+    ) -> Stream[Batch]:
         return Stream(_open(self._inner.watch(prefix, of=of, exact=exact, after=after)))
 
     @_like(_client.Client.mirror)

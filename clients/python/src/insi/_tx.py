@@ -29,27 +29,25 @@ class QueueSpec:
     settings: Json
     is_applied: bool = False
 
-
-async def with_queues(
-    session: Session, queues: Sequence[QueueSpec], call: Callable[[], Coro[T]]
-) -> T:
-    """Makes a call that needs these queues, and creates them where necessary."""
-
-    async def create(queue: QueueSpec) -> None:
+    async def create(self, session: Session) -> None:
         try:
-            await session.write("/queue/new", key=queue.name, **queue.settings)
+            await session.write("/queue/new", key=self.name, **self.settings)
         except errors.OutcomeUnknown as error:  # the caller's own write has not happened
-            raise errors.Unavailable(f"cannot create queue {queue.name!r}: {error}") from error
-        queue.is_applied = True
+            raise errors.Unavailable(f"cannot create queue {self.name!r}: {error}") from error
+        self.is_applied = True
 
-    for queue in queues:
-        if queue.settings and not queue.is_applied:
-            await create(queue)
-    with contextlib.suppress(errors.QueueNotFound):
-        return await call()
-    for queue in queues:
-        await create(queue)
-    return await call()  # with a new idempotency key, because the old one replays the refusal
+    async def prepare(self, session: Session) -> None:
+        """Applies the settings before the first use."""
+        if self.settings and not self.is_applied:
+            await self.create(session)
+
+    async def use(self, session: Session, call: Callable[[], Coro[T]]) -> T:
+        """Makes a call that needs the queue, and creates that where necessary."""
+        await self.prepare(session)
+        with contextlib.suppress(errors.QueueNotFound):
+            return await call()
+        await self.create(session)
+        return await call()  # with a new idempotency key, because the old one replays the refusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,20 +79,27 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
     everything = [first, *calls] if first else list(calls)
     hidden = len(everything) - len(calls)
     body = b'{"do":[%b]}' % b",".join(call.data for call in everything)
-    queues = list({call.queue.name: call.queue for call in calls if call.queue}.values())
-    try:
-        reply = await with_queues(
-            session, queues, lambda: session.send(write_request("/transaction", body))
-        )
-    except errors.Error as error:
-        if error.call is None:
-            raise
-        call = everything[error.call]
-        if call.takes and isinstance(error, errors.Conflict):
-            error = as_insufficient(error)
-        error.call = None if call is first else error.details["call"] - hidden
-        error.args = (f"{call.label}: {error}",)
-        raise error from None
+    for call in calls:
+        if call.queue:
+            await call.queue.prepare(session)
+    created: set[int] = set()  # the places of the pushes whose queues were missing
+    while True:
+        try:
+            reply = await session.send(write_request("/transaction", body))
+            break
+        except errors.Error as error:
+            if (place := error.call) is None:
+                raise
+            call = everything[place]
+            if isinstance(error, errors.QueueNotFound) and call.queue and place not in created:
+                created.add(place)
+                await call.queue.create(session)
+                continue
+            if call.takes and isinstance(error, errors.Conflict):
+                error = as_insufficient(error)
+            error.call = None if call is first else place - hidden
+            error.args = (f"{call.label}: {error}",)
+            raise error from None
     pairs = zip(calls, reply.json["results"][hidden:], strict=True)
     return Commit(reply.json["index"], [call.result(body) for call, body in pairs])
 
@@ -227,9 +232,9 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         `check(key, exists=False)` stands for a read that found nothing.
         """
         if isinstance(entry, Entry) and exists is None:
-            has_index = entry.index is not None and entry.kind != "cache"
+            has_index = entry.index is not None and entry.of != "cache"
             body = {"index": entry.index} if has_index else encode(value=entry.value)
-            return self._add("check", "/check", entry.key, body | {"of": kind_name(entry.kind)})
+            return self._add("check", "/check", entry.key, body | {"of": kind_name(entry.of)})
         if isinstance(entry, str) and exists is not None:
             return self._add("check", "/check", entry, {"exists": exists})
         raise TypeError("check takes an Entry, or a key with exists=True or exists=False")

@@ -80,7 +80,7 @@ class Entry(HasValue):
     value: Value
     index: int | None = None
     ttl: float | None = None
-    kind: Kind = field(default="values", repr=False)
+    of: Kind = field(default="values", repr=False)
 
 
 def read_entry(key: str, item: Json, kind: Kind) -> Entry:

@@ -176,7 +176,7 @@ class Cache(BaseCache):
         names = {self._key(key, version): key for key in keys}
         try:
             found = _in_parts(list(names), self._db.cache.get_many)
-        except errors.NotFound:  # a node before 0.4.0 does not know the call
+        except errors.NoSuchCall:  # nodes before 0.4.0
             found = [self._db.cache.get(name) for name in names]
         return {names[entry.key]: _load(entry.value) for entry in found if entry}
 

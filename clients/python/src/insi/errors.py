@@ -29,7 +29,8 @@ class Error(Exception):
         if message == "no such path":  # nodes before 0.4.0 give no reason
             reason = "path"
         cls = Error._classes.get(response["error_type"], Error)
-        error = (Insufficient if reason == "below_zero" else cls)(message)
+        by_reason = {"below_zero": Insufficient, "path": NoSuchCall}
+        error: Error = by_reason.get(reason or "", cls)(message)
         error.error_type, error.reason = response["error_type"], reason
         error.call, error.details = response.get("call"), response
         return error
@@ -49,6 +50,10 @@ class Closed(Error):
 
 class BadResponse(Error):
     """The response did not come from an INSI server."""
+
+
+class NoSuchCall(Error):
+    """No endpoint has the path: they are wrong, or their nodes are too old for the call."""
 
 
 class NoLeader(Unavailable, error_type="NO_LEADER"):
@@ -96,7 +101,7 @@ class Forbidden(Error, error_type="FORBIDDEN"):
 
 
 class NotFound(Error, error_type="NOT_FOUND"):
-    """The key, API key or member does not exist; with the reason "path", the call does not."""
+    """The key, API key or member does not exist."""
 
 
 class ApiKeyNotFound(Error, error_type="API_KEY_NOT_FOUND"):

@@ -174,6 +174,7 @@ type space interface {
 	GetMany(context.Context, ...string) ([]insi.Entry, error)
 	List(context.Context, string, insi.ListOptions) iter.Seq2[insi.Entry, error]
 	DeletePrefix(context.Context, string) (int, error)
+	DeleteAll(context.Context) (int, error)
 }
 
 func (r request) space(db *insi.Client, kind, op string) (any, error) {
@@ -183,6 +184,9 @@ func (r request) space(db *insi.Client, kind, op string) (any, error) {
 		options := insi.ListOptions{Start: r.Start, End: r.End, Reverse: r.Reverse, Limit: r.Limit}
 		return collect(keys.List(r.ctx, r.Prefix, options), showEntry)
 	case "delete_prefix":
+		if r.All {
+			return keys.DeleteAll(r.ctx)
+		}
 		return keys.DeletePrefix(r.ctx, r.Prefix)
 	}
 	entries, err := keys.GetMany(r.ctx, r.Keys...)
@@ -201,13 +205,13 @@ func (r request) cache(cache insi.Cache, op string) (any, error) {
 	case "get":
 		return r.entry(cache.Get(ctx, r.Key))
 	case "set":
-		return nil, cache.Set(ctx, r.Key, r.Value, ttl)
+		return cache.Set(ctx, r.Key, r.Value, ttl)
 	case "create":
-		return nil, cache.Create(ctx, r.Key, r.Value, ttl)
+		return cache.Create(ctx, r.Key, r.Value, ttl)
 	case "cas":
-		return nil, cache.CAS(ctx, r.Key, r.Old, r.Value, ttl)
+		return cache.CAS(ctx, r.Key, r.Old, r.Value, ttl)
 	case "delete":
-		return nil, cache.Delete(ctx, r.Key)
+		return cache.Delete(ctx, r.Key)
 	case "touch":
 		return found(true, false, cache.Touch(ctx, r.Key, ttl))
 	case "add":
@@ -428,7 +432,7 @@ func (r request) watch(db *insi.Client) error {
 }
 
 func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
-	show := func(blob insi.Blob) any {
+	show := func(blob insi.BlobInfo) any {
 		return object{"key": blob.Key, "size": blob.Size, "index": blob.Index, "content_type": blob.ContentType,
 			"content_disposition": known(blob.ContentDisposition), "cache_control": known(blob.CacheControl)}
 	}
@@ -451,7 +455,7 @@ func (r request) blobs(blobs insi.Blobs, op string) (any, error) {
 			return nil, err
 		}
 		part := io.LimitReader(blob, cmp.Or(r.Length, blob.Size))
-		return show(blob.Blob), r.save(func(file io.Writer) error { _, err := io.Copy(file, part); return err })
+		return show(blob.BlobInfo), r.save(func(file io.Writer) error { _, err := io.Copy(file, part); return err })
 	case "url":
 		return blobs.URL(r.Key, r.Token), nil
 	case "stat":
@@ -472,7 +476,7 @@ func (r request) admin(admin insi.Admin, op string) (any, error) {
 	switch op {
 	case "create_key":
 		key, err := admin.CreateKey(r.ctx, r.Name, insi.KeyOptions{Rights: r.Rights, Prefix: r.Prefix})
-		return object{"id": key.ID, "key": key.Token}, err
+		return object{"id": key.ID, "key": key.Key}, err
 	case "list_keys":
 		return collect(admin.ListKeys(r.ctx), func(key insi.APIKey) any { return key.ID })
 	case "revoke_key":

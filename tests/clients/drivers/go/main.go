@@ -8,6 +8,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,7 +37,7 @@ type arguments struct {
 
 	Start, End, To, State, Error              string
 	Keys, IDs                                 []string
-	Reverse, Exact                            bool
+	Reverse, Exact, All                       bool
 	Values                                    *bool
 	Offset, Length                            int64
 	SHA256                                    value
@@ -132,7 +133,9 @@ func write(line object) {
 func describe(err error) object {
 	code := insi.Code("OTHER")
 	errors.As(err, &code)
-	described := object{"type": string(code), "message": err.Error()}
+	kinds := []insi.Code{insi.ErrUnavailable, insi.ErrBadRequest, insi.ErrConflict, insi.ErrNotFound}
+	kinds = slices.DeleteFunc(kinds, func(kind insi.Code) bool { return !errors.Is(err, kind) })
+	described := object{"type": string(code), "kinds": kinds, "message": err.Error()}
 	if refusal := (*insi.Error)(nil); errors.As(err, &refusal) {
 		described["reason"] = refusal.Reason
 		if refusal.Call >= 0 {
