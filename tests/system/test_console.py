@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import functools
 import pathlib
 import re
 import signal
@@ -26,7 +27,7 @@ PNG = base64.b64decode(  # 3 by 2 pixels
 @pytest.fixture
 def open_console(chromium):
     """Opens the console of a node. No script may fail, and none may break the page's policy."""
-    yield lambda node: Console(chromium, node)
+    yield functools.partial(Console, chromium)
     assert chromium.faults == []
 
 
@@ -98,6 +99,17 @@ def test_the_program_serves_its_files_without_a_token(shared):
         expect(client.call("GET", path, base=""), 404, "NOT_FOUND")
     assert expect(client.call("POST", "/console", {}, base=""), 405).headers["Allow"] == "GET, HEAD"
     client.close()
+
+
+@pytest.mark.parametrize("path", ["/console", "/console/"])
+def test_behind_a_proxy_that_adds_a_prefix(open_console, relay, api, token, path):
+    expect(api.set("secret", "recipe"), 200)
+    relay.prefix = "/tools/insi"
+    console = open_console(relay, relay.prefix + path)
+    console.sign_in(token)
+    console.wait_row(Key="secret", Value="recipe")
+    assert console.run("document.styleSheets.length") == 1
+    assert console.run("[...document.images].every((image) => image.naturalWidth > 0)")
 
 
 # ---- tokens

@@ -81,6 +81,10 @@ static const struct console_file *console_find(struct slice path)
     if (slice_equal(path, slice_text(CONSOLE_PATH)) ||
         slice_equal(path, slice_text(CONSOLE_PATH "/")))
         return &console_files[0];
+    /* The page's addresses are relative, so that a proxy can add a prefix. If the page was opened
+     * as /console/, they name the folder twice. */
+    if (slice_begins_with(path, slice_text(CONSOLE_PATH CONSOLE_PATH "/")))
+        slice_cut(&path, sizeof(CONSOLE_PATH) - 1);
     for (size_t i = 0; i < sizeof(console_files) / sizeof(console_files[0]); i++) {
         if (slice_equal(path, slice_text(console_files[i].path)))
             return &console_files[i];

@@ -1,6 +1,8 @@
 // client.js - calls the node that served the page. Only this module keeps the token.
 
-const BASE = "/db/api/v1";
+// A proxy may put a prefix before all paths.
+const PREFIX = location.pathname.replace(/\/console(\/|\/index\.html)?$/, "");
+const BASE = `${location.origin}${PREFIX}/db/api/v1`;
 const SILENCE_MS = 10000; // above the default limits.requestTimeout
 
 /** @typedef {Record<string, string | number | boolean | undefined>} Query */
@@ -92,7 +94,7 @@ export class Client {
    * @param {Options} options
    */
   async send(path, read, { method, query = {}, headers, body, signal, silenceMs } = {}) {
-    const url = new URL(BASE + path, location.origin);
+    const url = new URL(BASE + path);
     for (const [name, value] of Object.entries(query)) {
       if (value !== undefined) url.searchParams.set(name, String(value));
     }

@@ -29,14 +29,15 @@ KEEP_TIMEOUTS = """{
 
 class Relay(socketserver.ThreadingTCPServer):
     """Stands between the browser and a node. If a request line contains `stall`, its connection
-    falls silent for good after the headers of the response. `stalled` has those that are open."""
+    falls silent for good after the headers of the response. `stalled` has those that are open.
+    With a `prefix`, it serves only the paths below that, and the node gets them without it."""
 
     daemon_threads = True
 
     def __init__(self, node):
         super().__init__(("127.0.0.1", 0), None)
         self.node, self.settings, self.http_port = node, node.settings, self.server_address[1]
-        self.stall, self.stalled = None, set()
+        self.stall, self.stalled, self.prefix = None, set(), ""
         threading.Thread(target=self.serve_forever, args=[0.02]).start()
 
     def __exit__(self, *_):
@@ -58,6 +59,9 @@ class Relay(socketserver.ThreadingTCPServer):
             if source is browser:
                 if (first := data.split(b"\r\n")[0]).endswith(b" HTTP/1.1"):
                     line = first.decode()
+                    if f" {self.prefix}/" not in line:
+                        return
+                    data = data.replace(f" {self.prefix}/".encode(), b" /", 1)
                 node.sendall(data)
             elif self.stall and self.stall in line:
                 if data.startswith(b"HTTP/"):
@@ -68,9 +72,9 @@ class Relay(socketserver.ThreadingTCPServer):
 
 
 class Console:
-    def __init__(self, browser, node):
+    def __init__(self, browser, node, path="/console"):
         scheme = "https" if node.settings.values.get("tls") else "http"
-        self.page = browser.open(f"{scheme}://127.0.0.1:{node.http_port}/console")
+        self.page = browser.open(f"{scheme}://127.0.0.1:{node.http_port}{path}")
         self.run = self.page.run
         self.run(KEEP_TIMEOUTS)
         self.use_screen(DESK)
