@@ -145,7 +145,13 @@ def test_a_new_tenant_sees_empty_views_until_its_key_ends(console, root):
     assert console.texts(".hint") == []
     console.run("location.hash = '#cluster'")
     console.wait_text("This view needs the root token.")
+    console.go("Values")
+    console.click("New key")
+    console.fill("Value", "an hour of work")
     expect(root.delete_key(token), 200)
+    console.wait_text("You are signed out.", "dialog")
+    assert console.run("document.querySelector('textarea').value") == "an hour of work"
+    console.click("Cancel")
     console.wait_text("The key has expired or was revoked.", "form")
 
 
@@ -655,6 +661,46 @@ def test_retry_all_takes_several_steps(console, api, token):
     assert [api.queue_length(key).json["length"] for key in ("mail", "dead")] == [1200, 0]
 
 
+def test_a_move_of_large_jobs_names_none_of_them_twice(console, api, token):
+    for key in ("films", "other"):
+        expect(api.queue_new(key), 200)
+    jobs = [expect(api.push("films", "x" * 1000000), 200).json["job"] for _ in range(6)]
+    console.sign_in(token)
+    console.visit("queues", key="films")
+    console.click("All on this page")
+    console.click("Move chosen")
+    console.fill("To the queue", "other")
+    console.run("""window.bodies = [], window.fetch = ((send) => (url, options) =>
+        (options.body && bodies.push(JSON.parse(options.body)), send(url, options)))(fetch)""")
+    console.confirm("Move", "Moved 6 jobs.")
+    assert [body["jobs"] for body in console.run("bodies")] == [jobs, jobs[5:]]
+
+
+def test_a_late_answer_leaves_the_user_in_the_next_view(console, api, token):
+    [job] = fail_jobs(api, "mail", ["send"])
+    console.sign_in(token)
+    console.visit("queues", key="mail.dead", job=job)
+    console.wait_text("cannot send")
+    assert console.facts()["State"] == "dead letter"
+    console.run("""const send = fetch, held = new Promise((resolve) => (window.release = resolve));
+        window.fetch = (url, options) => options.body
+            ? held.then(() => send(url, options)) : send(url, options)""")
+    console.click("Retry")
+    console.go("Usage")
+    console.run("release()")
+    console.wait_text("Retried 1 job.", "#report")
+    assert console.run("location.hash") == "#usage"
+
+
+def test_a_long_error_is_listed_with_its_beginning_and_its_end(console, api, token):
+    fail_jobs(api, "mail", ["send:\n" + "  at some line\n" * 50 + "KeyError: 'address'\n"])
+    console.sign_in(token)
+    console.visit("queues", key="mail", state="dead")
+    error = console.wait_row(From="mail")["Error"]
+    assert re.fullmatch("cannot send: at .{,60}….{,60} KeyError: 'address'", error)
+    assert "Purge" not in console.buttons()  # It would hit the jobs of the other tabs.
+
+
 def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, token):
     console = open_console(relay)
     console.sign_in(token)
@@ -670,6 +716,13 @@ def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, tok
     console.confirm("Save", "Saved.")
     [queue] = api.get_path("/queue/list", prefix="mail").data
     assert (queue["lease"], queue["max_attempts"], queue["dead"]) == (120, 3, "failed")
+    console.wait_text("failed", ".tiles")
+    console.click("Settings")
+    console.fill("Dead-letter queue", "dead")
+    expect(api.queue_new("mail", max_attempts=5, dead="failed"), 200)
+    console.confirm("Save", "Saved.")
+    [queue] = api.get_path("/queue/list", prefix="mail").data
+    assert (queue["max_attempts"], queue["dead"]) == (5, "dead")
 
     console.click("New job")  # Its answer is lost, and the user tries again.
     console.fill("Value", "once")
@@ -683,11 +736,14 @@ def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, tok
     assert values_in(api, "mail") == ["once"]
 
     console.confirm("Pause", "Paused.")
+    console.click_again("Resume")
     console.wait_text("This queue is paused.")
     expect(api.pop("mail"), 404, "QUEUE_EMPTY")
     console.confirm("Resume", "Resumed.")
     expect(api.queue_peek("mail"), 200)
     console.click("Purge")
+    console.click_again("Purge")
+    assert console.texts("dialog [role=status]") == [""]  # It has not begun.
     console.confirm("Purge", "Purged.")
     assert values_in(api, "mail") == []
     console.click("Delete")

@@ -70,7 +70,7 @@ function imageType(head) {
  * The beginning of a text, in one line.
  * @param {string} text
  */
-export const excerpt = (text) => format.clip(text, PREVIEW_CHARACTERS).replace(/\s+/g, " ");
+const excerpt = (text) => format.clip(text, PREVIEW_CHARACTERS).replace(/\s+/g, " ");
 
 /** @param {Partial<Encoded>} encoded has no value if that was too large to be listed */
 export function preview({ value, encoding }) {

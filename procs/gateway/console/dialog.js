@@ -25,6 +25,7 @@ import { refresh } from "./view.js";
  */
 
 const UNKNOWN_OUTCOME = " The change may have been made.";
+const SIGNED_OUT = "You are signed out. Copy what you want to keep, close this, and sign in again.";
 
 class Dialog {
   #control = new AbortController();
@@ -32,7 +33,7 @@ class Dialog {
   /** Ends when it closes. */
   signal = this.#control.signal;
   problem = notice();
-  /** Said at the first Escape while closing would lose something. It then outlasts the view. */
+  /** What closing would lose, for the first Escape. With it, a dialog outlasts view and token. */
   warning = "";
   /** An action that runs outlasts the view, too. */
   isBusy = false;
@@ -55,7 +56,10 @@ class Dialog {
     context.signal.addEventListener("abort", () => {
       if (!this.warning && !this.isBusy) this.close();
     }, { signal });
-    context.signedIn.addEventListener("abort", () => this.close(), { signal });
+    context.signedIn.addEventListener("abort", () => {
+      if (this.warning) say(this.problem, SIGNED_OUT);
+      else this.close();
+    }, { signal });
   }
 
   open() {

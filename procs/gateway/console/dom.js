@@ -87,8 +87,7 @@ export function say(element, text) {
 export function button(label, action, kind = "", object) {
   const name = object === undefined ? undefined : { "aria-label": `${label} ${object}` };
   const made = html("button", { type: "button", class: kind, ...name }, label);
-  // In a row, the second half of a double click could hit the row that has moved up.
-  made.addEventListener("click", ({ detail }) => (detail > 1 && made.closest("tr")) || action());
+  made.addEventListener("click", () => action());
   return made;
 }
 

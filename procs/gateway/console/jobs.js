@@ -1,6 +1,6 @@
 // jobs.js - the views of one queue with its jobs, and of one job.
 
-import { contentOf, excerpt, preview, viewer } from "./content.js";
+import { contentOf, preview, viewer } from "./content.js";
 import {
   badge, button, buttons, card, code, empty, hint, html, link, tabLink, tiles, update,
 } from "./dom.js";
@@ -22,6 +22,7 @@ import { FULL_LEVEL, Heading, isUpgrading, Live } from "./view.js";
  */
 
 const PREVIEWED_BYTES = 4096;
+const ERROR_CHARACTERS = 120;
 
 /** @type {Record<string, {title: string, count: (queue: Queue) => number, due?: string}>} */
 const TABS = {
@@ -34,9 +35,17 @@ const TABS = {
 /** @param {string} key @param {string} [state] */
 export const queueLink = (key, state) => link(address("queues", { key, state }), code(key));
 
-/** @param {Job} job */
-const errorCell = ({ error }) =>
-  (error ? html("span", { class: "error" }, code(excerpt(error))) : format.NONE);
+/**
+ * Some languages put the cause before their stack trace, and others after it.
+ * @param {Job} job
+ */
+function errorCell({ error }) {
+  if (!error) return format.NONE;
+  const letters = [...error.trim().replace(/\s+/g, " ")];
+  const excess = letters.length - ERROR_CHARACTERS;
+  if (excess > 0) letters.splice(ERROR_CHARACTERS / 2, excess, "…");
+  return html("span", { class: "error" }, code(letters.join("")));
+}
 
 /** @param {Queue} queue @param {string} state the present one */
 function tabLinks(queue, state) {
@@ -69,8 +78,8 @@ function overview(context, queue) {
   ];
 }
 
-/** @param {Context} context @param {() => Queue} latest */
-function queueButtons(context, latest) {
+/** @param {Context} context @param {() => Queue} latest @param {string} state */
+function queueButtons(context, latest, state) {
   const { key, paused } = latest();
   if (!actions.mayChange(context, latest())) return [];
   const pause = button(paused ? "Resume" : "Pause", () => actions.setPaused(context, key, !paused));
@@ -78,7 +87,8 @@ function queueButtons(context, latest) {
   return [
     button("New job", () => actions.addJob(context, key), "primary"),
     button("Settings", () => actions.editSettings(context, latest())),
-    ...(isUpgrading(context) ? [] : [pause, purge]),
+    // Above the dead letters, Purge would seem to mean them.
+    ...(isUpgrading(context) ? [] : state === "dead" ? [pause] : [pause, purge]),
     button("Delete", () => actions.deleteQueue(context, key), "danger"),
   ];
 }
@@ -167,7 +177,7 @@ export function queueView(context, key) {
   const bar = html("div", { "class": "bar", "data-key": "tabs" }, tabs, finder);
 
   function above() {
-    heading.offer(...queueButtons(context, () => queue));
+    heading.offer(...queueButtons(context, () => queue, state));
     update(tabs, ...tabLinks(queue, state));
     finder.hidden = isUpgrading(context);
     return [...overview(context, queue), bar];
@@ -184,7 +194,7 @@ export function queueView(context, key) {
 export function jobView(context, key, id) {
   const heading = new Heading(code(id), [link(address("queues"), "Queues"), queueLink(key)]);
   const jobs = { key, ids: [id] };
-  const leave = () => go(address("queues", { key }));
+  const leave = () => context.signal.aborted || go(address("queues", { key }));
   /** @type {Node | undefined} The value of a job never changes, so it is loaded once. */
   let valueCard;
 
@@ -217,7 +227,7 @@ export function jobView(context, key, id) {
     const error = html("pre", { class: "error" }, job.error ?? "");
     return [
       tiles({
-        State: job.state ?? format.NONE,
+        State: job.from && job.state === "ready" ? "dead letter" : job.state ?? format.NONE,
         ...(due && { [due]: format.span(job.due) }),
         Attempts: format.count(job.attempts),
         Age: format.span(job.age),

@@ -144,6 +144,15 @@ function askForToken(reason) {
   tokenField.select();
 }
 
+// The first half of a double click can put another button under the pointer: that of the next row,
+// Resume after Pause, or the answer to a question. Only pages may be turned that fast.
+addEventListener("click", (event) => {
+  const { detail, target } = event;
+  if (detail < 2 || !(target instanceof HTMLButtonElement) || target.closest("nav")) return;
+  event.preventDefault();
+  event.stopPropagation();
+}, { capture: true });
+
 part("sign-out").addEventListener("click", () => {
   history.replaceState(null, "", location.pathname);
   signOut("");

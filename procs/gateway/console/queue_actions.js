@@ -52,13 +52,16 @@ function settingsFields({ lease, max_attempts, dead }) {
       field("Lease", fields.lease,
         "How long a consumer has a job, such as 30s or 5m. Empty: each pop decides."),
       field("Max. attempts", fields.attempts, "Empty: no limit."),
-      field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt."),
+      field("Dead-letter queue", fields.dead, "Jobs move there after their last attempt. " +
+        "Without “Max. attempts”, none do."),
     ],
     /** Returns only what the user has changed, so that changes of others stay. */
     read: () => ({
       ...(isChanged(fields.lease) && { lease: secondsIn(fields.lease) ?? 0 }),
+      ...(isChanged(fields.attempts) && { max_attempts: countIn(fields.attempts) ?? 0 }),
+      // The server takes `max_attempts` only with `dead`.
       ...((isChanged(fields.attempts) || isChanged(fields.dead)) &&
-        { max_attempts: countIn(fields.attempts) ?? 0, dead: fields.dead.value || undefined }),
+        { dead: fields.dead.value || undefined }),
     }),
   };
 }
@@ -162,12 +165,13 @@ function named({ key, ids, ready }) {
 async function inSteps({ write, progress }, call, { key, ids, ready }, done, to) {
   const wanted = ids ? ids.length : ready;
   let total = 0;
-  for (let start = 0; start < wanted && total < wanted;) {
+  for (let start = 0; start < wanted;) {
     const jobs = ids?.slice(start, start + BATCH_JOBS);
     const { moved, removed, more } = await write(`/queue/${call}`, { key, to, jobs });
     total += moved ?? removed;
     progress(`${format.count(total)} of ${format.count(wanted)}…`);
-    if (!more) start = ids ? start + BATCH_JOBS : wanted;
+    // Named jobs move in the order of the list. Naming them again would chase those that return.
+    start += more ? moved : jobs?.length ?? wanted;
   }
   const missing = total < wanted ? ` ${format.count(wanted - total)} had left the queue.` : "";
   return `${done} ${format.several(total, "job")}.${missing}`;

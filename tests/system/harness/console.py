@@ -123,6 +123,11 @@ class Console:
     def click(self, label):
         self._use("a, button, input", label, "e.click()")
 
+    def click_again(self, label):
+        """The second half of a double click, whose first half has put this button there."""
+        event = "new MouseEvent('click', {detail: 2, bubbles: true, cancelable: true})"
+        self._use("button", label, f"e.dispatchEvent({event})")
+
     def fill(self, label, text):
         """Replaces the text of a field."""
         self._use("input, textarea", label, "e.select()")
