@@ -924,7 +924,12 @@ def test_the_cluster_under_load_and_with_nodes_down(open_console, make_cluster):
     console.wait_row(Call="(unknown calls)")
     reads = console.wait_row(Call="GET /get")
     assert reads["4xx/s"] == reads["All/s"] != "0" and reads["p99 ≤"].endswith("s")
-    console.wait(lambda: not {"● writes 0", "● writes –"} & set(console.texts(".writes")), "load")
+
+    def shows_writes():  # The rate is that of the last five seconds.
+        expect(root.set("a", "b"), 200)
+        return not {"● writes 0", "● writes –"} & set(console.texts(".writes"))
+
+    console.wait(shows_writes, "load")
 
     first, second = cluster.followers(leader)
     first.kill()
@@ -932,7 +937,7 @@ def test_the_cluster_under_load_and_with_nodes_down(open_console, make_cluster):
     console.wait_text("2 of 3")
     console.go("Values")
     console.wait_row(Key="a")
-    assert not console.is_dimmed()
+    console.wait(lambda: not console.is_dimmed(), "two nodes have a leader")
     second.kill()
     console.wait_text("knows no leader", "#trouble")
     assert console.is_dimmed()
