@@ -1100,7 +1100,7 @@ paths:
       operationId: createQueue
       tags: [queues]
       summary: Create a queue, or change its settings
-      description: A setting that is missing stays as it is, and 0 removes one.
+      description: A setting that is missing stays as it is. 0 removes `lease` or `max_attempts`.
       requestBody:
         required: true
         content:
