@@ -33,6 +33,7 @@ class Relay(socketserver.ThreadingTCPServer):
     With a `prefix`, it serves only the paths below that, and the node gets them without it."""
 
     daemon_threads = True
+    request_queue_size = 64  # A connection that finds the queue full loses a second.
 
     def __init__(self, node):
         super().__init__(("127.0.0.1", 0), None)
