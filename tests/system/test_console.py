@@ -723,6 +723,11 @@ def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, tok
     console.confirm("Save", "Saved.")
     [queue] = api.get_path("/queue/list", prefix="mail").data
     assert (queue["max_attempts"], queue["dead"]) == (5, "dead")
+    console.click("Settings")
+    console.fill("Max. attempts", "")
+    console.confirm("Save", "Saved.")
+    [queue] = api.get_path("/queue/list", prefix="mail").data
+    assert "max_attempts" not in queue and "dead" in queue
 
     console.click("New job")  # Its answer is lost, and the user tries again.
     console.fill("Value", "once")
@@ -746,7 +751,7 @@ def test_a_queue_from_its_creation_to_its_deletion(open_console, relay, api, tok
     assert console.texts("dialog [role=status]") == [""]  # It has not begun.
     console.confirm("Purge", "Purged.")
     assert values_in(api, "mail") == []
-    console.click("Delete")
+    console.click("Delete queue")
     console.confirm("Delete", "Deleted.")
     expect(api.queue_length("mail"), 404, "QUEUE_NOT_FOUND")
 

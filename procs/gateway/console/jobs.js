@@ -89,7 +89,7 @@ function queueButtons(context, latest, state) {
     button("Settings", () => actions.editSettings(context, latest())),
     // Above the dead letters, Purge would seem to mean them.
     ...(isUpgrading(context) ? [] : state === "dead" ? [pause] : [pause, purge]),
-    button("Delete", () => actions.deleteQueue(context, key), "danger"),
+    button("Delete queue", () => actions.deleteQueue(context, key), "danger"),
   ];
 }
 

@@ -26,5 +26,5 @@ def test_below_level_3_it_offers_what_works_and_says_why(make_old, chromium):
     console.visit("queues", key="q")
     console.wait_row(Job="–", Value="old", Age="–")
     console.wait_text("The cluster is at level 2.", ".hint")
-    assert console.buttons() == ["New job", "Settings", "Delete"]
+    assert console.buttons() == ["New job", "Settings", "Delete queue"]
     assert chromium.faults == []
