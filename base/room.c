@@ -97,7 +97,9 @@ uint64_t room_cache_bytes(const struct room *room, const struct room_use *use,
     /* Values that fill their pages badly count less than their pages take. The difference is not
      * free space. */
     uint64_t limit = room_filled(spare) + room_least(use->counted_bytes, room_filled(file_bytes));
-    return limit > use->counted_bytes ? limit : use->counted_bytes;
+    uint64_t unclaimed = room_less(spare + use->free_page_bytes, use->growth_bytes);
+    return use->counted_bytes +
+           room_least(room_less(limit, use->counted_bytes), room_filled(unclaimed));
 }
 
 bool room_is_short(const struct room *room)

@@ -8,7 +8,7 @@
  *   events        enough for events.retention, but at most a quarter of the whole
  *   changes       for those who watch the cache: an eighth of watch.retention
  *   cache, queues the rest. Logical bytes may be ROOM_FILL_PERCENT of it, because pages are
- *                 not full
+ *                 not full. It includes the space by which stored items may still grow
  *
  * All functions except room_open and room_look only calculate. Nodes that were started together
  * share the space (base/memory.h).
@@ -71,7 +71,9 @@ struct room_use {
     uint64_t counted_bytes;       /* cache and queues, counted as for cache.maxBytes */
     uint64_t volatile_file_bytes; /* file of the map of cache and queues */
     uint64_t events_file_bytes;
-    uint64_t changes_bytes; /* the part of volatile_file_bytes that changes for watchers take */
+    uint64_t changes_bytes;   /* the part of volatile_file_bytes that changes for watchers take */
+    uint64_t free_page_bytes; /* the part of it that holds nothing */
+    uint64_t growth_bytes;    /* more pages that commands may take which no limit refuses */
 };
 /* Returns up to which size cache and queues may grow, counted as for cache.maxBytes. Never less
  * than their current size. */

@@ -3,7 +3,28 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "procs/cacheq/items.h"
+#include "procs/worker/commit.h"
 #include "procs/worker/worker_state.h"
+#include "shm/map/map_compaction.h"
+
+/* Measures what the items may still take, and the free pages that they would take first. */
+static void allowance_measure_pages(const struct allowance *allowance, struct room_use *use)
+{
+    struct worker *worker = allowance->worker;
+    struct map_usage usage;
+
+    int error = items_growth(allowance->cacheq, worker_read_begin(worker), &use->growth_bytes);
+    worker_read_end(worker);
+    if (error == 0)
+        error = map_usage(worker->map, &usage);
+    if (error == E_CORRUPT)
+        worker_fail(worker, "usage", error);
+    if (error != 0)
+        return; /* the file was removed */
+    const uint64_t used_bytes = usage.page_bytes + usage.changes_bytes;
+    use->free_page_bytes = usage.file_bytes > used_bytes ? usage.file_bytes - used_bytes : 0;
+}
 
 /* Measures the map files; a missing file counts as 0. */
 static void allowance_measure(const struct allowance *allowance, struct room_use *use)
@@ -18,6 +39,7 @@ static void allowance_measure(const struct allowance *allowance, struct room_use
         use->volatile_file_bytes = 0;
     if (map_space_in(paths->events_map, MAP_EVENTS, &use->events_file_bytes, &free_bytes) != 0)
         use->events_file_bytes = 0;
+    allowance_measure_pages(allowance, use);
 }
 
 static void allowance_show_short(const struct allowance *allowance, const struct room *room)
@@ -47,6 +69,7 @@ static void allowance_look(struct allowance *allowance)
     if (allowance->looked_ns == 0)
         room_open(&allowance->place, worker_paths(worker)->shm);
     allowance->looked_ns = loop_now_ns(worker_loop(worker));
+    allowance->looked_bytes = allowance->cacheq->used_bytes;
     if (room_look(&allowance->place, &room) != 0)
         return; /* the last limit stays in force */
     allowance_measure(allowance, &use);
@@ -61,7 +84,10 @@ static void allowance_look(struct allowance *allowance)
 
 static void allowance_on_timer(void *arg)
 {
-    allowance_look(arg);
+    struct allowance *allowance = arg;
+
+    worker_commit(allowance->worker);
+    allowance_look(allowance);
 }
 
 void allowance_init(struct allowance *allowance, const struct cacheq *cacheq)
@@ -81,6 +107,8 @@ void allowance_on_committed(struct allowance *allowance, struct worker *worker)
     uint64_t now_ns = loop_now_ns(worker_loop(worker));
 
     allowance->worker = worker;
-    if (allowance->looked_ns == 0 || now_ns >= allowance->looked_ns + ALLOWANCE_LOOK_MS * NS_PER_MS)
+    if (allowance->looked_ns == 0 ||
+        now_ns >= allowance->looked_ns + ALLOWANCE_LOOK_MS * NS_PER_MS ||
+        allowance->cacheq->used_bytes >= allowance->looked_bytes + ALLOWANCE_LOOK_BYTES)
         allowance_look(allowance);
 }

@@ -167,6 +167,36 @@ def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
     client.close()
 
 
+@pytest.mark.parametrize(
+    ("mib", "size", "call"), [(32, 1400, "move"), (32, 1400, "nack"), (44, 500_000, "extend")]
+)
+def test_a_full_queue_has_room_to_be_worked_on(on_tmpfs, mib, size, call):
+    """Two of the small items share a page until they move. An extend copies the large ones."""
+    cluster, disks = on_tmpfs([mib])
+    node, client = cluster.nodes[0], cluster.tenant("tenant")
+    publish_all(node, client.token, "t", ["x" * 20_000] * 600)  # events take all of their part
+    expect(client.queue_new("dead"), 200)
+    expect(client.queue_new("q", lease=600, max_attempts=1, dead="dead"), 200)
+    pushes = [{"call": "/queue/push", "key": "q", "value": "v" * size}] * (500_000 // size)
+    count, ids = 0, []
+    while (answer := client.post("/transaction", {"do": pushes})).status == 200:
+        count += len(pushes)
+    expect(answer, 507, "STORAGE_FULL")
+    assert count * size > 2 << 20
+    while call == "move" and expect(client.queue_move("q", to="dead"), 200).json["more"]:
+        pass
+    while call != "move" and len(ids) < count:
+        ids += [item["id"] for item in expect(client.pop("q", count=1000), 200).json["items"]]
+    for at in range(0, len(ids), 1000):
+        body = {"key": "q", "ids": ids[at : at + 1000]} | ({"lease": 9} if call == "extend" else {})
+        assert expect(client.post(f"/queue/{call}", body), 200).json["lost"] == []
+    assert client.queue_length("dead").json["length"] == (0 if call == "extend" else count)
+    assert disks[0].free() > 8 << 20, "without its reserve, a node accepts no more items"
+    expect(client.queue_purge("q"), 200)
+    assert not node.log.find("apply_held")
+    client.close()
+
+
 def test_a_large_event_that_does_not_fit_is_refused(on_tmpfs):
     cluster, disks = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")

@@ -24,7 +24,8 @@ static struct room judge(uint64_t tmpfs_mib, uint64_t free_mib, uint64_t limit_m
 static uint64_t limit_of(uint64_t tmpfs_mib, uint64_t counted_mib, uint64_t volatile_mib,
                          uint64_t events_mib)
 {
-    const struct room_use use = {counted_mib * MIB, volatile_mib * MIB, events_mib * MIB, 0};
+    const struct room_use use = {counted_mib * MIB, volatile_mib * MIB,
+                                 .events_file_bytes = events_mib * MIB};
     const struct room room =
         judge(tmpfs_mib, tmpfs_mib - volatile_mib - events_mib, 1 << 20, 1 << 20, 1);
 
@@ -82,6 +83,20 @@ Test(room, that_values_fill_badly_ends_before_the_file_system)
     cr_assert_lt(limit_of(450, 100, 200, 100), limit_of(450, 120, 200, 100));
     cr_assert_eq(limit_of(450, 150, 310, 112), 150, "no more room: what counts now may stay");
     cr_assert_eq(limit_of(450, 400, 310, 112), 400);
+}
+
+Test(room, that_items_may_grow_into_is_not_given_away)
+{
+    const struct room room = judge(450, 220, 1 << 20, 1 << 20, 1); /* 167 MiB are spare */
+    struct room_use use = {100 * MIB, 130 * MIB, .events_file_bytes = 100 * MIB};
+    const uint64_t plain = room_cache_bytes(&room, &use, &defaults);
+
+    use.growth_bytes = 20 * MIB;
+    cr_assert_eq(room_cache_bytes(&room, &use, &defaults), plain, "the pages have that to spare");
+    use.growth_bytes = 170 * MIB;
+    cr_assert_eq(room_cache_bytes(&room, &use, &defaults), use.counted_bytes);
+    use.free_page_bytes = 20 * MIB;
+    cr_assert_eq(room_cache_bytes(&room, &use, &defaults) / MIB, 110);
 }
 
 Test(room, is_short_when_the_reserve_is_half_gone)
