@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 from datetime import datetime, timedelta
 
@@ -134,7 +135,9 @@ def test_ready_says_why_a_node_is_not(insic):
     assert rows[1] == "node0  not ready: no leader is known"
     assert rows[2] == "node1  no INSI server: HTTP status 404"
     assert rows[3].startswith("node2  no response: Failed to connect to 127.0.0.1 port ")
-    assert [f"{row['node']}  {row['state']}" for row in json.loads(as_json.out)] == rows[1:]
+    states = [f"{row['node']}  {row['state']}" for row in json.loads(as_json.out)]
+    took = re.compile(r"after \d+ ms")  # libcurl's words
+    assert [took.sub("", state) for state in states] == [took.sub("", row) for row in rows[1:]]
 
 
 def test_ready_waits_until_the_target_is(insic):

@@ -3,6 +3,7 @@ Server-Sent Events. Each remembers every frame that came, and how the end came. 
 connects again by itself but Follower, which goes on behind the last event that it has seen."""
 
 import asyncio
+import contextlib
 import json
 import ssl
 import subprocess
@@ -202,7 +203,9 @@ class Subscriber(Frames):
         self.wait_closed()
 
     def close(self, code=1000):
-        _Loop.run(self.socket.close(code))
+        # The connection may break while the close frame is sent. `self.code` then says so.
+        with contextlib.suppress(websockets.exceptions.ConnectionClosed):
+            _Loop.run(self.socket.close(code))
         self.wait_closed()
 
 
