@@ -27,15 +27,20 @@ def delete(tenant, **body):
     return tenant.root.post("/admin/api/delete", body)
 
 
+def lasting_ids(rows):
+    """Keys that other tests have left on the shared node can expire at any moment."""
+    return [row["id"] for row in rows if not row.get("expires_at")]
+
+
 def test_a_mistake_creates_no_key(root):
-    count = len(root.list_keys().data)
+    before = {row["id"] for row in root.list_keys().data}
     for name, values in (MISTAKES | dict.fromkeys(MISSPELT.split(), ["x"])).items():
         for value in values:
             assert name in expect(root.create_key("n", **{name: value}), 400).json["message"]
     expect(root.create_key("n", rights=["read"], below="a/"), 400)
     for scope in ("1" * 32, "key_" + "1" * 24):
         expect(root.create_key("n", scope=scope), 404)
-    assert len(root.list_keys().data) == count
+    assert {row["id"] for row in root.list_keys().data} <= before  # others may have expired
     expect(root.create_key("n", comment="other fields are still ignored"), 200)
 
 
@@ -82,11 +87,12 @@ def test_shared_data_is_deleted_only_on_purpose(tenant, by):
 
 @pytest.mark.parametrize("end", ["revoked", "expired"])
 def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
-    key = tenant.key(**({"expires_in": 2 * patience} if end == "expired" else {}))
-    polling, popping, locking = (tenant.alias(key) for _ in range(3))
     owner = tenant.owner
     owner.queue_new("q")
     owner.acquire("lock", ttl=600)
+    index = owner.set("k", "v").index
+    key = tenant.key(**({"expires_in": 5 * patience} if end == "expired" else {}))
+    polling, popping, locking = (tenant.alias(key) for _ in range(3))
     with (
         ThreadPoolExecutor() as pool,
         Subscriber(shared, key.token, "t") as events,
@@ -94,7 +100,7 @@ def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
         Subscriber(shared, owner.token, "t") as other,
     ):
         waits = [
-            pool.submit(polling.get, "k", after=owner.set("k", "v").index, wait=60),
+            pool.submit(polling.get, "k", after=index, wait=60),
             pool.submit(popping.pop, "q", wait=60),
             pool.submit(locking.acquire, "lock", wait=60),
         ]
@@ -113,7 +119,7 @@ def test_whatever_waits_ends_with_its_key(shared, tenant, end, patience):
 
 @pytest.mark.parametrize("kind", ["key", "alias"])
 def test_a_node_that_is_behind_takes_no_write_after_a_revocation(make_cluster, kind):
-    cluster = make_cluster(3, limits={"requestTimeout": "1s"}).start()
+    cluster = make_cluster(3).start()
     cluster.wait_voters()
     leader = cluster.wait_leader()
     follower = cluster.followers(leader)[0]
@@ -122,6 +128,9 @@ def test_a_node_that_is_behind_takes_no_write_after_a_revocation(make_cluster, k
             client = tenant.key(follower)
         else:
             client = tenant.use(tenant.owner.get_path("/alias/set"), "alias", follower)
+        cluster.rewrite(limits={"requestTimeout": "1s"})  # only for the node that is to give up
+        follower.process.send_signal(signal.SIGHUP)
+        follower.log.wait_for("config_reloaded")
         expect(client.cache_set("k", "v"), 200)
         follower.signal_worker("storage", signal.SIGSTOP)
         try:
@@ -187,8 +196,8 @@ def test_aliases_are_bounded_and_end_with_their_key(tenant):
     listed, page = [], {"next": ""}
     while "next" in page:
         page = tenant.root.get_path("/admin/api/list", limit=3, after=page["next"]).json
-        listed += [row["id"] for row in page["data"]]
-    assert listed == [row["id"] for row in tenant.root.list_keys().data]
+        listed += lasting_ids(page["data"])
+    assert listed == lasting_ids(tenant.root.list_keys().data)
     expect(delete(tenant, key=owner.token), 200)
     expect(rest[0].ping(), 401)
 

@@ -1,6 +1,7 @@
 """Counters: every row of the contract, every answer of it."""
 
 import concurrent.futures
+import time
 
 import pytest
 
@@ -159,8 +160,11 @@ def test_counters_are_durable_and_go_with_their_key(cluster, node):
 def test_requests_of_counters_are_limited_by_themselves(make_cluster):
     cluster = make_cluster(rateLimiters={"atomics": {"limit": 1, "burst": 1}}).start()
     client = cluster.nodes[0].client(cluster.create_key("limited"))
+    begun = time.monotonic()
     expect(client.atomic_add("n", 1), 200)
-    expect(client.atomic_add("n", 1), 429, "RATE_LIMITED")
+    while (answer := client.atomic_add("n", 1)).status == 200:  # one more for each second
+        assert answer.json["new_value"] <= 1 + time.monotonic() - begun
+    expect(answer, 429, "RATE_LIMITED")
     expect(client.cache_get("n"), 404)
     client.close()
 

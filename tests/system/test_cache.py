@@ -92,10 +92,9 @@ def test_a_stale_read_is_answered(api):
 
 def test_setnx_sets_what_is_absent_or_has_expired(api):
     expect(api.post("/cache/setnx", {"key": "lock", "value": "a", "ttl": 0.3}), 200)
-    expect(api.post("/cache/setnx", {"key": "lock", "value": "b", "ttl": 60}), 409, "CONFLICT")
-    assert expect(api.cache_get("lock"), 200).data == "a"
     until(lambda: api.cache_get("lock").status == 404, "expired", timeout=5)
     expect(api.post("/cache/setnx", {"key": "lock", "value": "b", "ttl": 60}), 200)
+    expect(api.post("/cache/setnx", {"key": "lock", "value": "c", "ttl": 60}), 409, "CONFLICT")
     assert expect(api.cache_get("lock"), 200).data == "b"
 
 
@@ -223,9 +222,10 @@ def test_the_cache_is_bounded_and_expired_bytes_come_back(make_cluster):
     value = "v" * 100_000
     for number in range(9):
         expect(client.cache_set(f"long{number}", value, 60), 200)
-    expect(client.cache_set("short", value, 0.2), 200)
+    expect(client.cache_set("short", value, 60), 200)
     expect(client.cache_set("more", value, 60), 507, "STORAGE_FULL")
     expect(client.cache_get("more"), 404)
+    expect(client.cache_set("short", value, 0.2), 200)
     until(lambda: client.cache_get("short").status == 404, "expired", timeout=5)
     expect(client.cache_set("more", value, 60), 200)
     expect(client.cache_set("long0", value, 60), 200)  # in the place of what is there
@@ -238,9 +238,13 @@ def test_the_cache_is_bounded_and_expired_bytes_come_back(make_cluster):
 def test_requests_of_the_cache_are_limited_by_themselves(make_cluster):
     cluster = make_cluster(rateLimiters={"cache": {"limit": 1, "burst": 2}}).start()
     client = cluster.nodes[0].client(cluster.create_key("limited"))
+    begun, taken = time.monotonic(), 2
     expect(client.cache_set("key", "value", 60), 200)
     expect(client.cache_get("key"), 200)
-    answer = expect(client.cache_get("key"), 429, "RATE_LIMITED")
+    while (answer := client.cache_get("key")).status == 200:  # one more for each second
+        taken += 1
+        assert taken <= 2 + time.monotonic() - begun
+    expect(answer, 429, "RATE_LIMITED")
     assert int(answer.headers["Retry-After"]) >= 1
     expect(client.set("key", "value"), 200)
     expect(client.atomic_add("n", 1), 200)

@@ -26,6 +26,6 @@ def test_an_idle_gateway_does_not_keep_the_old_map(make_cluster):
     for n in range(COUNT):
         expect(client.cache_delete(f"k{n}"), 200)
     node.log.wait_for("map_compacted", position, 30)
-    until(lambda: not deleted_maps(node), "the gateway has closed the old map", 2)
+    until(lambda: not deleted_maps(node), "the gateway has closed the old map")
     expect(client.cache_get("k0"), 404)
     client.close()

@@ -294,6 +294,7 @@ def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
 
 
 def test_a_stop_is_a_stop_also_while_a_node_begins_anew_with_another_tmpfs(cluster, node):
+    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     cluster.allow("shm_folder_lost", "map_mark_failed", "apply_held")
     empty(cluster.scratch.tmpfs)
     until(lambda: node.log.find("shm_folder_lost"), "the loss is noticed", 10)

@@ -37,6 +37,7 @@ def table(text):
 
 
 def test_status_shows_the_processes(cluster, node):
+    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     run = ctl(cluster, "status")
     assert (run.returncode, run.stderr) == (0, "")
     assert re.match(
@@ -174,6 +175,7 @@ def test_strangers_are_kept_out(cluster, node):
 
 def test_ctl_waits_for_a_worker_that_ends_slowly(cluster, node):
     """A stopped process cannot end when it is asked to: it is killed, and started anew."""
+    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     node.worker("events").signal(signal.SIGSTOP)
     run = ctl(cluster, "restart", "events")
     assert (run.returncode, run.stdout) == (0, "events restarted\n")

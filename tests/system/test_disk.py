@@ -103,9 +103,12 @@ def test_without_a_free_byte_a_restarted_node_serves_reads(make_cluster, disk_of
         lambda: len(node.log.find("snapshot_begun")) == len(node.log.find("snapshot_made")),
         "no snapshot is being made",
     )
-    disk.fill()
-    assert disk.free() == 0
-    until(lambda: client.set("more", "v").status == 507, "writes are refused")
+
+    def is_full():
+        disk.fill()  # each time: what the last snapshot replaces is removed after its log line
+        return client.set("more", "v").status == 507 and disk.free() == 0
+
+    until(is_full, "no byte is free, and writes are refused")
     for number in range(3):
         client.close()
         if how == "stopped":

@@ -5,11 +5,13 @@ import asyncio
 import json
 import subprocess
 import urllib.parse
+from contextlib import closing
 
 import pytest
 from websockets.exceptions import ConnectionClosed, InvalidStatusCode
 from websockets.legacy.client import connect
 
+from harness import subscriber
 from harness.client import BASE, expect
 from harness.wait import until
 
@@ -195,39 +197,38 @@ def test_the_limit_is_the_nodes_and_comes_back_with_every_end(make_cluster):
     cluster = make_cluster(gateway={"processes": 2}, sessions={"maxConnections": 4}).start()
     node, token = cluster.nodes[0], cluster.create_key("limit")
 
-    async def open_all():
-        """As many as there may be; the next one is refused."""
-        opened = []
-        try:
-            while len(opened) < 10:
-                opened.append(await subscribe(node, token, topic="t"))
-        except InvalidStatusCode as refused:
-            assert refused.status_code == 503
+    def open_all():
+        """As many as there may be, as soon as the places are free; the next one is refused."""
+        kinds, opened = [subscriber.Subscriber] * 3 + [subscriber.Stream], []
+
+        def has_all():
+            try:
+                opened.append(kinds[len(opened)](node, token, "t"))
+            except subscriber.Refused as refused:
+                assert refused.status == 503
+            return len(opened) == len(kinds)
+
+        until(has_all, "all places are free")
+        with pytest.raises(subscriber.Refused, match="503"):
+            subscriber.Subscriber(node, token, "t")
         return opened
 
-    async def run():
-        for _ in range(3):
-            opened = await open_all()
-            assert len(opened) == 4
-            for websocket in opened[:2]:
-                await websocket.close()
-            for websocket in opened[2:]:
-                websocket.transport.abort()
-            await asyncio.sleep(0)
-            await asyncio.to_thread(until, lambda: is_free(), "all places are free")
-        await open_all()
-        for gateway in node.workers("gateway"):
-            gateway.signal(9)
-        await asyncio.to_thread(until, lambda: is_free(), "killed processes hold no place")
-
-    def is_free():
-        client = node.client(token)
-        answer = client.call("GET", "/events/subscribe?topic=t")
-        client.close()
-        with Stream(node, token, topic="t") as one, Stream(node, token, topic="t") as other:
-            return answer.status == 426 and one.process.poll() is other.process.poll() is None
-
-    asyncio.run(run())
+    with closing(node.client(token)) as client:
+        expect(client.call("GET", "/events/subscribe?topic=t"), 426)  # which takes no place
+    for _ in range(3):
+        first, second, third, stream = open_all()
+        first.close()
+        second.close()
+        third.drop()
+        stream.close()
+    opened, gateways = open_all(), node.workers("gateway")
+    for gateway in gateways:
+        gateway.signal(9)
+    assert all(gateway.wait_gone(10) for gateway in gateways)
+    for one in opened:
+        one.wait_closed()
+    for one in open_all():  # killed processes hold no place
+        one.close()
 
 
 # ---- the end

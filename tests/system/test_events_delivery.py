@@ -257,9 +257,10 @@ def test_subscribing_while_events_stream_by_misses_nothing_behind_the_first(shar
         subscribers.append(listen("seam"))
         subscribers.append(listen("seam", after=0))
     thread.join()
+    indexes += publish_all(shared, token, "seam", [0])  # one that even the last subscriber gets
     indexes.sort()
     for subscriber in subscribers[::2]:
-        subscriber.wait_index(indexes[-1]) if subscriber.texts else None
+        subscriber.wait_index(indexes[-1])
         assert subscriber.indexes == indexes[len(indexes) - len(subscriber.texts) :]
     for subscriber in subscribers[1::2]:
         subscriber.wait_index(indexes[-1])
@@ -587,7 +588,7 @@ def test_without_a_token_nothing_is_published(shared, listen):
 
 
 def test_the_rate_limit_of_events(make_cluster):
-    cluster = make_cluster(rateLimiters={"events": {"limit": 20, "burst": 5}}).start()
+    cluster = make_cluster(rateLimiters={"events": {"limit": 2, "burst": 5}}).start()
     client = cluster.tenant("eager")
     answers = [client.publish("t", n) for n in range(30)]
     refused = [answer for answer in answers if answer.status == 429]
