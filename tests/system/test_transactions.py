@@ -270,6 +270,7 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     expect(client.ping(), 200)
     assert metrics.read(root).get("transactions_shared_total") == 1
     (tmp_path / "held").write_text("continue")
+    until(lambda: read(hidden).status != 503, "the other one continues")
     assert expect(read(hidden), 200).data == "1"
     client.close()
     root.close()

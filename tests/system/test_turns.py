@@ -4,6 +4,7 @@ of the gateway's loop nor the requests of others take much longer meanwhile."""
 import contextlib
 import json
 import select
+import signal
 import threading
 import time
 
@@ -121,6 +122,7 @@ def gets_a_second(client):
 # ---- offsets
 
 
+@pytest.mark.timing
 def test_others_are_served_while_large_offsets_are_walked(large_node, record_property):
     node, token = large_node
     client = node.client(token)
@@ -130,7 +132,8 @@ def test_others_are_served_while_large_offsets_are_walked(large_node, record_pro
     alone = min(alone, gets_a_second(client))
     client.close()
     record_property("measured GETs a second beside 4 large offsets", f"{beside:.0f} of {alone:.0f}")
-    assert beside > alone / 15  # in one go each of them would hold up every GET for 10 ms
+    # In one go each of them would hold up every GET for 10 ms.
+    timing.expect_below(alone / 15, beside, "a fifteenth of the GETs alone")
     assert all(answers), "and all of them get answers"
 
 
@@ -193,8 +196,12 @@ def test_a_walk_ends_with_its_client_and_their_number_is_bounded(large_node):
     node, token = large_node
     gateway = node.worker("gateway")
     clients = [Raw(node.http_port) for _ in range(1100)]
+    clients[-1].send(request("GET", "/ping", token))
+    expect(clients[-1].answer(), 200)  # all are accepted
+    gateway.signal(signal.SIGSTOP)  # or the first walk can end before the last is sent
     for raw in clients:
         raw.send(request("GET", behind(KEYS - 1), token))
+    gateway.signal(signal.SIGCONT)
     refused = first_answered(clients).answer()
     assert refused.status == 429 and refused.headers["retry-after"], refused
     for raw in clients:

@@ -80,10 +80,11 @@ def test_counters_and_cache_entries(shared, api, token):
     ):
         until(lambda: "n" in counters.changes and "c" in cache.changes, "both states")
         expect(api.atomic_add("n", 3), 200)
+        before = time.monotonic()
         expect(api.cache_set("d", "w", 60), 200)
         until(lambda: counters.changes.count("n") == 2 and "d" in cache.changes, "both changes")
         assert str(counters.frames[-1]["changes"][0]["value"]) == "5"
-        assert 59 < cache.frames[-1]["changes"][0]["ttl"] <= 60
+        assert 59 - (time.monotonic() - before) < cache.frames[-1]["changes"][0]["ttl"] <= 60
 
 
 @pytest.mark.timing
@@ -91,6 +92,7 @@ def test_an_entry_expires_at_its_deadline(shared, api, token):
     """Within 50 ms, in the best of some tries: the machine may be busy."""
     late = []
     with WatchSocket(shared, token, {"prefix": "e", "of": "cache"}) as watcher:
+        watcher.wait_map({})
         for number in range(10):
             key, before = f"e{number}", time.monotonic()
             expect(api.cache_set(key, "v", 0.1), 200)
@@ -102,25 +104,26 @@ def test_an_entry_expires_at_its_deadline(shared, api, token):
     timing.expect_below(min(late), 0.05)
 
 
-def test_pings_say_the_position(make_cluster):
-    cluster = make_cluster(sessions={"pingInterval": "200ms"}).start()
-    node, token = cluster.nodes[0], cluster.create_key("quiet")
+def test_pings_say_the_position(cluster, node):
+    """They ask for pings: a short sessions.pingInterval would drop one whose pong is late."""
+    token = cluster.create_key("quiet")
+    keys, topic = {"prefix": "quiet", "ping": 1}, {"topic": "quiet", "ping": 1}
     client = node.client(token)
     with (
-        WatchSocket(node, token, {"prefix": "quiet"}) as socket,
-        WatchStream(node, token, {"prefix": "quiet"}) as stream,
-        Stream(node, token, "quiet") as events,
-        Subscriber(node, token, "quiet") as silent,
-        Positioned(node, token, "quiet") as positioned,
+        WatchSocket(node, token, keys) as socket,
+        WatchStream(node, token, keys) as stream,
+        Stream(node, token, topic) as events,
+        Subscriber(node, token, topic) as silent,
+        Positioned(node, token, topic) as positioned,
     ):
         socket.wait_map({})
         stream.wait_map({})
         index = expect(client.set("other", "x"), 200).index
+        event = expect(client.publish("other", 1), 200).index
         until(lambda: socket.last >= index, "the WebSocket is told", 10)
         until(lambda: stream.last_id >= index, "the stream is told", 10)
-        index = expect(client.publish("other", 1), 200).index
-        until(lambda: events.last_id >= index, "the subscribers are told", 10)
-        until(lambda: (positioned.last or 0) >= index, "so is the WebSocket that asked for it", 10)
+        until(lambda: (events.last_id or 0) >= event, "the subscribers are told", 10)
+        until(lambda: (positioned.last or 0) >= event, "so is the WebSocket that asked for it", 10)
         assert set(positioned.frames[-1]) == {"index"}
         assert socket.frames[-1]["changes"] == [] and len(stream.frames) <= 2
         assert silent.frames == [] and events.frames == []
@@ -179,12 +182,13 @@ def test_a_watcher_resumes_at_another_node_while_others_write(make_cluster):
         if number % 6 == 5:
             node = cluster.nodes[number // 6 % 3]
             with WatchSocket(node, token, {"prefix": "m"}, after) as watcher:
-                until(lambda watcher=watcher, index=index: watcher.last == index, "it is up to date")
+                watcher.wait_index(index)
                 frames += watcher.frames
                 after = watcher.last
     states = list(replay(frames))
     assert [frame.get("reset") for frame in frames].count(True) == 1
-    assert all(written[index] == state for index, state in states)
+    for index, state in states:  # The first may have the index of an entry of the cluster's own.
+        assert state == written[max(one for one in written if one <= index)]
     assert [index for index, _ in states][-24:] == sorted(written)[-24:]
     for client in clients:
         client.close()
@@ -245,6 +249,7 @@ def test_a_token_is_needed(shared):
 @pytest.mark.parametrize("consistency", ["linearizable", "stale"])
 def test_without_a_majority_it_says_which_nodes_are_missing(make_cluster, consistency):
     cluster = make_cluster(3, limits={"requestTimeout": "1s"}).start()
+    cluster.wait_voters()
     client = cluster.nodes[0].client(cluster.create_key("majority"))
     for node in cluster.nodes[1:]:
         node.stop()
