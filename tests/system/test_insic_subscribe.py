@@ -338,9 +338,9 @@ def test_a_target_is_asked_alone(insic):
 
 def test_a_node_that_does_not_answer_is_left(insic):
     with three(insic, [HANG], [stream(text(1), HOLD)], [HANG]) as servers:
-        with insic.start("--root", "--timeout", "900ms", "subscribe", "t") as running:
+        with insic.start("--root", "--timeout", "3s", "subscribe", "t") as running:
             assert running.wait_lines(1) == [line(1)]
-            time.sleep(1)  # the time is for the answer, not for the stream
+            time.sleep(2.1)  # the time is for the answer, not for the stream
             assert running.end(signal.SIGTERM).error == connected(servers[1], "node1")
         assert [len(server.asked) for server in servers] == [1, 1, 0]
 

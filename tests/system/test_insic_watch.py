@@ -127,7 +127,7 @@ def test_it_continues_at_another_node(make_cluster, insic):
         expect(until(lambda: _written(client.set("k", "2")), "another leader", 30), 200)
         expect(client.delete("k"), 200)
         assert running.wait_lines(3, 30) == ["set\tk\t1", "set\tk\t2", "deleted\tk"]
-        assert "Reconnected to node" in running.err.decode()
+        running.wait_error("Reconnected to node")
     client.close()
 
 

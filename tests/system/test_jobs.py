@@ -249,15 +249,15 @@ def test_an_item_whose_client_left_before_the_answer_comes_back_at_once(cluster,
 
 
 def test_delayed_items_come_at_their_time_and_in_its_order(jobs):
-    begun = time.monotonic()
-    assert expect(jobs.push("q", "late", delay=0.4), 200).json["new_length"] == 0
-    expect(jobs.push("q", "later", delay=0.5), 200)
-    expect(jobs.push("q", "never", delay=2592000), 200)
+    assert expect(jobs.push("q", "never", delay=2592000), 200).json["new_length"] == 0
     expect(jobs.push("q", "now", delay=0), 200)
-    assert lengths(jobs) == (1, 0, 3)
-    found = [expect(jobs.pop("q", wait=30), 200).json["value"] for _ in range(3)]
-    assert found == ["now", "late", "later"]
-    assert time.monotonic() - begun >= 0.5
+    assert lengths(jobs) == (1, 0, 1)
+    begun = time.monotonic()
+    expect(jobs.push("q", "late", delay=0.4), 200)
+    expect(jobs.push("q", "later", delay=0.5), 200)
+    for value, delay in (("now", 0), ("late", 0.4), ("later", 0.5)):
+        assert expect(jobs.pop("q", wait=30), 200).json["value"] == value
+        assert time.monotonic() - begun >= delay
     assert lengths(jobs) == (0, 0, 1)
 
 

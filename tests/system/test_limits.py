@@ -10,12 +10,21 @@ from harness import timing
 from harness.client import expect
 from harness.wait import until
 
-RATES = {"values": {"limit": 20, "burst": 5}}
+# A slow machine may need seconds for the requests, so few more are allowed in a second.
+RATES = {"values": {"limit": 2, "burst": 5}}
+
+
+def set_request_timeout(cluster, timeout):
+    """Of a running node. A short one from the start would also hit the writes that must succeed."""
+    node = cluster.nodes[0]
+    position = node.log.size()
+    cluster.rewrite(limits={"requestTimeout": timeout})
+    node.process.send_signal(signal.SIGHUP)
+    node.log.wait_for("config_reloaded", position, process="gateway0")
 
 
 def test_requests_beyond_the_rate_are_429_and_say_when_to_come_back(make_cluster):
-    # A slow machine may need seconds for the requests, so few more are allowed in a second.
-    cluster = make_cluster(rateLimiters={"values": {"limit": 2, "burst": 5}}).start()
+    cluster = make_cluster(rateLimiters=RATES).start()
     client = cluster.tenant("eager")
     answers = [client.set("k", str(n)) for n in range(30)]
     refused = [answer for answer in answers if answer.status == 429]
@@ -33,7 +42,6 @@ def test_a_refused_request_was_not_carried_out(make_cluster):
     client = cluster.tenant("eager")
     accepted = sum(client.bump("n", 1).status == 200 for _ in range(40))
     assert 5 <= accepted < 40
-    until(lambda: client.get("n").status == 200, "the rate allows a read", 5)
     assert int(until(lambda: value(client), "a read", 5)) == accepted
     client.close()
 
@@ -48,12 +56,12 @@ def test_the_rate_is_the_nodes_not_a_gateways(make_cluster):
         rateLimiters={"values": {"limit": 1, "burst": 10}}, gateway={"processes": 3}
     ).start()
     token = cluster.create_key("eager")
-    accepted = 0
+    accepted, begun = 0, time.monotonic()
     for _ in range(40):  # each on a connection of its own, so all gateways get some
         client = cluster.nodes[0].client(token)
         accepted += client.set("k", "v").status == 200
         client.close()
-    assert 10 <= accepted <= 13
+    assert 10 <= accepted <= 11 + time.monotonic() - begun
 
 
 def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
@@ -84,12 +92,11 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
 
 @pytest.mark.timing
 @pytest.mark.parametrize("worker", ["storage", "raft"])
-def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster, worker):
+def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node, worker):
     """And happens once or not at all, when the worker goes on."""
-    cluster = make_cluster(limits={"requestTimeout": "500ms"}).start()
-    node = cluster.nodes[0]
     client = cluster.tenant("tenant")
     assert expect(client.bump("n", 1), 200).json["value"] == "1"
+    set_request_timeout(cluster, "500ms")
     process = node.worker(worker)
     process.signal(signal.SIGSTOP)
     started = time.monotonic()
@@ -99,6 +106,7 @@ def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(make_cluster,
         timing.expect_below(time.monotonic() - started, 3)
     finally:
         process.signal(signal.SIGCONT)
+    set_request_timeout(cluster, "30s")
     now = until(lambda: bumped(client), "writes go on")
     assert now in ("2", "3"), now
     client.close()
@@ -111,8 +119,11 @@ def bumped(client):
 
 def test_reads_need_no_worker(cluster, node):
     """They come from the map: what is stopped behind it does not matter to what was written."""
+    for worker in ("cacheq", "events"):  # the gateway then opens a session, with a log entry
+        node.log.wait_for("link_up", process="gateway0", peer=worker)
     client = cluster.tenant("tenant")
     expect(client.set("k", "v"), 200)
+    cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start
     stopped = [node.worker(name) for name in ("storage", "cacheq", "events")]
     for process in stopped:
         process.signal(signal.SIGSTOP)

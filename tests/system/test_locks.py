@@ -54,11 +54,13 @@ def test_one_holds_a_lock_until_it_is_released(api):
 
 
 def test_renewing_moves_the_end(api):
-    fence = expect(api.acquire("l", ttl=0.5), 200).json["fence"]
+    fence = expect(api.acquire("l", ttl=20), 200).json["fence"]
     answer = expect(api.renew("l", fence, ttl=60), 200).json
     assert answer == {"index": answer["index"], "ttl": 60}
+    begun = time.monotonic()
     assert expect(api.renew("l", fence), 200).json["ttl"] == 30
-    assert 29 < expect(api.lock_get("l"), 200).json["holders"][0]["ttl"] <= 30
+    left = expect(api.lock_get("l"), 200).json["holders"][0]["ttl"]
+    assert 29 - (time.monotonic() - begun) < left <= 30
     expect(api.renew("l", fence + 1), 409, "LOCK_LOST")
     expect(api.renew("other", fence), 409, "LOCK_LOST")
 
@@ -204,7 +206,8 @@ def test_the_same_idempotency_key_gets_the_same_fence(api):
 
 def test_a_repeated_request_is_told_how_much_time_is_left(api):
     """The first answer may be older than the time to live that it tells."""
-    fence = expect(api.post("/lock/acquire", {"key": "l", "ttl": 0.5}, key="a"), 200).json["fence"]
+    expect(api.post("/lock/acquire", {"key": "short", "ttl": 0.5}, key="a"), 200)
+    fence = expect(api.acquire("l"), 200).json["fence"]
     expect(api.post("/lock/renew", {"key": "l", "fence": fence, "ttl": 0.6}, key="r"), 200)
 
     def left(path, body, key):
@@ -218,7 +221,7 @@ def test_a_repeated_request_is_told_how_much_time_is_left(api):
         assert now <= last
         last = now
     expect(api.acquire("l"), 200)
-    assert left("/lock/acquire", {"key": "l", "ttl": 0.5}, "a") == 0
+    assert left("/lock/acquire", {"key": "short", "ttl": 0.5}, "a") == 0
 
 
 def test_a_repeated_wait_keeps_its_place_and_its_fence(api, clients, pool):

@@ -25,6 +25,8 @@ def test_the_manual_explains_every_metric(root):
 
 
 def test_requests_are_counted_by_call_and_status(cluster, node):
+    for worker in ("cacheq", "events"):  # the gateway then opens a session, with a log entry
+        node.log.wait_for("link_up", process="gateway0", peer=worker)
     root, tenant = node.root(), cluster.tenant("shop")
     before = metrics.read(root)
     for number in range(7):

@@ -42,8 +42,9 @@ def test_it_answers_when_the_key_is_deleted_and_when_it_returns(api, other):
     absent = expect(api.get("k", after=index, wait=30), 404, "NOT_FOUND")
     timer.join()  # the next timer uses the same connection
     assert absent.index > index
-    later(0.1, other.set, "k", "2")
+    timer = later(0.1, other.set, "k", "2")
     assert expect(api.get("k", after=absent.index, wait=30), 200).data == "2"
+    timer.join()  # before its connection is closed
 
 
 def test_after_the_wait_comes_what_there_is(api):
@@ -90,9 +91,11 @@ def test_a_client_that_leaves_ends_its_poll(node, cluster):
 def test_a_node_that_stops_answers(node, cluster):
     client = node.client(cluster.create_key("stop"))
     index = expect(client.set("k", "1"), 200).index
-    with ThreadPoolExecutor(1) as pool:
-        poll = pool.submit(client.get, "k", after=index, wait=60)
-        time.sleep(0.2)
+    with Raw(node.http_port) as poll:
+        poll.send(request("GET", "/ping", client.token))
+        expect(poll.answer(), 200)  # the connection is accepted
+        poll.send(request("GET", query("/get", key="k", after=index, wait=60), client.token))
+        expect(client.set("other", "1"), 200)  # the gateway has read the poll by now
         assert node.stop() == 0
-        assert expect(poll.result(), 200).data == "1"
+        assert expect(poll.answer(), 200).data == "1"
     client.close()

@@ -11,6 +11,8 @@ import pytest
 from harness import timing
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
+from harness.wait import until
+from test_limits import set_request_timeout
 
 
 @pytest.fixture
@@ -229,15 +231,16 @@ def test_pops_are_served_in_the_order_in_which_they_came(queue, more, shared_clu
         assert expect(poppers[number].join(), 200).json["value"] == str(number)
 
 
-def test_a_wait_outlasts_the_request_timeout(make_cluster):
-    cluster = make_cluster(limits={"requestTimeout": "500ms"}).start()
-    node, token = cluster.nodes[0], cluster.create_key("patient")
+def test_a_wait_outlasts_the_request_timeout(cluster, node):
+    token = cluster.create_key("patient")
     client = node.client(token)
     expect(client.queue_new("q"), 200)
+    set_request_timeout(cluster, "500ms")
     popper = Popper(node.client(token), 20)
     wait_for_pops(cluster, 1)
     time.sleep(3)  # the pause is part of the scenario
     assert popper.answer is None
+    set_request_timeout(cluster, "30s")
     expect(client.push("q", "item"), 200)
     assert expect(popper.join(), 200).json["value"] == "item"
     client.close()
@@ -416,7 +419,7 @@ def test_requests_of_queues_are_limited_by_themselves(make_cluster):
     cluster = make_cluster(rateLimiters={"queues": {"limit": 1, "burst": 1}}).start()
     client = cluster.nodes[0].client(cluster.create_key("limited"))
     expect(client.queue_new("q"), 200)
-    expect(client.pop("q"), 429, "RATE_LIMITED")
+    until(lambda: client.pop("q").error_type == "RATE_LIMITED", "two requests in one second")
     expect(client.atomic_add("n", 1), 200)
     client.close()
 
