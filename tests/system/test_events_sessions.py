@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 import urllib.parse
+from contextlib import closing
 
 import pytest
 
@@ -36,7 +37,7 @@ LIMIT = 6
 @pytest.fixture
 def small(make_cluster):
     """A node with room for few sessions, and two gateway processes."""
-    sessions = {"maxConnections": LIMIT, "pingInterval": "1s"}
+    sessions = {"maxConnections": LIMIT}
     return make_cluster(sessions=sessions, gateway={"processes": 2}).start()
 
 
@@ -168,11 +169,19 @@ ENDS = [
 ]
 
 
-def test_each_kind_of_end_gives_its_place_back(small):
+def count_sessions(node, token):
+    with closing(node.client(token)) as client:
+        return expect(client.get_path("/limits"), 200).json["usage"]["subscribers"]
+
+
+def test_each_kind_of_end_gives_its_place_back(make_cluster):
     """All at once, as often as there are places, while one session stays."""
-    node, token = small.nodes[0], small.create_key("tenant")
+    sessions = {"maxConnections": LIMIT, "pingInterval": "1s"}
+    cluster = make_cluster(sessions=sessions, gateway={"processes": 2}).start()
+    node, token = cluster.nodes[0], cluster.create_key("tenant")
     with Subscriber(node, token, "t") as stays:
         for end in ENDS:
+            until(lambda: count_sessions(node, token) == 1, "the other places are free", 15)
             threads = [
                 threading.Thread(target=end, args=(node, token)) for _ in range(LIMIT - 1)
             ]
@@ -220,25 +229,24 @@ def test_a_gateway_that_stops_says_1012(small):
 
 @pytest.mark.timing
 def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
-    cluster = make_cluster(sessions={"pingInterval": "300ms"}).start()
+    cluster = make_cluster(sessions={"pingInterval": "1s"}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
-    started = time.monotonic()
-    with RawSocket(node, token, "t") as mute, RawSocket(node, token, "t") as good:
-        with Subscriber(node, token, "t") as subscriber, Stream(node, token, "t") as stream:
-            for _ in range(5):
+    with Subscriber(node, token, "t") as subscriber, Stream(node, token, "t") as stream:
+        started = time.monotonic()
+        with RawSocket(node, token, "t") as mute, RawSocket(node, token, "t") as good:
+            for _ in range(3):
                 opcode, payload = good.next()
                 assert opcode == PING
                 good.send(frame(PONG, payload))
-            assert 1.1 < time.monotonic() - started
+            assert 2.5 < time.monotonic() - started
             timing.expect_below(time.monotonic() - started, 6)
             mute.end(10)
             assert mute.is_closed_within(0.1)
             until(lambda: len(stream.comments) >= 3, "comments keep the stream alive")
             index = publish_all(node, token, "t", ["still here"])[0]
+            assert json.loads(good.next_text())["index"] == index
             subscriber.wait_index(index)
             stream.wait_index(index)
-            while good.next()[0] == PING:
-                pass
 
 
 def test_pings_of_the_client_are_answered_with_their_data(shared, token):
@@ -322,6 +330,8 @@ def test_a_deleted_key_ends_its_sessions_and_no_others(small, in_query):
     opened = [kind(node, token, "t", in_query=in_query) for kind in KINDS * 2]
     with Subscriber(node, other, "t") as stays:
         publish_all(node, token, "t", ["last"])
+        for subscriber in opened:
+            subscriber.wait(1)  # the end drops what has not been sent
         root = node.root()
         expect(root.delete_key(token), 200)
         for subscriber in opened:

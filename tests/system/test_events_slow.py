@@ -4,6 +4,7 @@ import json
 import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -180,22 +181,22 @@ def test_one_event_larger_than_the_buffer_closes_nobody(slow_cluster):
 def test_who_reads_slowly_but_reads_gets_everything(slow_cluster):
     """A tenth of a second for each few kilobytes: slower than what comes, for seconds."""
     node, token = slow_cluster.nodes[0], slow_cluster.create_key("tenant")
-    with RawSocket(node, token, "t", receive_buffer=KERNEL) as raw:
-        indexes = sorted(publish_all(node, token, "t", [EVENT] * 100))
+    with RawSocket(node, token, "t", receive_buffer=KERNEL) as raw, ThreadPoolExecutor() as pool:
+        publishing = pool.submit(publish_all, node, token, "t", [EVENT] * 100)
         got = []
-        while len(got) < len(indexes):
+        while len(got) < 100:
             got.append(json.loads(raw.next_text())["index"])
             if len(got) < 60:
                 time.sleep(0.05)  # the pause is part of the scenario
-        assert got == indexes
+        assert got == sorted(publishing.result())
 
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda one: one.name)
 def test_who_reads_slowly_misses_nothing_when_the_worker_dies_meanwhile(slow_cluster, number):
     """Each time it owes a full buffer, and is far behind."""
     node, token = slow_cluster.nodes[0], slow_cluster.create_key("tenant")
-    with RawSocket(node, token, "t", receive_buffer=KERNEL) as raw:
-        indexes = sorted(publish_all(node, token, "t", [EVENT] * 100))
+    indexes = sorted(publish_all(node, token, "t", [EVENT] * 100))
+    with RawSocket(node, token, "t", after=0, receive_buffer=KERNEL) as raw:
         got = []
         while len(got) < len(indexes):
             got.append(json.loads(raw.next_text())["index"])

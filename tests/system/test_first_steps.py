@@ -286,6 +286,8 @@ class Newcomer:
                 self.serve(command)
             else:
                 output += self.terminal.run(command, 120)
+                if "insid --host &" in command:  # it ignores SIGINT until it has started
+                    until(lambda: self.namespace.is_ready(PORT), "the node serves", 60, 0.05)
         return output
 
     def serve(self, command):

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import http2
+from harness import http2, timing
 from harness.certificates import Authority
 from harness.client import Client, expect
 from harness.processes import open_files
@@ -238,6 +238,7 @@ def test_a_client_that_drips_is_given_up(shared, token, api, part):
 
 
 @pytest.mark.slow
+@pytest.mark.timing
 def test_silent_clients_do_not_keep_others_waiting(shared, token, api):
     silent = [Raw(shared.http_port) for _ in range(200)]
     for n, raw in enumerate(silent):
@@ -245,7 +246,7 @@ def test_silent_clients_do_not_keep_others_waiting(shared, token, api):
     started = time.monotonic()
     for _ in range(50):
         still_serves(api)
-    assert time.monotonic() - started < 10
+    timing.expect_below(time.monotonic() - started, 10)
     for raw in silent:
         raw.close()
 

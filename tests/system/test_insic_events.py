@@ -3,6 +3,7 @@ killed. The streams themselves: test_insic_subscribe.py."""
 
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -115,6 +116,11 @@ def nodes(insic):
 def numbers(running):
     """The data of the events that were printed."""
     return [int(line.rpartition(" ")[2]) for line in running.lines if line[-1].isdigit()]
+
+
+def reconnections(running):
+    """The names of the nodes at which it went on."""
+    return re.findall(r"Reconnected to (\w+) ", running.err.decode())
 
 
 def sockets(node, state):
@@ -302,6 +308,7 @@ def test_a_worker_of_the_only_node_is_restarted(make_cluster, nodes, worker, num
         cluster.allow("event=child_died", "event=child_ended")
     with Publisher(cluster.nodes) as publisher:
         with insic.start("--root", "subscribe", "count", "--after", "0") as running:
+            running.wait_error("Connected")  # a first attempt that fails ends insic
             for _ in range(3):
                 publisher.wait(30)
                 cluster.nodes[0].restart_worker(worker, number)
@@ -323,11 +330,12 @@ def test_the_node_is_killed_and_another_goes_on(make_cluster, nodes, after):
             begin = 1 if after else numbers(running)[0]
             cluster.nodes[0].kill()
             publisher.wait(50)
-            running.wait_error("Reconnected to node1")
+            until(lambda: reconnections(running), "another node goes on", 30)
             cluster.nodes[0].start()
-            cluster.nodes[1].signal_worker("gateway", signal.SIGKILL)
+            before = reconnections(running)  # a node that waits for the election may be passed over
+            cluster.node(before[-1]).signal_worker("gateway", signal.SIGKILL)
             publisher.wait(50)
-            running.wait_error("Reconnected to node2")
+            until(lambda: reconnections(running)[-1] != before[-1], "a third node goes on", 30)
             publisher.check(running, begin)
         run = running.end(signal.SIGTERM)
     assert run.status == 0 and "Gap" not in run.error

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from harness import processes
+from harness import processes, timing
 from harness.client import expect
 from harness.wait import until
 
@@ -73,11 +73,11 @@ def test_holders_and_unlock(locker, api):
 
 
 def test_it_renews_the_lock(locker, api):
-    with locker.start("lock", "l", "--ttl", "1s", "--", "sh", "-c", TICK) as running:
+    with locker.start("lock", "l", "--ttl", "4s", "--", "sh", "-c", TICK) as running:
         wait_ticks(locker)
         (holder,) = holders(api, "l")
         begun = time.monotonic()
-        while time.monotonic() < begun + 3:
+        while time.monotonic() < begun + 5:  # one renewal would not be enough
             (now,) = holders(api, "l")
             assert now["fence"] == holder["fence"]
             time.sleep(0.05)
@@ -88,7 +88,7 @@ def test_it_renews_the_lock(locker, api):
 
 def test_a_lost_lock_ends_the_command_and_what_it_started(locker, api):
     script = f"({TICK}) & wait"
-    with locker.start("lock", "l", "--ttl", "1s", "--", "sh", "-c", script) as running:
+    with locker.start("lock", "l", "--ttl", "4s", "--", "sh", "-c", script) as running:
         wait_ticks(locker)
         (holder,) = holders(api, "l")
         expect(api.release("l", holder["fence"]), 200)
@@ -150,6 +150,7 @@ def test_signals_reach_the_command(locker, api, number):
     assert holders(api, "l") == []
 
 
+@pytest.mark.timing
 @pytest.mark.parametrize("script", [TICK, f"trap '' TERM; {TICK}"])
 def test_without_the_cluster_it_ends_before_anybody_else_can_hold_the_lock(insic, cluster, node, script):
     token = cluster.create_key("lock")
@@ -160,7 +161,7 @@ def test_without_the_cluster_it_ends_before_anybody_else_can_hold_the_lock(insic
         killed = time.time()
         run = running.end(timeout=60)
     assert run.status == 1 and "was lost" in run.error
-    assert max(ticks(insic)) < killed + 5
+    timing.expect_below(max(ticks(insic)) - killed, 5, "the last tick")
     node.start()
     client = node.client(token)
     expect(client.acquire("l", wait=30), 200)

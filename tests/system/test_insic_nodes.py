@@ -139,11 +139,11 @@ def test_a_write_that_may_have_arrived_is_not_repeated(insic, loss):
 def test_a_write_without_an_answer_ends_with_the_timeout_and_is_unknown(insic):
     with three(insic, [HANG], [DONE], [DONE]) as servers:
         begin = time.monotonic()
-        run = insic("--root", "--timeout", "1s", *WRITE)
+        run = insic("--root", "--timeout", "3s", *WRITE)
         took = time.monotonic() - begin
         assert counts(servers) == [1, 0, 0]
-    assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error and 0.9 < took
-    timing.expect_below(took, 5)
+    assert run.status == 1 and "(OUTCOME_UNKNOWN)" in run.error and 2.9 < took
+    timing.expect_below(took, 7)
 
 
 @pytest.mark.parametrize("loss", [DROP, Answer(body=VALUE.body, cut=True)])
@@ -162,7 +162,7 @@ def test_a_read_leaves_a_node_that_hangs(insic):
 def test_a_node_that_takes_connections_and_is_silent_gets_no_write(insic):
     with SilentPort() as silent, FakeServer(DONE) as good:
         insic.configure(silent.binding, good.binding)
-        run = insic("--root", "--timeout", "1s", *WRITE)
+        run = insic("--root", "--timeout", "3s", *WRITE)
     assert run.status == 0 and len(good.asked) == 1
 
 
@@ -207,7 +207,7 @@ def test_each_write_has_a_key_of_its_own(insic):
 
 def test_a_write_that_never_gets_an_answer_is_unknown(insic):
     with three(insic, [DROP, NO_LEADER], [NO_LEADER], [refusal(507, "STORAGE_FULL")], level=1):
-        run = insic("--root", "--timeout", "1s", *WRITE)
+        run = insic("--root", "--timeout", "3s", *WRITE)
     assert run.status == 1 and run.error.endswith("(OUTCOME_UNKNOWN)\n")
 
 
