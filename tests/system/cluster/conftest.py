@@ -8,7 +8,7 @@ from harness.network import Unavailable
 
 @pytest.fixture
 def make_three(make_cluster):
-    """make_three(**options): three nodes that agree on a leader. environment: of all of them."""
+    """make_three(**options): three voters that agree on a leader. environment: of all of them."""
 
     def make(environment=None, **options):
         try:
@@ -17,6 +17,8 @@ def make_three(make_cluster):
             pytest.skip(f"needs a network of its own (root): {reason}")
         cluster.start(environment=environment)
         cluster.wait_leader()
+        for node in cluster.nodes:  # a learner is ready too, but cannot replace the leader
+            cluster.wait_voters(node=node)
         return cluster
 
     return make

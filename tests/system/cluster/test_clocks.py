@@ -104,6 +104,7 @@ def test_a_clock_that_is_put_right_changes_dates_and_no_time_to_live(make_cluste
         assert entry.check(node)
         assert in_order(wait_date(node))
         assert abs(dates(node)[max(found)] - found[max(found)]) < 0.001
+        until(lambda: len(node.log.find("cluster_time_differs")) > restart + 1, "it is logged again")
     assert len(node.log.find("cluster_time_differs")) == 3  # once for each start
 
 

@@ -46,9 +46,11 @@ def test_machines_are_started_in_any_order_with_pauses(make_cluster, order):
     for node in nodes[:2]:
         node.start(wait=False)
         time.sleep(PAUSE)  # the pause is part of the scenario
-    assert not founded(cluster)
+    missing = f"waits for {nodes[2].id}: "
     for node in nodes[:2]:
-        assert f"waits for {nodes[2].id}: " in refusal(node)
+        node.wait_worker_ready("gateway", 0)
+        until(lambda node=node: missing in refusal(node), f"{node.id} has met the other one")
+    assert not founded(cluster)
     nodes[2].start()
     check_one(cluster, ["node0"])
 

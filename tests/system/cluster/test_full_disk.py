@@ -85,8 +85,14 @@ def test_promises_are_kept_and_room_is_freed_beside_a_full_disk(small):
     expect(clients[0].cache_set("old", "1"), 200)
     expect(clients[0].atomic_add("old", 1), 200)
     waiting = [node.root() for node in cluster.nodes]
+
+    def wait_in_vain(client):
+        begun = time.monotonic()
+        expect(client.pop("quiet", wait=6), 404, "QUEUE_EMPTY")
+        assert time.monotonic() - begun > 5.9, "it did not wait on"
+
     with ThreadPoolExecutor(len(waiting)) as pool:
-        pops = [pool.submit(client.pop, "quiet", wait=6) for client in waiting]
+        pops = [pool.submit(wait_in_vain, client) for client in waiting]
         disk.fill(NEARLY_FULL_MIB)
         until(lambda: clients[0].set("new", "1").status == 507, "growth is refused", 10, 0.05)
         for client in clients:
@@ -96,8 +102,7 @@ def test_promises_are_kept_and_room_is_freed_beside_a_full_disk(small):
             expect(client.post("/atomic/delete", {"key": "old"}), 200)
         assert expect(clients[1].pop("fed"), 200).json["value"] == "1"
         expect(clients[2].queue_delete("fed"), 200)
-        assert not any(pop.done() for pop in pops), "they wait on"
         for pop in pops:
-            expect(pop.result(), 404, "QUEUE_EMPTY")
+            pop.result()
     for client in clients + waiting:
         client.close()

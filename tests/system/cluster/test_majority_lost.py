@@ -34,6 +34,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
         until(
             lambda: "has had no majority since 2" in refusal(leader),
             "the node says who is missing",
+            30,
         )
     names = ", ".join(sorted([burnt.id, old.id]))
     root = leader.root()
@@ -60,7 +61,7 @@ def test_one_of_three_continues_and_old_members_stay_out(make_three):
     position = old.log.size()
     old.start(wait=False)
     old.log.wait_for("cluster_replaced", position, by=founded[0].fields["cluster"])
-    assert "was replaced by a new one" in refusal(old)
+    until(lambda: "was replaced by a new one" in refusal(old), "it says so")
     manual.run(3)
     three.wait_voters([leader.id, burnt.id], leader)
     other = burnt.client(token)

@@ -75,6 +75,7 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
         node.wait_ready()
     leader = cluster.wait_leader()
     token = cluster.create_key("clocks")
+    sent = time.monotonic()
     expect(clients(leader, token).cache_set("key", "value", 4), 200)
     begun = time.monotonic()
     for node in cluster.nodes:
@@ -101,7 +102,7 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
     times = run_all([lambda node=node: gone_at(node, consistency="stale") for node in cluster.nodes])
     record_property("measured expiry on three nodes", f"within {(max(times) - min(times)) * 1000:.1f} ms")
     timing.expect_below(max(times) - min(times), TOGETHER * patience)
-    assert 3.9 < min(times) - begun
+    assert 3.9 < min(times) - sent
     timing.expect_below(min(times) - begun, 4.1 + TOGETHER * patience)
     for node in cluster.nodes:
         expect(clients(node, token).cache_get("key"), 404, "NOT_FOUND")

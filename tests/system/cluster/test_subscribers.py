@@ -304,7 +304,7 @@ def test_without_a_majority_stale_connections_stay_and_go_on(make_three):
         assert refused.value.status == 503
         for node in others:
             node.start(wait=False)
-        for node in others:
+        for node in three.nodes:
             node.wait_ready()
         index = publish(alone, token, "last")
         for each in (subscriber, stream):
@@ -407,9 +407,9 @@ def check_with_gap(subscriber, wanted, after):
 def test_subscribers_of_a_node_that_takes_over_a_snapshot_miss_nothing(make_three):
     """It was cut off while others published and their log was cut. Those of its subscribers that
     lack something are closed as too slow, and go on with after."""
-    three = make_three(
-        network=True, raft={"snapshotLogSize": "16KiB"}, limits={"requestTimeout": "1s"}
-    )
+    # After three election timeouts without a leader, the node would end its streams.
+    raft = {"snapshotLogSize": "16KiB", "electionTimeout": "10s"}
+    three = make_three(network=True, raft=raft, limits={"requestTimeout": "50s"})
     token = three.create_key("tenant")
     leader = three.wait_leader()
     follower = three.followers(leader)[0]
