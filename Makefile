@@ -73,7 +73,7 @@ accepted = $(foreach flag,$(1),\
 HARD := $(strip -fstack-protector-strong \
 	$(call accepted,-fstack-clash-protection -fcf-protection -mbranch-protection=standard) -fPIE \
 	$(call accepted,-ftrivial-auto-var-init=zero))
-OPT  := -O2 -fno-omit-frame-pointer -fno-strict-aliasing $(if $(SAN),-g1,-g -D_FORTIFY_SOURCE=2)
+OPT  := $(if $(SAN),-O1 -g1,-O2 -g -D_FORTIFY_SOURCE=2) -fno-omit-frame-pointer -fno-strict-aliasing
 SANF := $(if $(SAN),-fsanitize=address$(comma)undefined -fno-sanitize-recover=undefined)
 # h2o's pkg-config file names no flags; without this its headers ask for libuv.
 CPPFLAGS_ALL := -std=gnu17 -D_GNU_SOURCE -DH2O_USE_LIBUV=0 -I. $(INCLUDES) $(CPPFLAGS)
