@@ -70,7 +70,9 @@ def test_the_one_node_that_responds_gives_the_reason(insic, make_cluster):
         ):
             runs = [running.end(timeout=30) for running in (read, download, stream)]
         lost = ": node0, node1 do not answer or have lost their data"
-        until(lambda: lost in insic(*flags, "--target", "node2", "ready").text, "both are named", 30)
+        until(
+            lambda: lost in insic(*flags, "--target", "node2", "ready").text, "both are named", 30
+        )
     finally:
         for pid in frozen:
             os.kill(pid, signal.SIGCONT)
