@@ -254,7 +254,9 @@ $(eval $(call program,$(LIBEXEC)/insi-gateway,$(GATEWAY_SRC),$(OWN_GATEWAY),$(SY
 $(eval $(call program,$(BUILD)/openapi/convert,packaging/openapi_json.c,,$(SYS_JSON) $(SYS_BASE)))
 
 -include $(PARTS)
--include $(shell find $(BUILD) -path $(BUILD)/image -prune -o -name '*.d' -type f -print 2>/dev/null)
+# These folders hold other trees. The rules of an earlier release would make our objects look stale.
+OTHER_TREES := $(foreach folder,image releases clients,-path $(BUILD)/$(folder) -prune -o)
+-include $(shell find $(BUILD) $(OTHER_TREES) -name '*.d' -type f -print 2>/dev/null)
 
 # ---- run, clean -------------------------------------------------------------------------------
 ## make run           dependencies, build, and three local nodes in a scratch folder, in the foreground
