@@ -32,7 +32,8 @@ test: deps
 # TEST_AHEAD, CHECK_AHEAD: processes that run `make test-ahead` and `make check-ahead`. Each must
 # end before the same files are built here.
 test-more: deps-more
-	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade $(CLIENT_SUITES) \
+	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
+	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
 	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short sim lint san debian13-start)
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
@@ -42,7 +43,7 @@ wait-for-%:
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13 \
-	    test-containers 'tidy TIDY_NODES=225000')
+	    conformance test-containers 'tidy TIDY_NODES=225000')
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -270,7 +271,7 @@ $(BUILD)/tidy/%.ok: %.c .clang-tidy $(BUILD)/flags $(BUILD)/tidy/nodes
 	$(call say,TIDY,$<)
 	$(Q)clang-tidy --quiet $(TIDY_CHECKS) $< -- $(CPPFLAGS_ALL) -Wno-unknown-warning-option \
 	    -Xclang -analyzer-config -Xclang max-nodes=$(TIDY_NODES) 2>$@.err || { cat $@.err; exit 1; }
-	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $(@:.ok=.d) $<
+	$(Q)$(CC) $(CPPFLAGS_ALL) -MM -MP -MT $@ -MF $@.new $< && mv $@.new $(@:.ok=.d)
 	@touch $@
 # cppcheck ignores the system's headers, but has to know the loops of this one.
 QUEUE_H = /usr/include/$(shell $(CC) -print-multiarch)/sys/queue.h
