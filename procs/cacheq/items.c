@@ -2,6 +2,7 @@
 #include "procs/cacheq/items.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -39,11 +40,6 @@ int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
     return error;
 }
 
-static uint64_t items_least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
 /* Each item may get records in three more databases. Where it arrives, it may leave pages half
  * empty or need one more, but that at most doubles them. And a command writes its copies before the
  * old pages are free: a pop or a move of any items, and a nack or extend of more large ones. */
@@ -62,9 +58,8 @@ int items_growth(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *bytes)
         large_pages += stat.ms_overflow_pages;
     }
     *bytes = count * (QUEUE_JOB_BYTES + QUEUE_LEASED_BYTES + QUEUE_TAKEN_BYTES) +
-             items_least(pages, count) * stat.ms_psize +
-             items_least(pages * stat.ms_psize, QUEUE_MOVE_BYTES) +
-             items_least(large_pages * stat.ms_psize, QUEUE_SETTLE_BYTES);
+             MIN(pages, count) * stat.ms_psize + MIN(pages * stat.ms_psize, QUEUE_MOVE_BYTES) +
+             MIN(large_pages * stat.ms_psize, QUEUE_SETTLE_BYTES);
     return 0;
 }
 

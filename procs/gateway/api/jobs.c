@@ -239,14 +239,7 @@ void call_jobs_move(struct request *request)
 
 void call_jobs_moved(struct request *request, const struct inflight_outcome *outcome)
 {
-    const uint8_t *detail = outcome->detail.data;
-    struct buf *out = request_answer(request);
-    json_begin(out);
-    write_say_index(request, out, outcome->index);
-    json_put_uint(out, "moved", bytes_get_u64(detail));
-    json_put_bool(out, "more", detail[sizeof(uint64_t)] != 0);
-    json_end(out);
-    request_reply(request);
+    write_answer_step(request, outcome, "moved");
 }
 
 /* A move concerns several queues, so the answer names the one that is missing. */

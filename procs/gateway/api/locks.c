@@ -16,7 +16,7 @@
 
 struct locks_reading {
     struct waiters_reader reader;
-    /* Of the lock that was read last. */
+    /* These describe the lock that was read last. */
     struct lock_view lock;
     uint64_t holding, waiting; /* now */
     uint64_t records;          /* of holders and waiters, also those that have ended */

@@ -208,12 +208,5 @@ void call_delete_prefix(struct request *request)
 
 void call_deleted_prefix(struct request *request, const struct inflight_outcome *outcome)
 {
-    const uint8_t *detail = outcome->detail.data;
-    struct buf *out = request_answer(request);
-    json_begin(out);
-    write_say_index(request, out, outcome->index);
-    json_put_uint(out, "deleted", bytes_get_u64(detail));
-    json_put_bool(out, "more", detail[8] != 0);
-    json_end(out);
-    request_reply(request);
+    write_answer_step(request, outcome, "deleted");
 }

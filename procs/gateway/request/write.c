@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/error.h"
 #include "procs/gateway/json/write.h"
@@ -276,6 +277,19 @@ void write_say_index(const struct request *request, struct buf *out, uint64_t in
 {
     if (request->call == NULL)
         json_put_uint(out, "index", index);
+}
+
+void write_answer_step(struct request *request, const struct inflight_outcome *outcome,
+                       const char *count_name)
+{
+    const uint8_t *detail = outcome->detail.data;
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    write_say_index(request, out, outcome->index);
+    json_put_uint(out, count_name, bytes_get_u64(detail));
+    json_put_bool(out, "more", detail[sizeof(uint64_t)] != 0);
+    json_end(out);
+    request_reply(request);
 }
 
 /* A detail is no longer than a body was, and an answer may be several times as long. */

@@ -54,6 +54,10 @@ void write_show_outcome(struct request *request, const struct inflight_outcome *
 /* Builds the answer to a write that was applied: {"index":N} if the row names no fields. */
 void write_answer(struct request *request, const struct inflight_outcome *outcome);
 
+/* Answers a write that does one bounded step: its count under this name, and "more". */
+void write_answer_step(struct request *request, const struct inflight_outcome *outcome,
+                       const char *count_name);
+
 /* Adds "index" to an open object, except for a call: its transaction has one index for all. */
 void write_say_index(const struct request *request, struct buf *out, uint64_t index);
 
