@@ -1,6 +1,7 @@
 """insic publish against scripted servers; publish and subscribe against real nodes, also while they are
 killed. The streams themselves: test_insic_subscribe.py."""
 
+import itertools
 import json
 import os
 import re
@@ -174,12 +175,15 @@ class Publisher:
         self.thread.join(30)
 
     def check(self, running, begin=1):
-        """Everything from this number on has come, in order, once."""
+        """Everything from this number on has come, in order, once. An event of unknown outcome may
+        reach the log after later ones."""
         self.__exit__()
         last = self.acked[-1]
-        until(lambda: numbers(running)[-1:] >= [last], f"{last} comes", timeout=30)
+        until(lambda: last in numbers(running), f"{last} comes")
         seen = numbers(running)
-        assert seen == sorted(set(seen)), seen
+        assert len(set(seen)) == len(seen), seen
+        late = {one for one, highest in zip(seen, itertools.accumulate(seen, max)) if one < highest}
+        assert late <= set(self.unknown), seen
         missing = {number for number in self.acked if number >= begin} - set(seen)
         assert not missing, (sorted(missing), running.err.decode())
         assert set(seen) <= set(self.acked) | set(self.unknown)
