@@ -1,9 +1,12 @@
 """Processes as /proc shows them, held by pidfd so that a pid used again is never mistaken."""
 
+import glob
 import os
 import select
 import signal
 import time
+
+from .wait import until
 
 
 class Process:
@@ -20,10 +23,13 @@ class Process:
             self.fd = -1
 
     def signal(self, number):
+        """After SIGSTOP, waits for the stop: all threads run on until one has taken the signal."""
         try:
             signal.pidfd_send_signal(self.fd, number)
         except ProcessLookupError:
-            pass
+            return
+        if number == signal.SIGSTOP:
+            until(lambda: self.is_gone() or not _is_awake(self.pid), f"{self} stops", pause=0.001)
 
     def is_gone(self):
         return self.wait_gone(0)
@@ -48,6 +54,12 @@ def _stat(pid):
     left, right = text.index(b"("), text.rindex(b")")
     fields = text[right + 2 :].split()
     return text[left + 1 : right].decode(), fields[0].decode(), fields[1:]
+
+
+def _is_awake(pid):
+    """Whether a thread runs, or sleeps and could be woken."""
+    stats = map(_stat, glob.glob(f"{pid}/task/*", root_dir="/proc"))
+    return any(stat and stat[1] in "RS" for stat in stats)
 
 
 def children(pid):
