@@ -176,11 +176,12 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
     cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), gateway={"processes": 1}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     status, sizes = Path(f"/proc/{node.worker('gateway').pid}/status"), []
+    seconds = 150  # the uploads share the node, so each lasts as long as all together
 
     def upload():
         if version == "2":
-            return http2.put(node, token, "/blobs/k", LARGE)
-        with closing(node.client(token)) as client:
+            return http2.put(node, token, "/blobs/k", LARGE, seconds)
+        with closing(node.client(token, seconds)) as client:
             return client.blob("PUT", "k", LARGE).body
 
     def measure():
@@ -189,7 +190,7 @@ def test_all_uploads_together_take_little_memory(make_cluster, tmp_path, version
 
     with ThreadPoolExecutor(64) as pool:
         answers = [pool.submit(upload) for _ in range(64)]
-        until(measure, "the uploads end", 120, 0.02)
+        until(measure, "the uploads end", seconds, 0.02)
     assert all("index" in json.loads(answer.result()) for answer in answers)
     assert binaries.sanitized() or max(sizes) < 64
 

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import time
 
-from .wait import Timeout, until
+from .wait import WAIT_SECONDS, Timeout, until
 
 PROGRAM = "chromium"
 FIRST_FREE = 10  # descriptors below are Chromium's own, 3 and 4 the pipes it expects
@@ -141,6 +141,6 @@ class Page:
         assert "exceptionDetails" not in result, f"{script}: {result['exceptionDetails']}"
         return result["result"].get("value")
 
-    def wait(self, script, what, timeout=15):
+    def wait(self, script, what, timeout=WAIT_SECONDS):
         """Until the expression is true; returns it."""
         return until(lambda: self.run(script), what, timeout, 0.02)

@@ -5,6 +5,7 @@ import ssl
 import struct
 
 from .client import BASE
+from .wait import WAIT_SECONDS
 
 DATA, HEADERS, RST_STREAM, SETTINGS, WINDOW_UPDATE = 0, 1, 3, 4, 8
 PING, GOAWAY, CONTINUATION = 6, 7, 9
@@ -50,7 +51,7 @@ def block(method, path, token, more=None):
 def connect(node, settings=b""):
     context = ssl.create_default_context(cafile=node.settings.values["tls"]["ca"])
     context.set_alpn_protocols(["h2"])
-    plain = socket.create_connection((node.http_host, node.http_port), 10)
+    plain = socket.create_connection((node.http_host, node.http_port), WAIT_SECONDS)
     connection = context.wrap_socket(plain, server_hostname="localhost")
     assert connection.selected_alpn_protocol() == "h2"
     connection.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, settings))
@@ -80,12 +81,12 @@ def receive(connection, kind, stream):
             return payload
 
 
-def put(node, token, path, body):
+def put(node, token, path, body, timeout):
     """Sends a body as fast as the windows allow, on a new connection. Returns the answer's body."""
     initial, sent = DEFAULT_WINDOW, 0
     windows = [DEFAULT_WINDOW, initial]  # of the connection, and of stream 1
     with connect(node) as connection:
-        connection.settimeout(60)
+        connection.settimeout(timeout)
         headers = block("PUT", path, token, {"content-length": str(len(body))})
         connection.sendall(frame(HEADERS, END_HEADERS, 1, headers))
         while True:

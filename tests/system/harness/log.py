@@ -6,7 +6,7 @@ import re
 import shlex
 import signal
 
-from .wait import until
+from .wait import WAIT_SECONDS, until
 
 LINE = re.compile(r"^(\d{4}-\d\d-\d\dT\S+Z) (debug|info|warn|error) (.*)$")
 ALARMS = re.compile(
@@ -67,7 +67,7 @@ class Log:
             and all(line.fields.get(key) == value for key, value in wanted.items())
         ]
 
-    def wait_for(self, event, since=0, timeout=15.0, **fields):
+    def wait_for(self, event, since=0, timeout=WAIT_SECONDS, **fields):
         return until(
             lambda: self.find(event, since, **fields), f"log line {event} {fields}", timeout
         )[0]

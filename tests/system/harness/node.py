@@ -9,7 +9,7 @@ from . import binaries, processes
 from .client import Client, Dropped
 from .log import CRASH_SIGNALS, Log
 from .processes import Process
-from .wait import Timeout, until
+from .wait import WAIT_SECONDS, Timeout, until
 
 STOP_SECONDS = 10  # the contract's; a little is added for a busy machine
 
@@ -106,9 +106,9 @@ class Node:
         self._wait_gone(handles)
 
     def _wait_gone(self, handles):
-        self.process.wait(10)
+        self.process.wait(WAIT_SECONDS)
         for process in handles:
-            if not process.wait_gone(10):
+            if not process.wait_gone(WAIT_SECONDS):
                 raise Timeout(f"{process} of {self.id} is still alive")
 
     def clean_up(self):
@@ -160,7 +160,7 @@ class Node:
         process.signal(number)
         return process, position
 
-    def restart_worker(self, name, number, timeout=15.0):
+    def restart_worker(self, name, number, timeout=WAIT_SECONDS):
         """Signals the worker and waits for its successor to serve: the seconds it took."""
         started = time.monotonic()
         process, position = self.signal_worker(name, number)
@@ -176,7 +176,7 @@ class Node:
             for line in self.log.find("child_ready", position)
         )
 
-    def wait_worker_ready(self, name, position, timeout=15.0):
+    def wait_worker_ready(self, name, position, timeout=WAIT_SECONDS):
         until(
             lambda: self.worker_became_ready(name, position),
             f"{name} of {self.id} serves again",

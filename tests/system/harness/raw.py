@@ -5,6 +5,7 @@ import struct
 import time
 
 from .client import Answer, BASE
+from .wait import WAIT_SECONDS
 
 
 class Closed(Exception):
@@ -12,7 +13,7 @@ class Closed(Exception):
 
 
 class Raw:
-    def __init__(self, port, timeout=15.0, host="127.0.0.1", receive_buffer=None):
+    def __init__(self, port, timeout=WAIT_SECONDS, host="127.0.0.1", receive_buffer=None):
         """receive_buffer: bytes of the kernel's, when it is to be small."""
         self.socket = socket.socket()
         if receive_buffer:

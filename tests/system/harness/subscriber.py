@@ -14,7 +14,7 @@ import websockets.exceptions
 from websockets.legacy.client import connect  # the same in Debian 12 and 13
 
 from .client import BASE, query
-from .wait import Timeout
+from .wait import WAIT_SECONDS, Timeout
 
 ABNORMAL = 1006  # no close frame came: what clients report then
 
@@ -119,7 +119,7 @@ class Frames:
                 state = f"{len(self.texts)} frames, ended with {self.code}"
                 raise Timeout(f"{self.name}: not within {timeout:g} s: {what} ({state})")
 
-    def wait(self, count, timeout=15.0):
+    def wait(self, count, timeout=WAIT_SECONDS):
         """Until so many frames came in all; the events."""
         self._wait(lambda: len(self.texts) >= count, f"{count} frames", timeout)
         return self.events
@@ -132,7 +132,7 @@ class Frames:
 
         self._wait(reached, f"the event of index {index}", timeout)
 
-    def wait_closed(self, timeout=15.0):
+    def wait_closed(self, timeout=WAIT_SECONDS):
         """How it ended."""
         self._wait(lambda: self.code is not None, "the end", timeout)
         return self.code

@@ -2,12 +2,16 @@
 
 import time
 
+# How long a test waits for what must happen. On a busy machine, work takes ten times as long as
+# alone. A bound that the product promises is checked with timing.py instead.
+WAIT_SECONDS = 30.0
+
 
 class Timeout(AssertionError):
     """The condition did not come true in time."""
 
 
-def until(condition, what, timeout=10.0, pause=0.005):
+def until(condition, what, timeout=WAIT_SECONDS, pause=0.005):
     """Calls condition until it returns something true, and returns that."""
     deadline = time.monotonic() + timeout
     while True:

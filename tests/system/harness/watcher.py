@@ -3,6 +3,7 @@ describe."""
 
 from .client import query
 from .subscriber import Stream, Subscriber
+from .wait import WAIT_SECONDS
 
 
 def replay(frames):
@@ -49,7 +50,7 @@ class _Watched:
         """Those of all frames, without the values."""
         return [change["key"] for frame in list(self.frames) for change in frame["changes"]]
 
-    def wait_map(self, wanted, timeout=15.0):
+    def wait_map(self, wanted, timeout=WAIT_SECONDS):
         """Until this is the map at the last index; returns the index."""
 
         def arrived():
