@@ -10,7 +10,7 @@
 #include "tests/unit/lib/ports.h"
 #include "tests/unit/raft/peer_nodes.h"
 
-#define CABLE_BYTES (1u << 20) /* that wait in it; more wait in the kernel */
+#define CABLE_BYTES (64u << 10) /* that wait in it; more wait in the kernel */
 #define CABLE_RECORD_HEAD_BYTES 5
 
 static struct sockaddr_in cable_at(unsigned port)

@@ -7,13 +7,6 @@ void cluster_teardown(void)
     rig_fini();
 }
 
-struct board_lease cluster_board(void)
-{
-    struct board_lease lease;
-    cr_assert_eq(board_read_lease(rig.board, &lease), 0);
-    return lease;
-}
-
 void cluster_answer_joins(enum peer_verdict verdict, uint8_t cluster)
 {
     friend_node.answers_joins = true;
@@ -47,10 +40,10 @@ void cluster_follow_with(const char *extra)
     friend_node.answers_joins = false;
     friend_append_config(3, true);
     FRIEND_WAIT(friend_node.last_index == 1);
-    FRIEND_WAIT(rig.gateway.leader_is_known);
+    LEAD_WAIT(rig.gateway.leader_is_known);
 }
 
 void cluster_follow(void)
 {
-    cluster_follow_with("defaultLeader: node1\n" QUICK);
+    cluster_follow_with("defaultLeader: node1\n" RIG_PATIENT);
 }

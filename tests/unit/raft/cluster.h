@@ -9,7 +9,6 @@
 
 void cluster_teardown(void);
 
-struct board_lease cluster_board(void);
 /* What the friend answers to a node that wants to join. */
 void cluster_answer_joins(enum peer_verdict verdict, uint8_t cluster);
 
@@ -18,7 +17,7 @@ void cluster_start(const char *extra);
 void cluster_start_with_found(const char *extra);
 /* node0 is a follower of the friend, and has a config with both of them. */
 void cluster_follow_with(const char *extra);
-void cluster_follow(void);
+void cluster_follow(void); /* it bears any silence of its leader */
 
 /* Waits while the friend goes on to lead. */
 #define LEAD_WAIT(condition)                                                                       \

@@ -222,6 +222,19 @@ int node_say_bytes(unsigned i, unsigned other, size_t bytes)
     return 0;
 }
 
+void node_flood(unsigned i, unsigned other)
+{
+    uint64_t end_ms = clock_boot_ms() + 20000;
+    do {
+        int error;
+        cr_assert_lt(clock_boot_ms(), end_ms, "the peer is not given up");
+        while ((error = node_say_bytes(i, other, 256 << 10)) == 0)
+            cr_assert_leq(peer_queued_bytes(node_peer(i, other)), PEER_QUEUE_BYTES + (1 << 20));
+        cr_assert_eq(error, E_BUSY);
+        nodes_turn(1);
+    } while (node_is_up(i, other));
+}
+
 unsigned node_heard(unsigned i, uint64_t value)
 {
     unsigned count = 0;

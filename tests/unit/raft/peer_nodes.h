@@ -56,6 +56,8 @@ void node_say(unsigned i, unsigned other, uint64_t value);    /* STATUS_ASK */
 void node_say_join(unsigned i, unsigned other, bool value);   /* JOIN */
 int node_say_bytes(unsigned i, unsigned other, size_t bytes); /* FORWARD */
 unsigned node_heard(unsigned i, uint64_t value);              /* STATUS_ASKs of this value */
+/* Keeps the queue full until the other node is given up, and checks the queue's bound. */
+void node_flood(unsigned i, unsigned other);
 
 void nodes_turn(unsigned ms);
 #define NODES_WAIT(condition)                                                                      \

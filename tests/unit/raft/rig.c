@@ -185,6 +185,13 @@ void rig_renew_board(void)
     cr_assert_eq(board_open(&rig.board, rig.paths.board, true), 0);
 }
 
+struct board_lease rig_lease(void)
+{
+    struct board_lease lease;
+    RIG_WAIT(board_read_lease(rig.board, &lease) == 0); /* its writer may have been interrupted */
+    return lease;
+}
+
 void rig_yield(void)
 {
     const char yield = PROC_CONTROL_YIELD;
@@ -266,7 +273,7 @@ void rig_start_all(void)
     rig_open_gateway();
     RIG_WAIT(rig.gateway.leader_is_known);
     for (enum proc proc = PROC_FIRST_WORKER; proc <= PROC_LAST_WORKER; proc++)
-        RIG_WAIT(rig_worker_of(proc)->resumed > 0 && rig_applied_index(proc) > 0);
+        RIG_WAIT(rig_worker_of(proc)->resumed > 0 && rig_applied_index(proc) >= RIG_BEGINNING);
 }
 
 void rig_fill(unsigned count)

@@ -17,6 +17,8 @@
 #define RIG_SESSION 4711
 /* A cluster begins with these entries: its members, and the raise to this release's level */
 #define RIG_BEGINNING 2
+/* For tests that are not about elections: no pause and no slow disk ends a leadership. */
+#define RIG_PATIENT "raft: {electionTimeout: 60s, heartbeat: 20ms}\n"
 
 struct rig_applied { /* what a worker's state is made of */
     uint64_t index, session, sequence, stamp_ms;
@@ -104,7 +106,8 @@ void rig_kill(void);             /* SIGKILL */
 void rig_yield(void);            /* the supervisor's YIELD */
 int rig_stop(int signal_number); /* SIGTERM, or 0: the supervisor's STOP; the exit status */
 int rig_wait_exit(void);
-void rig_renew_board(void); /* as a node does that is started anew; nothing runs */
+void rig_renew_board(void);         /* as a node does that is started anew; nothing runs */
+struct board_lease rig_lease(void); /* on the board */
 
 /* One turn of all ends. */
 void rig_turn(int timeout_ms);

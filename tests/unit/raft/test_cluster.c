@@ -13,8 +13,8 @@ TestSuite(outcast, .fini = cluster_teardown, .timeout = 120);
 
 Test(joining, a_new_node_asks_until_it_is_let_in_and_follows)
 {
-    cluster_start("defaultLeader: node1\n" QUICK);
-    FRIEND_WAIT(cluster_board().standing == BOARD_STANDING_WAITING);
+    cluster_start("defaultLeader: node1\n" RIG_PATIENT);
+    FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_WAITING);
     friend_open(CLUSTER);
     FRIEND_WAIT(friend_node.joins >= 3);
     cr_assert_not(friend_node.has_log);
@@ -27,10 +27,10 @@ Test(joining, a_new_node_asks_until_it_is_let_in_and_follows)
     FRIEND_WAIT(rig_has(PROC_STORAGE, 1));
     cr_assert_eq(rig_find(PROC_STORAGE, 1)->index, 2);
     cr_assert_eq(rig_find(PROC_STORAGE, 1)->stamp_ms, 1000);
-    cr_assert_str_eq(cluster_board().leader, "node1");
-    cr_assert_eq(cluster_board().standing, BOARD_STANDING_MEMBER);
-    cr_assert_eq(cluster_board().commit_index, 2);
-    cr_assert_eq(rig.gateway.term, 3);
+    cr_assert_str_eq(rig_lease().leader, "node1");
+    cr_assert_eq(rig_lease().standing, BOARD_STANDING_MEMBER);
+    cr_assert_eq(rig_lease().commit_index, 2);
+    FRIEND_WAIT(rig.gateway.term == 3);
 }
 
 Test(joining, what_others_say_before_it_is_let_in_does_not_count)
@@ -42,7 +42,7 @@ Test(joining, what_others_say_before_it_is_let_in_does_not_count)
     unsigned joins = friend_node.joins;
     FRIEND_WAIT(friend_node.joins >= joins + 2);
     cr_assert_eq(friend_node.replies, 0);
-    cr_assert_eq(cluster_board().term, 0);
+    cr_assert_eq(rig_lease().term, 0);
 }
 
 Test(joining, a_joined_node_belongs_to_its_cluster_after_a_restart)
@@ -167,8 +167,8 @@ Test(following, cluster_time_comes_from_the_leader)
         peer_clock_answer_pack(friend_begin(PEER_CLOCK_ANSWER), &clock);
         friend_end();
     }
-    uint64_t expected_ms = clock_boot_ms() + ahead_ns / NS_PER_MS;
     uint64_t shown_ms = board_cluster_time_ms(rig.board);
+    uint64_t expected_ms = clock_boot_ms() + ahead_ns / NS_PER_MS;
     cr_assert(shown_ms < expected_ms + 10 && shown_ms + 2000 > expected_ms);
     unsigned asks = friend_node.clock_asks;
     LEAD_WAIT(friend_node.clock_asks > asks);
@@ -266,13 +266,14 @@ static uint64_t cluster_outgrow_log(uint64_t sequence)
     return sequence;
 }
 
-/* The index of the next snapshot that is made. */
+/* The index of a new snapshot of the whole log. No other is being made after it. */
 static uint64_t cluster_lead_to_snapshot(uint64_t *sequence)
 {
-    for (unsigned made = rig_logged("event=snapshot_made");
-         rig_logged("event=snapshot_made") == made; *sequence += 10)
-        cluster_lead_commands(*sequence, *sequence + 9);
-    return rig_worker_of(PROC_STORAGE)->asked_index;
+    cluster_lead_commands(*sequence, *sequence + 9);
+    *sequence += 10;
+    rig_ask_backup(1, friend_node.log_index);
+    LEAD_WAIT(rig.gateway.backup_index == friend_node.log_index);
+    return rig.gateway.backup_index;
 }
 
 /* Only whole segments of the log are removed. So the files may have entries that the core has given
@@ -281,7 +282,7 @@ Test(following, a_snapshot_is_asked_for_that_the_log_of_the_core_continues)
 {
     struct rig_worker *storage = rig_worker_of(PROC_STORAGE);
     cluster_follow_with("defaultLeader: node1\n"
-                        "raft: {electionTimeout: 200ms, heartbeat: 20ms, snapshotLogSize: 1KiB}\n");
+                        "raft: {electionTimeout: 60s, heartbeat: 20ms, snapshotLogSize: 1KiB}\n");
     uint64_t sequence = cluster_outgrow_log(1);
     (void)cluster_lead_to_snapshot(&sequence);
     uint64_t older = cluster_lead_to_snapshot(&sequence);
@@ -307,6 +308,7 @@ Test(following, workers_are_told_when_they_reach_a_read_index)
 {
     cluster_follow();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
+    LEAD_WAIT(cacheq->applied_index == 1);
     cluster_lead_commands(1, 10);
     uint64_t told_index = cacheq->applied_index, commit_index = friend_node.log_index;
     cr_assert_lt(told_index, commit_index);
@@ -326,7 +328,7 @@ Test(following, workers_are_told_when_they_reach_a_read_index)
 Test(following, no_snapshot_is_made_of_less_than_workers_have_applied)
 {
     cluster_follow_with("defaultLeader: node1\n"
-                        "raft: {electionTimeout: 200ms, heartbeat: 20ms, snapshotLogSize: 1KiB}\n");
+                        "raft: {electionTimeout: 60s, heartbeat: 20ms, snapshotLogSize: 1KiB}\n");
     cluster_lead_commands(1, 40);
     LEAD_WAIT(rig_logged("event=snapshot_made") > 0);
     rig_worker_of(PROC_STORAGE)->keeps_parts = true; /* the next is due when raft starts again */
@@ -334,7 +336,8 @@ Test(following, no_snapshot_is_made_of_less_than_workers_have_applied)
     rig_kill();
     unsigned resumed = rig_worker_of(PROC_STORAGE)->resumed;
     rig_start();
-    FRIEND_WAIT(friend_is_up() && rig_worker_of(PROC_STORAGE)->resumed > resumed);
+    friend_join(true); /* both connections are new and open */
+    FRIEND_WAIT(rig_worker_of(PROC_STORAGE)->resumed > resumed);
     FRIEND_WAIT(rig_logged("event=worker_resumed") == 2 * PROC_WORKER_COUNT);
     unsigned begun = rig_logged("event=snapshot_begun");
     for (unsigned i = 0; i < 100; i++) { /* time enough to begin one */
@@ -348,9 +351,11 @@ Test(following, no_snapshot_is_made_of_less_than_workers_have_applied)
 
 Test(following, who_does_not_lead_yields_at_once_and_does_not_stand)
 {
-    cluster_follow();
+    cluster_follow_with("defaultLeader: node1\n" QUICK);
     rig_yield();
-    FRIEND_WAIT(rig.has_yielded);
+    LEAD_WAIT(rig.has_yielded);
+    friend_join(true); /* the answer follows what it may have asked before */
+    friend_node.votes = 0;
     uint64_t until_ms = clock_boot_ms() + 1000; /* several election timeouts of silence */
     FRIEND_WAIT(clock_boot_ms() >= until_ms);
     cr_assert_eq(friend_node.votes, 0);
@@ -360,7 +365,7 @@ Test(following, who_does_not_lead_yields_at_once_and_does_not_stand)
 
 static void cluster_become_outcast(enum peer_verdict verdict, uint8_t cluster)
 {
-    cluster_follow();
+    cluster_follow_with("defaultLeader: node1\n" QUICK);
     LEAD_WAIT(rig_applied_index(PROC_STORAGE) == 1);
     cluster_answer_joins(verdict, cluster);
 }
@@ -368,7 +373,7 @@ static void cluster_become_outcast(enum peer_verdict verdict, uint8_t cluster)
 Test(outcast, who_was_removed_while_away_is_told_so_and_stays_out)
 {
     cluster_become_outcast(PEER_VERDICT_REMOVED, CLUSTER);
-    FRIEND_WAIT(cluster_board().standing == BOARD_STANDING_REMOVED);
+    FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_REMOVED);
     cr_assert(friend_node.has_log);
     cr_assert_eq(rig_logged("event=node_removed"), 1);
     unsigned joins = friend_node.joins;
@@ -376,13 +381,13 @@ Test(outcast, who_was_removed_while_away_is_told_so_and_stays_out)
     cr_assert_eq(rig_logged("event=node_removed"), 1, "not with every answer");
     cr_assert_eq(rig_logged("event=node_begins_anew"), 0);
     /* a leader that counts it in is believed */
-    LEAD_WAIT(cluster_board().standing == BOARD_STANDING_MEMBER);
+    LEAD_WAIT(rig_lease().standing == BOARD_STANDING_MEMBER);
 }
 
 Test(outcast, who_was_removed_and_is_invited_begins_anew_under_another_id)
 {
     cluster_become_outcast(PEER_VERDICT_REMOVED, CLUSTER);
-    FRIEND_WAIT(cluster_board().standing == BOARD_STANDING_REMOVED);
+    FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_REMOVED);
     uint64_t old_id = peer_info(friend_node.node)->id;
     (void)friend_begin(PEER_INVITE);
     friend_end();
@@ -410,10 +415,10 @@ Test(outcast, a_member_does_not_throw_its_log_away_for_an_invitation)
 Test(outcast, data_of_another_cluster_keep_a_node_out)
 {
     cluster_become_outcast(PEER_VERDICT_FOREIGN, 'd');
-    FRIEND_WAIT(cluster_board().standing == BOARD_STANDING_FOREIGN);
+    FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_FOREIGN);
     cr_assert_eq(rig_logged("event=cluster_differs"), 1);
     cr_assert_eq(rig_logged("peer_cluster=64646464646464646464646464646464"), 1);
     /* somebody of the own cluster is there after all */
     cluster_answer_joins(PEER_VERDICT_NO_LEADER, CLUSTER);
-    FRIEND_WAIT(cluster_board().standing == BOARD_STANDING_MEMBER);
+    FRIEND_WAIT(rig_lease().standing == BOARD_STANDING_MEMBER);
 }

@@ -46,13 +46,36 @@ static void time_restart(void)
     friend_join(false);
     cr_assert_eq(friend_node.verdict, PEER_VERDICT_ACCEPTED);
     friend_set_cluster(friend_node.join_answer.cluster);
-    FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING + 2); /* the friend is a voter */
+    FRIEND_WAIT(rig_applied_index(PROC_STORAGE) >= RIG_BEGINNING + 2); /* the friend is a voter */
     rig_kill();
     setenv("INSI_TEST_BOOT_ID", "second", 1);
     rig_renew_board();
     friend_node.clock_offset_ms = (int64_t)(clock_wall_ms() - clock_boot_ms()) + AHEAD_MS;
     friend_node.answers_joins = false;
     friend_node.clock_asks = 0;
+}
+
+/* A pause can cost node0 its leadership until the next election. So these two repeat what is
+ * refused, as a gateway does. */
+static void time_read(void)
+{
+    while (rig.gateway.answered == 0) {
+        unsigned unanswered = rig.gateway.unanswered;
+        FRIEND_WAIT(rig.gateway.leader_is_known);
+        rig_ask(1);
+        FRIEND_WAIT(rig.gateway.answered > 0 || rig.gateway.unanswered > unanswered);
+    }
+}
+
+static uint64_t time_write(void)
+{
+    uint64_t sequence;
+    do {
+        FRIEND_WAIT(rig.gateway.leader_is_known);
+        sequence = rig_propose(PROC_STORAGE, 10);
+        FRIEND_WAIT(rig_has(PROC_STORAGE, sequence) || rig.gateway.refused_sequence == sequence);
+    } while (!rig_has(PROC_STORAGE, sequence));
+    return sequence;
 }
 
 Test(cluster_time, a_new_leader_asks_and_takes_no_command_before)
@@ -62,20 +85,18 @@ Test(cluster_time, a_new_leader_asks_and_takes_no_command_before)
     FRIEND_WAIT(time_leads() && rig.gateway.leader_is_known);
     uint64_t until_ms = clock_boot_ms() + 300; /* longer than it waits for others than a majority */
     rig_propose(PROC_STORAGE, 10);
-    rig_ask(1);
-    FRIEND_WAIT(rig.gateway.refused == 1 && rig.gateway.answered == 1 &&
+    time_read();
+    FRIEND_WAIT(rig.gateway.refused == 1 && friend_node.clock_asks > 3 &&
                 clock_boot_ms() >= until_ms);
     cr_assert_eq(rig.gateway.refused_error, E_NO_LEADER);
     cr_assert_not(board_has_cluster_time(rig.board));
-    cr_assert_gt(friend_node.clock_asks, 3);
     unsigned told = rig.gateway.leaders;
     friend_node.clock_source = CLOCK_FOLLOWED;
     friend_node.answers_clocks = true;
     FRIEND_WAIT(board_has_cluster_time(rig.board));
     cr_assert_lt(llabs(time_error_ms()), 1000);
     FRIEND_WAIT(rig.gateway.leaders > told); /* to propose again */
-    uint64_t sequence = rig_propose(PROC_STORAGE, 10);
-    FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
+    uint64_t sequence = time_write();
     int64_t ahead_ms = (int64_t)(rig_find(PROC_STORAGE, sequence)->stamp_ms - clock_wall_ms());
     cr_assert_lt(llabs(ahead_ms - AHEAD_MS), 5000);
 }
@@ -85,6 +106,7 @@ Test(cluster_time, is_known_before_an_election_where_somebody_knows_it)
     time_restart();
     friend_node.clock_source = CLOCK_FOLLOWED;
     friend_node.answers_clocks = true;
+    friend_node.grants_votes = false;
     rig_start();
     FRIEND_WAIT(board_has_cluster_time(rig.board));
     cr_assert_not(time_leads());

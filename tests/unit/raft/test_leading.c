@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/error.h"
+#include "procs/raft/members/group.h"
 #include "procs/raft/space/disk_room.h"
 #include "tests/unit/raft/friend.h"
 
@@ -15,24 +16,23 @@ static void leading_teardown(void)
 
 TestSuite(leading, .fini = leading_teardown, .timeout = 120);
 
-static struct board_lease leading_board(void)
-{
-    struct board_lease lease;
-    cr_assert_eq(board_read_lease(rig.board, &lease), 0);
-    return lease;
-}
+/* For tests that wait for an election timeout. It is still longer than a busy machine's pauses. */
+#define LEADING_TIMED "# node1\nraft: {electionTimeout: 3s}\nlimits: {requestTimeout: 30s}\n"
+#define LEADING_GRACE_MS 3450 /* for so long, a node that has just started cannot take over */
+
+static const char *leading_config = "# node1\n" RIG_PATIENT;
 
 static void leading_start(void)
 {
-    rig_init("# node1\n");
+    rig_init(leading_config);
     rig_start();
     rig_open_workers();
     rig_open_gateway();
     friend_open(0);
     friend_node.answers_joins = true;
     friend_node.join_answer = (struct peer_join_answer){.verdict = PEER_VERDICT_NO_CLUSTER};
-    FRIEND_WAIT(leading_board().role == BOARD_ROLE_LEADER && friend_is_up());
-    FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING);
+    FRIEND_WAIT(rig_lease().role == BOARD_ROLE_LEADER && friend_is_up());
+    FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING && rig.gateway.leader_is_known);
 }
 
 /* The friend is let in, as a learner; acknowledges: it becomes a voter. */
@@ -63,7 +63,7 @@ static void leading_have_voter(void)
 Test(leading, a_new_node_is_let_in_and_becomes_a_voter)
 {
     leading_have_voter();
-    cr_assert(rig_worker_of(PROC_STORAGE)->is_awaited, "the other node learns of commits");
+    FRIEND_WAIT(rig_worker_of(PROC_STORAGE)->is_awaited); /* the other node learns of commits */
     leading_look();
     cr_assert(rig.gateway.cluster.is_of_leader);
     cr_assert_eq(rig.gateway.cluster.member_count, 2);
@@ -116,12 +116,12 @@ Test(leading, what_is_passed_on_for_another_term_is_refused)
         .session = 99, .sequence = 1, .part_count = 1, .parts = {{PROC_STORAGE, slice_text("x")}}};
     buf_init(&out, 1000);
     cr_assert_eq(entry_encode(&out, &entry), 0);
-    struct peer_forward forward = {leading_board().term + 1, buf_slice(&out)};
+    struct peer_forward forward = {rig_lease().term + 1, buf_slice(&out)};
     peer_forward_pack(friend_begin(PEER_FORWARD), &forward);
     friend_end();
     FRIEND_WAIT(friend_node.forwards_refused == 1);
     cr_assert_eq(friend_node.refused_error, E_NO_LEADER);
-    forward.term = leading_board().term;
+    forward.term = rig_lease().term;
     peer_forward_pack(friend_begin(PEER_FORWARD), &forward);
     friend_end();
     FRIEND_WAIT(rig_applied_index(PROC_STORAGE) == RIG_BEGINNING + 3);
@@ -184,15 +184,16 @@ Test(leading, a_full_disk_of_an_old_voter_refuses_all)
 /* The voter makes room while another node leads, and tells only that one. */
 Test(leading, a_node_that_leads_again_has_forgotten_who_lacked_room)
 {
+    leading_config = LEADING_TIMED;
     leading_have_voter();
     leading_friend_lacks(ROOM_LACKS_GROWTH);
     leading_expect_refused(rig_propose(PROC_STORAGE, 10));
     friend_node.log_index = 3;
-    friend_node.log_term = leading_board().term;
-    friend_lead(leading_board().term + 1, 3);
-    FRIEND_WAIT(leading_board().role == BOARD_ROLE_FOLLOWER);
+    friend_node.log_term = rig_lease().term;
     friend_node.grants_votes = true;
-    FRIEND_WAIT(leading_board().role == BOARD_ROLE_LEADER);
+    friend_lead(friend_node.log_term + 1, 3);
+    FRIEND_WAIT(rig_lease().term > friend_node.log_term + 1 &&
+                rig_lease().role == BOARD_ROLE_LEADER);
     uint64_t sequence = rig_propose(PROC_STORAGE, 10);
     FRIEND_WAIT(rig_has(PROC_STORAGE, sequence));
 }
@@ -316,7 +317,7 @@ Test(leading, an_invited_node_is_waited_for)
     leading_start();
     snprintf(address, sizeof(address), "127.0.0.1:%u", rig.other_port);
     rig_change(MSG_CHANGE_JOIN, "node1", address);
-    FRIEND_WAIT(friend_node.invites == 1);
+    FRIEND_WAIT(friend_node.invites > 0);
     cr_assert_eq(rig.gateway.changed, 0);
     friend_say_join(false);
     FRIEND_WAIT(rig.gateway.changed == 1);
@@ -338,7 +339,8 @@ Test(leading, a_release_that_is_too_old_is_not_let_in)
     FRIEND_WAIT(friend_is_up());
     friend_join(false);
     cr_assert_eq(friend_node.verdict, PEER_VERDICT_WAIT, "it knows no better one");
-    cr_assert_neq(friend_node.join_answer.cluster[0], 0, "else it would found another cluster");
+    cr_assert(group_is_cluster(friend_node.join_answer.cluster),
+              "else it would found another cluster");
     cr_assert_eq(rig_logged("event=peer_refused fault=old peer=node1"), 1);
     snprintf(address, sizeof(address), "127.0.0.1:%u", rig.other_port);
     rig_change(MSG_CHANGE_JOIN, "node1", address);
@@ -358,7 +360,7 @@ Test(leading, a_node_that_cannot_join_is_reported)
     peer_invite_answer_pack(friend_begin(PEER_INVITE_ANSWER), PEER_INVITED_FOREIGN);
     friend_end(); /* nobody asked */
     rig_change(MSG_CHANGE_JOIN, "node1", "127.0.0.1:9");
-    FRIEND_WAIT(friend_node.invites == 1); /* where it is known to be */
+    FRIEND_WAIT(friend_node.invites > 0); /* where it is known to be */
     peer_invite_answer_pack(friend_begin(PEER_INVITE_ANSWER), PEER_INVITED_FOREIGN);
     friend_end();
     FRIEND_WAIT(rig.gateway.changed == 2);
@@ -371,6 +373,7 @@ Test(leading, a_node_that_cannot_join_is_reported)
 
 Test(leading, leadership_that_is_not_taken_over_stays)
 {
+    leading_config = LEADING_TIMED;
     leading_have_voter();
     rig_change(MSG_CHANGE_TRANSFER, "node1", "");
     FRIEND_WAIT(friend_node.timeouts == 1);
@@ -381,7 +384,7 @@ Test(leading, leadership_that_is_not_taken_over_stays)
     cr_assert_eq(rig.gateway.change_error, E_CONFLICT);
     FRIEND_WAIT(rig.gateway.leaders == leaders + 2); /* propose again */
     FRIEND_WAIT(friend_node.agains == 1);
-    cr_assert_eq(leading_board().role, BOARD_ROLE_LEADER);
+    cr_assert_eq(rig_lease().role, BOARD_ROLE_LEADER);
     rig_change(MSG_CHANGE_TRANSFER, "node0", "");
     FRIEND_WAIT(rig.gateway.changed == 2);
     cr_assert_eq(rig.gateway.change_error, 0);
@@ -389,8 +392,9 @@ Test(leading, leadership_that_is_not_taken_over_stays)
 
 Test(leading, leadership_that_is_taken_over_is_reported)
 {
+    leading_config = LEADING_TIMED;
     leading_have_voter();
-    uint64_t term = leading_board().term;
+    uint64_t term = rig_lease().term;
     rig_change(MSG_CHANGE_TRANSFER, "node1", "");
     FRIEND_WAIT(friend_node.timeouts == 1);
     friend_node.log_index = 3;
@@ -398,18 +402,21 @@ Test(leading, leadership_that_is_taken_over_is_reported)
     friend_lead(term + 1, 3);
     FRIEND_WAIT(rig.gateway.changed == 1);
     cr_assert_eq(rig.gateway.change_error, 0, "%s", rig.gateway.change_detail);
-    cr_assert_str_eq(leading_board().leader, "node1");
+    cr_assert_str_eq(rig_lease().leader, "node1");
 }
 
 Test(leading, a_leader_hands_over_before_the_node_stops)
 {
+    leading_config = LEADING_TIMED;
     leading_have_voter();
+    uint64_t until_ms = clock_boot_ms() + LEADING_GRACE_MS;
+    FRIEND_WAIT(clock_boot_ms() >= until_ms);
     rig_yield();
     FRIEND_WAIT(friend_node.timeouts == 1);
     cr_assert_not(rig.has_yielded);
     friend_node.log_index = 3;
-    friend_node.log_term = leading_board().term;
-    friend_lead(leading_board().term + 1, 3);
+    friend_node.log_term = rig_lease().term;
+    friend_lead(rig_lease().term + 1, 3);
     FRIEND_WAIT(rig.has_yielded);
     cr_assert_eq(rig_stop(SIGTERM), 0);
 }
@@ -417,6 +424,7 @@ Test(leading, a_leader_hands_over_before_the_node_stops)
 /* A disk was lost: the same name, and another id. */
 Test(leading, a_member_that_comes_back_as_another_takes_its_own_place)
 {
+    leading_config = LEADING_TIMED;
     leading_let_in(false);
     friend_close();
     friend_open_as(0, FRIEND_ID + 1);

@@ -176,9 +176,9 @@ Test(level, an_old_node_that_is_about_to_join_holds_it_back)
 /* A leader died between its proposal and the commit: its successor has the entry, or has not. */
 Test(level, a_new_leader_goes_by_what_its_log_holds)
 {
+    group.role = RAFT_FOLLOWER;
     have(1, INSI_LEVEL);
     have(2, INSI_LEVEL);
-    group.role = RAFT_FOLLOWER;
     level_note(&level, 11, INSI_LEVEL);
     level_turn(&level, 10);
     cr_assert_eq(board_level(board), 0, "it is not committed");

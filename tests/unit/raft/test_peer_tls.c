@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/error.h"
 #include "tests/unit/lib/certificate.h"
 #include "tests/unit/raft/cable.h"
 #include "tests/unit/raft/peer_nodes.h"
@@ -143,12 +142,5 @@ Test(tls_pieces, a_peer_that_takes_nothing_is_given_up)
 {
     pieces_open();
     NODES_WAIT((pieces_pass(SIZE_MAX), pieces_is_open()));
-    unsigned refused = 0;
-    uint64_t begin_ms = clock_boot_ms();
-    while (node_is_up(0, 1)) {
-        cr_assert_lt(clock_boot_ms() - begin_ms, 10000);
-        refused += node_say_bytes(0, 1, 256 << 10) == E_BUSY;
-        nodes_turn(1);
-    }
-    cr_assert_gt(refused, 0);
+    node_flood(0, 1);
 }

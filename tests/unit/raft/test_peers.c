@@ -9,6 +9,7 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/raft/peers/peer_socket.h"
+#include "tests/unit/lib/ports.h"
 #include "tests/unit/lib/timing.h"
 #include "tests/unit/raft/peer_nodes.h"
 
@@ -127,13 +128,7 @@ Test(peers, a_peer_at_another_address_is_believed)
     nodes_init(2, NULL);
     node_open(0, "c");
     /* node1 knows of its new port, node0 does not */
-    int probe = socket(AF_INET, SOCK_STREAM, 0);
-    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-    socklen_t len = sizeof(at);
-    cr_assert_eq(bind(probe, (struct sockaddr *)&at, sizeof(at)), 0);
-    cr_assert_eq(getsockname(probe, (struct sockaddr *)&at, &len), 0);
-    nodes.list[1].port = ntohs(at.sin_port);
-    close(probe);
+    nodes.list[1].port = port_find(true);
     node_open(1, "c");
     peers_connect();
     char address[32];
@@ -315,17 +310,9 @@ Test(peers, a_peer_that_takes_nothing_costs_its_bound_and_is_given_up)
     NODES_WAIT(node_is_up(0, 1));
     struct peer *peer = node_peer(0, 1);
     cr_assert_eq(peer_info(peer)->level, 0, "a node of level 0 sends zeros in the head");
-    unsigned refused = 0;
-    size_t most = 0;
     uint64_t begin_ms = clock_boot_ms();
-    while (node_is_up(0, 1)) {
-        cr_assert_lt(clock_boot_ms() - begin_ms, PEER_SILENCE_MS + 3000);
-        refused += node_say_bytes(0, 1, 256 << 10) == E_BUSY;
-        most = peer_queued_bytes(peer) > most ? peer_queued_bytes(peer) : most;
-        nodes_turn(1);
-    }
-    cr_assert_gt(refused, 0);
-    cr_assert_leq(most, PEER_QUEUE_BYTES + (1 << 20));
+    node_flood(0, 1);
+    timing_expect_below(clock_boot_ms() - begin_ms, PEER_SILENCE_MS + 3000);
     cr_assert_geq(clock_boot_ms() - begin_ms, PEER_SILENCE_MS - 100);
     cr_assert_eq(peer_queued_bytes(peer), 0, "nothing is kept for it");
     close(fd);

@@ -16,22 +16,15 @@ static void process_setup(void)
 
 TestSuite(process, .init = process_setup, .fini = rig_fini, .timeout = 120);
 
-static struct board_lease process_lease(void)
-{
-    struct board_lease lease;
-    cr_assert_eq(board_read_lease(rig.board, &lease), 0);
-    return lease;
-}
-
 /* ---- start ---- */
 
 Test(process, the_default_leader_founds_a_cluster_and_leads_it)
 {
     rig_start_all();
     cr_assert_eq(rig_logged("event=cluster_founded"), 1);
-    RIG_WAIT(process_lease().lease_end_ns == BOARD_LEASE_FOREVER &&
-             process_lease().commit_index == RIG_BEGINNING);
-    struct board_lease lease = process_lease();
+    RIG_WAIT(rig_lease().lease_end_ns == BOARD_LEASE_FOREVER &&
+             rig_lease().commit_index == RIG_BEGINNING);
+    struct board_lease lease = rig_lease();
     cr_assert_eq(lease.role, BOARD_ROLE_LEADER);
     cr_assert_eq(lease.epoch, 1);
     cr_assert_eq(lease.term, 1);
@@ -58,20 +51,20 @@ Test(process, there_is_no_lease_before_all_workers_have_applied)
              rig_applied_index(PROC_CACHEQ) == RIG_BEGINNING);
     rig_ask(1);
     RIG_WAIT(rig.gateway.answered == 1); /* a turn of its own behind APPLIED */
-    cr_assert_eq(process_lease().lease_end_ns, 0);
-    cr_assert_eq(process_lease().commit_index, 0);
+    cr_assert_eq(rig_lease().lease_end_ns, 0);
+    cr_assert_eq(rig_lease().commit_index, 0);
     rig_open_worker(PROC_EVENTS);
-    RIG_WAIT(process_lease().lease_end_ns == BOARD_LEASE_FOREVER);
-    cr_assert_eq(process_lease().commit_index, RIG_BEGINNING);
+    RIG_WAIT(rig_lease().lease_end_ns == BOARD_LEASE_FOREVER);
+    cr_assert_eq(rig_lease().commit_index, RIG_BEGINNING);
 }
 
 Test(process, each_start_raises_the_epoch_and_the_term)
 {
     for (uint64_t i = 1; i <= 3; i++) {
         rig_start();
-        RIG_WAIT(process_lease().role == BOARD_ROLE_LEADER);
-        cr_assert_eq(process_lease().epoch, i);
-        cr_assert_eq(process_lease().term, i);
+        RIG_WAIT(rig_lease().role == BOARD_ROLE_LEADER);
+        cr_assert_eq(rig_lease().epoch, i);
+        cr_assert_eq(rig_lease().term, i);
         rig_kill();
     }
     cr_assert_eq(rig_logged("event=cluster_founded"), 1);
@@ -130,7 +123,7 @@ Test(process, a_proposal_reaches_its_worker_and_everybody_learns_the_index)
     cr_assert_eq(rig_find(PROC_STORAGE, first)->index, RIG_BEGINNING + 1);
     cr_assert_eq(rig_find(PROC_STORAGE, first)->session, RIG_SESSION);
     cr_assert_eq(rig_find(PROC_EVENTS, second)->index, RIG_BEGINNING + 2);
-    RIG_WAIT(process_lease().commit_index == RIG_BEGINNING + 2);
+    RIG_WAIT(rig_lease().commit_index == RIG_BEGINNING + 2);
     cr_assert_eq(rig.gateway.refused, 0);
 }
 
@@ -258,9 +251,9 @@ Test(waiting, any_other_node_runs_without_a_leader)
     RIG_WAIT(rig.gateway.unanswered == 1);
     uint64_t until = clock_boot_ms() + 500; /* several election timeouts */
     RIG_WAIT(clock_boot_ms() >= until);
-    cr_assert_eq(process_lease().role, BOARD_ROLE_FOLLOWER);
-    cr_assert_eq(process_lease().term, 0);
-    cr_assert_eq(process_lease().lease_end_ns, 0);
+    cr_assert_eq(rig_lease().role, BOARD_ROLE_FOLLOWER);
+    cr_assert_eq(rig_lease().term, 0);
+    cr_assert_eq(rig_lease().lease_end_ns, 0);
     cr_assert_eq(rig_worker_of(PROC_STORAGE)->resumed, 0); /* of which cluster's log is not known */
     cr_assert_eq(rig_stop(SIGTERM), 0);
 }
@@ -292,25 +285,26 @@ Test(process, a_worker_goes_on_while_others_are_served)
 {
     rig_start_all();
     rig_fill(30);
+    RIG_WAIT(rig_lease().commit_index == 30 + RIG_BEGINNING);
     rig_close_worker(PROC_STORAGE);
     uint64_t sequence = rig_propose(PROC_EVENTS, 50);
     RIG_WAIT(rig_has(PROC_EVENTS, sequence));
     uint64_t other = rig_propose(PROC_STORAGE, 50);
     RIG_WAIT(rig_applied_index(PROC_EVENTS) == 32 + RIG_BEGINNING);
-    cr_assert_eq(process_lease().commit_index, 30 + RIG_BEGINNING, "not before all have applied");
+    cr_assert_eq(rig_lease().commit_index, 30 + RIG_BEGINNING, "not before all have applied");
     rig_open_worker(PROC_STORAGE);
     RIG_WAIT(rig_has(PROC_STORAGE, other));
-    RIG_WAIT(process_lease().commit_index == 32 + RIG_BEGINNING);
+    RIG_WAIT(rig_lease().commit_index == 32 + RIG_BEGINNING);
 }
 
 Test(process, a_worker_is_not_woken_by_entries_of_others)
 {
     rig_start_all();
     struct rig_worker *cacheq = rig_worker_of(PROC_CACHEQ);
-    RIG_WAIT(process_lease().commit_index == RIG_BEGINNING);
+    RIG_WAIT(rig_lease().commit_index == RIG_BEGINNING);
     unsigned ends = cacheq->ends;
     rig_fill(90);
-    RIG_WAIT(process_lease().commit_index == 90 + RIG_BEGINNING);
+    RIG_WAIT(rig_lease().commit_index == 90 + RIG_BEGINNING);
     cr_assert_eq(rig_applied_index(PROC_CACHEQ), 90 + RIG_BEGINNING);
     cr_assert_eq(cacheq->ends, ends);
     uint64_t sequence = rig_propose(PROC_CACHEQ, 10);
@@ -350,7 +344,7 @@ Test(process, a_worker_that_returns_continues_after_entries_of_others)
     rig_ask(1);
     RIG_WAIT(rig.gateway.answered == 1);
     cr_assert_eq(rig_applied_index(PROC_CACHEQ), 30 + RIG_BEGINNING);
-    cr_assert_eq(process_lease().lease_end_ns, BOARD_LEASE_FOREVER);
+    cr_assert_eq(rig_lease().lease_end_ns, BOARD_LEASE_FOREVER);
 }
 
 Test(process, a_worker_that_is_ahead_of_the_log_has_to_rebuild)

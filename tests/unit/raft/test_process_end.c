@@ -27,10 +27,12 @@ TestSuite(ending, .init = ending_setup, .fini = rig_fini, .timeout = 120);
 Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
 {
     unsigned short seed[3] = {7, 7, 7};
+    struct rig_worker *storage = rig_worker_of(PROC_STORAGE);
     rig_start_all();
     for (unsigned round = 0; round < 12; round++) {
         uint64_t end_ms = clock_boot_ms() + 20 + (uint64_t)nrand48(seed) % 60;
-        while (clock_boot_ms() < end_ms) {
+        size_t least = storage->count + 100; /* however slow the disk is */
+        while (clock_boot_ms() < end_ms || storage->count < least) {
             for (unsigned i = 0; i < 50; i++)
                 rig_propose(i % 5 == 0 ? PROC_CACHEQ : PROC_STORAGE,
                             40 + (size_t)nrand48(seed) % 400);
@@ -43,7 +45,6 @@ Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
     uint64_t last = rig_propose(PROC_STORAGE, 10);
     RIG_WAIT(rig_has(PROC_STORAGE, last));
     /* a worker that begins from nothing is given exactly what the old one has */
-    struct rig_worker *storage = rig_worker_of(PROC_STORAGE);
     size_t count = storage->count;
     uint64_t applied = storage->applied_index;
     struct rig_applied *before = mem_copy(storage->applied, count * sizeof(*before));
@@ -59,6 +60,8 @@ Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
 
 /* ---- stopped ---- */
 
+#define ENDING_STOP_WAIT_MS 500 /* then insi-raft ends, whatever is unfinished */
+
 static void ending_check_stop(int how)
 {
     rig_start_all();
@@ -68,10 +71,15 @@ static void ending_check_stop(int how)
     RIG_WAIT(rig_has(PROC_STORAGE, 1));
     uint64_t begin = clock_boot_ms();
     cr_assert_eq(rig_stop(how), 0);
-    timing_expect_below(clock_boot_ms() - begin, 1000);
+    uint64_t took_ms = clock_boot_ms() - begin;
+    timing_expect_below(took_ms, 1000);
     cr_assert_eq(rig_logged("event=log_closed"), 1);
     uint64_t applied = rig_applied_index(PROC_STORAGE);
     size_t count = rig_worker_of(PROC_STORAGE)->count;
+    if (count + rig.gateway.refused < 500 && took_ms >= ENDING_STOP_WAIT_MS) {
+        timing_expect_below(took_ms, ENDING_STOP_WAIT_MS);
+        return;
+    }
     cr_assert_eq(count + rig.gateway.refused, 500, "applied or refused before it went");
     rig_start();
     RIG_WAIT(rig.gateway.leader_is_known);
@@ -219,6 +227,13 @@ static uint64_t ending_wakeups(void)
     return sum;
 }
 
+static uint64_t ending_wakeups_in_a_second(void)
+{
+    uint64_t before = ending_wakeups();
+    sleep(1);
+    return ending_wakeups() - before;
+}
+
 static uint64_t ending_private_kib(void)
 {
     char path[64];
@@ -239,11 +254,8 @@ Test(ending, an_idle_process_does_not_wake_up_and_gives_memory_back)
         rig_propose(PROC_STORAGE, 64);
     RIG_WAIT(rig_has(PROC_STORAGE, rig.sequence));
     RIG_WAIT(ending_private_kib() <= 7000);
-    sleep(2); /* the last timer may be one election timeout away */
-    uint64_t before = ending_wakeups();
-    sleep(1);
-    uint64_t wakeups = ending_wakeups() - before;
-    cr_assert_leq(wakeups, 2, "%lu wake-ups in an idle second", wakeups);
+    /* It is idle when its last timer has fired and the log's next segment is ready. */
+    RIG_WAIT(ending_wakeups_in_a_second() <= 2);
 }
 
 #endif

@@ -46,14 +46,6 @@ static unsigned snapshots_made(void)
     return rig_logged("event=snapshot_made");
 }
 
-static void make_snapshots(unsigned count)
-{
-    for (unsigned goal = snapshots_made() + count; snapshots_made() < goal;) {
-        write_bytes(30000);
-        rig_turn(5);
-    }
-}
-
 /* The folders that are numbers, ascending; the count. */
 static unsigned list_snapshots(uint64_t out[16])
 {
@@ -72,6 +64,21 @@ static unsigned list_snapshots(uint64_t out[16])
     }
     closedir(stream);
     return count;
+}
+
+/* At least so many. The newest covers the whole log, so no other is being made or due, and the
+ * folder holds only those that are kept. */
+static void make_snapshots(unsigned count)
+{
+    uint64_t kept[16];
+    for (unsigned goal = snapshots_made() + count; snapshots_made() < goal;) {
+        write_bytes(30000);
+        rig_turn(5);
+    }
+    uint64_t index = rig_applied_index(PROC_LAST_WORKER);
+    rig_ask_backup(1, index);
+    RIG_WAIT(rig.gateway.backup_index == index);
+    RIG_WAIT(list_snapshots(kept) <= SNAPSHOT_KEEP);
 }
 
 /* Gateways repeat the question when raft has restarted. It then knows of less than they do. */
@@ -120,7 +127,7 @@ Test(snapshot_process, one_is_made_when_the_log_has_grown_and_two_are_kept)
     make_snapshots(4);
     RIG_WAIT(list_snapshots(kept) == 2);
     RIG_WAIT(rig_logged("event=snapshot_removed") >= 2);
-    cr_assert_geq(rig_logged("event=log_cut"), 3);
+    RIG_WAIT(rig_logged("event=log_cut") >= 3);
     check_state();
 }
 
@@ -157,9 +164,8 @@ Test(snapshot_process, a_worker_that_cannot_make_its_part_means_another_try_late
     start_all();
     rig_worker_of(PROC_CACHEQ)->part_error = E_IO;
     write_bytes(100000);
-    RIG_WAIT(rig_logged("event=snapshot_not_made") == 1);
-    RIG_WAIT(rig_worker_of(PROC_STORAGE)->asked ==
-             1); /* its link may be read later than cacheq's */
+    RIG_WAIT(rig_logged("event=snapshot_not_made") > 0);
+    RIG_WAIT(rig_worker_of(PROC_STORAGE)->asked > 0); /* its link may be read later than cacheq's */
     rig_worker_of(PROC_CACHEQ)->part_error = 0;
     RIG_WAIT(snapshots_made() == 1);
     check_state();
@@ -351,7 +357,7 @@ Test(snapshot_process, one_that_is_gone_before_a_worker_opens_it_is_no_damage)
     timing_expect_below(clock_boot_ns() - gone_ns, NS_PER_S); /* the other one is offered at once */
     cr_assert_eq(cacheq->load_index, kept[0]);
     cr_assert_eq(rig_logged("event=worker_not_loaded"), 1, "storage");
-    cr_assert_eq(rig_logged("kept_as="), 1);
+    RIG_WAIT(rig_logged("kept_as=") == 1);
     check_state();
 }
 

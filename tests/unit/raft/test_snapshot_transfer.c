@@ -405,7 +405,11 @@ Test(snapshot_transfer, no_more_than_the_window_is_under_way)
     begin_and_hold_at(1);
     for (unsigned i = 0; i < 50; i++)
         transfer_turn(2);
-    cr_assert_leq(transfer.count, SNAPSHOT_SEND_WINDOW_MIN / CHUNK + 1);
+    unsigned chunks = transfer.chunks;
+    for (unsigned i = 0; i < transfer.count; i++) /* the receiver adds an ACK every second */
+        chunks +=
+            transfer.queue[(transfer.head + i) % TRANSFER_QUEUE].number == PEER_SNAPSHOT_CHUNK;
+    cr_assert_leq(chunks, SNAPSHOT_SEND_WINDOW_MIN / CHUNK);
     transfer.holds = false;
     expect_received();
 }

@@ -378,11 +378,13 @@ Test(wal, writes_become_durable_in_order_and_are_told_once_for_many)
 }
 
 static _Atomic unsigned wal_syncs;
+static _Atomic bool wal_sync_is_held;
 
 static int wal_count_sync(int fd)
 {
     wal_syncs++;
-    wal_wait_ms(3);
+    while (wal_sync_is_held)
+        wal_wait_ms(1);
     return fdatasync(fd);
 }
 
@@ -392,10 +394,12 @@ Test(wal, what_comes_during_a_sync_shares_the_next_one)
     folder.options.io = &counting;
     cr_assert_eq(log_open(&folder), 0);
     unsigned before = wal_syncs;
+    wal_sync_is_held = true;
     for (uint64_t i = 1; i <= 1000; i++)
         log_add(&folder, i, 1, 1, 50);
+    wal_sync_is_held = false;
     log_sync(&folder);
-    cr_assert_leq(wal_syncs - before, 6);
+    cr_assert_leq(wal_syncs - before, 3, "the one that was held, the next, and a mark");
 }
 
 Test(wal, a_mark_follows_when_nothing_else_does_and_then_all_is_quiet)

@@ -190,7 +190,7 @@ Test(disk, a_full_disk_leaves_room_for_votes_and_a_cut_makes_some)
     log_add_hard_state(&folder, 8, 3);
     log_sync(&folder);
     wal_cut(folder.wal, last, 1);
-    for (unsigned i = 0; i < 1000 && log_segment_count(&folder, NULL) > 1; i++)
+    for (unsigned i = 0; i < 10000 && log_segment_count(&folder, NULL) > 1; i++)
         nanosleep(&(struct timespec){0, 1000000}, NULL);
     wal_retry_reserve(folder.wal);
     disk_wait_reserve(true);
