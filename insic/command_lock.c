@@ -74,10 +74,13 @@ static void lock_report_unreleased(const struct lock *lock, const json_t *refusa
 }
 
 /* Tries for --timeout, or until the lock ends by itself, and reports a lock that stays. Returns
- * whether it was lost before. After a request of unknown outcome, LOCK_LOST means released. */
+ * whether it was lost before. After a request of unknown outcome, LOCK_LOST means released. The
+ * report names the last refusal, because the last request may have too little time for a response.
+ */
 static bool lock_release(struct lock *lock)
 {
     uint64_t now_ms = clock_boot_ms(), until_ms = now_ms + lock->client->options->timeout_ms;
+    json_t *last_refusal = NULL;
     for (bool may_be_released = false;; usleep(LOCK_PAUSE_MS * 1000)) {
         json_t *answer = NULL, *refusal = NULL;
         const struct call call = {
@@ -91,11 +94,16 @@ static bool lock_release(struct lock *lock)
         bool stays = error && error != E_CONFLICT;
         bool is_over = now_ms >= until_ms || now_ms >= atomic_load(&lock->lease.end_ms) ||
                        !lock_may_ask_again(error, refusal);
+        if (refusal) {
+            json_decref(last_refusal);
+            last_refusal = refusal;
+        }
         if (stays && is_over && !lock->was_cut)
-            lock_report_unreleased(lock, refusal);
-        json_decref(refusal);
-        if (!stays || is_over)
+            lock_report_unreleased(lock, last_refusal);
+        if (!stays || is_over) {
+            json_decref(last_refusal);
             return error == E_CONFLICT && !may_be_released;
+        }
         may_be_released |= error == E_OUTCOME_UNKNOWN;
     }
 }

@@ -80,9 +80,11 @@ def test_a_release_whose_response_was_lost_is_not_a_lost_lock(insic):
     assert (run.status, run.err) == (0, b"")
 
 
-@pytest.mark.parametrize("trouble", [limited(60), refusal(401, "AUTHENTICATION_FAILED")])
+@pytest.mark.parametrize(
+    "trouble", [[limited(60)], [limited(60), HANG], [refusal(401, "AUTHENTICATION_FAILED")]]
+)
 def test_a_lock_that_stays_is_reported(insic, trouble):
-    with FakeServer(DONE, trouble) as server:
+    with FakeServer(DONE, *trouble) as server:
         run = insic.at(server, "--timeout", "2s", "lock", "l", "--", "sh", "-c", "exit 4")
     assert run.status == 4
     assert run.error == (
