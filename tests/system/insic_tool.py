@@ -6,7 +6,7 @@ import subprocess
 import threading
 from dataclasses import dataclass
 
-from harness.wait import until
+from harness.wait import WAIT_SECONDS, until
 
 BUILD = os.environ.get("INSI_BUILD") or os.path.abspath(
     os.path.join(os.path.dirname(__file__), "..", "..", "build")
@@ -55,15 +55,15 @@ class Running:
     def lines(self):
         return self.out.decode().splitlines()
 
-    def wait_lines(self, count, timeout=10.0):
+    def wait_lines(self, count, timeout=WAIT_SECONDS):
         """Once it has printed so many."""
         until(lambda: self.out.count(b"\n") >= count, f"{count} lines: {self.out}", timeout)
         return self.lines
 
-    def wait_error(self, text, timeout=10.0):
+    def wait_error(self, text, timeout=WAIT_SECONDS):
         until(lambda: text in self.err.decode(), f"{text}: {self.err}", timeout)
 
-    def end(self, number=None, timeout=10.0):
+    def end(self, number=None, timeout=WAIT_SECONDS):
         """What came of it, perhaps after a signal."""
         if number is not None:
             self.process.send_signal(number)
@@ -76,8 +76,7 @@ class Running:
         return self
 
     def __exit__(self, *_):
-        if self.process.poll() is None:
-            self.end(signal.SIGKILL)
+        self.end(signal.SIGKILL)  # also if it has ended: the readers must be done with the pipes
         for pipe in (self.process.stdout, self.process.stderr):
             if pipe:
                 pipe.close()

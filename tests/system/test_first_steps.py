@@ -300,6 +300,16 @@ class Newcomer:
             60,
             0.05,
         )
+        config = "cluster.yaml.example" if command == "make run" else "cluster.yaml"
+        config = os.path.join(self.folder, config)
+        if os.path.exists(config):
+            until(lambda: self._is_complete(config), "all three nodes are ready and vote", 60, 0.05)
+
+    def _is_complete(self, config):
+        """The first node serves before the others have joined, sooner than anybody can paste."""
+        insic = [binaries.INSIC, "--config", config, "--root"]
+        voters = self.namespace.run(*insic, "cluster").stdout.count(" voter ")
+        return voters == 3 and self.namespace.run(*insic, "ready").returncode == 0
 
     def stop(self):
         if self.server:

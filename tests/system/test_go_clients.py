@@ -87,11 +87,11 @@ def test_rates_add_up_the_requests_of_all_gateways(make_cluster):
     node = make_cluster(gateway={"processes": 2}).start().nodes[0]
     token = node.root().token
     wanted = {"op_vs": 2, "op_cache": 0.6, "op_events": 0.4, "op_subscribers": 0.2, "op_blobs": 0}
-    Subscriber(node, token, "t").close()
-    for _ in range(2):
+    for _ in range(2):  # first, because they may be slow, and all must end within four seconds
         expect(send(node, token, "POST", "/events", {"topic": "t", "data": 1}), 200)
     for path in ["/get"] * 10 + ["/cache/get"] * 3:
         expect(send(node, token, "GET", path, key="k"), 404)
+    Subscriber(node, token, "t").close()
 
     def are_shown():
         rates = expect(send(node, token, "GET", "/admin/metrics/ops"), 200).json
@@ -193,7 +193,7 @@ def test_an_entity_is_found_by_key_alias_and_id(shared, root):
 
 
 def test_a_follower_lists_each_entity_once(make_cluster):
-    cluster = make_cluster(2).start()
+    cluster = make_cluster(2, raft={"electionTimeout": "5s"}).start()  # no write may fail
     node = cluster.followers(cluster.wait_leader())[0]
     root = node.root()
     keys = [root.create_key("tenant").json for _ in range(300)]

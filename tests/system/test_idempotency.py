@@ -8,6 +8,7 @@ from harness import metrics
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
 from harness.subscriber import Subscriber
+from harness.wait import until
 
 REPLAYED = "Idempotency-Replayed"
 
@@ -145,6 +146,7 @@ def test_a_repeated_pop_gets_the_same_items_while_their_leases_last(api, more):
 
 def test_a_repeated_pop_takes_the_place_of_the_one_that_waits(api, shared, shared_cluster, token):
     expect(api.queue_new("q", lease=60), 200)
+    wait_for_pops(shared_cluster, 0)  # those of earlier tests
     clients = [Client(shared.http_port, token, timeout=60) for _ in range(3)]
     with concurrent.futures.ThreadPoolExecutor(3) as pool:
 
@@ -222,9 +224,12 @@ def test_a_full_table_refuses_new_keys_alone(make_cluster):
     assert expect(client.get("n"), 200).data == "4"
     client.close()
     root = cluster.nodes[0].root()
-    shown = metrics.read(root)
-    assert shown.get("idempotency_keys", worker="storage") == 3
-    assert shown.get("idempotency_keys", worker="cacheq") == 1
+
+    def counts():
+        shown = metrics.read(root)
+        return [shown.get("idempotency_keys", worker=name) for name in ("storage", "cacheq")]
+
+    until(lambda: counts() == [3, 1], "the metrics count the keys")
     root.close()
 
 

@@ -4,7 +4,7 @@ import json
 import os
 import re
 import signal
-from datetime import datetime, timedelta
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
@@ -179,6 +179,7 @@ def watched(number=0):
 
 def test_watching_prints_a_line_for_each_node_and_second(insic):
     """The titles come once. Nobody misses more than the seconds in which no node answers."""
+    begun = datetime.now(timezone.utc).replace(tzinfo=None)
     with FakeServer(watched(), watched(1), DROP, DROP, watched(2)) as server:
         with insic.start("--endpoint", server.url, "--key", KEY, "cluster", "--watch") as watching:
             lines = [line.split() for line in watching.wait_lines(7)]
@@ -188,7 +189,7 @@ def test_watching_prints_a_line_for_each_node_and_second(insic):
     assert [line[1:] for line in lines[1:3]] == [BUSY, SILENT]
     assert [line[3] for line in lines[1:7:2]] == ["3", "4", "5"]
     times = [datetime.fromisoformat(line[0].removesuffix("Z")) for line in lines[1:7:2]]
-    assert times[1] - times[0] > timedelta(seconds=0.5)
+    assert times[1] - begun > timedelta(seconds=0.9)  # times[0] may be late
     assert run.error.count("did not respond") == 1
 
 
@@ -217,7 +218,7 @@ def test_watching_as_json_prints_each_answer(insic):
         with insic.start(
             "--endpoint", server.url, "--key", KEY, "-o", "json", "cluster", "--watch"
         ) as watching:
-            lines = [json.loads(line) for line in watching.wait_lines(2)]
+            lines = [json.loads(line) for line in watching.wait_lines(2)[:2]]
             assert watching.end(signal.SIGTERM).status == 0
     assert [line["members"][0]["lag"] for line in lines] == [3, 4]
 

@@ -3,10 +3,13 @@
 import os
 import re
 import subprocess
+import time
+
+import pytest
 
 from harness import binaries
 from harness.shell import examples
-from harness.wait import Timeout, until
+from harness.wait import WAIT_SECONDS
 from insic_tool import Tool
 
 KEY = re.compile(r"insi_[A-Za-z0-9_-]{43}")
@@ -32,7 +35,7 @@ MASKS = [  # what differs from run to run
     (r"\d+\.\d[KM]iB +(-|[\dhms]+)$", "<data> <snapshot>"),
 ]
 # May be repeated: nodes hear a moment later of what changed at another one.
-ASKING = re.compile(r" (cluster|ping|get \w+)$")
+ASKING = re.compile(r" (cluster|ping|ready|get \w+)$")
 
 
 def masked(text, key):
@@ -42,8 +45,11 @@ def masked(text, key):
     return text
 
 
+@pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
-    cluster = make_cluster(3).start()
+    # Node0 must lead until the transfer. But a removed node hears of that only after six timeouts.
+    cluster = make_cluster(3, raft={"electionTimeout": "2s"}).start()
     cluster.allow("event=node_removed", "event=rebuild_ordered")
     cluster.wait_voters()
     insic = Tool(tmp_path)
@@ -68,12 +74,13 @@ def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
 
     for command, expected in examples("reference/insic.md"):
         line = command.replace(shown, made) if shown else command
-        if ASKING.search(command):
-            try:
-                until(lambda: masked(output(line), made) == masked(expected, shown), command)
-            except Timeout:
-                pass  # told below
-        printed = output(line)
+        printed, deadline = output(line), time.monotonic() + WAIT_SECONDS
+        while (
+            ASKING.search(command)
+            and masked(printed, made) != masked(expected, shown)
+            and time.monotonic() < deadline
+        ):
+            printed = output(line)
         if "api add" in command:
             shown, made = KEY.search(expected)[0], KEY.search(printed)[0]
             cluster.secrets.append(made)

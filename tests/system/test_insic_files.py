@@ -41,8 +41,8 @@ def test_a_name_of_stdout_gets_only_the_content(get, tmp_path, name):
     assert (tmp_path / "link").is_symlink()
 
 
-def test_a_backup_to_a_name_of_stdout_is_complete(insic, shared_cluster, shared):
-    run = insic("--config", shared_cluster.config_path, "--root", "backup", "/dev/fd/1")
+def test_a_backup_to_a_name_of_stdout_is_complete(insic, cluster):
+    run = insic("--config", cluster.config_path, "--root", "backup", "/dev/fd/1")
     assert run.status == 0 and "complete" in run.error
     assert insic("backup", "--verify", "/dev/fd/0", stdin=run.out).status == 0
 

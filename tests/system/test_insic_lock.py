@@ -73,11 +73,11 @@ def test_holders_and_unlock(locker, api):
 
 
 def test_it_renews_the_lock(locker, api):
-    with locker.start("lock", "l", "--ttl", "4s", "--", "sh", "-c", TICK) as running:
+    with locker.start("lock", "l", "--ttl", "8s", "--", "sh", "-c", TICK) as running:
         wait_ticks(locker)
         (holder,) = holders(api, "l")
         begun = time.monotonic()
-        while time.monotonic() < begun + 5:  # one renewal would not be enough
+        while time.monotonic() < begun + 10:  # one renewal would not be enough
             (now,) = holders(api, "l")
             assert now["fence"] == holder["fence"]
             time.sleep(0.05)

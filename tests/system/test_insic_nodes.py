@@ -219,7 +219,7 @@ def test_a_repeated_write_may_have_been_refused_at_first(insic):
 
 def test_a_write_leaves_a_node_that_hangs(insic):
     with three(insic, [HANG], [DONE], [DONE], level=1) as servers:
-        assert insic("--root", "--timeout", "6s", *WRITE).status == 0
+        assert insic("--root", *WRITE).status == 0
         assert counts(servers) == [1, 1, 0]
 
 

@@ -5,7 +5,7 @@ import time
 import pytest
 
 from harness import timing
-from fake_server import FakeServer, answer, refusal
+from fake_server import HANG, FakeServer, answer, refusal
 
 
 def posted(server, path, body):
@@ -239,10 +239,11 @@ def test_the_wait_comes_on_top_of_the_timeout(insic):
     with FakeServer(respond=late) as server:
         run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs", "--wait", "5s")
         assert (run.status, run.out) == (0, b"v\n")
+    with FakeServer(HANG) as server:
         begun = time.monotonic()
-        run = insic.at(server, "--timeout", "300ms", "queue", "pop", "jobs")
+        run = insic.at(server, "--timeout", "1s", "queue", "pop", "jobs")
         assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
-        timing.expect_below(time.monotonic() - begun, 1.4)
+        timing.expect_below(time.monotonic() - begun, 2.1)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from fake_server import HOLD, FakeServer, answer, stream
-from harness.wait import until
+from harness.wait import WAIT_SECONDS, until
 from insic_tool import INSIC, KEY
 
 SIGNALS = [
@@ -183,7 +183,7 @@ def test_ctrl_c_reaches_every_process(scene, command, script):
     with scene.terminal(INSIC, *command, "sh", "-c", f"{script}; :") as (process, keyboard):
         scene.pid()
         os.write(keyboard, b"\x03")
-        assert process.wait(10) == (-signal.SIGINT if command is LOCK else 0)
+        assert process.wait(WAIT_SECONDS) == (-signal.SIGINT if command is LOCK else 0)
     assert scene.got() == "INT"
     scene.check_ended(command)
 
@@ -200,14 +200,14 @@ def test_ctrl_c_ends_a_loop(scene):
     with scene.terminal("bash", "-c", loop) as (process, keyboard):
         until((scene.folder / "runs").exists, "the command runs")
         os.write(keyboard, b"\x03")
-        assert process.wait(10) == -signal.SIGINT
+        assert process.wait(WAIT_SECONDS) == -signal.SIGINT
     assert len(scene.ran_at_release) == 1
 
 
 def test_the_command_reads_from_the_terminal(scene):
     with scene.terminal(INSIC, *LOCK, "sh", "-c", "read status; exit $status") as (process, keys):
         os.write(keys, b"9\n")
-        assert process.wait(10) == 9
+        assert process.wait(WAIT_SECONDS) == 9
 
 
 def test_the_lock_is_renewed_after_ctrl_z(scene):
@@ -221,5 +221,5 @@ def test_the_lock_is_renewed_after_ctrl_z(scene):
         until(lambda: scene.renewals > before, "a renewal")
         os.kill(pid, signal.SIGTERM)
         os.write(keyboard, b"\n")
-        assert process.wait(10) == 0
+        assert process.wait(WAIT_SECONDS) == 0
     scene.check_ended(LOCK)

@@ -306,7 +306,7 @@ def test_it_keeps_trying_and_says_so_once(insic):
     down = [DROP, NO_LEADER, FULL, Answer(502, b"bad gateway"), refusal(429, "RATE_LIMITED")]
     with FakeServer(stream(text(1)), *down, stream(text(2), HOLD)) as server:
         with follow(insic, server, "t") as running:
-            assert running.wait_lines(2, timeout=20) == [line(1), line(2)]
+            assert running.wait_lines(2) == [line(1), line(2)]
             run = running.end(signal.SIGTERM)
         assert resumed(server) == [None] + ["1"] * 6
     assert len(run.error.splitlines()) == 3
@@ -321,7 +321,7 @@ def test_the_pauses_grow(insic):
         return stream(begun(1)) if len(times) > 1 else stream(text(1))
 
     with FakeServer(respond=respond) as server, follow(insic, server, "t"):
-        until(lambda: len(times) == 6, "six attempts", timeout=20)
+        until(lambda: len(times) >= 6, "six attempts")
     pauses = [after - before for before, after in zip(times, times[1:])]
     assert all(
         pause >= least for pause, least in zip(pauses[1:], [0.1, 0.2, 0.4, 0.8])

@@ -8,6 +8,7 @@ import time
 import pytest
 
 from fake_server import FakeServer, SilentPort, answer, refusal
+from harness import timing
 from insic_tool import INSIC, KEY
 
 API_ADD = "--root api add <name> [--scope ID] [--rights read] [--prefix a/] [--expires-in 24h]"
@@ -188,12 +189,14 @@ def test_arguments_are_utf8(insic, server, arguments, number):
     )
 
 
+@pytest.mark.timing
 def test_the_timeout_is_kept(insic):
     with SilentPort() as silent:
         begin = time.monotonic()
-        run = insic("--endpoint", silent.url, "--key", KEY, "--timeout", "300ms", "get", "k")
+        run = insic("--endpoint", silent.url, "--key", KEY, "--timeout", "1s", "get", "k")
         took = time.monotonic() - begin
-    assert run.status == 1 and 0.25 < took < 5
+    assert run.status == 1 and took > 0.95
+    timing.expect_below(took, 5)
     assert re.fullmatch(
         rf"Error: {silent.url} did not respond: Operation timed out after \d+ "
         r"milliseconds with 0 bytes received\n",

@@ -2,13 +2,14 @@
 lost stream become."""
 
 import json
+import re
 import signal
+from pathlib import Path
 
 import pytest
 
 from fake_server import HOLD, FakeServer, stream
-from harness.client import expect
-from harness.wait import until
+from harness.wait import WAIT_SECONDS, until
 from insic_tool import KEY
 
 BEGIN = b"id:\nretry: 1000\n\n"
@@ -104,6 +105,13 @@ def test_a_command_that_cannot_run_ends_it(insic):
     assert run.status == 127 and "cannot run '/no/such/program'" in run.error
 
 
+def _has_passed_on_its_signals(pid):
+    """None is pending, and after that the process sleeps again."""
+    status = Path(f"/proc/{pid}/status")
+    is_taken = re.search(r"^ShdPnd:\s+0+$", status.read_text(), re.M)
+    return is_taken and re.search(r"^State:\s+S", status.read_text(), re.M)
+
+
 def test_it_ends_after_the_command_that_runs(insic, tmp_path):
     """Otherwise an old command could still write when the next insic has started newer ones."""
     script = f'echo begun; while [ ! -e {tmp_path}/go ]; do sleep 0.2; done; touch {tmp_path}/done'
@@ -111,28 +119,32 @@ def test_it_ends_after_the_command_that_runs(insic, tmp_path):
         with watch(insic, server, "x", "--", "sh", "-c", script) as running:
             running.wait_lines(1)
             running.process.send_signal(signal.SIGTERM)
+            until(lambda: _has_passed_on_its_signals(running.process.pid), "insic has the signal")
             (tmp_path / "go").touch()
-            assert running.process.wait(10) == 0
-            assert (tmp_path / "done").exists() and running.lines == ["begun"]
+            assert running.process.wait(WAIT_SECONDS) == 0
+            assert (tmp_path / "done").exists() and running.end().text == "begun\n"
 
 
 def test_it_continues_at_another_node(make_cluster, insic):
     cluster = make_cluster(3).start()
+    cluster.wait_voters()
     client = cluster.nodes[1].client(cluster.create_key("watch"))
-    expect(client.set("k", "1"), 200)
+    _write_once(client, "/set", value="1")
     arguments = ["--config", cluster.config_path, "--key", client.token, "watch", "k"]
     with insic.start(*arguments) as running:
         assert running.wait_lines(1) == ["set\tk\t1"]
         cluster.nodes[0].kill()
-        expect(until(lambda: _written(client.set("k", "2")), "another leader", 30), 200)
-        expect(client.delete("k"), 200)
+        _write_once(client, "/set", value="2")
+        _write_once(client, "/delete")
         assert running.wait_lines(3, 30) == ["set\tk\t1", "set\tk\t2", "deleted\tk"]
         running.wait_error("Reconnected to node")
     client.close()
 
 
-def _written(answer):
-    return answer if answer.status == 200 else None
+def _write_once(client, path, **fields):
+    """An attempt of unknown outcome may take effect, too, so all have one idempotency key."""
+    body = {"key": "k"} | fields
+    until(lambda: client.post(path, body, json.dumps(body)).status == 200, f"{path} {body}")
 
 
 @pytest.mark.parametrize(

@@ -102,7 +102,7 @@ def test_a_certificate_that_cannot_be_used_is_named_before_any_worker_starts(
     assert run.stderr.startswith(f"insid: {cluster.config_path}: {message}")
     node = cluster.nodes[0]
     node.start(wait=False)
-    assert node.wait_exit(5) == 2
+    assert node.wait_exit() == 2
     assert not os.path.exists(node.data)
 
 
@@ -178,7 +178,7 @@ def test_a_limit_that_no_map_fits_ends_the_start_and_is_named(make_cluster, limi
     node = make_cluster().nodes[0]
     node.prefix = ["prlimit", limit]
     node.start(wait=False)
-    assert node.wait_exit(5) == 1
+    assert node.wait_exit() == 1
     assert message in node.log.text()
     assert node.log.find("child_started") == []
 

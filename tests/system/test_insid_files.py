@@ -66,7 +66,8 @@ def test_a_node_runs_and_reloads_with_a_configuration_from_a_pipe(make_cluster, 
     run = insid("ctl", "reload", "--config", "/dev/stdin", input=text)
     assert run.returncode == 0, run.stderr
     assert not node.log.find("config_open_to_others")
-    assert node.is_ready() and node.stop() == 0
+    node.wait_ready()
+    assert node.stop() == 0
 
 
 @pytest.mark.parametrize(
