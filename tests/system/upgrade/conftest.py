@@ -6,6 +6,8 @@ import os
 import pytest
 from upgrading import EARLIER, Upgrade
 
+from harness.settings import PATIENT
+
 collect_ignore_glob = [] if EARLIER else ["test_*.py"]
 
 
@@ -14,8 +16,8 @@ def make_old(make_cluster):
     """make_old(count, new, level, **options): a cluster of that many nodes, started. The first `new`
     ones run the release under test, the others the release of that level."""
 
-    def make(count=3, new=0, level=0, **options):
-        return Upgrade(make_cluster(count, **options), new, level)
+    def make(count=3, new=0, level=0, limits=None, **options):
+        return Upgrade(make_cluster(count, limits=PATIENT | (limits or {}), **options), new, level)
 
     return make
 

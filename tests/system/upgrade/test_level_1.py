@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, cut_log
+from upgrading import LEVEL, RELEASES, TOO_OLD, Contents, back_up, outrun
 
 from harness.claims import Claims, Orders
 from harness.client import expect
@@ -121,7 +121,7 @@ def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
     upgrade.lead(leader)
     claims = Claims(cluster, leader)
     assert follower.stop() == 0
-    cut_log(leader, claims.token, int(follower.log.find("log_closed")[-1].fields["last_index"]))
+    outrun(cluster, follower, claims.token)
     position = follower.log.size()
     follower.start()
     assert follower.log.find("snapshot_installed", position)

@@ -7,7 +7,7 @@ import signal
 import time
 
 import pytest
-from upgrading import OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, write_until
+from upgrading import OLD, TOO_OLD, Contents, WaitingPop, back_up, cut_log, outrun, write_until
 
 from harness import binaries, maps, seeds
 from harness.client import expect
@@ -160,8 +160,7 @@ def test_a_snapshot_goes_from_one_release_to_the_other(make_old, old_leads):
     expect(client.push("queue", "x" * 2**20), 507)  # the queue stays as it was
     client.close()
     assert follower.stop() == 0
-    known = int(follower.log.find("log_closed")[-1].fields["last_index"])
-    cut_log(leader, contents.token, known)
+    outrun(cluster, follower, contents.token)
     position = follower.log.size()
     follower.start()
     assert follower.log.find("snapshot_installed", position)
@@ -183,6 +182,7 @@ def test_a_node_is_set_back_while_its_values_are_copied(make_old, tmp_path):
     held = tmp_path / "held"
     environment = {"INSI_TEST_FAIL": f"copy_half:hold:{held}", "INSI_TEST_HANG_MS": "600000"}
     upgrade.install(node, environment=environment)
+    cluster.wait_equal()  # a node is ready before its events worker is
     for worker in ("cacheq", "events"):  # the copy of the values shall be the first
         node.signal_worker(worker, signal.SIGSTOP)
     write_until(held.exists, node, contents.token)
@@ -256,7 +256,7 @@ def test_an_upgraded_node_does_not_start_with_the_old_release(make_old):
 
 def test_an_old_release_with_an_empty_disk_is_kept_out(make_old):
     """It is the default leader, and would found a second cluster if nobody told it of this one."""
-    upgrade = make_old()
+    upgrade = make_old(limits={"requestTimeout": "5s"})  # a read waits for it
     cluster = upgrade.cluster
     contents, node = Contents(cluster), cluster.nodes[0]
     for one in cluster.nodes:
@@ -268,11 +268,11 @@ def test_an_old_release_with_an_empty_disk_is_kept_out(make_old):
     node.insid = OLD
     node.start(wait=False)
     others = cluster.followers(node)
-    leader = cluster.wait_leader(others)
-    refused = until(lambda: leader.log.find("peer_refused"), "the leader names it", 20, 0.05)[-1]
+    leader = cluster.wait_leader(others, other_than=node)
+    refused = until(lambda: leader.log.find("peer_refused"), "the leader names it", pause=0.05)[-1]
     assert refused.fields["fault"] == "old" and refused.fields["peer"] == node.id
     with Workload(cluster, others, caches=False) as work:
-        until(lambda: node.log.find("cluster_found", position), "it hears of the cluster", 10, 0.05)
+        until(lambda: node.log.find("cluster_found", position), "it hears of the cluster", pause=0.05)
         work.wait_progress()
         client = node.client(contents.token)
         expect(client.get("set"), 503, "NO_LEADER")

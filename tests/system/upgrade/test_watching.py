@@ -5,25 +5,23 @@ from harness.wait import until
 from harness.watcher import WatchSocket
 from upgrading import OLD
 
-KINDS = ("values", "atomics", "cache")
-
 
 def write(client, text):
-    """Something new of each kind, and something less; the last index."""
+    """Something new of each kind, and something less; {kind: the index of its last change}."""
     expect(client.batchset([("w/a", text), ("w/b", text), (f"w/{text}", "x" * 9000)]), 200)
-    expect(client.delete(f"w/{int(text) - 1}"), 200)
-    expect(client.atomic_add("w/n", 1), 200)
+    last = {"values": expect(client.delete(f"w/{int(text) - 1}"), 200).index}
+    last["atomics"] = expect(client.atomic_add("w/n", 1), 200).index
     expect(client.cache_set(f"w/{text}", text, 600), 200)
-    return expect(client.cache_delete(f"w/{int(text) - 1}"), 200).index
+    return last | {"cache": expect(client.cache_delete(f"w/{int(text) - 1}"), 200).index}
 
 
-def follow(node, token, index, after=None):
-    """What watchers of each kind know at this index: {kind: (index, map)}."""
+def follow(node, token, indexes, after=None):
+    """What watchers of each kind know at these indexes: {kind: (index, map)}."""
     found = {}
-    for kind in KINDS:
+    for kind, index in indexes.items():
         at = after and after[kind][0]
         with WatchSocket(node, token, {"prefix": "w/", "of": kind}, at) as watcher:
-            until(lambda watcher=watcher: (watcher.last or 0) >= index, f"{kind} at {node.id}", 15)
+            until(lambda watcher=watcher: (watcher.last or 0) >= index, f"{kind} at {node.id}")
             is_whole = watcher.frames[0].get("reset")
             state = {} if is_whole else dict(after[kind][1])
             for frame in watcher.frames:
@@ -46,7 +44,7 @@ def expect_state(found, text):
 
 def test_a_watcher_resumes_where_the_first_release_wrote_meanwhile(make_old):
     """It does not know that changes are retained, and leaves the older ones as they are."""
-    upgrade = make_old(new=2, sessions={"pingInterval": "200ms"})
+    upgrade = make_old(new=2)
     first, other, last = upgrade.nodes
     upgrade.lead(first)
     token = upgrade.cluster.create_key("watching")
@@ -61,7 +59,7 @@ def test_a_watcher_resumes_where_the_first_release_wrote_meanwhile(make_old):
     upgrade.check_level_is_old()
     upgrade.install(last)
     upgrade.wait_level()
-    index = write(client, "4")
+    indexes = write(client, "4")
     for node in upgrade.nodes:
-        expect_state(follow(node, token, index, known), "4")
+        expect_state(follow(node, token, indexes, known), "4")
     client.close()

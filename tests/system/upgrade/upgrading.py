@@ -69,7 +69,7 @@ class Upgrade:
                 for one in self.nodes
             } and sizes <= {one.id for one in self.nodes if self.is_new(one)}
 
-        until(is_right, f"{node.id} shows who runs what", 10, 0.05)
+        until(is_right, f"{node.id} shows who runs what", pause=0.05)
 
     # ---- the level
 
@@ -87,13 +87,18 @@ class Upgrade:
 
     def wait_level(self, level=LEVEL):
         """Until all nodes know that it has risen to this one, which one entry of the log did."""
-        until(lambda: all(self.raises().values()), "the level rises", 10, 0.05)
+        until(lambda: all(self.raises().values()), "the level rises", pause=0.05)
         found = {
             (int(line.fields["level"]), line.fields["since_index"])
             for lines in self.raises().values()
             for line in lines
         }
         assert [to for to, _ in found] == [level], found
+
+        def is_shown(node):  # raft logs it before it tells the gateways
+            return (self.cluster.ask(node, "/healthz") or {}).get("level") == level
+
+        until(lambda: all(map(is_shown, filter(self.is_new, self.nodes))), "the gateways know it")
         self.level = level
 
 
@@ -125,6 +130,15 @@ def cut_log(node, token, index):
         return any(int(line.fields["index"]) > index for line in node.log.find("log_cut"))
 
     write_until(is_cut, node, token)
+
+
+def outrun(cluster, stopped, token):
+    """Afterwards, this node needs a snapshot from whichever other node leads."""
+    others = cluster.followers(stopped)
+    with closing(others[0].client(token)) as client:
+        missed = expect(client.set("more/missed", ""), 200).index
+    for node in others:
+        cut_log(node, token, missed)
 
 
 class Contents:
@@ -187,7 +201,7 @@ class Contents:
             def knows_time():
                 return client.cache_get("cached/0").json.get("ttl", 0) <= 3600
 
-            until(knows_time, f"{node.id} knows cluster time", 10, 0.05)
+            until(knows_time, f"{node.id} knows cluster time", pause=0.05)
         for one in range(50):
             entry = expect(client.cache_get(f"cached/{one}"), 200).json
             assert entry["data"] == f"c{one}" and 3000 < entry["ttl"] <= 3600, entry
