@@ -8,9 +8,16 @@ import time
 import pytest
 
 from harness import binaries, timing
+from harness.leading import transfer
+from harness.settings import PATIENT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 def ctl(cluster, node, *arguments):
@@ -92,9 +99,7 @@ def test_transfers_under_load_are_unseen(three):
         for turn in range(6):
             leader, begun = three.wait_leader(), time.monotonic()
             target = three.followers(leader)[turn % 2]
-            client = three.nodes[turn % 3].root()
-            assert client.transfer(target.id).status == 200
-            client.close()
+            transfer(three.nodes[turn % 3], target)
             assert three.wait_leader() is target
             work.wait_progress()
             timing.expect_below(work.slowest(begun), ELECTION)

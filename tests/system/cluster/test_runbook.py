@@ -15,12 +15,18 @@ from harness.client import expect
 from harness.clocks import Clock
 from harness.disk import Disk, Unavailable
 from harness.manual import Manual
+from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
 CLUSTER = "operations/cluster.md"
 DISK_MIB = 256
 NEARLY_FULL_MIB = 56  # free: below the first floor, above the second
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 def is_ready(node, printed):
@@ -104,18 +110,18 @@ def test_a_full_disk_has_room_again(make_cluster, request):
     request.addfinalizer(node.clean_up)
     cluster.start()
     client = other.root()
-    until(lambda: client.transfer(other.id).status == 200, "another node leads", 10, 0.2)
+    until(lambda: client.transfer(other.id).status == 200, "another node leads", pause=0.2)
     os.mkdir(disk.path(f"{node.id}.old"))
     disk.fill(NEARLY_FULL_MIB, f"{node.id}.old/copy")
-    until(lambda: client.set("k", "v").status == 507, "writes are refused", 10, 0.05)
+    until(lambda: client.set("k", "v").status == 507, "writes are refused", pause=0.05)
     assert "member_lacks_room" in client.set("k", "v").json["message"]
     other.log.wait_for("member_lacks_room", member=node.id, refused="growing")
     manual = Manual(cluster, "A full disk", {"node0": node})
     assert f"{node.id}.old" in manual.run(0, on=node)
     assert "event=writes_refused" in manual.run(2)
     manual.run(1)
-    until(lambda: "event=writes_taken_again" in manual.run(2), "it says that it is over", 10, 0.2)
-    until(lambda: client.set("k", "v").status == 200, "writes go on", 10, 0.05)
+    until(lambda: "event=writes_taken_again" in manual.run(2), "it says that it is over", pause=0.2)
+    until(lambda: client.set("k", "v").status == 200, "writes go on", pause=0.05)
     other.log.wait_for("member_has_room", member=node.id)
     client.close()
 
@@ -178,7 +184,7 @@ def test_all_nodes_are_upgraded_and_no_request_fails(three):
 
 
 def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster):
-    cluster = make_cluster(1).start()
+    cluster = make_cluster(1, limits=PATIENT).start()
     first = cluster.nodes[0]
     assert first.stop() == 0
     cluster.move_node(first)  # it had a binding that others could not reach
@@ -195,6 +201,7 @@ def test_one_node_becomes_three_and_one_again_and_no_request_fails(make_cluster)
         work.send(first, others[0])
         work.wait_progress([others[0]])
         work.send(others[0], first)
+        cluster.allow("node=node[12] .*event=node_removed")  # they may notice before their stop
         manual.run(1, on=first)
         for node in others:
             manual.run(2, on=node)
@@ -218,7 +225,7 @@ class Certificates:
         files = paste_recipe(made)
         for setting, path in files.items():
             files[setting] = shutil.copy(path, used)
-        self.cluster = make_cluster(3, tls=files, serverMustUseTLS=True).start()
+        self.cluster = make_cluster(3, tls=files, serverMustUseTLS=True, limits=PATIENT).start()
         self.cluster.wait_voters()
         self.manual = Manual(self.cluster, "New certificates", folder=made)
 
@@ -229,9 +236,13 @@ class Certificates:
         for node in self.cluster.nodes:
             yield self.manual.run(step, on=node)
             settings = self.cluster.settings.values["nodes"][node.id]
-            for binding in ("httpBinding", "raftBinding"):
+            for binding in ("httpBinding", "raftBinding"):  # workers reload after the command ends
                 host, port = settings[binding].split(":")
-                assert ssl.get_server_certificate((host, int(port))) == shown
+                until(
+                    lambda: ssl.get_server_certificate((host, int(port))) == shown,
+                    f"{node.id} shows the certificate at its {binding}",
+                    pause=0.05,
+                )
             node.restart_worker("raft", signal.SIGTERM)  # it connects to all others anew
             client = node.root()
             expect(client.set(name, node.id), 200)

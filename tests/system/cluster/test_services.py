@@ -13,10 +13,17 @@ from check.history import OK, UNKNOWN, History
 from check.models import CONFLICT, EMPTY, MISSING
 from harness import timing
 from harness.client import Dropped, expect
+from harness.leading import transfer
 from harness.maps import wait_for_pops
+from harness.settings import PATIENT
 from harness.wait import until
 
 TOGETHER = 0.05  # seconds between the first and the last node that see an entry gone
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 @pytest.fixture
@@ -73,6 +80,7 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
         node.start(wait=False, environment={"INSI_TEST_WALL_OFFSET_MS": str(hours * 3600 * 1000)})
     for node in cluster.nodes:
         node.wait_ready()
+    cluster.wait_voters()
     leader = cluster.wait_leader()
     token = cluster.create_key("clocks")
     sent = time.monotonic()
@@ -87,9 +95,7 @@ def test_an_entry_is_gone_on_all_nodes_at_once_whatever_their_clocks_say(
     if changes_leader:
         other = cluster.followers(leader)[0]
         expect(clients(leader, None).call("GET", "/ping"), 401)
-        root = leader.root()
-        expect(root.post("/admin/cluster/transfer", {"id": other.id}), 200)
-        root.close()
+        transfer(leader, other)
         cluster.wait_leader()
 
     def gone_at(node, **how):
@@ -368,9 +374,11 @@ def test_what_clients_of_counters_and_queues_see_is_linearizable(three, clients)
             victim = leader if turn % 2 else three.followers(leader)[0]
             victim.restart_worker(("raft", "cacheq", "storage")[turn % 3], signal.SIGKILL)
         time.sleep(0.5)
-        done.set()
+        try:
+            until(lambda: history.count(OK) > 100, "the history is long enough", pause=0.05)
+        finally:
+            done.set()
 
     run_all([disturb] + [lambda n=n: live(n, three.nodes[n % 3]) for n in range(6)])
-    assert history.count(OK) > 100
     assert linear.check(history) == {}
     until(lambda: three.wait_equal() is None, "the same state everywhere", timeout=60)

@@ -1,6 +1,7 @@
 """Snapshots between nodes: whoever is too far behind gets one and goes on from it, whatever is killed
 meanwhile; a node whose state differs from that of the others is found out and made anew."""
 
+import itertools
 import os
 import shutil
 import signal
@@ -11,11 +12,12 @@ import time
 import pytest
 
 from harness.client import Dropped, expect
+from harness.settings import PATIENT
 from harness.steered_jobs import SteeredJobs
 from harness.wait import until
 from harness.writers import Writers
 
-SMALL = {"raft": {"snapshotLogSize": "16KiB"}}
+SMALL = {"raft": {"snapshotLogSize": "16KiB"}, "limits": PATIENT}
 VALUE = "x" * 2000
 LARGE = "x" * 20000  # 100 of them are a fifth of a segment of the log
 
@@ -26,12 +28,13 @@ def three(make_three):
 
 
 def write(cluster, token, node, count, prefix="k", value=VALUE):
-    """So many keys, in batches."""
+    """So many keys, in batches. Returns the index of the last one."""
     client = node.client(token)
     for first in range(0, count, 100):
         batch = [(f"{prefix}{i:06d}", value) for i in range(first, min(first + 100, count))]
-        expect(client.batchset(batch), 200)
+        index = expect(client.batchset(batch), 200).index
     client.close()
+    return index
 
 
 def snapshot_folder(node):
@@ -43,22 +46,23 @@ def snapshots(node):
     return sorted(int(name) for name in os.listdir(snapshot_folder(node)) if name.isdigit())
 
 
-def last_index(node):
-    """Of the log of a node that was stopped in order."""
-    return int(node.log.find("log_closed")[-1].fields["last_index"])
+def outrun(cluster, token, follower, value=VALUE):
+    """The follower was stopped, or is cut off. The others write until their logs begin behind all
+    that it has, since either may lead when it is back. Returns their leader."""
+    others, positions = cluster.followers(follower), cluster.log_positions()
+    leader, turns = cluster.wait_leader(others, other_than=follower), itertools.count()
+    missed = write(cluster, token, leader, 100, "behind", value)
 
+    def is_cut(node):
+        cuts = node.log.find("log_cut", positions[node.id])
+        return cuts and int(cuts[-1].fields["index"]) >= missed
 
-def outrun(cluster, token, follower, value=VALUE, known=None):
-    """The follower was stopped (or is cut off, with entries up to known); the others write until
-    their log begins behind all that it has."""
-    leader = cluster.wait_leader([node for node in cluster.nodes if node is not follower])
-    position, known = leader.log.size(), known or last_index(follower)
-    for turn in range(200):
-        write(cluster, token, leader, 100, "behind", f"{turn} {value}")
-        cuts = leader.log.find("log_cut", position)
-        if cuts and int(cuts[-1].fields["index"]) > known:
-            return leader
-    raise AssertionError("the leader's log is not cut")
+    def step():
+        write(cluster, token, leader, 100, "behind", f"{next(turns)} {value}")
+        return all(map(is_cut, others))
+
+    until(step, "the logs of the others are cut", 90)
+    return cluster.wait_leader(others, other_than=follower)
 
 
 def wait_caught_up(cluster, token):
@@ -162,12 +166,11 @@ def networked(make_three):
 def cut_off(cluster, token, follower):
     """Until it is so far behind that what was under way to it does not help. Returns the leader."""
     leader = cluster.wait_leader()
-    known, position = commit_index(cluster, follower), leader.log.size()
+    position = leader.log.size()
     cluster.network.isolate(cluster.number(follower))
     write(cluster, token, leader, 100, "behind")
     leader.log.wait_for("peer_down", position, 30, peer=follower.id)
-    # Its log may hold more than it knows to be committed.
-    return outrun(cluster, token, follower, known=known + 10)
+    return outrun(cluster, token, follower)
 
 
 def test_a_follower_that_was_cut_off_installs_one_while_it_serves(networked):
@@ -201,7 +204,7 @@ def test_a_worker_that_catches_up_while_the_log_begins_anew_is_sent_to_load(make
     known = commit_index(networked, leader)
     until(lambda: commit_index(networked, follower) >= known, "its raft has all of that", 60)
     networked.network.hang_up(networked.number(follower))
-    outrun(networked, token, follower, LARGE, known=known + 5)
+    outrun(networked, token, follower, LARGE)
     networked.network.heal()
     until(held.exists, "its log is being begun anew", 60)
     assert not follower.log.find("worker_sent_to_load", position)
@@ -251,7 +254,7 @@ def test_connections_reset_while_one_is_sent_cost_no_more_than_a_moment(networke
     for _ in range(3):
         leader.log.wait_for("snapshot_send_begun", sent, 30)
         sent = leader.log.size()
-        networked.network.reset()
+        networked.network.hang_up(networked.number(follower))  # the leader keeps its majority
         leader.log.wait_for("peer_down", sent, 30, peer=follower.id)
         assert not follower.log.find("snapshot_received", position)
         networked.network.heal()
@@ -260,19 +263,20 @@ def test_connections_reset_while_one_is_sent_cost_no_more_than_a_moment(networke
     assert follower.log.find("snapshot_received", position)
 
 
-def test_a_leader_that_was_cut_off_gives_up_what_the_others_never_had(networked):
+def test_a_leader_that_was_cut_off_gives_up_what_the_others_never_had(make_three):
     """Its log holds entries that nobody else has; a snapshot replaces all of it."""
+    networked = make_three(network=True, raft=SMALL["raft"])  # a write waits for its timeout
     token = networked.create_key("tenant")
     old = networked.wait_leader()
     write(networked, token, old, 100)
     networked.wait_equal()
-    known, position = commit_index(networked, old), old.log.size()
+    position = old.log.size()
     networked.network.isolate(networked.number(old))
     client = old.client(token)
     answer = client.set("never", "seen by others")
     assert answer.status == 503, answer
     client.close()
-    outrun(networked, token, old, known=known + 10)
+    outrun(networked, token, old)
     networked.network.heal()
     old.log.wait_for("snapshot_installed", position, 60)
     wait_caught_up(networked, token)
@@ -456,12 +460,22 @@ def lose_map(node):
     shutil.rmtree(os.path.join(node.data, "values"))
 
 
+def drop_first_segment(cluster, token, node):
+    """Afterwards, a worker without a map needs a snapshot."""
+    first, turns = os.path.join(node.data, "log", f"{1:016}.log"), itertools.count()
+
+    def step():
+        write(cluster, token, node, 100, "k", f"{next(turns)} {LARGE}")
+        return not os.path.exists(first)
+
+    until(step, f"{node.id} has deleted the beginning of its log", 90)
+
+
 def test_a_node_whose_snapshots_are_all_damaged_gets_one_from_the_leader(three):
     three.allow("event=snapshot_damaged", "event=snapshot_missing")
     token = three.create_key("tenant")
     follower = three.followers(three.wait_leader())[0]
-    for turn in range(12):
-        write(three, token, follower, 100, "k", f"{turn} {LARGE}")
+    drop_first_segment(three, token, follower)
     three.wait_equal()
     until(lambda: len(snapshots(follower)) == 2, "two snapshots are kept", 30)
     follower.stop()
@@ -479,8 +493,7 @@ def test_a_node_that_lost_all_its_snapshots_gets_one_and_is_a_voter_again(three)
     token = three.create_key("tenant")
     leader = three.wait_leader()
     follower, other = three.followers(leader)
-    for turn in range(12):
-        write(three, token, follower, 100, "k", f"{turn} {LARGE}")
+    drop_first_segment(three, token, follower)
     three.wait_equal()
     follower.stop()
     shutil.rmtree(snapshot_folder(follower))
@@ -489,7 +502,7 @@ def test_a_node_that_lost_all_its_snapshots_gets_one_and_is_a_voter_again(three)
     follower.start()
     wait_caught_up(three, token)
     assert follower.log.find("snapshot_received", position)
-    until(lambda: hands_over(leader, follower), f"{follower.id} leads", 20, 0.3)
+    until(lambda: hands_over(leader, follower), f"{follower.id} leads", pause=0.3)
     leader.stop()
     three.wait_leader([follower, other])
     write(three, token, follower, 10, "after")
@@ -553,7 +566,7 @@ def test_a_node_whose_state_differs_is_made_anew(make_three, role, cut):
     odd.start()
     three.wait_leader()
     if role == "leader":
-        until(lambda: hands_over(leader, odd), f"{odd.id} leads", 20, 0.3)
+        until(lambda: hands_over(leader, odd), f"{odd.id} leads", pause=0.3)
         three.wait_leader(other_than=leader)
     positions = three.log_positions()
     client.close()

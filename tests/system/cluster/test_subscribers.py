@@ -2,6 +2,7 @@
 meanwhile. Subscribers notice a pause. A connection ends only with its gateway, or when its node is
 cut off (test_cut_off.py)."""
 
+import itertools
 import signal
 import time
 
@@ -9,13 +10,20 @@ import pytest
 
 from harness import timing
 from harness.client import expect
+from harness.leading import transfer
 from harness.nemesis import wipe
 from harness.publisher import Publishers, publish_all
+from harness.settings import PATIENT
 from harness.subscriber import ABNORMAL, Follower, Refused, Stream, Subscriber
 from harness.wait import until
 
 BEHIND = ["raft", "storage", "cacheq", "events"]  # clients have no connection to them
 RATE = 200  # events a second
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 class Audience:
@@ -85,8 +93,9 @@ def test_a_subscription_at_a_follower_begins_behind_what_was_answered_anywhere(t
     client.close()
 
 
-def test_one_that_resumes_at_a_follower_waits_for_what_that_does_not_have_yet(networked):
+def test_one_that_resumes_at_a_follower_waits_for_what_that_does_not_have_yet(make_three):
     """It was told of an event by the leader, and asks a node that has been cut off."""
+    networked = make_three(network=True, limits=PATIENT)
     token = networked.create_key("tenant")
     leader = networked.wait_leader()
     follower = networked.followers(leader)[0]
@@ -177,13 +186,15 @@ def test_events_raft_and_gateway_of_a_node_at_once(three):
 
 def test_a_quiet_topic_sees_no_gap_whatever_is_restarted(make_three):
     """Little is retained, and much goes by that is not for it."""
-    three = make_three(events={"retention": "64KiB"})
+    three = make_three(events={"retention": "64KiB"}, limits=PATIENT)
     token = three.create_key("tenant")
     with Audience(three.nodes, token, streams=False):
         quiet = [Subscriber(node, token, "quiet") for node in three.nodes]
         for turn in range(3):
-            publish_all(three.nodes[turn], token, "load/0", ["x" * 2000] * 200)
-            time.sleep(1)  # the worker says a few times a second how far it is
+            # The worker says a few times a second how far it is, and pings pass that on.
+            with Stream(three.nodes[turn], token, {"topic": "quiet", "ping": 1}) as pinged:
+                last = max(publish_all(three.nodes[turn], token, "load/0", ["x" * 2000] * 200))
+                until(lambda: (pinged.last_id or 0) >= last, "the gateway knows how far it is")
             three.nodes[turn].restart_worker("events", signal.SIGKILL)
             three.wait_leader().restart_worker("raft", signal.SIGKILL)
             three.wait_leader()
@@ -273,9 +284,7 @@ def test_changes_of_the_leader_under_load_are_a_pause(three):
     with Audience(three.nodes, token) as audience, Publishers(three.nodes, token, RATE) as load:
         for turn in range(6):
             leader = three.wait_leader()
-            root = three.nodes[turn % 3].root()
-            expect(root.transfer(three.followers(leader)[turn % 2].id), 200)
-            root.close()
+            transfer(three.nodes[turn % 3], three.followers(leader)[turn % 2])
             load.wait_progress()
         load.stop()
         load.check_no_errors()
@@ -342,7 +351,7 @@ def test_a_deleted_key_ends_its_sessions_on_every_node(three):
     expect(root.delete_key(token), 200)
     root.close()
     for subscriber in subscribers:
-        code = subscriber.wait_closed(5)
+        code = subscriber.wait_closed()
         assert code == (1008 if isinstance(subscriber, Subscriber) else 0)
     index = publish(three.nodes[2], other, "goes on")
     for subscriber in stays:
@@ -356,14 +365,16 @@ def test_a_deleted_key_ends_its_sessions_on_every_node(three):
 def write_until_cut(leader, token, known, value):
     """Until the leader's log begins behind an index."""
     position, client = leader.log.size(), leader.client(token)
-    for turn in range(300):
-        pairs = [(f"k{n}", f"{turn} {value}") for n in range(100)]
-        expect(client.batchset(pairs), 200)
+    turns = itertools.count()
+
+    def is_cut():
+        turn = next(turns)
+        expect(client.batchset([(f"k{n}", f"{turn} {value}") for n in range(100)]), 200)
         cuts = leader.log.find("log_cut", position)
-        if cuts and int(cuts[-1].fields["index"]) > known:
-            client.close()
-            return
-    raise AssertionError("the log is not cut")
+        return cuts and int(cuts[-1].fields["index"]) > known
+
+    until(is_cut, "the log is cut", 90)
+    client.close()
 
 
 @pytest.mark.parametrize("retention", ["64MiB", "64KiB"])
@@ -373,10 +384,9 @@ def test_a_node_that_gets_a_snapshot_retains_what_the_others_do(make_three, rete
     follower = three.followers(three.wait_leader())[0]
     before = publish_all(follower, token, "t", list(range(20)))
     assert follower.stop() == 0
-    known = int(follower.log.find("log_closed")[-1].fields["last_index"])
-    leader = three.wait_leader([node for node in three.nodes if node is not follower])
+    leader = three.wait_leader(three.followers(follower), other_than=follower)
     indexes = sorted(before + publish_all(leader, token, "t", ["x" * 1000] * 100))
-    write_until_cut(leader, token, max(known, indexes[-1]), "x" * 2000)
+    write_until_cut(leader, token, indexes[-1], "x" * 2000)
     position = follower.log.size()
     follower.start()
     three.wait_leader()

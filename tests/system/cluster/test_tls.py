@@ -10,8 +10,9 @@ import pytest
 
 from harness.certificates import Authority, read
 from harness.client import expect
-from harness.network import Unavailable, address
+from harness.network import address
 from harness.processes import cpu_seconds
+from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
@@ -24,12 +25,9 @@ def authority(tmp_path):
 
 
 @pytest.fixture
-def secure(make_cluster, authority):
+def secure(make_three, authority):
     """(cluster, authority): three nodes, started."""
-    cluster = make_cluster(3, tls=authority.sign(), serverMustUseTLS=True)
-    cluster.start()
-    cluster.wait_leader()
-    return cluster, authority
+    return make_three(tls=authority.sign(), serverMustUseTLS=True, limits=PATIENT), authority
 
 
 def test_the_leader_of_a_cluster_with_tls_is_killed(secure):
@@ -80,14 +78,10 @@ def restart(node):
     node.start()
 
 
-def test_a_leader_whose_links_stop_within_a_record_is_replaced(make_cluster, authority):
+def test_a_leader_whose_links_stop_within_a_record_is_replaced(make_three, authority):
     """The others neither wait for the rest of the record nor burn their processor over it."""
     certificate = authority.sign(names=[f"IP:{address(number)}" for number in range(3)])
-    try:
-        cluster = make_cluster(3, proxies=True, tls=certificate)
-    except Unavailable as reason:
-        pytest.skip(f"needs a network of its own (root): {reason}")
-    cluster.start()
+    cluster = make_three(proxies=True, tls=certificate, limits=PATIENT)
     with Workload(cluster, count=1) as work:
         leader, begun = cluster.wait_leader(), time.monotonic()
         rest = cluster.followers(leader)

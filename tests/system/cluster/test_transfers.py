@@ -19,6 +19,8 @@ from harness.binaries import STATE_WORKERS
 from harness.client import Hung, expect
 from harness.clocks import reboot
 from harness.nemesis import wipe
+from harness.restoring import back_up
+from harness.settings import PATIENT
 from harness.wait import until
 
 FAILPOINTS = ("verdict_given", "verdict_heard", "shared_applied")
@@ -99,7 +101,7 @@ def test_readers_on_all_nodes_see_whole_transfers(make_three, reads):
 @pytest.mark.parametrize("point", FAILPOINTS)
 def test_each_worker_is_killed_within_a_transaction(make_cluster, point):
     """Each node loses another worker: first as the leader, then together with the others."""
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, limits=PATIENT)
     failpoints = {
         worker: Failpoint(cluster, node, f"{point}_{worker}", "kill")
         for node, worker in zip(cluster.nodes, STATE_WORKERS)
@@ -130,7 +132,7 @@ def shown_moves(bank, node, name, **parameters):
 @pytest.mark.parametrize("stopped, other", itertools.permutations(["storage", "cacheq"]))
 def test_no_read_shows_half_while_a_worker_stands_still(make_cluster, stopped, other):
     """The worker has applied its part without committing it, so its map shows the old state."""
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, limits=PATIENT)
     points = [Failpoint(cluster, one, f"shared_applied_{stopped}", "stop") for one in cluster.nodes]
     leader = cluster.start().wait_leader()
     bank = Bank(cluster)
@@ -206,22 +208,16 @@ def test_a_worker_replays_entries_that_the_snapshot_of_its_siblings_covers(make_
     cluster = make_three(raft={"snapshotLogSize": "4MiB"})
     node = cluster.nodes[2]
     values, old = os.path.join(node.data, "values"), cluster.scratch.file("old-values")
-
-    def make_snapshot():
-        position = node.log.size()
-        with contextlib.closing(node.root()) as root:
-            expect(root.get_path("/admin/backup"), 200)
-        return int(node.log.wait_for("snapshot_made", position).fields["index"])
-
     with Bank(cluster) as bank:
         drop_first_segments(bank)
-        make_snapshot()
+        back_up(node)  # makes a snapshot
         assert node.stop() == 0
         subprocess.run(["cp", "-a", values, old], check=True)  # it keeps the holes
         node.start()
         bank.wait_moves()
-        newer = make_snapshot()
+        back_up(node)
         assert node.stop() == 0
+        newer = int(node.log.find("snapshot_made")[-1].fields["index"])
         shutil.rmtree(values)
         os.rename(old, values)
         position = node.log.size()
@@ -263,7 +259,7 @@ def test_nodes_are_stopped_killed_outrun_and_wiped(make_three):
 
 
 def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_cluster, request):
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, limits=PATIENT)
     cluster.allow("event=apply_held")
     try:
         tmpfs = disk.small_tmpfs(cluster, [64] * 3)

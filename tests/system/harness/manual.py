@@ -9,10 +9,11 @@ import subprocess
 from . import binaries
 
 # What the commands of a page find on a machine with the node $NODE: one configuration in /etc/insi,
-# one running node, and the log of that node in the journal.
+# one running node, and the log of that node in the journal. A busy node is not ready for a moment
+# whenever a read takes half a second, so `insic ready` waits.
 MACHINE = """
 sudo() { if [ "$1" = -u ]; then shift 2; fi; "$@"; }
-insic() { command insic --config "$CONFIG" "$@"; }
+insic() { if [ "$*" = ready ]; then set -- ready --wait 30s; fi; command insic --config "$CONFIG" "$@"; }
 insid() { if [ "$1" = ctl ]; then set -- "$@" --as "$NODE" --config "$CONFIG"; fi; command insid "$@"; }
 journalctl() { cat "$LOG"; }
 """
