@@ -52,9 +52,11 @@ $(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt
 	$(Q)$(@D)/bin/pip install -q -r $< && touch $@
 
 ## make test-openapi  schemathesis compares a node's answers with /openapi.json (SEED=, PYTEST_ARGS=)
+# The requests are always the same. An empty SEED chooses new ones.
+test-openapi: SEED ?= $(or $(INSI_TEST_SEED),1)
 test-openapi: SUITE_PYTHON := $(OPENAPI_VENV)/bin/python
 test-openapi: all $(OPENAPI_VENV)/installed
-	$(Q)HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
+	$(Q)PYTHONHASHSEED=0 HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
 	    tests/clients/openapi $(PYTEST_ARGS)
 
 # ---- Python -----------------------------------------------------------------------------------
