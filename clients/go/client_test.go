@@ -171,7 +171,7 @@ func TestContextOfAJobEndsWithItsLease(t *testing.T) {
 	ctx, db := t.Context(), connect(t)
 	must(db.Queue("q", insi.WithLease(time.Hour)).Push(ctx, nil))
 	job := must(db.Queue("q").Pop(ctx, 0))
-	wantErr(t, job.Extend(ctx, 100*time.Millisecond))
+	wantErr(t, job.Extend(ctx, 2*time.Second)) // each attempt gets only a quarter of this
 	<-job.Context().Done()
 	wantErr(t, context.Cause(job.Context()), insi.ErrLeaseLost)
 }

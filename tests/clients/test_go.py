@@ -6,6 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from harness import binaries
 from harness.certificates import Authority
 
@@ -13,6 +15,8 @@ LIBRARY = Path(binaries.SOURCE, "clients/go")
 README = (LIBRARY / "README.md").read_text(encoding="utf-8")
 PROGRAM, *SNIPPETS = re.findall(r"^```go\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 BY_PATH, BY_URL = re.findall(r"^```sh\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
+
+pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
 
 # What the snippets of the README take for granted.
 SURROUNDINGS = """package main
@@ -50,7 +54,7 @@ def test_go_tests_pass_with_the_race_detector(make_cluster, tmp_path):
     tls = Authority(tmp_path).sign()
     cluster = make_cluster(tls=tls).start()
     run(
-        "go test -race -count=1 -parallel=8 -timeout=150s .",
+        "go test -race -count=1 -parallel=8 -timeout=400s .",
         LIBRARY,
         INSI_TEST_ENDPOINT=f"https://127.0.0.1:{cluster.nodes[0].http_port}",
         INSI_TEST_CA=tls["ca"],

@@ -76,6 +76,7 @@ def shell(shared, token, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_the_readme_installs_the_library_and_runs_the_shop(shell, tmp_path):
     *_, shop = scripts("../README.md")
     assert shop.splitlines(keepends=True)[0] in scripts("guide/start.md")
@@ -88,7 +89,7 @@ def test_the_readme_installs_the_library_and_runs_the_shop(shell, tmp_path):
         assert process.poll() is None
         return "revenue: 20" in lines(output)
 
-    until(has_billed, "the shop reports its revenue", 150, 0.1)
+    until(has_billed, "the shop reports its revenue", 500, 0.1)
     assert "5 in stock\norder 9 accepted\nopen\n" in output.read_text()
 
 

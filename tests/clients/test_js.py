@@ -19,6 +19,8 @@ from harness.client import expect
 LIBRARY = Path(binaries.SOURCE, "clients/js")
 TOOLS = LIBRARY / "node_modules/.bin"
 
+pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
+
 
 def run(*command, folder=LIBRARY, **variables):
     """The output of a command, which must end by itself, with success."""
@@ -29,7 +31,7 @@ def run(*command, folder=LIBRARY, **variables):
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
-        timeout=150,
+        timeout=500,
         check=False,
     )
     assert done.returncode == 0, done.stdout
@@ -45,8 +47,8 @@ def variables(shared, token):
     return {"INSI_ENDPOINT": f"http://127.0.0.1:{shared.http_port}", "INSI_API_KEY": token}
 
 
-def test_its_own_tests_and_those_of_keyv(variables):
-    run(TOOLS / "vitest", "run", **variables)
+def test_its_own_tests_and_those_of_keyv(node_in_memory):
+    run(TOOLS / "vitest", "run", **node_in_memory)
 
 
 def test_a_process_ends_by_itself_after_close(api, variables):

@@ -14,6 +14,8 @@ VENV = os.environ.get("INSI_TEST_VENV") or os.path.join(binaries.SOURCE, "build/
 PYTHON = os.path.join(VENV, "bin/python")
 OFFLINE = ["--no-index", "--no-deps", "--no-build-isolation", "-q"]
 
+pytestmark = pytest.mark.timeout(600)  # a test runs a whole suite
+
 
 @pytest.fixture
 def run(shared, token, tmp_path):
@@ -30,8 +32,9 @@ def run(shared, token, tmp_path):
 
 
 @pytest.mark.slow
-def test_djangos_own_tests_pass(run):
-    output = run(PYTHON, f"{LIBRARY}/tests/django_suite.py", PYTHONPATH=f"{VENV}/tests")
+def test_djangos_own_tests_pass(run, node_in_memory):
+    suite = f"{LIBRARY}/tests/django_suite.py"
+    output = run(PYTHON, suite, PYTHONPATH=f"{VENV}/tests", **node_in_memory)
     assert "OK (skipped=3)" in output
 
 

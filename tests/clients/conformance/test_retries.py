@@ -171,9 +171,10 @@ def test_every_other_error_has_its_type_and_is_not_repeated(db, proxy):
 @pytest.mark.timing
 def test_a_client_backs_off_and_gives_up_in_time(connect, proxy):
     proxy.always(is_any, reply(NO_LEADER))
-    db = connect(timeout=3)
+    # In one client, the read would move on, too, and the write might always skip the same node.
+    writer, reader = connect(timeout=3), connect(timeout=3)
     begun = time.monotonic()
-    write, read = db.start("set", key="k", value="1"), db.start("get", key="k")
+    write, read = writer.start("set", key="k", value="1"), reader.start("get", key="k")
     read.error("Unavailable", "NoLeader")  # which may be a kind of Unavailable
     error = write.error("Unavailable", "NoLeader", "OutcomeUnknown")
     timing.expect_below(time.monotonic() - begun, 4, "seconds until it gives up")

@@ -15,6 +15,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
+from .conftest import NO_ELECTIONS
 from .driver import NAMES, PATIENCE
 from .proxy import is_stream, reply, without_cursor
 
@@ -222,7 +223,7 @@ def test_a_mirror_of_the_cache_forgets_what_expires(db, api):
 @pytest.mark.slow
 @pytest.mark.timing
 def test_a_frozen_node_costs_a_stream_at_most_ten_seconds(make_cluster, make_proxy, get_driver):
-    cluster = make_cluster(3).start()
+    cluster = make_cluster(3, raft=NO_ELECTIONS).start()
     cluster.wait_voters()
     leader = cluster.wait_leader()
     frozen = cluster.followers(leader)[0]
