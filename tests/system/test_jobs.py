@@ -48,7 +48,9 @@ def test_a_leased_item_is_gone_when_it_is_acked(jobs):
     assert acked.json == {"index": acked.index} and acked.index > answer.index
     assert lengths(jobs) == (1, 0, 0)
     assert expect(jobs.ack("q", lease), 200).index == acked.index  # a repeated ack
-    assert expect(jobs.pop("q"), 200).json == {"key": "q", "value": "b", "index": acked.index + 2}
+    popped = expect(jobs.pop("q"), 200)
+    assert popped.json == {"key": "q", "value": "b", "index": popped.index}
+    assert popped.index >= acked.index + 2  # the shared node has entries of its own
 
 
 def test_a_lease_that_ends_brings_the_item_back_to_its_place(jobs):
@@ -257,7 +259,7 @@ def test_delayed_items_come_at_their_time_and_in_its_order(jobs):
     expect(jobs.push("q", "later", delay=0.5), 200)
     for value, delay in (("now", 0), ("late", 0.4), ("later", 0.5)):
         assert expect(jobs.pop("q", wait=30), 200).json["value"] == value
-        assert time.monotonic() - begun >= delay
+        assert time.monotonic() - begun >= delay - 0.001  # cluster time counts whole ms
     assert lengths(jobs) == (0, 0, 1)
 
 

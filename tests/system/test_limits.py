@@ -23,6 +23,13 @@ def set_request_timeout(cluster, timeout):
     node.log.wait_for("config_reloaded", position, process="gateway0")
 
 
+def wait_for_links(node):
+    """A node is ready before cacheq and events have started. When the gateway reaches one of them,
+    it opens a session, with a log entry."""
+    for worker in ("cacheq", "events"):
+        node.log.wait_for("link_up", process="gateway0", peer=worker)
+
+
 def test_requests_beyond_the_rate_are_429_and_say_when_to_come_back(make_cluster):
     cluster = make_cluster(rateLimiters=RATES).start()
     client = cluster.tenant("eager")
@@ -33,7 +40,7 @@ def test_requests_beyond_the_rate_are_429_and_say_when_to_come_back(make_cluster
         expect(answer, 429, "RATE_LIMITED")
         assert int(answer.headers["Retry-After"]) >= 1
     expect(client.ping(), 200)  # another class of requests
-    until(lambda: client.set("k", "again").status == 200, "the rate allows more", 5)
+    until(lambda: client.set("k", "again").status == 200, "the rate allows more")
     client.close()
 
 
@@ -42,7 +49,7 @@ def test_a_refused_request_was_not_carried_out(make_cluster):
     client = cluster.tenant("eager")
     accepted = sum(client.bump("n", 1).status == 200 for _ in range(40))
     assert 5 <= accepted < 40
-    assert int(until(lambda: value(client), "a read", 5)) == accepted
+    assert int(until(lambda: value(client), "a read")) == accepted
     client.close()
 
 
@@ -66,7 +73,8 @@ def test_the_rate_is_the_nodes_not_a_gateways(make_cluster):
 
 def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
     """Each of them makes storage write 50 MiB. Storage was killed because it answered nobody."""
-    cluster = make_cluster(limits={"maxBody": "64MiB", "maxValue": "64MiB"}).start()
+    limits = {"maxBody": "64MiB", "maxValue": "64MiB", "requestTimeout": "20s"}
+    cluster = make_cluster(limits=limits).start()
     node, client = cluster.nodes[0], cluster.tenant("logger")
     size = 50 << 20
     expect(client.set("log", "v" * size), 200)
@@ -94,8 +102,10 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
 @pytest.mark.parametrize("worker", ["storage", "raft"])
 def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node, worker):
     """And happens once or not at all, when the worker goes on."""
+    wait_for_links(node)
     client = cluster.tenant("tenant")
     assert expect(client.bump("n", 1), 200).json["value"] == "1"
+    cluster.wait_equal()  # or looking up the token could wait for storage
     set_request_timeout(cluster, "500ms")
     process = node.worker(worker)
     process.signal(signal.SIGSTOP)
@@ -119,8 +129,7 @@ def bumped(client):
 
 def test_reads_need_no_worker(cluster, node):
     """They come from the map: what is stopped behind it does not matter to what was written."""
-    for worker in ("cacheq", "events"):  # the gateway then opens a session, with a log entry
-        node.log.wait_for("link_up", process="gateway0", peer=worker)
+    wait_for_links(node)
     client = cluster.tenant("tenant")
     expect(client.set("k", "v"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start

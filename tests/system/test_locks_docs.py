@@ -35,8 +35,7 @@ def test_the_scripts_do_what_the_page_says(cluster, node, tmp_path):
         leader = served(tmp_path)[0]
         assert shell.run("insic holders leader").splitlines()[1].split()[0] == leader.split()[1]
         shell.kill(first)
-        count = len(served(tmp_path))
-        until(lambda: len(served(tmp_path)) > count, "the other one leads", 60)
+        until(lambda: served(tmp_path)[-1] != leader, "the other one leads", 60)
         leaders = list(dict.fromkeys(served(tmp_path)))
         assert leaders[0] == leader and len(leaders) == 2
         assert int(leaders[1].split()[1]) > int(leader.split()[1])

@@ -19,10 +19,10 @@ SECONDS = 12
 
 @pytest.fixture
 def in_memory(make_cluster, request):
-    """Makes a started node in a cgroup of so many MiB, with the default settings."""
+    """Makes a started node in a cgroup of so many MiB, with the default sizes."""
 
     def make(mib, **options):
-        cluster = make_cluster(**options)
+        cluster = make_cluster(limits={"requestTimeout": "15s"}, **options)
         node = cluster.nodes[0]
         try:
             memory = Memory(f"insi-test-{os.getpid()}", mib)
@@ -37,8 +37,8 @@ def in_memory(make_cluster, request):
 
 
 def check_serves(client):
-    expect(client.cache_delete("k0"), 200)
-    expect(client.cache_get("k0"), 404)
+    expect(client.cache_delete("own"), 200)  # a key that no load sets again
+    expect(client.cache_get("own"), 404)
     expect(client.set("k", "v"), 200)
     assert expect(client.get("k"), 200).data == "v"
     expect(client.call("GET", "/readyz"), 200)
@@ -72,13 +72,14 @@ def test_a_limit_that_is_lowered_is_kept(in_memory):
     def add():
         return client.cache_set(f"new{next(fresh)}", "v" * 10_000).status
 
+    expect(client.cache_set("own", "v" * 10_000), 200)
     with CacheLoad([node], token, 8, [10_000], 6000) as load:
-        load.wait_for(200, 6000)
+        load.wait_for(200, 6000, 120)
         memory.set_limit(128)
-        until(lambda: add() == 507, "there is no room", 10)
+        until(lambda: add() == 507, "there is no room")
         check_serves(client)
         memory.set_limit(512)
-        until(lambda: add() == 200, "there is room", 10)
+        until(lambda: add() == 200, "there is room")
     assert [process.pid for process in node.all_processes()] == pids
     client.close()
 

@@ -12,6 +12,7 @@ from harness.client import Client, expect
 from harness.raw import Raw
 from harness.subscriber import Stream, Subscriber
 from harness.wait import until
+from test_limits import wait_for_links
 
 COUNTERS = ("_total", "_count", "_sum", "_bucket")
 
@@ -25,8 +26,7 @@ def test_the_manual_explains_every_metric(root):
 
 
 def test_requests_are_counted_by_call_and_status(cluster, node):
-    for worker in ("cacheq", "events"):  # the gateway then opens a session, with a log entry
-        node.log.wait_for("link_up", process="gateway0", peer=worker)
+    wait_for_links(node)
     root, tenant = node.root(), cluster.tenant("shop")
     before = metrics.read(root)
     for number in range(7):
@@ -78,8 +78,10 @@ def test_counters_survive_every_worker(cluster, node):
 
 
 def test_a_cluster_shows_peers_commits_and_backups(make_cluster):
-    cluster = make_cluster(3).start()
+    cluster = make_cluster(3, raft={"electionTimeout": "3s"}).start()  # a slow fsync deposes nobody
+    cluster.wait_voters()
     leader = cluster.wait_leader()
+    wait_for_links(leader)
     root = leader.root()
     for number in range(5):
         expect(root.set(f"key{number}", "value"), 200)
@@ -160,6 +162,7 @@ def test_items_of_queues_are_counted_by_state(cluster, node):
     items = expect(tenant.pop("q", count=3), 200).json["items"]
     expect(tenant.nack("q", items[0]["id"]), 200)
     for _ in range(2):
+        expect(root.get_path("/queue/list"), 200)  # metrics do not wait until the map can be read
         found = metrics.read(root)
         names = ("leased_items", "delayed_items", "dead_items_total")
         assert [found.get(f"queue_{name}") for name in names] == [2, 2, 1]
@@ -189,6 +192,7 @@ def test_only_the_root_token_or_the_admin_listener_shows_them(make_cluster):
 
 
 def test_insic_prints_them(insic, cluster, node):
+    expect(node.root().get_path("/queue/list"), 200)  # some families need the map of cacheq
     seen = metrics.read(node.root())
     arguments = ("--config", cluster.config_path, "--root")
     run = insic(*arguments, "metrics")

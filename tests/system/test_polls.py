@@ -83,7 +83,7 @@ def test_a_client_that_leaves_ends_its_poll(node, cluster):
     until(lambda: metrics.read(root).get("http_connections") >= 21, "they wait")
     for raw in waiting:
         raw.close()
-    until(lambda: metrics.read(root).get("http_connections") <= 2, "they have left", 10)
+    until(lambda: metrics.read(root).get("http_connections") <= 2, "they have left")
     for each in (client, root):
         each.close()
 

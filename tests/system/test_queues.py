@@ -235,7 +235,7 @@ def test_a_wait_outlasts_the_request_timeout(cluster, node):
     token = cluster.create_key("patient")
     client = node.client(token)
     expect(client.queue_new("q"), 200)
-    set_request_timeout(cluster, "500ms")
+    set_request_timeout(cluster, "2s")  # each renewal of the wait must be applied in this time
     popper = Popper(node.client(token), 20)
     wait_for_pops(cluster, 1)
     time.sleep(3)  # the pause is part of the scenario

@@ -12,6 +12,7 @@ from harness.binaries import WORKERS
 from harness.client import Dropped, expect
 from harness.wait import until
 from harness.writers import Writers
+from test_limits import wait_for_links
 
 SIGNALS = [signal.SIGTERM, signal.SIGKILL]
 BEHIND = [name for name in WORKERS if name != "gateway"]  # a client has no connection to them
@@ -20,6 +21,14 @@ RESTART_BOUND = 3.0  # generous: what is asserted; what was measured is printed 
 
 def signal_name(value):
     return value.name if isinstance(value, signal.Signals) else str(value)
+
+
+@pytest.fixture
+def cluster(make_cluster):
+    """All its workers have started, and requests outlast a restart on a slow disk."""
+    cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
+    wait_for_links(cluster.nodes[0])
+    return cluster
 
 
 # ---- one worker at a time
@@ -238,6 +247,7 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
     """SIGSTOP: the process lives, but answers no heartbeat."""
     cluster = make_cluster(limits={"requestTimeout": "30s"}).start()
     node = cluster.nodes[0]
+    wait_for_links(node)  # a worker that is still starting may be silent for a minute
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token, timeout=60, patience=60) as writers:
         process, position = node.signal_worker(worker, signal.SIGSTOP)

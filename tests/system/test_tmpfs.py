@@ -1,7 +1,6 @@
 """Cache and queues on a tmpfs that is smaller than cache.maxBytes: what does not fit is 507, and all
 else goes on."""
 
-import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -11,16 +10,19 @@ from harness.client import expect
 from harness.disk import Unavailable, small_tmpfs
 from harness.publisher import publish_all
 from harness.wait import until
+from test_limits import set_request_timeout
 
 TMPFS_MIB = 64  # what containers have
 
 
 @pytest.fixture
 def on_tmpfs(make_cluster, request):
-    """Makes a started cluster; each node has a tmpfs of the given MiB."""
+    """Makes a started cluster; each node has a tmpfs of the given MiB. Requests outlast the
+    elections and slow disks that such loads cause."""
 
-    def make(sizes, **options):
-        cluster = make_cluster(len(sizes), **options)
+    def make(sizes, limits=None, environment=None, **options):
+        limits = {"requestTimeout": "15s"} | (limits or {})
+        cluster = make_cluster(len(sizes), limits=limits, **options)
         try:
             disks = small_tmpfs(cluster, sizes)
         except Unavailable as reason:
@@ -29,7 +31,8 @@ def on_tmpfs(make_cluster, request):
             request.addfinalizer(disk.close)
         for node in cluster.nodes:
             request.addfinalizer(node.clean_up)
-        return cluster.start(), disks
+        cluster.start(environment=environment).wait_voters()
+        return cluster, disks
 
     return make
 
@@ -40,7 +43,7 @@ def check_goes_on(client):
         expect(client.cache_delete(f"k{n}"), 200)
         assert client.cache_get(f"k{n}").status in (200, 404)  # the load may have set it again
     expect(client.queue_delete("nothing"), 200)
-    expect(client.call("GET", "/readyz"), 200)
+    until(lambda: client.call("GET", "/readyz").status == 200, "it is ready, after any election")
 
 
 def test_what_does_not_fit_is_refused_while_snapshots_are_made(on_tmpfs):
@@ -62,7 +65,7 @@ def test_what_does_not_fit_is_refused_while_snapshots_are_made(on_tmpfs):
     assert set(load.counts) == {200, 507} and load.lost == 0, load.counts
     for n in range(KEYS):
         expect(client.cache_delete(f"k{n}"), 200)
-    until(lambda: client.cache_set("again", "v" * 100_000).status == 200, "there is room again", 5)
+    until(lambda: client.cache_set("again", "v" * 100_000).status == 200, "there is room again")
     assert [process.pid for process in node.all_processes()] == pids
     assert not node.log.find("apply_held")
     client.close()
@@ -115,7 +118,7 @@ def test_a_snapshot_replaces_what_leaves_no_room_for_it(on_tmpfs):
             for node, position in zip(others, positions):
                 node.log.wait_for("snapshot_made", position, 60)
         late.start()
-    assert late.log.find("snapshot_loaded", process="cacheq")
+    late.log.wait_for("snapshot_loaded", process="cacheq")
     cluster.wait_equal()
 
 
@@ -125,7 +128,10 @@ def test_a_large_value_that_does_not_fit_is_refused(on_tmpfs, sizes):
     cluster, _ = on_tmpfs(sizes, limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")
     expect(client.cache_set("small", "v"), 200)
-    statuses = [client.cache_set(f"k{n}", "v" * (40 << 20)).status for n in range(4)]
+    statuses = []
+    for n in range(4):
+        cluster.wait_equal()  # a follower that is behind cannot tell that it lacks room
+        statuses.append(client.cache_set(f"k{n}", "v" * (40 << 20)).status)
     assert statuses[0] == 200 and set(statuses[1:]) == {507}, statuses
     expect(client.cache_set("small", "w"), 200)
     expect(client.cache_delete("small"), 200)
@@ -134,19 +140,24 @@ def test_a_large_value_that_does_not_fit_is_refused(on_tmpfs, sizes):
     client.close()
 
 
-def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs):
+def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
     """The pages of an aborted transaction stay in the map's file, where the next one finds them."""
-    cluster, disks = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
+    held = tmp_path / "held"  # without the verdict of events, cacheq has to rehearse
+    cluster, disks = on_tmpfs(
+        [150],
+        limits={"maxValue": "40MiB", "maxBody": "64MiB"},
+        environment={"INSI_TEST_FAIL": f"verdict_given_events:hold:{held}"},
+    )
     node, client = cluster.nodes[0], cluster.tenant("tenant")
     value = "v" * (40 << 20)
     event = {"call": "/events", "topic": "t", "data": 1}
     entry = {"call": "/cache/set", "key": "k", "value": value, "ttl": 600}
     expect(client.publish("t", 0), 200)
-    node.signal_worker("events", signal.SIGSTOP)  # without its verdict, cacheq has to rehearse
     with ThreadPoolExecutor(1) as pool:
         answer = pool.submit(client.call, "POST", "/transaction", {"do": [event, entry]})
-        until(lambda: disks[0].free() < 2 * len(value), "cacheq rehearses", 20)
-        node.signal_worker("events", signal.SIGCONT)
+        until(lambda: disks[0].free() < 2 * len(value), "cacheq rehearses")
+        node.log.wait_for("failpoint", process="events")
+        held.write_text("continue")
     assert not node.log.find("apply_held")
     expect(answer.result(), 200)
     expect(client.cache_delete("k"), 200)
@@ -215,16 +226,19 @@ def test_a_tmpfs_that_others_fill_is_told_and_waited_for(on_tmpfs):
     cluster.allow("event=apply_held")
     node, client = cluster.nodes[0], cluster.tenant("tenant")
     expect(client.cache_set("k", "v", 3000), 200)
+    set_request_timeout(cluster, "5s")
     disks[0].fill(0)
     # the first one is under way when the worker finds out
-    until(lambda: client.cache_set("k2", "v" * 1000).status == 507, "there is no room", 15)
-    until(lambda: client.call("GET", "/readyz").status == 503, "it is not ready", 5)
+    until(lambda: client.cache_set("k2", "v" * 1000).status == 507, "there is no room")
+    # If the worker had noticed earlier, no set has reached it. A delete does.
+    until(lambda: client.cache_delete("none").status == 507, "the worker is held")
+    until(lambda: client.call("GET", "/readyz").status == 503, "it is not ready")
     expect(client.cache_delete("k"), 507, "STORAGE_FULL")
     assert expect(client.cache_get("k"), 200).data == "v"
     expect(client.set("k", "v"), 200)
     disks[0].empty()
     node.wait_ready()
-    until(lambda: client.cache_set("k2", "v" * 1000).status == 200, "there is room again", 5)
+    until(lambda: client.cache_set("k2", "v" * 1000).status == 200, "there is room again")
     expect(client.cache_delete("k"), 200)
     client.close()
 

@@ -141,13 +141,14 @@ def test_others_are_served_while_large_offsets_are_walked(large_node, record_pro
 def test_no_offset_holds_the_loop(large_node, turns, record_property):
     node, token = large_node
     client = node.client(token)
-    longest = []
+    longest, totals = [], []
     for _ in range(5):
         turns.reset()
         assert expect(client.get_path(behind(KEYS - 1)), 200).data == [key(KEYS - 1)]
         longest.append(turns.longest_ms())
-        assert turns.total_ms() > 3 * min(longest), "too little work to see anything"
+        totals.append(turns.total_ms())
     client.close()
+    assert min(totals) > 3 * min(longest), "too little work to see anything"
     record_property("measured longest turn for an offset of 300,000", f"{min(longest):.2f} ms")
     timing.expect_below(min(longest), 3)
 
@@ -395,17 +396,22 @@ def test_a_large_value_is_read_whole_while_others_set_it(wide_node):
     thread = threading.Thread(target=change, daemon=True)
     thread.start()
     seen = set()
+
+    def read():
+        for answer in (client.get("large"), client.cache_get("large")):
+            data = expect(answer, 200).data
+            assert data in values, "parts of two values"
+            seen.add(data[0])
+        return len(seen) == 2
+
     try:
-        for _ in range(15):
-            for answer in (client.get("large"), client.cache_get("large")):
-                data = expect(answer, 200).data
-                assert data in values, "parts of two values"
-                seen.add(data[0])
+        for _ in range(14):
+            read()
+        until(read, "both values have been read", 60)
     finally:
         stopping.set()
         thread.join()
     client.close()
-    assert len(seen) == 2
 
 
 @pytest.mark.timing

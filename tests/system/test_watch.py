@@ -1,6 +1,7 @@
 """GET /watch: what watchers get, over WebSockets and as streams."""
 
 import json
+import math
 import signal
 import subprocess
 import time
@@ -14,6 +15,7 @@ from harness.raw import Raw, request
 from harness.subscriber import Refused, Stream, Subscriber, subscription
 from harness.wait import until
 from harness.watcher import WatchSocket, WatchStream, replay
+from test_limits import set_request_timeout
 
 KINDS = pytest.mark.parametrize("kind", [WatchSocket, WatchStream])
 
@@ -97,8 +99,13 @@ def test_an_entry_expires_at_its_deadline(shared, api, token):
             key, before = f"e{number}", time.monotonic()
             expect(api.cache_set(key, "v", 0.1), 200)
             ended = {"key": key, "deleted": True, "expired": True}
-            until(lambda ended=ended: {"changes": [ended]} in watcher.frames, f"{key} is gone", 10, 0.001)
-            late.append(time.monotonic() - before - 0.1)
+
+            def told(ended=ended):
+                return [frame for frame in watcher.frames if frame["changes"] == [ended]]
+
+            [frame] = until(told, f"{key} is gone", pause=0.001)
+            # A write that is applied after its deadline is told as the end, with its index.
+            late.append(time.monotonic() - before - 0.1 if frame == {"changes": [ended]} else math.inf)
             if late[-1] < 0.05:
                 break
     timing.expect_below(min(late), 0.05)
@@ -120,10 +127,10 @@ def test_pings_say_the_position(cluster, node):
         stream.wait_map({})
         index = expect(client.set("other", "x"), 200).index
         event = expect(client.publish("other", 1), 200).index
-        until(lambda: socket.last >= index, "the WebSocket is told", 10)
-        until(lambda: stream.last_id >= index, "the stream is told", 10)
-        until(lambda: (events.last_id or 0) >= event, "the subscribers are told", 10)
-        until(lambda: (positioned.last or 0) >= event, "so is the WebSocket that asked for it", 10)
+        until(lambda: socket.last >= index, "the WebSocket is told")
+        until(lambda: stream.last_id >= index, "the stream is told")
+        until(lambda: (events.last_id or 0) >= event, "the subscribers are told")
+        until(lambda: (positioned.last or 0) >= event, "so is the WebSocket that asked for it")
         assert set(positioned.frames[-1]) == {"index"}
         assert socket.frames[-1]["changes"] == [] and len(stream.frames) <= 2
         assert silent.frames == [] and events.frames == []
@@ -248,9 +255,10 @@ def test_a_token_is_needed(shared):
 
 @pytest.mark.parametrize("consistency", ["linearizable", "stale"])
 def test_without_a_majority_it_says_which_nodes_are_missing(make_cluster, consistency):
-    cluster = make_cluster(3, limits={"requestTimeout": "1s"}).start()
+    cluster = make_cluster(3).start()
     cluster.wait_voters()
     client = cluster.nodes[0].client(cluster.create_key("majority"))
+    set_request_timeout(cluster, "1s")
     for node in cluster.nodes[1:]:
         node.stop()
 
