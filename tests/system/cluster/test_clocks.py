@@ -2,6 +2,7 @@
 most of the machines."""
 
 import datetime
+import os
 import time
 
 import pytest
@@ -71,7 +72,7 @@ def wait_date(node, ahead=0.0):
         found = dates(node)
         return found if abs(found[max(found)] - time.time() - ahead) < 2 else None
 
-    return until(are_right, f"events have the date of now + {ahead:g} s", 15, 0.2)
+    return until(are_right, f"events have the date of now + {ahead:g} s", pause=0.2)
 
 
 def in_order(found):
@@ -143,10 +144,13 @@ def clocks(make_cluster):
 
 def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
     cluster, _ = clocks(2 * HOUR, 0, 0)  # the first one founds the cluster, and leads
-    wait_date(cluster.nodes[0])
+    for node in cluster.nodes:
+        wait_date(node)
+    # Until both others had joined, the date was the founder's, and their clocks differed from it.
+    since = cluster.log_positions() | {cluster.nodes[0].id: 0}
     for leader in cluster.nodes:
         root = cluster.nodes[0].root()
-        until(lambda: root.transfer(leader.id).status == 200, f"{leader.id} leads", 10, 0.1)
+        until(lambda: root.transfer(leader.id).status == 200, f"{leader.id} leads", pause=0.1)
         root.close()
         for node in cluster.nodes:
             wait_date(node)
@@ -156,7 +160,7 @@ def test_dates_are_those_of_most_machines_and_the_same_everywhere(clocks):
         assert found[1][index] == found[2][index] == date
     wrong = cluster.nodes[0]
     until(lambda: wrong.log.find("clock_differs"), "the node whose clock is wrong says so")
-    told = [node.id for node in cluster.nodes for _ in node.log.find("clock_differs")]
+    told = [node.id for node in cluster.nodes for _ in node.log.find("clock_differs", since[node.id])]
     assert told == [wrong.id]
 
 
@@ -173,7 +177,7 @@ def test_cluster_time_goes_on_whoever_leads_whatever_the_clocks_say(clocks, off)
         for node in cluster.nodes[1:]:
             node.start(wait=False)
         for node in cluster.nodes[1:]:
-            until(lambda: entry.check(node, stale=True), "it knows the time", 20)
+            until(lambda: entry.check(node, stale=True), "it knows the time")
             node.wait_ready()
         for node in cluster.nodes:
             assert entry.check(node)
@@ -182,7 +186,8 @@ def test_cluster_time_goes_on_whoever_leads_whatever_the_clocks_say(clocks, off)
 def test_after_a_full_stop_one_clock_alone_does_not_make_time_jump(clocks):
     cluster, made = clocks(0, 0, -3 * HOUR)
     entry = Entry(cluster, 600)
-    time.sleep(1.5)  # all have noted how wrong their clocks are
+    noted = [os.path.join(node.data, "log", "clock") for node in cluster.nodes]
+    until(lambda: all(map(os.path.exists, noted)), "all have noted how wrong their clocks are")
     for node in cluster.nodes:
         node.kill()
         reboot(node)

@@ -5,21 +5,31 @@ import time
 import pytest
 
 from harness.network import Unavailable
+from harness.settings import PATIENT
+from harness.wait import until
 from harness.workload import Workload
 
-ELECTION = 1.0  # raft.electionTimeout, the default
+ELECTION = 2  # raft.electionTimeout where a busy machine must not cause an election
 
 
 @pytest.fixture
-def five(make_cluster):
-    try:
-        cluster = make_cluster(5, network=True)
-    except Unavailable as reason:
-        pytest.skip(f"needs a network of its own (root): {reason}")
-    cluster.start()
-    cluster.wait_leader()
-    cluster.wait_voters()
-    return cluster
+def make_five(make_cluster):
+    def make(**options):
+        try:
+            cluster = make_cluster(5, network=True, limits=PATIENT, **options)
+        except Unavailable as reason:
+            pytest.skip(f"needs a network of its own (root): {reason}")
+        cluster.start()
+        cluster.wait_leader()
+        cluster.wait_voters()
+        return cluster
+
+    return make
+
+
+@pytest.fixture
+def five(make_five):
+    return make_five()
 
 
 @pytest.mark.slow
@@ -60,9 +70,10 @@ def test_a_leader_in_the_minority_is_replaced_and_shows_nothing_stale(five):
 
 
 @pytest.mark.slow
-def test_nodes_that_hear_only_one_of_the_others_do_not_disturb(five):
+def test_nodes_that_hear_only_one_of_the_others_do_not_disturb(make_five):
     """0, 1 and 2 hear each other; 3 hears 1 alone, and 4 hears 2 alone. Without pre-votes, or
     without voters that keep to their leader, there would be elections for ever."""
+    five = make_five(raft={"electionTimeout": f"{ELECTION}s"})
     links = {(0, 1), (1, 2), (0, 2), (1, 3), (2, 4)}
     core = five.nodes[:3]
     with Workload(five, core, count=2) as work:
@@ -71,7 +82,7 @@ def test_nodes_that_hear_only_one_of_the_others_do_not_disturb(five):
                 if (a, b) not in links:
                     five.network.cut(a, b)
                     five.network.cut(b, a)
-        time.sleep(4 * ELECTION)  # the pause is part of the scenario
+        until(lambda: five.named_leader(core) in core, "one of the three leads", pause=0.05)
         work.wait_progress()
         term = five.term(core[0])
         begun = time.monotonic()

@@ -29,12 +29,19 @@ def refusal(node, path="/readyz"):
     return answer.json["message"]
 
 
+def cluster_ids(cluster):
+    return {
+        until(lambda node=node: cluster.status(node), f"{node.id} answers")["cluster_id"]
+        for node in cluster.nodes
+    }
+
+
 def check_one(cluster, founders):
     """All nodes are voters of one cluster and serve."""
     for node in cluster.nodes:
         node.wait_ready()
     cluster.wait_voters()
-    assert len({cluster.status(node)["cluster_id"] for node in cluster.nodes}) == 1
+    assert len(cluster_ids(cluster)) == 1
     assert founded(cluster) == founders
     cluster.wait_equal()
 
@@ -132,7 +139,7 @@ def test_found_on_every_machine_makes_one_cluster(make_cluster):
 
 def test_found_is_refused_beside_a_node_with_data(three):
     default, holder, last = three.nodes
-    three.wait_voters()
+    three.create_key("tenant")  # after a write, the list of voters is not on one disk alone
     for node in three.nodes:
         node.kill()
     three.allow("node=node0 .*event=rebuild_ordered")
@@ -187,11 +194,10 @@ def test_a_founder_killed_meanwhile_founds_one_cluster(make_cluster, count, mome
     cluster.nodes[0].start(wait=False, environment=fail, found=count == 1)
     for node in cluster.nodes[1:count]:
         node.start(wait=False)
-    until(lambda: os.path.exists(mark), f"{moment} is passed", 20, 0.05)
+    until(lambda: os.path.exists(mark), f"{moment} is passed", pause=0.05)
     cluster.nodes[0].wait_ready()
     for node in cluster.nodes[count:]:
         node.start(wait=False)
     cluster.wait_voters()
-    ids = {cluster.status(node)["cluster_id"] for node in cluster.nodes}
-    assert len(ids) == 1
+    assert len(cluster_ids(cluster)) == 1
     cluster.wait_equal()

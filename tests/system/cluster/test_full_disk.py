@@ -8,6 +8,7 @@ import pytest
 
 from harness.client import expect
 from harness.disk import Disk, Unavailable
+from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
@@ -19,7 +20,7 @@ FULL = 3.0  # seconds
 @pytest.fixture
 def small(make_cluster, request):
     """(cluster, disk of node1): three nodes, started, of which node1 has a small disk."""
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, limits=PATIENT)
     node = cluster.nodes[1]
     try:
         disk = Disk(node.data)
@@ -31,6 +32,7 @@ def small(make_cluster, request):
     request.addfinalizer(node.clean_up)
     cluster.start()
     cluster.wait_leader()
+    cluster.wait_voters()
     return cluster, disk
 
 
@@ -41,7 +43,7 @@ def test_a_full_disk_refuses_writes_at_most_and_takes_them_again(small, role):
     client = other.root()
     target = full if role == "leader" else other
     if cluster.wait_leader() is not target:
-        until(lambda: client.transfer(target.id).status == 200, f"{target.id} leads", 10, 0.2)
+        until(lambda: client.transfer(target.id).status == 200, f"{target.id} leads", pause=0.2)
     pids = [process.pid for process in full.all_processes()]
     with Workload(cluster) as work:
         begun = time.monotonic()
@@ -49,7 +51,7 @@ def test_a_full_disk_refuses_writes_at_most_and_takes_them_again(small, role):
         time.sleep(FULL)  # the pause is part of the scenario
         assert client.get("k").status == 404, "reads go on"
         disk.empty()
-        until(lambda: client.set("k", "v").status == 200, "writes go on", 20, 0.05)
+        until(lambda: client.set("k", "v").status == 200, "writes go on", pause=0.05)
         work.wait_progress()
     bad = [one for one in work.ended(begun) if one.outcome != "ok" and one.error != "STORAGE_FULL"]
     assert not bad, [one.text() for one in bad[:5]]
@@ -63,11 +65,11 @@ def test_a_full_disk_of_a_node_that_is_gone_refuses_nothing(small):
     full, other = cluster.nodes[1], cluster.nodes[2]
     client = other.root()
     if cluster.wait_leader() is full:
-        until(lambda: client.transfer(other.id).status == 200, f"{other.id} leads", 10, 0.2)
+        until(lambda: client.transfer(other.id).status == 200, f"{other.id} leads", pause=0.2)
     disk.fill(NEARLY_FULL_MIB)
-    until(lambda: client.set("k", "1").status == 507, "writes are refused", 10, 0.05)
+    until(lambda: client.set("k", "1").status == 507, "writes are refused", pause=0.05)
     full.kill()
-    until(lambda: client.set("k", "2").status == 200, "the others go on without it", 10, 0.05)
+    until(lambda: client.set("k", "2").status == 200, "the others go on without it", pause=0.05)
     disk.empty()
     full.start()
     client.close()
@@ -94,7 +96,7 @@ def test_promises_are_kept_and_room_is_freed_beside_a_full_disk(small):
     with ThreadPoolExecutor(len(waiting)) as pool:
         pops = [pool.submit(wait_in_vain, client) for client in waiting]
         disk.fill(NEARLY_FULL_MIB)
-        until(lambda: clients[0].set("new", "1").status == 507, "growth is refused", 10, 0.05)
+        until(lambda: clients[0].set("new", "1").status == 507, "growth is refused", pause=0.05)
         for client in clients:
             expect(client.push("fed", "2"), 507, "STORAGE_FULL")
             expect(client.delete("old"), 200)

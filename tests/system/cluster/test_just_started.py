@@ -68,7 +68,7 @@ def test_a_key_that_was_revoked_while_a_node_was_down_never_writes_there(make_th
 
 @pytest.mark.parametrize("how", ["stopped", "killed"])
 def test_a_node_that_starts_alone_calls_nothing_absent(make_three, how):
-    cluster = make_three(limits={"requestTimeout": "2s"})
+    cluster = make_three()
     node, root = cluster.nodes[2], cluster.settings.root_token()
     token = cluster.create_key("early")
     level = health(cluster.nodes[0])["level"]
@@ -85,6 +85,7 @@ def test_a_node_that_starts_alone_calls_nothing_absent(make_three, how):
     other = cluster.nodes[0].root()
     late = until(lambda: other.create_key("late").json.get("key"), "a key is created")
     other.close()
+    cluster.rewrite(limits={"requestTimeout": "2s"})  # from here on, requests wait in vain
     start_alone(cluster, node)
 
     assert health(node) == {"status": "ok", "level_known": False}

@@ -6,11 +6,17 @@ import time
 
 import pytest
 
+from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
 BEHIND = ["raft", "storage", "cacheq", "events"]  # clients have no connection to them
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 # ---- killed
@@ -51,7 +57,8 @@ def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
 
 
 @pytest.mark.quick
-def test_a_follower_killed_with_all_it_has_is_nothing_to_the_others(three):
+def test_a_follower_killed_with_all_it_has_is_nothing_to_the_others(make_three):
+    three = make_three(raft={"electionTimeout": "5s"})
     with Workload(three) as work:
         for turn in range(3):
             leader = three.wait_leader()

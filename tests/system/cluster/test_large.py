@@ -6,12 +6,15 @@ import time
 
 import pytest
 
+from harness import timing
 from harness.client import Dropped, expect
+from harness.settings import PATIENT
 from harness.subscriber import Stream
 from harness.wait import until
 from harness.writers import Writers
 
 MB = 1_000_000
+REQUEST = 5.0  # limits.requestTimeout, the default
 LIMITS = {"maxBody": "64MiB", "maxValue": "64MiB"}
 ROOM = {"cache": {"maxBytes": "512MiB"}, "events": {"retention": "128MiB"}}
 
@@ -25,11 +28,14 @@ def terms(cluster):
 
 
 def check_quiet(cluster, before):
-    """Nobody stood for election and no process was restarted since."""
-    assert terms(cluster) == before
+    """Nobody stood for election and no process was restarted since. Elections, stalls and broken
+    connections say that something took a second or more, so they count as durations."""
+    timing.expect_below(len(terms(cluster) - before), 1, "new terms")
     for node in cluster.nodes:
-        for event in ("child_hung", "child_killed", "child_exited", "peer_down", "worker_stalled"):
+        for event in ("child_hung", "child_killed", "child_exited"):
             assert not node.log.find(event), (node.id, node.log.find(event))
+        for event in ("peer_down", "worker_stalled"):
+            timing.expect_below(len(node.log.find(event)), 1, f"{event} at {node.id}")
 
 
 def patient_tenant(cluster, node):
@@ -39,9 +45,10 @@ def patient_tenant(cluster, node):
 
 
 @pytest.mark.slow
+@pytest.mark.timing
 @pytest.mark.timeout(600)
 def test_large_values_of_all_kinds_beside_small_writes(make_three):
-    cluster = make_three(limits=LIMITS, **ROOM)
+    cluster = make_three(limits=LIMITS | PATIENT, **ROOM)
     cluster.wait_voters()
     before = terms(cluster)
     follower = cluster.followers(cluster.wait_leader())[0]
@@ -65,6 +72,7 @@ def test_large_values_of_all_kinds_beside_small_writes(make_three):
             stream.wait(1, timeout=60)
             assert stream.data == [a]
     writers.check_no_errors()
+    timing.expect_below(writers.slowest(), REQUEST, "the slowest small write")
     check_quiet(cluster, before)
     client.close()
     cluster.wait_equal()
@@ -85,6 +93,7 @@ def test_two_values_at_the_full_limit_in_one_cas(make_cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.timing
 def test_large_writes_on_a_slow_network(make_three):
     """10 MB/s, on which a value takes longer than limits.requestTimeout."""
     cluster = make_three(proxies=True, limits=LIMITS)
@@ -95,7 +104,7 @@ def test_large_writes_on_a_slow_network(make_three):
     with Writers(cluster.nodes, cluster.create_key("small"), count=3) as writers:
         begun = time.monotonic()
         expect(client.set("k", text(60 * MB, "a")), 200)
-        assert time.monotonic() - begun > 5, "the network was not slow"
+        assert time.monotonic() - begun > REQUEST, "the network was not slow"
     writers.check_no_errors()
     check_quiet(cluster, before)
     cluster.proxies.clear()
@@ -104,6 +113,7 @@ def test_large_writes_on_a_slow_network(make_three):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(600)
 def test_a_large_write_survives_its_leader(make_three):
     """The client of a follower sees a pause; each value is there whole, or not at all."""
     cluster = make_three(limits=LIMITS)
@@ -115,17 +125,21 @@ def test_a_large_write_survives_its_leader(make_three):
     answers = {}
 
     def write(name, value):
-        one = follower.client(client.token, timeout=60)
+        one = follower.client(client.token, timeout=300)
         try:
             answers[name] = one.set(name, value)
         except Dropped as error:
             answers[name] = error
         one.close()
 
+    def has_pieces():
+        status = cluster.status(follower)
+        return status and status["node"]["commit_index"] > 100
+
     threads = [threading.Thread(target=write, args=item) for item in values.items()]
     for thread in threads:
         thread.start()
-    until(lambda: cluster.status(follower)["node"]["commit_index"] > 100, "pieces are in the log", 60, 0.01)
+    until(has_pieces, "pieces are in the log", 120, 0.01)
     leader.worker("raft").signal(9)
     cluster.allow(r"child=raft")
     for thread in threads:

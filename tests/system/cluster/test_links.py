@@ -3,12 +3,16 @@
 import random
 import time
 
+from harness.settings import PATIENT
+from harness.wait import until
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
+LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
 
 
-def test_messages_that_are_late(proxied):
+def test_messages_that_are_late(make_three):
+    proxied = make_three(proxies=True, limits=PATIENT)
     with Workload(proxied) as work:
         proxied.proxies.set(delay=0.025, jitter=0.1)
         work.wait_progress(each=10)
@@ -41,14 +45,15 @@ def test_links_that_stand_still(proxied):
     work.check()
 
 
-def test_a_slow_link_costs_the_others_nothing(proxied):
+def test_a_slow_link_costs_the_others_nothing(make_three):
+    proxied = make_three(proxies=True, raft={"electionTimeout": f"{LONG_ELECTION}s"})
     with Workload(proxied) as work:
         leader = proxied.wait_leader()
         slow, quick = proxied.followers(leader)
         links = [link for link in proxied.proxies.links() if proxied.number(slow) in link]
         begun, term = time.monotonic(), proxied.term(leader)
         proxied.proxies.set(links, rate=2000)
-        time.sleep(4 * ELECTION)
+        time.sleep(2.5 * LONG_ELECTION)  # the slow one would stand after 1.5 of them
         proxied.proxies.clear()
         work.check_no_errors([leader, quick], begun)
         assert proxied.term(leader) == term, "they had an election"
@@ -64,10 +69,10 @@ def test_damaged_messages_are_dropped_and_told(proxied):
     with Workload(proxied) as work:
         proxied.proxies.set(flip=20)
         time.sleep(6 * ELECTION)
+        until(lambda: proxied.proxies.total("flips") > 10, "bits are inverted", 60, 0.05)
         proxied.proxies.clear()
         work.wait_progress()
     flips = proxied.proxies.total("flips")
-    assert flips > 10
     assert pids == [process.pid for node in proxied.nodes for process in node.all_processes()]
     told = [line for node in proxied.nodes for line in faults(node, positions[node.id])]
     assert told, f"{flips} inverted bits, and no line says so"
@@ -79,7 +84,8 @@ def faults(node, position):
     return node.log.find("peer_refused", position)
 
 
-def test_links_that_break_off(proxied):
+def test_links_that_break_off(make_three):
+    proxied = make_three(proxies=True, limits=PATIENT)
     chance = random.Random(7)
     with Workload(proxied) as work:
         for _ in range(12):

@@ -51,9 +51,9 @@ def check_streams(front, token, client):
     with Stream(front, token, "t", in_query=True) as stream, Subscriber(front, token, "t") as web:
         expect(client.publish("t", "now"), 200)
         for subscriber in (stream, web):
-            until(lambda one=subscriber: one.frames, "the event arrives", 20)
+            until(lambda one=subscriber: one.frames, "the event arrives")
             assert subscriber.frames[0]["data"] == "now"
-    until(lambda: "/events/stream" in front.requests.read_text(), "the stream is logged", 20)
+    until(lambda: "/events/stream" in front.requests.read_text(), "the stream is logged")
     assert token not in front.requests.read_text()
 
 
@@ -64,9 +64,9 @@ def check_leaving(front, token, client):
     leaver.connection.request(
         "POST", "/db/api/v1/lock/acquire", '{"key":"lock","wait":60}', headers
     )
-    until(lambda: client.lock_get("lock").json["waiting"] == 1, "it waits", 20)
+    until(lambda: client.lock_get("lock").json["waiting"] == 1, "it waits")
     leaver.close()
-    until(lambda: client.lock_get("lock").json["waiting"] == 0, "it has left the line", 20)
+    until(lambda: client.lock_get("lock").json["waiting"] == 0, "it has left the line")
 
 
 def bump(front, token, key):

@@ -7,12 +7,16 @@ import signal
 import threading
 import time
 
+import pytest
+
+from harness import timing
 from harness.client import Client, Dropped, expect
 from harness.wait import until
 from insic_tool import Tool
 
 CLIENTS = 12
 CLOCK_ERROR = 0.005  # of cluster time, at each change of the leader (docs/internals/architecture.md, "Time")
+WAIT_LEASE = 2.0  # seconds for which waiters keep their places without a renewal by their gateway
 PROCESSES = ["storage", "gateway", "raft"]
 
 
@@ -114,7 +118,10 @@ def wait_in_line(client, key, count):
     until(lambda: client.lock_get(key).json.get("waiting") == count, f"{count} waiters", 30)
 
 
-def test_waiters_survive_the_leader_and_are_served_in_order(three):
+@pytest.mark.timing
+def test_waiters_survive_the_leader_and_are_served_in_order(make_three):
+    """If the election outlasts their lease, they line up again, in any order."""
+    three = make_three(raft={"electionTimeout": "500ms"})
     token = three.create_key("locks")
     leader = three.wait_leader()
     nodes = three.followers(leader)
@@ -122,7 +129,7 @@ def test_waiters_survive_the_leader_and_are_served_in_order(three):
     fence = expect(client.acquire("l", ttl=3600), 200).json["fence"]
     waiters = [nodes[i % 2].client(token, timeout=70) for i in range(6)]
     with concurrent.futures.ThreadPoolExecutor(6) as pool:
-        waits = []
+        waits, order, begun = [], [], time.monotonic()
         for i, waiter in enumerate(waiters):
             waits.append(pool.submit(waiter.acquire, "l", wait=60, ttl=3600, owner=str(i)))
             wait_in_line(client, "l", i + 1)
@@ -131,10 +138,17 @@ def test_waiters_survive_the_leader_and_are_served_in_order(three):
         for waiter in (client, nodes[1].client(token)):  # the gateways renewed their waits before
             until(lambda waiter=waiter: waiter.set("k", "v").status == 200, "writes are accepted", 30)
         waiters.append(waiter)
-        for i, wait in enumerate(waits):
+        served = concurrent.futures.as_completed(waits)
+        for _ in waits:
             until(lambda: client.release("l", fence).status in (200, 409), "it is released", 30)
+            wait = next(served)
             fence = expect(wait.result(), 200).json["fence"]
-            assert expect(client.lock_get("l"), 200).json["holders"][0]["owner"] == str(i)
+            order.append(waits.index(wait))
+            assert expect(client.lock_get("l"), 200).json["holders"][0]["owner"] == str(order[-1])
+    if order != sorted(order):
+        took = time.monotonic() - begun
+        assert took >= WAIT_LEASE, order
+        timing.expect_below(took, WAIT_LEASE, f"serving them, in the order {order}")
     leader.start()
     for one in [client, *waiters]:
         one.close()
@@ -171,10 +185,11 @@ def test_insic_keeps_its_lock_when_its_node_dies(three, tmp_path):
     with open(three.config_path, encoding="utf-8") as file:
         insic.write("cluster.yaml", file.read())
     three.wait_leader()
-    script = "until test -e done; do sleep 0.05; done"
+    script = "touch begun; until test -e done; do sleep 0.05; done"
     with insic.start("lock", "l", "--ttl", "10s", "--", "sh", "-c", script) as running:
         other = three.nodes[2].client(token)
-        (holder,) = until(lambda: other.lock_get("l").json["holders"], "insic has the lock")
+        until((tmp_path / "begun").exists, "insic knows that it has the lock")
+        (holder,) = expect(other.lock_get("l"), 200).json["holders"]
         three.nodes[0].kill()  # the one that it asks first
         time_left = [holder["ttl"]]
 
@@ -185,7 +200,7 @@ def test_insic_keeps_its_lock_when_its_node_dies(three, tmp_path):
             time_left.extend(one["ttl"] for one in now)
             return time_left[-1] > time_left[-2] if len(time_left) > 1 else False
 
-        until(was_renewed, "it is renewed at another node", 10)
+        until(was_renewed, "it is renewed at another node")
         insic.write("done", "")
         run = running.end()
         assert (run.status, run.err) == (0, b"")

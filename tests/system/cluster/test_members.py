@@ -11,8 +11,14 @@ import pytest
 from harness import nemesis, timing
 from harness.client import expect
 from harness.node import Node
+from harness.settings import PATIENT
 from harness.wait import until
 from harness.workload import Workload
+
+
+@pytest.fixture
+def three(make_three):
+    return make_three(limits=PATIENT)
 
 
 def wipe(cluster, node):
@@ -23,8 +29,8 @@ def wipe(cluster, node):
 
 def members(cluster, node=None):
     """{id: member} as a node (the first) knows them."""
-    status = cluster.status(node or cluster.nodes[0])
-    return {member["id"]: member for member in status["members"]} if status else {}
+    status = until(lambda: cluster.status(node or cluster.nodes[0]), "its raft process answers")
+    return {member["id"]: member for member in status["members"]}
 
 
 def test_every_node_shows_the_data_and_snapshots_of_all(three):
@@ -126,8 +132,9 @@ def test_a_removed_node_says_so_and_joins_again_when_told(three):
         client = stays.root()
         expect(client.remove(gone.id), 200)
         three.wait_voters([leader.id, stays.id], leader)
+        gone.log.wait_for("node_removed")
         outside = gone.root()
-        answer = until(lambda: refused(outside), "the removed node refuses", 10, 0.05)
+        answer = until(lambda: refused(outside), "the removed node refuses", pause=0.05)
         assert "removed" in answer.json["message"], answer
         expect(outside.call("GET", "/readyz"), 503)
         expect(outside.call("GET", "/healthz"), 200)
@@ -158,7 +165,7 @@ def test_a_node_removed_while_away_stays_out(three):
         gone.start(wait=False)
         gone.log.wait_for("node_removed")
         outside = gone.root()
-        answer = until(lambda: refused(outside), "the removed node refuses", 10, 0.05)
+        answer = until(lambda: refused(outside), "the removed node refuses", pause=0.05)
         assert "removed" in answer.json["message"], answer
         assert set(members(three, leader)) == {leader.id, stays.id}
         for one in (client, outside):
@@ -191,7 +198,7 @@ def test_a_node_whose_elections_are_refused_learns_that_it_is_out(three, is_repl
     gone.start(wait=False)
     gone.log.wait_for("node_removed", position)
     with closing(gone.root()) as outside:
-        answer = until(lambda: refused(outside), "the removed node refuses", 10, 0.05)
+        answer = until(lambda: refused(outside), "the removed node refuses", pause=0.05)
     assert "removed" in answer.json["message"], answer
 
 
@@ -238,7 +245,7 @@ def test_a_leader_that_is_removed_hands_over_first(three):
 
 
 def test_a_fourth_node_joins_by_itself(make_cluster):
-    cluster = make_cluster(4)
+    cluster = make_cluster(4, limits=PATIENT)
     for node in cluster.nodes[:3]:
         node.start(wait=False, found=node is cluster.nodes[0])
     for node in cluster.nodes[:3]:
@@ -262,8 +269,7 @@ def test_a_node_that_moved_is_found_at_its_new_address(three):
     until(
         lambda: members(three, leader).get(moved.id, {}).get("raft_address") == new,
         "the members show the new address",
-        20,
-        0.05,
+        pause=0.05,
     )
     with Workload(three) as work:
         work.wait_progress()
@@ -271,7 +277,8 @@ def test_a_node_that_moved_is_found_at_its_new_address(three):
     work.check()
 
 
-def test_the_leader_logs_which_member_does_not_answer(three):
+def test_the_leader_logs_which_member_does_not_answer(make_three):
+    three = make_three(raft={"electionTimeout": "3s"})  # the leader must stay
     leader = three.wait_leader()
     gone = three.followers(leader)[0]
     for _ in range(2):
@@ -290,19 +297,20 @@ def test_data_of_another_cluster_are_refused_and_harm_nobody(three, make_three):
     leader = three.wait_leader()
     stranger, stays = three.followers(leader)
     three.allow("event=cluster_differs", "event=rebuild_ordered")
-    assert other.nodes[1].stop() == 0
+    namesake = other.node(stranger.id)
+    assert namesake.stop() == 0
     with Workload(three, [leader, stays]) as work:
         stranger.kill()
         shutil.rmtree(stranger.data)
         shutil.copytree(
-            other.nodes[1].data, stranger.data, ignore=shutil.ignore_patterns("*.mdb", "run")
+            namesake.data, stranger.data, ignore=shutil.ignore_patterns("*.mdb", "run")
         )
         stranger.start(wait=False)
-        line = stranger.log.wait_for("cluster_differs", timeout=20)
+        line = stranger.log.wait_for("cluster_differs")
         ids = {line.fields["cluster"], line.fields["peer_cluster"]}
         assert ids == {
             three.status(leader)["cluster_id"],
-            other.status(other.nodes[0])["cluster_id"],
+            other.status(other.node(leader.id))["cluster_id"],
         }
         client = stranger.client()
         expect(client.call("GET", "/readyz"), 503)
@@ -315,7 +323,8 @@ def test_data_of_another_cluster_are_refused_and_harm_nobody(three, make_three):
 # ---- what is refused
 
 
-def test_changes_that_make_no_sense_are_refused(three):
+def test_changes_that_make_no_sense_are_refused(make_three):
+    three = make_three(raft={"electionTimeout": "5s"})  # the leader must stay
     leader = three.wait_leader()
     follower = three.followers(leader)[0]
     address = three.settings.values["nodes"][follower.id]["raftBinding"]
@@ -331,7 +340,7 @@ def test_changes_that_make_no_sense_are_refused(three):
 
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGTERM], ids=lambda one: one.name)
 def test_a_node_ending_while_it_joins_joins_when_it_is_back(make_cluster, number):
-    cluster = make_cluster(3)
+    cluster = make_cluster(3, limits=PATIENT)
     for node in cluster.nodes[:2]:
         node.start(wait=False, found=node is cluster.nodes[0])
     cluster.wait_leader(cluster.nodes[:2])

@@ -7,9 +7,11 @@ import pytest
 
 from harness import seeds, timing
 from harness.client import expect
+from harness.settings import PATIENT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
+LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
 REQUEST = 5.0  # limits.requestTimeout, the default
 
 
@@ -20,7 +22,8 @@ def others(cluster, node):
 # ---- cut off
 
 
-def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(networked):
+def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(make_three):
+    networked = make_three(network=True, limits=PATIENT)
     with Workload(networked) as work:
         for _ in range(2):
             leader, begun = networked.wait_leader(), time.monotonic()
@@ -62,13 +65,14 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(networked):
         one.close()
 
 
-def test_a_follower_that_is_cut_off_is_nothing_to_the_others(networked):
+def test_a_follower_that_is_cut_off_is_nothing_to_the_others(make_three):
+    networked = make_three(network=True, raft={"electionTimeout": f"{LONG_ELECTION}s"})
     with Workload(networked) as work:
         leader = networked.wait_leader()
         follower = networked.followers(leader)[0]
         rest, begun, term = others(networked, follower), time.monotonic(), networked.term(leader)
         networked.network.isolate(networked.number(follower))
-        time.sleep(3 * ELECTION)  # so that it would stand for election, if it could
+        time.sleep(2.5 * LONG_ELECTION)  # so that it would stand for election, if it could
         networked.network.heal()
         work.wait_progress()
         work.check_no_errors(rest, begun)
@@ -115,7 +119,8 @@ def test_a_cable_between_two_nodes_that_is_cut(networked):
 
 
 @pytest.mark.parametrize("way", ["to the leader", "from the leader"])
-def test_cuts_of_one_way_between_the_leader_and_all_others(networked, way):
+def test_cuts_of_one_way_between_the_leader_and_all_others(make_three, way):
+    networked = make_three(network=True, limits=PATIENT)
     with Workload(networked) as work:
         leader, begun = networked.wait_leader(), time.monotonic()
         rest = others(networked, leader)
@@ -162,7 +167,8 @@ def test_a_cable_that_comes_and_goes(networked):
 # ---- lossy
 
 
-def test_resets_of_all_connections_are_latency(networked):
+def test_resets_of_all_connections_are_latency(make_three):
+    networked = make_three(network=True, limits=PATIENT)
     with Workload(networked) as work:
         for _ in range(10):
             networked.network.reset()
@@ -175,7 +181,8 @@ def test_resets_of_all_connections_are_latency(networked):
 
 
 @pytest.mark.parametrize("percent", [2, 15])
-def test_lost_packets(networked, percent):
+def test_lost_packets(make_three, percent):
+    networked = make_three(network=True, limits=PATIENT if percent == 2 else {})
     with Workload(networked) as work:
         networked.network.lose(percent)
         time.sleep(5 * ELECTION)

@@ -22,7 +22,7 @@ from .watcher import WatchSocket, WatchStream
 UNREACHABLE = (Refused, OSError, TimeoutError, WebSocketException)
 STAYS = [0.05, 0.3, 1, 3, 10]  # seconds at one node
 EARLY = 0.5  # seconds that an entry may expire too early, because the leader changes
-LATE = 10.0  # seconds after which watchers know of it, whatever stood still
+LATE = 10.0  # seconds: watchers know of it before they get changes that were made so much later
 BREAKS = [0, 0, 0, 0, 0.1, 1, 5]  # before the next one
 RAFT_FAULTS = {"raft frozen": signal.SIGSTOP, "raft dead": signal.SIGKILL}
 NETWORK_FAULTS = ["isolated", "deaf"]
@@ -178,7 +178,7 @@ class Mirror(threading.Thread):
                 assert index >= newest, f"{where}: older than {newest}"
                 if last is not None:
                     self._check_step(past, last, frame, where)
-                self._compare(state, past.at(index), arrived, where)
+                self._compare(state, past.at(index), past.moment(), arrived, where)
                 last = newest = index
             if visit.position != last:  # a stream was told how far it is
                 assert last is not None and visit.position > last, f"{self}: {visit} at {visit.position}"
@@ -209,13 +209,13 @@ class Mirror(threading.Thread):
         elif not any(self.watches(f"large/{number}/0") for number in range(9)):
             assert missed == [frame["index"]], f"{where}: {missed} come at once, after {last}"
 
-    def _compare(self, state, wanted, arrived, where):
+    def _compare(self, state, wanted, written, arrived, where):
         for key, now in wanted.items():
             value = now.value if isinstance(now, Entry) else now
             if key not in state:
                 has_expired = isinstance(now, Entry) and arrived > now.ends[0] - EARLY
                 assert has_expired, f"{where}: {key} is missing"
-            elif isinstance(now, Entry) and self.kind is not SlowSocket and arrived > now.ends[1] + LATE:
+            elif isinstance(now, Entry) and self.kind is not SlowSocket and written > now.ends[1] + LATE:
                 raise AssertionError(f"{where}: {key} should have expired")
             elif self.with_values:
                 assert state[key] == value, f"{where}: {key} is {str(state[key])[:99]}, not {value[:99]}"

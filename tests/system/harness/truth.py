@@ -30,12 +30,13 @@ class Entry:
 
 
 class Write:
-    """of: the kind of data. changes: {key: what it is now; None: deleted}"""
+    """of: the kind of data. changes: {key: what it is now; None: deleted}. begun: a moment
+    before it was sent."""
 
-    __slots__ = ("of", "index", "changes")
+    __slots__ = ("of", "index", "changes", "begun")
 
-    def __init__(self, of, index, changes):
-        self.of, self.index, self.changes = of, index, changes
+    def __init__(self, of, index, changes, begun):
+        self.of, self.index, self.changes, self.begun = of, index, changes, begun
 
 
 class Author(threading.Thread):
@@ -47,7 +48,7 @@ class Author(threading.Thread):
         self.chance = random.Random(f"{truth.seed} {number}")
         self.client, self.failure = None, None
         self.state = {of: {} for of in OF}
-        self.writes, self.turn = [], 0
+        self.writes, self.turn, self.begun = [], 0, None
 
     def run(self):
         try:
@@ -89,11 +90,12 @@ class Author(threading.Thread):
             else:
                 state[key] = now
         if known:
-            self.writes.append(Write(of, index, known))
+            self.writes.append(Write(of, index, known, self.begun))
 
     def write(self):
         """One write at random."""
         self.turn += 1
+        self.begun = time.monotonic()
         call = self.chance.choice(
             [self._set, self._set, self._delete, self._batch, self._append, self._bump, self._count]
             + [self._cache_set, self._cache_set, self._cache_delete, self._cache_bump]
@@ -217,7 +219,7 @@ class Truth:
             for write in author.writes:
                 changes = {key: now for key, now in write.changes.items() if watches(key)}
                 if write.of == of and changes:
-                    found.append(Write(of, write.index, changes))
+                    found.append(Write(of, write.index, changes, write.begun))
         return sorted(found, key=lambda write: write.index)
 
 
@@ -238,6 +240,10 @@ class Past:
                     self.state[key] = now
             self.done += 1
         return self.state
+
+    def moment(self):
+        """The log has not reached the index of the last at() before this."""
+        return self.writes[self.done - 1].begun if self.done else 0.0
 
     def between(self, after, to):
         """Indexes after < i <= to at which something changed."""
