@@ -4,7 +4,7 @@
     suite.py FOLDER criterion NAME PROGRAM [ARGUMENT...]
     suite.py FOLDER pytest NAME [ARGUMENT...]
     suite.py FOLDER command NAME PROGRAM [ARGUMENT...]    counts as one test
-    suite.py FOLDER total                                 adds up the suites in the folder
+    suite.py FOLDER total                                 names all failures, and adds up
 
 FOLDER receives the output and the result of each suite. Each failure is printed with the command
 that replays it, and makes the exit status 1.
@@ -176,7 +176,8 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
     notes = repeat_durations(kind, result, log) + describe_skipped(result.skipped)
 
     counts = [result.passed, len(result.failures), len(result.skipped)]
-    log.with_suffix(".json").write_text(json.dumps(counts))
+    summary = {"counts": counts, "failed": [failure.test for failure in result.failures]}
+    log.with_suffix(".json").write_text(json.dumps(summary))
     variables = [f"{name}={os.environ[name]}" for name in filter(VARIABLES.match, os.environ)]
     lines = []
     for failure in result.failures:
@@ -192,10 +193,10 @@ def run_suite(folder: Path, kind: str, name: str, arguments: list[str]) -> int:
 
 def print_total(folder: Path) -> int:
     suites = {path.stem: json.loads(path.read_text()) for path in sorted(folder.glob("*.json"))}
-    failed = [name for name, counts in suites.items() if counts[1] > 0]
-    if failed:
-        print(f"failed suites: {', '.join(failed)}")
-    totals = [sum(counts[column] for counts in suites.values()) for column in range(3)]
+    failed = [(name, test) for name, suite in suites.items() for test in suite["failed"]]
+    for name, test in failed:
+        print(f"failed in {name}: {test}")
+    totals = [sum(suite["counts"][column] for suite in suites.values()) for column in range(3)]
     print(f"total: {describe_counts(*totals)}")
     return 1 if failed or not suites else 0
 

@@ -51,7 +51,8 @@ def test_a_fault_fails_the_run_and_names_its_replay(tmp_path, kind, name):
     run = run_planted(tmp_path, kind, name)
     assert run.returncode == 1, run.stdout + run.stderr
     assert any(line.startswith("replay: ") and name in line for line in run.stdout.splitlines())
-    assert suite(tmp_path, "total").returncode == 1
+    total = suite(tmp_path, "total")
+    assert total.returncode == 1 and total.stdout.startswith("failed in planted: ")
 
 
 @pytest.mark.parametrize("kind", ["criterion", "pytest"])
