@@ -73,8 +73,8 @@ class Raw:
         """Whether the server ends the connection in this time; what it still sends is kept in
         received."""
         deadline = time.monotonic() + timeout
-        while (left := deadline - time.monotonic()) > 0:
-            self.socket.settimeout(left)
+        while True:
+            self.socket.settimeout(max(deadline - time.monotonic(), 0.001))
             try:
                 chunk = self.socket.recv(65536)
             except ConnectionError:
@@ -84,7 +84,6 @@ class Raw:
             if not chunk:
                 return True
             self.received += chunk
-        return False
 
 
 def request(method, path, token=None, body=None, headers=(), base=BASE):
