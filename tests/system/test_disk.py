@@ -208,11 +208,10 @@ def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk
     disk = disk_of(cluster, prepare)
     cluster.start()
     client = cluster.tenant("tenant")
-    row = "v" * 100_000
+    row = "v" * 50_000
 
-    def write(count, tag):
-        for n in range(count):
-            expect(client.set(f"k{n:02d}", row + f"{tag} {n}"), 200)
+    def rows(count, tag):
+        return [(f"k{n:02d}", row + f"{tag} {n}") for n in range(count)]
 
     def check():
         client.close()
@@ -221,13 +220,17 @@ def test_a_page_that_the_disk_did_not_take_is_never_read_back(make_cluster, disk
             found = expect(client.get(f"k{n:02d}"), 200).data
             assert found == row + f"{tag} {n}", f"k{n:02d} is {found[:20]!r}...{found[-20:]!r}"
 
-    write(40, "old")
+    for key, value in rows(40, "old"):
+        expect(client.set(key, value), 200)
     disk.run("sync", "-f", data)
     disk.run("sh", "-c", f"cat /dev/zero >{pool}/filler; true")
-    write(20, "new")
-    position = node.log.size()
-    disk.run("sh", "-c", f"sync -f {data}; true")
-    disk.run("rm", f"{pool}/filler")
+    # Storage finds the failure within a second, and cannot start again while the pool is full. So
+    # the new rows are one entry, and storage then rests until there is room.
+    storage, position = node.worker("storage"), node.log.size()
+    expect(client.batchset(rows(20, "new")), 200)
+    storage.signal(signal.SIGSTOP)
+    disk.run("sh", "-c", f"sync -f {data}; rm {pool}/filler")
+    storage.signal(signal.SIGCONT)
     if how == "stopped":
         node.stop()
     elif how == "killed":
