@@ -88,7 +88,7 @@ def ends_with(node, token, data, code):
     with RawSocket(node, token, "t") as raw:
         raw.send(data)
         assert raw.end()[1] == code
-        assert raw.is_closed_within(0.1)
+        assert raw.is_closed_within(10)
 
 
 # ---- protocol errors

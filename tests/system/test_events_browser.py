@@ -115,7 +115,8 @@ def test_page_shows_events_and_misses_none_when_gateway_is_killed(make_cluster, 
 
 def test_page_and_event_source_resume_inside_a_transaction(make_cluster, pages, chromium):
     origin = f"http://127.0.0.1:{pages}"
-    cluster = make_cluster(sessions={"allowedOrigins": [origin]}).start()
+    # A ping would move the page's position behind the transaction.
+    cluster = make_cluster(sessions={"allowedOrigins": [origin], "pingInterval": "1h"}).start()
     node, client = cluster.nodes[0], cluster.tenant("browser")
     calls = [{"call": "/events", "topic": topic, "data": n} for n, topic in enumerate("tttx")]
     index = expect(client.post("/transaction", {"do": calls}), 200).index

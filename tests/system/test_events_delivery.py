@@ -253,7 +253,7 @@ def test_subscribing_while_events_stream_by_misses_nothing_behind_the_first(shar
     thread = threading.Thread(target=publish, daemon=True)
     thread.start()
     subscribers = []
-    while not done.is_set():
+    while not done.is_set() and len(subscribers) < 400:  # well below sessions.maxConnections
         subscribers.append(listen("seam"))
         subscribers.append(listen("seam", after=0))
     thread.join()
@@ -485,8 +485,9 @@ def test_a_reload_changes_what_is_retained(make_cluster):
     node, token = cluster.nodes[0], cluster.create_key("tenant")
 
     def retained():
+        last = publish_all(node, token, "t", ["last"])[0]
         with Subscriber(node, token, "t", after=0) as subscriber:
-            subscriber.wait_index(publish_all(node, token, "t", ["last"])[0])
+            subscriber.wait_index(last)
             return len(subscriber.events)
 
     publish_all(node, token, "t", ["x" * 1000] * 300)
@@ -495,7 +496,7 @@ def test_a_reload_changes_what_is_retained(make_cluster):
         position = node.log.size()
         cluster.rewrite(events={"retention": size})
         node.process.send_signal(signal.SIGHUP)
-        node.log.wait_for("config_reloaded", position)
+        node.log.wait_for("config_reloaded", position, process="events")
         publish_all(node, token, "t", ["x" * 1000] * 300, 2)
         assert least <= retained() <= most
 

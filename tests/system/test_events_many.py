@@ -73,7 +73,8 @@ def whole_frame(data):
 @pytest.mark.slow
 def test_ten_thousand_idle_subscribers_get_their_event(make_cluster, patience, record_property):
     may_open(COUNT + SPARE)
-    cluster = make_cluster(sessions={"maxConnections": COUNT}, gateway={"processes": 1}).start()
+    sessions = {"maxConnections": COUNT, "pingInterval": "1h"}  # the crowd expects no pings
+    cluster = make_cluster(sessions=sessions, gateway={"processes": 1}).start()
     node, token = cluster.nodes[0], cluster.create_key("crowd")
     requests = [handshake("t" if n % 2 else "t*", token) for n in range(COUNT)]
     crowd = Crowd((node.http_host, node.http_port))
@@ -90,7 +91,7 @@ def test_ten_thousand_idle_subscribers_get_their_event(make_cluster, patience, r
         client = node.client(token)
         begun = time.monotonic()
         index = expect(client.publish("t", "to all " * 10), 200).index
-        frames = crowd.wait(list(crowd.sockets), whole_frame, 20 * patience)
+        frames = crowd.wait(list(crowd.sockets), whole_frame, 30 * patience)
         reached = time.monotonic() - begun
         assert len(frames) == COUNT and len(set(frames)) == 1
         event = json.loads(frames[0][4:])

@@ -15,7 +15,8 @@ TMPFS_MIB = 64  # what containers have; no more than events.retention, less than
 
 @pytest.fixture
 def tight(make_cluster, request):
-    cluster = make_cluster()
+    # One round of a test is more than is retained, so a subscriber that lags would be outrun.
+    cluster = make_cluster(sessions={"sendBuffer": "64MiB"})
     try:
         disk = Disk(cluster.settings.values["shmDir"])
         request.addfinalizer(disk.close)

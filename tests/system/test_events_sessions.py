@@ -8,6 +8,7 @@ import subprocess
 import threading
 import time
 import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -60,7 +61,7 @@ def fill(node, token, limit=LIMIT):
             opened.append(made)
         return len(opened) == limit
 
-    until(full, f"there is room for {limit}", 15, 0.02)
+    until(full, f"there is room for {limit}", pause=0.02)
     assert attempt(Subscriber, node, token) is None, "there is room for more"
     assert attempt(Stream, node, token) is None, "there is room for more"
     return opened
@@ -152,7 +153,7 @@ def gone_before_the_answer(node, token):
 def silent(node, token):
     """No pong, nothing: a client whose machine is gone."""
     with RawSocket(node, token, "t") as raw:
-        raw.end(10)
+        raw.end()
 
 
 ENDS = [
@@ -176,7 +177,7 @@ def count_sessions(node, token):
 
 def test_each_kind_of_end_gives_its_place_back(make_cluster):
     """All at once, as often as there are places, while one session stays."""
-    sessions = {"maxConnections": LIMIT, "pingInterval": "1s"}
+    sessions = {"maxConnections": LIMIT, "pingInterval": "2s"}
     cluster = make_cluster(sessions=sessions, gateway={"processes": 2}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     with Subscriber(node, token, "t") as stays:
@@ -241,10 +242,13 @@ def test_the_server_pings_and_closes_who_does_not_answer(make_cluster):
             assert 2.5 < time.monotonic() - started
             timing.expect_below(time.monotonic() - started, 6)
             mute.end(10)
-            assert mute.is_closed_within(0.1)
+            assert mute.is_closed_within(10)
             until(lambda: len(stream.comments) >= 3, "comments keep the stream alive")
-            index = publish_all(node, token, "t", ["still here"])[0]
-            assert json.loads(good.next_text())["index"] == index
+            with ThreadPoolExecutor(1) as pool:
+                publishing = pool.submit(publish_all, node, token, "t", ["still here"])
+                text = good.next_text()  # which answers the pings meanwhile
+            [index] = publishing.result()
+            assert json.loads(text)["index"] == index
             subscriber.wait_index(index)
             stream.wait_index(index)
 

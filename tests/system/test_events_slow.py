@@ -68,7 +68,7 @@ class Steady:
 def stall(steady):
     """Until who does not read has been full for longer than a second."""
     steady.wait(40)
-    time.sleep(2.5)  # the pause is part of the scenario
+    steady.node.log.wait_for("subscribers_too_slow")
 
 
 def indexes_of(texts):
@@ -196,16 +196,17 @@ def test_who_reads_slowly_misses_nothing_when_the_worker_dies_meanwhile(slow_clu
     """Each time it owes a full buffer, and is far behind."""
     node, token = slow_cluster.nodes[0], slow_cluster.create_key("tenant")
     indexes = sorted(publish_all(node, token, "t", [EVENT] * 100))
-    with RawSocket(node, token, "t", after=0, receive_buffer=KERNEL) as raw:
-        got = []
-        while len(got) < len(indexes):
+    raw = RawSocket(node, token, "t", after=0, receive_buffer=KERNEL)
+    with raw, ThreadPoolExecutor(1) as pool:
+        got, more = [], []
+        while len(got) < 120:
             got.append(json.loads(raw.next_text())["index"])
             if len(got) in (5, 30, 60):
                 node.worker("events").signal(number)
-            if len(got) in (10, 80):
-                indexes += sorted(publish_all(node, token, "t", [EVENT] * 10))
+            if len(got) in (10, 80):  # in a thread: who reads nothing for a second is closed
+                more.append(pool.submit(publish_all, node, token, "t", [EVENT] * 10))
             time.sleep(0.02)  # the pause is part of the scenario
-        assert got == indexes
+        assert got == indexes + sorted(index for one in more for index in one.result())
 
 
 def test_fifty_who_come_back_at_once_get_everything_while_the_worker_dies(make_cluster):
@@ -284,7 +285,8 @@ def test_what_is_dropped_while_one_does_not_read_is_a_gap_for_it_and_nobody_else
     with Subscriber(node, token, "t") as good:
         slow = RawSocket(node, token, "t", receive_buffer=KERNEL)
         indexes = []
-        while len(indexes) < 600:  # not faster than who reads can
+        # Not faster than who reads can, and well within the half minute that the goodbye waits.
+        while len(indexes) < 200:
             indexes += sorted(publish_all(node, token, "t", [EVENT] * 10))
             good.wait_index(indexes[-1])
         assert good.indexes == indexes

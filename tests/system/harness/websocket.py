@@ -8,6 +8,7 @@ import time
 from .client import BASE
 from .raw import Closed, Raw
 from .subscriber import Refused, subscription
+from .wait import WAIT_SECONDS
 
 CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG = 0, 1, 2, 8, 9, 10
 KEY = base64.b64encode(b"sixteen bytes ok").decode()
@@ -103,7 +104,7 @@ class RawSocket(Raw):
             else:
                 raise Closed((opcode, payload))
 
-    def end(self, timeout=15):
+    def end(self, timeout=WAIT_SECONDS):
         """Reads to the end of the connection: (texts, close code). The code is None when there
         was no close frame."""
         texts, code, deadline = [], None, time.monotonic() + timeout
