@@ -131,7 +131,7 @@ def test_a_node_that_is_behind_takes_no_write_after_a_revocation(make_cluster, k
         cluster.rewrite(limits={"requestTimeout": "1s"})  # only for the node that is to give up
         follower.process.send_signal(signal.SIGHUP)
         follower.log.wait_for("config_reloaded")
-        expect(client.cache_set("k", "v"), 200)
+        until(lambda: client.cache_set("k", "v").status == 200, "a write within that second")
         follower.signal_worker("storage", signal.SIGSTOP)
         try:
             if kind == "key":

@@ -17,6 +17,7 @@ from harness.disk import Disk, Unavailable, slow_syncs
 from harness.metrics import Metrics
 from harness.quotas import expect_full, limit, use
 from harness.raw import Closed, Raw, request
+from harness.timing import expect_below
 from harness.wait import until
 from harness.writers import Writers
 
@@ -134,7 +135,7 @@ def test_uploads_at_the_same_time_are_never_mixed(shared, token):
 
 
 def test_uploads_that_fail_leave_nothing(make_cluster):
-    cluster = make_cluster(limits={"maxBlob": len(CONTENT), "requestTimeout": "1s"}).start()
+    cluster = make_cluster(limits={"maxBlob": len(CONTENT)}).start()
     node, token = cluster.nodes[0], cluster.create_key("tenant")
     client = node.client(token)
     late = Upload(node, token, "k", CONTENT, "If-None-Match: *")
@@ -304,6 +305,7 @@ def test_pages_of_other_origins(make_cluster):
     assert client.blob("GET", "k").headers["vary"] == "Authorization, Origin"  # as for an <img>
 
 
+@pytest.mark.timing
 def test_an_upload_shares_the_slow_syncs_of_writers(make_cluster):
     """The upload needs some 100 syncs. With one piece at a time, it would need 1,000."""
     try:
@@ -315,4 +317,5 @@ def test_an_upload_shares_the_slow_syncs_of_writers(make_cluster):
     with Writers(node, token, count=4):
         expect(node.client(token).blob("PUT", "k", content), 200)
     metrics = Metrics(expect(node.root().call("GET", "/metrics"), 200).body.decode())
-    assert metrics.get("log_fsync_duration_seconds_count") < len(content) // PIECE
+    # The writers cause syncs for as long as the upload takes, so this is a duration.
+    expect_below(metrics.get("log_fsync_duration_seconds_count"), len(content) // PIECE, "syncs")

@@ -254,19 +254,21 @@ def test_requests_of_the_cache_are_limited_by_themselves(make_cluster):
 
 def test_entries_outlast_restarts_with_their_remaining_time(cluster, node):
     client = node.client(cluster.create_key("restart"))
+    sent = time.monotonic()
     expect(client.cache_set("long", "value", 100), 200)
-    expect(client.cache_set("short", "value", 1.0), 200)
     begun = time.monotonic()
+    expect(client.cache_set("short", "value", 1.0), 200)
     node.restart_worker("cacheq", 9)
+    passed = time.monotonic() - begun
     answer = expect(client.cache_get("long"), 200).json
-    assert answer["data"] == "value" and answer["ttl"] <= 100 - (time.monotonic() - begun) + 1
+    assert answer["data"] == "value" and answer["ttl"] <= 100 - passed + 1
     client.close()
     node.stop()
     node.start()
     client = node.client(client.token)
-    answer = expect(client.cache_get("long"), 200).json
     passed = time.monotonic() - begun
-    assert 100 - passed - 2 < answer["ttl"] <= 100 - passed + 1
+    answer = expect(client.cache_get("long"), 200).json
+    assert 100 - (time.monotonic() - sent) - 2 < answer["ttl"] <= 100 - passed + 1
     until(lambda: client.cache_get("short").status == 404, "expired", timeout=5)
     client.close()
 

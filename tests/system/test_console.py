@@ -580,8 +580,9 @@ def test_a_download_can_be_cancelled_and_ends_with_its_view(open_console, relay,
         console.click("Download")
         until(lambda: relay.stalled, "the download runs")
         relay.stall = None
+        console.cancel_timeouts()  # They would end it, too.
         console.click(ending)
-        until(lambda: not relay.stalled, f"{ending} ends the download", 5)  # before its timeout
+        until(lambda: not relay.stalled, f"{ending} ends the download")
         assert console.texts(".notice") == []
 
 
@@ -905,11 +906,16 @@ def test_over_tls_and_http_2(open_console, make_cluster, tmp_path):
 def test_the_workers_are_shown_while_raft_is_down(open_console, make_cluster):
     node = make_cluster(limits={"requestTimeout": "300ms"}).start().nodes[0]
     console = open_console(node)
-    raft, _ = node.signal_worker("raft", signal.SIGSTOP)
-    console.sign_in(node.root().token)
-    console.wait_text("Could not list the nodes")
-    console.wait_row(Worker="raft")
-    raft.signal(signal.SIGCONT)
+    supervisor, raft = node.all_processes()[0], node.worker("raft")
+    supervisor.signal(signal.SIGSTOP)  # or it would replace raft after five seconds
+    try:
+        raft.signal(signal.SIGSTOP)
+        console.sign_in(node.root().token)
+        console.wait_text("Could not list the nodes")
+        console.wait_row(Worker="raft")
+    finally:
+        raft.signal(signal.SIGCONT)
+        supervisor.signal(signal.SIGCONT)
     console.wait_text("1 of 1")
 
 

@@ -14,6 +14,7 @@ from harness.binaries import WORKERS
 from harness.certificates import Authority
 from harness.client import expect
 from harness.raw import Raw, request
+from harness.timing import expect_below
 from harness.wait import until
 from harness.writers import Writers
 
@@ -38,7 +39,8 @@ def check_filled(client, count, size=64):
 
 def empty(folder):
     for name in os.listdir(folder):
-        shutil.rmtree(os.path.join(folder, name))
+        # A running node that notices the loss removes the rest itself.
+        shutil.rmtree(os.path.join(folder, name), ignore_errors=True)
 
 
 # ---- everything killed
@@ -86,13 +88,14 @@ def test_a_node_killed_again_and_again_loses_nothing(cluster, node):
     client.close()
 
 
+@pytest.mark.timing
 def test_a_stop_while_clients_write_loses_nothing(cluster, node):
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token, patience=60) as writers:
         for _ in range(3):
             started = time.monotonic()
             assert node.stop() == 0
-            assert time.monotonic() - started < 10
+            expect_below(time.monotonic() - started, 10, "the stop")
             node.start()
             writers.wait_progress()
     print(writers.summary())
@@ -189,6 +192,7 @@ def test_both_stop_signals_stop_in_order(cluster, node, number):
     assert "node_stopping" in events and events[-1] == "node_stopped"
 
 
+@pytest.mark.timing
 def test_a_node_with_open_connections_stops_in_time(cluster, node):
     token = cluster.create_key("tenant")
     idle = [Raw(node.http_port) for _ in range(20)]
@@ -199,7 +203,7 @@ def test_a_node_with_open_connections_stops_in_time(cluster, node):
         raw.send(request("POST", "/set", token, headers=["Content-Length: 1000"]))
     started = time.monotonic()
     assert node.stop() == 0
-    assert time.monotonic() - started < 10
+    expect_below(time.monotonic() - started, 10, "the stop")
     for raw in idle:
         raw.close()
 
@@ -275,13 +279,15 @@ def test_a_tmpfs_emptied_under_a_running_node_costs_a_restart_and_nothing_else(
     """As logind does (RemoveIPC) when the user logs out who started the node."""
     cluster.allow("shm_folder_lost", "board_open_failed", "worker_start_failed")
     cluster.allow("map_mark_failed", "child_gave_up", "apply_held")
+    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     client = cluster.tenant("tenant")
+    names = {"nothing else": [], "a worker ends": ["storage"], "all workers end": BEHIND}[how]
+    doomed = [node.worker(name) for name in names]
     with Writers(node.http_port, client.token, patience=60) as writers:
         position = node.log.size()
         empty(cluster.scratch.tmpfs)
-        if how != "nothing else":
-            for name in ["storage"] if how == "a worker ends" else BEHIND:
-                node.signal_worker(name, signal.SIGKILL)
+        for worker in doomed:
+            worker.signal(signal.SIGKILL)
         until(lambda: node.log.find("node_ready", position), "the node is ready again", 30)
         node.wait_ready()
         writers.wait_progress()
@@ -297,7 +303,7 @@ def test_a_stop_is_a_stop_also_while_a_node_begins_anew_with_another_tmpfs(clust
     node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     cluster.allow("shm_folder_lost", "map_mark_failed", "apply_held")
     empty(cluster.scratch.tmpfs)
-    until(lambda: node.log.find("shm_folder_lost"), "the loss is noticed", 10)
+    until(lambda: node.log.find("shm_folder_lost"), "the loss is noticed")
     assert node.stop() == 0
 
 

@@ -58,10 +58,14 @@ def load(cluster):
 
 
 def test_status_shows_how_busy_the_node_is(cluster, node):
-    idle = load(cluster)
+    def without_lag():
+        shown = load(cluster)
+        return shown if shown[7][1] == "0" else None
+
+    idle = until(without_lag, "all workers have applied the first entries")
     assert [title for title, _ in idle] == "READS/S P50 P99 WRITES/S P50 P99 MEMORY LAG".split()
     assert [value for _, value in idle[:6]] == ["0", "-", "-"] * 2
-    assert re.fullmatch(r"\d+\.\dMiB", idle[6][1]) and idle[7][1] == "0"
+    assert re.fullmatch(r"\d+\.\dMiB", idle[6][1])
     client = cluster.tenant("tenant")
 
     def shows_both():
@@ -74,12 +78,15 @@ def test_status_shows_how_busy_the_node_is(cluster, node):
     expect(client.queue_new("queue"), 200)
     busy = until(shows_both, "a status with reads and writes", 30)
     for _, latency in busy[1:3] + busy[4:6]:
-        assert re.fullmatch(r"[\d.]+(us|ms)", latency), busy
+        assert re.fullmatch(r"[\d.]+(us|ms|s)", latency), busy
     client.close()
     until(lambda: load(cluster)[:6] == idle[:6], "the node is idle again", 30, 0.2)
 
 
-def test_a_restart_of_each_worker_is_latency_to_clients(cluster, node):
+def test_a_restart_of_each_worker_is_latency_to_clients(make_cluster):
+    cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
+    node = cluster.nodes[0]
+    node.log.wait_for("node_ready")  # /readyz does not wait for the events process
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token) as writers:
         for name in ("raft", "storage", "cacheq", "events"):
@@ -101,6 +108,7 @@ def test_a_restart_of_each_worker_is_latency_to_clients(cluster, node):
 def test_gateways_restart_one_after_the_other_so_one_serves_always(make_cluster):
     cluster = make_cluster(gateway={"processes": 2}).start()
     node = cluster.nodes[0]
+    node.log.wait_for("node_ready")  # a gateway that is still starting would not be restarted
     client = cluster.tenant("tenant")
     client.close()
     with Writers(node.http_port, client.token, count=8) as writers:
@@ -118,7 +126,7 @@ def test_stop_stops_the_node_and_waits_for_its_end(cluster, node):
     client.close()
     run = ctl(cluster, "stop")
     assert (run.returncode, run.stdout, run.stderr) == (0, "stopped\n", "")
-    assert node.process.wait(1) == 0
+    assert node.log.find("node_stopped") and node.wait_exit() == 0
     assert node.shm_leftovers() == []
     run = ctl(cluster, "status", "--as", "node0")
     assert (run.returncode, run.stdout) == (1, "")

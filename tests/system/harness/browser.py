@@ -13,6 +13,7 @@ import time
 from .wait import WAIT_SECONDS, Timeout, until
 
 PROGRAM = "chromium"
+START_SECONDS = 3 * WAIT_SECONDS  # of Chromium, or of the process of a tab
 FIRST_FREE = 10  # descriptors below are Chromium's own, 3 and 4 the pipes it expects
 
 
@@ -80,7 +81,8 @@ class Browser:
         if url.startswith("https:"):  # The browser does not know the test's own authority.
             page.call("Security.setIgnoreCertificateErrors", {"ignore": True})
         page.call("Page.navigate", {"url": url})
-        page.wait("document.readyState === 'complete' && location.href !== 'about:blank'", url, 30)
+        is_loaded = "document.readyState === 'complete' && location.href !== 'about:blank'"
+        page.wait(is_loaded, url, START_SECONDS)
         return page
 
     def close_tabs(self):
@@ -88,7 +90,7 @@ class Browser:
             self.call("Target.closeTarget", {"targetId": self.tabs.pop()})
         self.faults.clear()
 
-    def call(self, method, parameters=None, session=None, timeout=30):
+    def call(self, method, parameters=None, session=None, timeout=START_SECONDS):
         """The result of one command."""
         number, self.next_id = self.next_id, self.next_id + 1
         message = {"id": number, "method": method, "params": parameters or {}}

@@ -9,7 +9,7 @@ import socketserver
 import threading
 
 from .client import query
-from .wait import Timeout, until
+from .wait import WAIT_SECONDS, Timeout, until
 
 KEY_CODES = {"Tab": 9, "Enter": 13, "Escape": 27}
 DESK, PHONE = (1200, 800), (360, 740)
@@ -82,6 +82,9 @@ class Console:
 
     def expire_timeouts(self):
         self.run("for (const [id, action] of [...timeouts]) clearTimeout(id), action()")
+
+    def cancel_timeouts(self):
+        self.run("for (const id of [...timeouts.keys()]) clearTimeout(id)")
 
     def use_screen(self, size, scheme="light"):
         screen = {"width": size[0], "height": size[1], "deviceScaleFactor": 1}
@@ -218,7 +221,7 @@ class Console:
 
     def wait(self, condition, what):
         try:
-            return until(condition, what, 30, 0.03)
+            return until(condition, what, 2 * WAIT_SECONDS, 0.03)
         except Timeout as error:
             raise Timeout(f"{error}; the page shows:\n{self.texts('body')[0][:3000]}") from None
 
