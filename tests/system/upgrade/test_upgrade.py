@@ -65,6 +65,7 @@ def test_node_by_node_under_writers(make_old, first):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(360)
 def test_half_way_any_node_may_die_and_any_may_lead(make_old):
     upgrade = make_old(**SMALL)
     cluster = upgrade.cluster
@@ -272,7 +273,7 @@ def test_an_old_release_with_an_empty_disk_is_kept_out(make_old):
     refused = until(lambda: leader.log.find("peer_refused"), "the leader names it", pause=0.05)[-1]
     assert refused.fields["fault"] == "old" and refused.fields["peer"] == node.id
     with Workload(cluster, others, caches=False) as work:
-        until(lambda: node.log.find("cluster_found", position), "it hears of the cluster", pause=0.05)
+        until(lambda: node.log.find("cluster_found", position), "it hears of the cluster")
         work.wait_progress()
         client = node.client(contents.token)
         expect(client.get("set"), 503, "NO_LEADER")
