@@ -14,4 +14,13 @@
                      (unsigned long long)duration_, (unsigned long long)bound_);                   \
     } while (0)
 
+/* The same, and it ends the test: for a bound without which the rest would prove nothing. The test
+ * must have freed its memory, because a leak would count as another failure. */
+#define timing_assert_below(duration, bound)                                                       \
+    do {                                                                                           \
+        const uint64_t duration_ = (duration), bound_ = (bound);                                   \
+        cr_assert_lt(duration_, bound_, "too slow: %s is %llu, not below %llu", #duration,         \
+                     (unsigned long long)duration_, (unsigned long long)bound_);                   \
+    } while (0)
+
 #endif
