@@ -2,10 +2,12 @@
 #include "procs/gateway/http/body_memory.h"
 
 #include <stdio.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 
 #include "base/clock.h"
 #include "base/duty_cycle.h"
+#include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http2.h"
@@ -13,6 +15,8 @@
 #include "procs/gateway/http/reply.h"
 
 #define BODY_MEMORY_MS 10 /* between two checks, at least */
+/* The longest pause of the duty cycle. A check also takes long when the process is preempted. */
+#define BODY_MEMORY_PAUSE_NS NS_PER_S
 #define BODY_MEMORY_SMALL_BYTES (64u << 10)
 #define BODY_MEMORY_PARTS 200 /* the duty cycle of the checks */
 
@@ -106,9 +110,10 @@ void body_memory_check(struct http *http)
     struct body_memory_sum sum = {.http = http, .max_bytes = http_memory_bytes(http)};
     http->config.http1.callbacks.foreach_request(&http->context, body_memory_add_http1, &sum);
     http2_each_request(http, body_memory_add_http2, &sum);
+    FAILPOINT("body_memory_checked");
     uint64_t now_ns = clock_boot_ns();
-    http->memory_due_ns = now_ns + BODY_MEMORY_MS * NS_PER_MS +
-                          duty_cycle_pause_ns(now_ns - begun_ns, BODY_MEMORY_PARTS);
+    uint64_t pause_ns = duty_cycle_pause_ns(now_ns - begun_ns, BODY_MEMORY_PARTS);
+    http->memory_due_ns = now_ns + BODY_MEMORY_MS * NS_PER_MS + MIN(pause_ns, BODY_MEMORY_PAUSE_NS);
     http->dropped += sum.refused;
     if (http->dropped == 0 || !log_limit_allows(&http->dropped_log_limit, now_ns, NS_PER_S))
         return;

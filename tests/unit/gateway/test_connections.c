@@ -6,9 +6,11 @@
 #include <unistd.h>
 
 #include "fake_node.h"
+#include "procs/gateway/http/connection.h"
 #include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
+#define SMALL_BODIES "limits: {maxBody: 64KiB, maxValue: 32KiB}\n"
 #define SET "{\"key\":\"k\",\"value\":\"v\"}"
 
 static struct fake fake;
@@ -271,15 +273,13 @@ Test(limits, running_out_of_descriptors_is_survived, .fini = stop, .timeout = 60
 }
 
 /* Without a token, too: it is looked at when the request is complete. */
-Test(limits, requests_that_never_become_complete_do_not_fill_the_memory, .fini = stop,
-     .timeout = 60)
+static void refuse_more_bodies_than_fit(void)
 {
     enum { CLIENTS = 200, FIT = 157, SENT = 60000 };
     int fds[CLIENTS];
     unsigned closed = 0;
     char *part = malloc(SENT);
     memset(part, ' ', SENT);
-    fake_start(&fake, "limits: {maxBody: 64KiB, maxValue: 32KiB}\n");
     for (unsigned i = 0; i < CLIENTS; i++) {
         fds[i] = client_connect(&fake);
         send_text(fds[i], "POST " BASE "/set HTTP/1.1\r\nContent-Length: 60002\r\n\r\n");
@@ -287,7 +287,7 @@ Test(limits, requests_that_never_become_complete_do_not_fill_the_memory, .fini =
     }
     for (unsigned i = FIT; i < CLIENTS; i++) {
         expect_answer(fds[i], 429, "RATE_LIMITED");
-        closed += client_is_closed(&fake, fds[i], 5000);
+        closed += client_is_closed(&fake, fds[i], HTTP_LINGER_MS + 5000);
     }
     cr_assert_eq(closed, CLIENTS - FIT);
     cr_assert(fake_log_contains(&fake, "requests_dropped"));
@@ -296,6 +296,37 @@ Test(limits, requests_that_never_become_complete_do_not_fill_the_memory, .fini =
     for (unsigned i = 0; i < CLIENTS; i++)
         close(fds[i]);
     free(part);
+}
+
+Test(limits, requests_that_never_become_complete_do_not_fill_the_memory, .fini = stop,
+     .timeout = 60)
+{
+    fake_start(&fake, SMALL_BODIES);
+    refuse_more_bodies_than_fit();
+}
+
+static char hold[64]; /* the file of a failpoint */
+
+static void stop_held(void)
+{
+    stop();
+    unlink(hold);
+}
+
+Test(limits, a_slow_check_of_the_memory_does_not_put_off_the_next_for_long, .fini = stop_held,
+     .timeout = 60)
+{
+    char failpoint[128];
+    snprintf(hold, sizeof(hold), "/tmp/insi-hold-%d", (int)getpid());
+    snprintf(failpoint, sizeof(failpoint), "body_memory_checked:hold:%s", hold);
+    unlink(hold);
+    setenv("INSI_TEST_FAIL", failpoint, 1);
+    fake_prepare(&fake, &(struct fake_options){.settings = SMALL_BODIES});
+    fake_launch(&fake);
+    FAKE_WAIT(&fake, access(hold, F_OK) == 0);
+    fake_pass_ms(&fake, 200);
+    cr_assert_eq(truncate(hold, 1), 0); /* lets it go on */
+    refuse_more_bodies_than_fit();
 }
 
 Test(limits, the_admin_port_serves_no_data, .fini = stop, .timeout = 60)
@@ -347,11 +378,15 @@ Test(connections, a_stop_lets_requests_finish_and_idle_connections_go)
     len = client_format(bytes, sizeof(bytes), "POST", BASE "/set", fake_root(), SET);
     client_send(busy, bytes, len);
     FAKE_WAIT(&fake, fake.held_count > 0);
+    uint64_t stopped_ms = clock_boot_ms();
     fake_supervisor_says(&fake, PROC_CONTROL_STOP);
-    fake_pass_ms(&fake, 50);
+    fake_supervisor_says(&fake, PROC_CONTROL_HEARTBEAT);
+    FAKE_WAIT(&fake, fake.heartbeat_echoed);
+    fake_pass_ms(&fake, 10);
     client_send(idle, bytes,
                 client_format(bytes, sizeof(bytes), "GET", BASE "/ping", fake_root(),
                               NULL)); /* was on its way */
+    timing_assert_below(clock_boot_ms() - stopped_ms, HTTP_STOP_IDLE_MS);
     struct answer answer;
     cr_assert(client_read(&fake, idle, &answer, true));
     answer_expect(&answer, 200, NULL);
