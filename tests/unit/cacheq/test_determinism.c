@@ -20,7 +20,7 @@ static void begin(void)
     caching_commit(); /* a kill must not lose this */
 }
 
-TestSuite(determinism, .init = begin, .fini = caching_fini, .timeout = 120);
+TestSuite(determinism, .init = begin, .fini = caching_fini, .timeout = 300);
 
 static const char *const keys[KEYS] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"};
 

@@ -328,6 +328,7 @@ static void start_as(uint32_t standing)
     fake.standing = standing;
     fake_set_lease(&fake, false);
     fake_launch(&fake);
+    FAKE_WAIT(&fake, link_is_up(fake.raft));
     fake_say_leader(&fake, false);
     fake_pass_ms(&fake, 50);
 }
@@ -353,6 +354,7 @@ Test(cluster, a_node_that_waits_to_be_let_in_says_so_and_serves_when_it_is)
 {
     start_as(BOARD_STANDING_WAITING);
     expect_no_leader("has not joined a cluster yet");
+    fake_reload(&fake, NULL); /* what follows must not time out */
     int fd = begin("POST", BASE "/set", "{\"key\":\"k\",\"value\":\"v\"}");
     fake.standing = BOARD_STANDING_MEMBER;
     fake_say_leader(&fake, true);

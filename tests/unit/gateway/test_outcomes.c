@@ -7,10 +7,12 @@
 #include "base/path.h"
 #include "fake_node.h"
 #include "fake_storage.h"
+#include "procs/gateway/cluster/inflight.h"
+#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
 #define SET "{\"key\":\"k\",\"value\":\"v\"}"
-#define SHORT "limits: {requestTimeout: 1s}\n"
+#define SHORT "limits: {requestTimeout: 2s}\n"
 
 static struct fake fake;
 
@@ -50,6 +52,17 @@ static void expect_call(const char *method, const char *target, const char *body
     finish(begin(method, target, fake_root(), body), status, error_type);
 }
 
+/* Returns a write of which raft has refused several copies. */
+static int begin_refused_set(int refusal)
+{
+    unsigned before = fake.proposals;
+    fake.mode = FAKE_REFUSE;
+    fake.refusal = refusal;
+    int fd = begin_set();
+    FAKE_WAIT(&fake, fake.proposals >= before + 3);
+    return fd;
+}
+
 /* ---- writes ---- */
 
 Test(outcomes, a_write_waits_for_a_leader_and_succeeds)
@@ -76,9 +89,9 @@ Test(outcomes, refused_by_raft_in_all_copies_nothing_was_written)
 {
     fake_start(&fake, SHORT);
     expect_call("POST", BASE "/set", SET, 200, NULL);
-    fake.mode = FAKE_REFUSE;
-    fake.refusal = E_NO_LEADER;
-    expect_call("POST", BASE "/set", SET, 503, "NO_LEADER");
+    int fd = begin_refused_set(E_NO_LEADER);
+    fake_say_leader(&fake, false); /* so that no copy is under way at the deadline */
+    finish(fd, 503, "NO_LEADER");
 }
 
 Test(outcomes, a_proposal_that_is_lost_is_of_unknown_outcome)
@@ -102,11 +115,7 @@ Test(outcomes, a_busy_raft_is_waited_for)
 {
     fake_start(&fake, NULL);
     expect_call("POST", BASE "/set", SET, 200, NULL);
-    fake.mode = FAKE_REFUSE;
-    fake.refusal = E_BUSY;
-    int fd = begin_set();
-    fake_pass_ms(&fake, 100);
-    cr_assert_gt(fake.proposals, 3);
+    int fd = begin_refused_set(E_BUSY);
     fake.mode = FAKE_APPLY;
     finish(fd, 200, NULL);
 }
@@ -115,9 +124,11 @@ Test(outcomes, a_raft_that_stays_busy_is_429_with_a_time_to_come_back)
 {
     fake_start(&fake, SHORT);
     expect_call("POST", BASE "/set", SET, 200, NULL);
-    fake.mode = FAKE_REFUSE;
-    fake.refusal = E_BUSY;
-    struct answer answer = client_call(&fake, "POST", BASE "/set", fake_root(), SET);
+    int fd = begin_refused_set(E_BUSY);
+    fake_say_leader(&fake, false); /* so that no copy is under way at the deadline */
+    struct answer answer;
+    cr_assert(client_read(&fake, fd, &answer, true));
+    close(fd);
     answer_expect(&answer, 429, "RATE_LIMITED");
     cr_assert_not_null(strstr(answer.head, "retry-after: 1\r\n"), "%s", answer.head);
     answer_fini(&answer);
@@ -182,9 +193,15 @@ Test(outcomes, a_session_that_was_forgotten_is_opened_anew_and_no_write_is_lost)
     fake.result_count = 0;
     uint64_t session = fake.session;
     unsigned links_up = fake_log_count(&fake, "event=link_up");
+    uint64_t started_ms = clock_boot_ms();
+    struct answer answer =
+        client_call(&fake, "POST", BASE "/bump", fake_root(), "{\"key\":\"n\",\"value\":1}");
+    answer_fini(&answer);
+    if (answer.status != 200) /* the outcome of a write that was recalled meanwhile is unknown */
+        timing_assert_below(clock_boot_ms() - started_ms, INFLIGHT_RECALL_MS);
+    cr_assert_eq(answer.status, 200);
     expect_call("POST", BASE "/bump", "{\"key\":\"n\",\"value\":1}", 200, NULL);
-    expect_call("POST", BASE "/bump", "{\"key\":\"n\",\"value\":1}", 200, NULL);
-    struct answer answer = client_call(&fake, "GET", BASE "/get?key=n", fake_root(), NULL);
+    answer = client_call(&fake, "GET", BASE "/get?key=n", fake_root(), NULL);
     cr_assert_str_eq(answer_text(&answer, "data"), "2");
     answer_fini(&answer);
     cr_assert_neq(fake.session, session);

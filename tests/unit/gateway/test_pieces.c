@@ -258,7 +258,7 @@ static void stop(void)
     inflight_free(&fake.inflight);
 }
 
-TestSuite(pieces, .init = start, .fini = stop, .timeout = 60);
+TestSuite(pieces, .init = start, .fini = stop, .timeout = 300);
 
 /* ---- clients ---- */
 

@@ -10,8 +10,10 @@
 #include "shm/apikeys.h"
 #include "shm/volatile.h"
 #include "tests/unit/gateway/fake_node.h"
+#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
+#define READYZ_MS 500 /* its own timeout */
 
 static struct fake fake;
 
@@ -229,7 +231,7 @@ Test(services, an_entry_is_read_until_its_deadline_in_cluster_time)
     const struct scope scope = root_scope();
     fake_start(&fake, NULL);
     put_entry(&scope, "long", "there", now_ms() + 60000);
-    put_entry(&scope, "short", "there", now_ms() + 300);
+    put_entry(&scope, "short", "there", now_ms() + 30000);
     put_entry(&scope, "over", "there", now_ms());
     struct answer answer = client_call(&fake, "GET", BASE "/cache/get?key=long", fake_root(), NULL);
     answer_expect(&answer, 200, NULL);
@@ -239,7 +241,7 @@ Test(services, an_entry_is_read_until_its_deadline_in_cluster_time)
     answer_fini(&answer);
     expect_get(BASE "/cache/get?key=over", fake_root(), 404, "NOT_FOUND");
     expect_get(BASE "/cache/get?key=short", fake_root(), 200, NULL);
-    fake_pass_ms(&fake, 310);
+    board_write_clock_offset(fake.board, board_clock_offset_ms(fake.board) + 30000);
     expect_get(BASE "/cache/get?key=short", fake_root(), 404, "NOT_FOUND");
 }
 
@@ -376,6 +378,10 @@ Test(services, before_cluster_time_is_known_nothing_with_a_deadline_is_read)
         FAKE_WAIT(&fake, clock_boot_ms() >= begin_ms + 200);
         fake_set_time(&fake, true);
         struct answer answer = finish(fd);
+        if (answer.status == 503 && strcmp(targets[i], "/readyz") == 0) {
+            answer_fini(&answer);
+            timing_assert_below(clock_boot_ms() - begin_ms, READYZ_MS);
+        }
         cr_assert_eq(answer.status, 200, "%s: %s", targets[i], answer.body);
         if (i < 2)
             cr_assert_leq(json_number_value(json_object_get(answer.json, "ttl")), 60);
@@ -397,7 +403,7 @@ static void wait_until_values_are_served(void)
 
 Test(services, who_waits_for_cluster_time_in_vain_is_told_so)
 {
-    fake_start(&fake, "limits: {requestTimeout: 100ms}\n");
+    fake_start(&fake, "limits: {requestTimeout: 2s}\n"); /* raft must answer within it */
     fake_set_time(&fake, false);
     wait_until_values_are_served();
     struct answer answer = client_call(&fake, "GET", BASE "/cache/get?key=k", fake_root(), NULL);
@@ -405,6 +411,7 @@ Test(services, who_waits_for_cluster_time_in_vain_is_told_so)
     cr_assert_not_null(strstr(answer.body, "does not know the cluster's time yet"), "%s",
                        answer.body);
     answer_fini(&answer);
+    fake_reload(&fake, "limits: {requestTimeout: 100ms}\n");
     expect_get("/readyz", NULL, 503, "NO_LEADER");
     expect_get(BASE "/lock/list", fake_root(), 503, "NO_LEADER");
     expect_batch(client_call(&fake, "POST", BASE "/batchget", fake_root(), BATCH_OF_CACHE), 503,

@@ -9,6 +9,7 @@
 #include "fake_events.h"
 #include "ipc/command.h"
 #include "ipc/entry.h"
+#include "tests/unit/lib/timing.h"
 
 #define BASE "/db/api/v1"
 #define SUBSCRIBE BASE "/events/subscribe"
@@ -358,6 +359,7 @@ Test(subscribers, without_a_worker_they_wait_and_are_503_in_the_end)
     fake_events()->is_silent = true;
     expect_refusal("GET", STREAM "?topic=t", fake_root(), 503, "NO_LEADER");
     FAKE_WAIT(&fake, fake_events()->count == 1 && !fake_events()->list[0].is_open);
+    fake_reload(&fake, NULL); /* the next one must not time out */
     fake_events()->is_silent = false;
     fake_events()->is_full = true;
     expect_refusal("GET", STREAM "?topic=t", fake_root(), 503, "TOO_MANY_SESSIONS");
@@ -373,7 +375,9 @@ Test(subscribers, a_planned_stop_says_1012_and_ends_streams)
     fake_supervisor_says(&fake, PROC_CONTROL_STOP);
     cr_assert_eq(client_read_close(&fake, socket), 1012);
     client_send_frame(socket, 0x88, "\x03\xf4", 2);
-    cr_assert(client_is_closed(&fake, socket, 1000));
+    uint64_t answered_ms = clock_boot_ms();
+    cr_assert(client_is_closed(&fake, socket, 15000));
+    timing_expect_below(clock_boot_ms() - answered_ms, 1000);
     client_read_until(&fake, source, "0\r\n\r\n", text, sizeof(text));
     FAKE_WAIT(&fake, fake_gateway_has_ended(&fake, &status));
     cr_assert(WIFEXITED(status) && WEXITSTATUS(status) == 0);
@@ -482,7 +486,7 @@ Test(subscribers, the_link_is_paid_when_an_eighth_of_its_window_is_due)
 
 Test(subscribers, pings_are_answered_both_ways)
 {
-    fake_start(&fake, "sessions: {pingInterval: 200ms}\n");
+    fake_start(&fake, "sessions: {pingInterval: 1s}\n"); /* also the time for each answer */
     int socket = subscribe("topic=t");
     client_send_frame(socket, 0x89, "are you there", 13);
     cr_assert_eq(client_read_frame(&fake, socket, text, sizeof(text)), 0xa);
@@ -494,6 +498,7 @@ Test(subscribers, pings_are_answered_both_ways)
     cr_assert_eq(client_read_frame(&fake, socket, text, sizeof(text)), 0x9);
     cr_assert_eq(client_read_frame(&fake, socket, text, sizeof(text)), -1); /* it stayed silent */
     close(socket);
+    fake_reload(&fake, "sessions: {pingInterval: 200ms}\n");
     int source = stream("topic=t");
     for (unsigned i = 0; i < 3; i++)
         client_read_until(&fake, source, ": ping\n\n\r\n", text, sizeof(text));

@@ -189,7 +189,7 @@ Test(link_peers, a_listener_that_hangs_up_at_once_does_not_end_the_dialing)
     end_open(&gateway, PROC_GATEWAY, 200);
     uint64_t end_ms = clock_boot_ms() + 1000;
     unsigned met = 0;
-    while (clock_boot_ms() < end_ms) {
+    while (clock_boot_ms() < end_ms || (met <= 1 && clock_boot_ms() < end_ms + 15000)) {
         int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
         met += fd >= 0;
         if (fd >= 0)

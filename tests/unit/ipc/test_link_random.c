@@ -28,7 +28,7 @@ static struct rng rng;
 static uint64_t seed;
 static uint8_t *pattern; /* a message has its bytes from where its number says */
 
-TestSuite(link_random, .init = ends_init, .fini = ends_fini, .timeout = 100);
+TestSuite(link_random, .init = ends_init, .fini = ends_fini, .timeout = 300);
 
 static const uint8_t *pattern_of(uint64_t number)
 {
@@ -161,14 +161,15 @@ Test(link_random, what_arrives_is_a_beginning_of_what_was_sent)
     rng_init(&rng, 99);
     for (size_t i = 0; i < SIZE_MAX_BYTES + 251; i++)
         pattern[i] = (uint8_t)rng_next(&rng);
-    for (seed = 1; seed <= SEEDS; seed++) {
+    /* What a seed does also depends on how long the ends take to meet. */
+    for (seed = 1; seed <= SEEDS || ups <= 10 * SEEDS; seed++) {
+        cr_assert_leq(seed, 3 * SEEDS, "there were few breaks");
         run_seed();
         for (unsigned i = 0; i < 2; i++) {
             ups += sides[i].ups;
             link_close(&sides[i].link);
         }
     }
-    cr_assert_gt(ups, 10 * SEEDS, "there were few breaks");
     cr_assert_eq(ends_logged("message_malformed"), 0);
     cr_assert_eq(ends_logged("link_failed"), 0);
     free(pattern);

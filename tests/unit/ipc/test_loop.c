@@ -225,8 +225,10 @@ static struct {
 static void on_writable(void *arg)
 {
     (void)arg;
-    if (++writable.calls == 3)
+    if (++writable.calls == 3) {
         loop_watch_write(loop, writable.fd, false);
+        loop_stop(loop);
+    }
 }
 
 Test(loop, a_descriptor_is_watched_for_writing_only_as_long_as_it_is_wanted)
@@ -240,6 +242,7 @@ Test(loop, a_descriptor_is_watched_for_writing_only_as_long_as_it_is_wanted)
     loop_run(loop);
     cr_assert_eq(writable.calls, 0);
     loop_watch_write(loop, pair[0], true);
+    loop_run(loop);
     stop_in_ms(&end, 20);
     loop_run(loop);
     cr_assert_eq(writable.calls, 3);
@@ -255,6 +258,7 @@ Test(loop, a_descriptor_is_watched_for_writing_only_as_long_as_it_is_wanted)
 /* ---- runners ---- */
 
 static unsigned runner_calls[3], runner_wishes;
+static struct loop_timer after_wishes;
 
 static void fire_nothing(void *arg)
 {
@@ -273,7 +277,8 @@ static void run_second(void *arg)
     cr_assert_eq(runner_calls[1] + 1, runner_calls[0], "runners run in order of registration");
     runner_calls[1]++;
     if (runner_wishes > 0) {
-        runner_wishes--;
+        if (--runner_wishes == 0)
+            stop_in_ms(&after_wishes, 50);
         loop_run_again(loop);
     }
 }
@@ -289,7 +294,6 @@ Test(loop, runners_end_every_turn_and_again_means_before_sleeping)
     runner_wishes = 100; /* more than the rounds of one turn: descriptors get a chance between */
     struct loop_timer first = {.fire = fire_nothing};
     loop_timer_set(loop, &first, clock_boot_ns());
-    loop_timer_set(loop, &timer, clock_boot_ns() + 50 * NS_PER_MS);
     loop_run(loop);
     cr_assert_eq(runner_wishes, 0);
     cr_assert_eq(runner_calls[1], 1 + 100 + 1 + 1, "each wish, the round after, and the last turn");

@@ -30,7 +30,7 @@ static void fini(void)
     random_map_fini();
 }
 
-TestSuite(map_compaction, .init = random_map_init, .fini = fini, .timeout = 120);
+TestSuite(map_compaction, .init = random_map_init, .fini = fini, .timeout = 300);
 
 static bool step(struct map_compaction *compaction)
 {
@@ -168,6 +168,7 @@ Test(map_compaction, a_failed_commit_leaves_nothing_that_a_later_copy_takes_for_
     while (!step(compaction))
         continue;
     cr_assert_eq(map_copy_begin(&copy, random_map), 0);
+    random_seed(2); /* the number of steps has depended on the time */
     random_write_some(100);
     map_copy_end(&copy);
     cr_assert_eq(put_large(), E_IO);

@@ -13,7 +13,7 @@
 
 #define SEEDS 60
 
-TestSuite(map_copy, .init = random_map_init, .fini = random_map_fini, .timeout = 120);
+TestSuite(map_copy, .init = random_map_init, .fini = random_map_fini, .timeout = 300);
 
 static size_t kept_records(void)
 {

@@ -90,6 +90,11 @@ void rig_start(void)
     RIG_WAIT_FOR(rig.is_ready);
 }
 
+static bool is_down(const struct link *link)
+{
+    return link == NULL || !link_is_up(link);
+}
+
 int rig_wait_exit(void)
 {
     int status = 0;
@@ -99,6 +104,7 @@ int rig_wait_exit(void)
     rig.pid = 0;
     loop_remove_fd(rig.loop, rig.control);
     close(rig.control);
+    RIG_WAIT_FOR(is_down(rig.raft) && is_down(rig.gateway));
     return status;
 }
 

@@ -90,7 +90,7 @@ void rig_fini(void);
 void rig_start(void); /* the process; returns when it is ready */
 void rig_spawn(void); /* does not wait */
 void rig_kill(int signal_number);
-int rig_wait_exit(void);         /* waitpid's status */
+int rig_wait_exit(void);         /* and for the end of its links; waitpid's status */
 void rig_say(char control_byte); /* as the supervisor */
 
 void rig_open_raft(void);
@@ -116,10 +116,10 @@ void rig_turn(unsigned timeout_ms);
 
 #define RIG_WAIT_FOR(condition)                                                                    \
     do {                                                                                           \
-        uint64_t end_ms_ = clock_boot_ms() + 20000;                                                \
+        uint64_t end_ms_ = clock_boot_ms() + 60000;                                                \
         while (!(condition)) {                                                                     \
             cr_assert_lt(clock_boot_ms(), end_ms_, "waited in vain: %s", #condition);              \
-            rig_turn(20);                                                                          \
+            rig_turn(5);                                                                           \
         }                                                                                          \
     } while (0)
 

@@ -19,6 +19,8 @@
 #include "tests/unit/lib/ports.h"
 
 #define FAKES_TEXT_BYTES (256 << 10)
+#define FAKES_FLAGS_FIELD 9 /* of /proc/<pid>/stat */
+#define FAKES_EXITING 0x4   /* PF_EXITING: set before a process closes its files, and for good */
 
 char fakes_folder[64];
 char fakes_config[96];
@@ -105,7 +107,7 @@ void fakes_init(void)
                                          .beat_ms = 40,
                                          .answer_ms = 30000,
                                          .start_ms = 30000,
-                                         .leave_ms = 150,
+                                         .leave_ms = 10000,
                                          .yield_ms = 10000,
                                          .stop_gateway_ms = 10000,
                                          .stop_ms = 10000,
@@ -119,8 +121,8 @@ void fakes_init(void)
     cr_assert_not_null(mkdtemp(fakes_folder));
     snprintf(fakes_config, sizeof(fakes_config), "%s/c.yaml", fakes_folder);
     setenv("INSI_FAKE_DIR", fakes_folder, 1);
-    fakes_ports[0] = port_find(false);
-    fakes_ports[1] = port_find(false);
+    fakes_ports[0] = port_find(true);
+    fakes_ports[1] = port_find(true);
     fakes_write_config(1, "", "");
     fakes_path(folder, "libexec");
     cr_assert_eq(mkdir(folder, 0700), 0);
@@ -295,7 +297,9 @@ bool fakes_is_alive(pid_t pid)
     fclose(file);
     text[len] = '\0';
     const char *after = strrchr(text, ')');
-    return after && after[2] != 'Z' && after[2] != 'X';
+    for (unsigned field = 2; after && field < FAKES_FLAGS_FIELD; field++)
+        after = strchr(after + 1, ' ');
+    return after && (strtoul(after, NULL, 10) & FAKES_EXITING) == 0;
 }
 
 bool fakes_state_has(const char *name, const char *wanted)

@@ -341,8 +341,10 @@ Test(control, connections_are_few_and_those_that_say_nothing_end)
     int extra = dial();
     cr_assert_str_eq(hear(extra), "!too many concurrent requests");
     close(extra);
+    cr_assert_eq(shutdown(fds[0], SHUT_WR), 0);
+    cr_assert_str_eq(hear(fds[0]), "");
     close(fds[0]);
-    FAKES_WAIT_FOR(ask("status")[0] == '+');
+    cr_assert_eq(ask("status")[0], '+');
     uint64_t start_ms = clock_boot_ms();
     cr_assert_str_eq(hear(fds[1]), "");
     timing_expect_below(clock_boot_ms() - start_ms, CONTROL_SILENT_MS + 1000);

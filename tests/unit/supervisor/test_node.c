@@ -55,7 +55,7 @@ static void parse(struct config *config, const char *base, const char *node, con
                        "dataDir: %s/data\nshmDir: %s/shm\ngateway: {processes: 2}\n%s"
                        "nodes:\n  node0: {raftBinding: 127.0.0.1:1, httpBinding: 127.0.0.1:%d, "
                        "nodeSecret: s%s}\n",
-                       base, base, more, port_find(false), node);
+                       base, base, more, port_find(true), node);
     cr_assert_eq(config_parse(config, slice_of(text, (size_t)len), "test", report, NULL), 0);
 }
 
@@ -87,14 +87,14 @@ Test(node, a_lock_that_is_let_go_while_it_is_waited_for_is_taken_at_once)
     parse(&config, folder, "", "");
     cr_assert_eq(node_lock(&node, &config, "node0"), 0);
     int workers = node.workers_lock_fd;
+    close(node.lock_fd); /* insid is killed, and its workers do not have this one */
+    uint64_t start_ms = clock_boot_ms();
     pid_t pid = fork(); /* a worker that lives on for a while with what it inherited */
     if (pid == 0) {
         usleep(200 * 1000);
         _exit(0);
     }
-    close(node.lock_fd); /* insid is killed */
     close(workers);
-    uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(node_lock(&node, &config, "node0"), 0);
     cr_assert_geq(clock_boot_ms() - start_ms, 150);
     timing_expect_below(clock_boot_ms() - start_ms, 5000);
@@ -289,7 +289,7 @@ static struct config_address address_of(char *host, unsigned port)
 Test(node, a_binding_is_shared_among_our_own_sockets_but_with_nobody_else)
 {
     char host[] = "127.0.0.1";
-    const struct config_address address = address_of(host, port_find(false));
+    const struct config_address address = address_of(host, port_find(true));
     int fds[3], more[1] = {0};
     cr_assert_eq(listen_open(&address, "httpBinding", fds, 3), 0);
     for (unsigned i = 0; i < 3; i++) {
@@ -309,7 +309,7 @@ Test(node, a_binding_is_shared_among_our_own_sockets_but_with_nobody_else)
 Test(node, connections_that_ended_lately_do_not_hold_a_binding)
 {
     char host[] = "127.0.0.1";
-    const struct config_address address = address_of(host, port_find(false));
+    const struct config_address address = address_of(host, port_find(true));
     struct sockaddr_in to = {.sin_family = AF_INET,
                              .sin_port = htons(address.port),
                              .sin_addr = {htonl(INADDR_LOOPBACK)}};

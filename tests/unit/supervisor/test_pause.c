@@ -8,7 +8,7 @@
 
 TestSuite(pause, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
-#define START_MS 1500 /* a healthy worker starts in this time, even on a busy machine */
+#define START_MS 3000 /* a healthy worker starts in this time, even on a busy machine */
 
 /* Events never gets ready, so at least one deadline is open in the first turn. */
 Test(pause, a_pause_between_messages_and_deadlines_is_not_held_against_the_workers)

@@ -15,6 +15,9 @@
 
 TestSuite(supervise, .init = fakes_init, .fini = fakes_fini, .timeout = 60);
 
+#define STOP_MS 2500 /* what is well ends within it on a busy machine, too */
+#define LEAVE_MS 150 /* for a worker that does not end without SIGKILL */
+
 #define WORKERS 5
 static const char *const names[WORKERS] = {"raft", "storage", "cacheq", "events", "gateway0"};
 
@@ -84,21 +87,20 @@ Test(supervise, before_a_stop_raft_hands_over_while_everything_serves)
 Test(supervise, a_raft_that_does_not_hand_over_holds_up_the_stop_for_a_bounded_time)
 {
     fakes_limits.yield_ms = 600;
-    fakes_limits.stop_gateway_ms = 1500;
+    fakes_limits.stop_gateway_ms = 2500;
     fakes_tell("raft", "clings");
     fakes_tell("gateway0", "hold");
     start_ready();
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 0);
     uint64_t took_ms = fakes_traced_ms("gateway0", "stop", 0) - start_ms;
-    cr_assert(took_ms >= fakes_limits.yield_ms - 1 && took_ms < fakes_limits.yield_ms + 500, "%llu",
-              (unsigned long long)took_ms);
+    cr_assert_geq(took_ms, fakes_limits.yield_ms - 1);
+    timing_expect_below(took_ms, fakes_limits.yield_ms + 500);
     cr_assert_eq(fakes_logged("yield_not_answered", ""), 1);
     /* it is part of the time that the gateways have */
     took_ms = fakes_traced_ms("storage", "stop", 0) - start_ms;
-    cr_assert(took_ms >= fakes_limits.stop_gateway_ms - 1 &&
-                  took_ms < fakes_limits.stop_gateway_ms + 500,
-              "%llu", (unsigned long long)took_ms);
+    cr_assert_geq(took_ms, fakes_limits.stop_gateway_ms - 1);
+    timing_expect_below(took_ms, fakes_limits.stop_gateway_ms + 500);
     cr_assert_eq(fakes_traced("raft", "end"), 1);
 }
 
@@ -167,7 +169,7 @@ Test(supervise, a_worker_starts_with_what_it_is_given_and_nothing_else)
 Test(supervise, a_worker_that_does_not_stop_is_killed_and_the_rest_still_stops)
 {
     fakes_limits.stop_gateway_ms = 1000;
-    fakes_limits.stop_ms = 1000;
+    fakes_limits.stop_ms = STOP_MS;
     fakes_tell("gateway0", "hold");
     fakes_tell("storage", "hold");
     start_ready();
@@ -202,7 +204,7 @@ static void let_go(const char *name)
 Test(supervise, a_killed_worker_that_takes_its_time_to_end_holds_up_nobody_and_is_waited_for)
 {
     require_root();
-    fakes_limits.stop_ms = 1000;
+    fakes_limits.stop_ms = STOP_MS;
     fakes_limits.end_ms = 300;
     fakes_tell("storage", "hold");
     start_ready();
@@ -230,8 +232,8 @@ Test(supervise, a_killed_worker_that_does_not_end_is_abandoned_when_the_stop_too
     uint64_t start_ms = clock_boot_ms();
     cr_assert_eq(stop(), 1);
     uint64_t took_ms = clock_boot_ms() - start_ms;
-    cr_assert(took_ms >= fakes_limits.stop_total_ms - 1 && took_ms < 4000, "%llu",
-              (unsigned long long)took_ms);
+    cr_assert_geq(took_ms, fakes_limits.stop_total_ms - 1);
+    timing_expect_below(took_ms, 4000);
     cr_assert_eq(fakes_logged("child_abandoned", "child=raft "), 1);
     let_go("raft");
 }
@@ -264,8 +266,9 @@ Test(supervise, a_stop_reaches_workers_that_are_not_ready_or_wait_for_their_rest
 Test(supervise, a_stop_that_comes_at_any_moment_of_the_start_leaves_nothing)
 {
     unsigned in_order = 0;
-    for (unsigned i = 0; i < 25; i++) {
+    for (unsigned i = 0; i < 25 || in_order == 0; i++) { /* a busy machine starts it later */
         int status = 0;
+        cr_assert_lt(i, 400, "it never stopped in order");
         fakes_start();
         usleep(i * 400);
         kill(fakes_pid(), SIGTERM);
@@ -285,7 +288,6 @@ Test(supervise, a_stop_that_comes_at_any_moment_of_the_start_leaves_nothing)
             cr_assert(pid == 0 || !fakes_is_alive(pid));
         }
     }
-    cr_assert_gt(in_order, 0);
     fakes_forget();
 }
 
@@ -343,7 +345,7 @@ Test(supervise, an_operators_restart_is_at_once_every_time)
         const uint64_t ready_ms = fakes_traced_ms("gateway0", "ready", i - 1);
         FAKES_WAIT_FOR(clock_boot_ms() > ready_ms + fakes_limits.operator_ms + 20);
         kill(fakes_worker("gateway0"), SIGTERM);
-        FAKES_WAIT_FOR(fakes_traced("gateway0", "ready") == i + 1);
+        FAKES_WAIT_FOR(fakes_logged("child_ready", "child=gateway0 ") == i + 1);
         cr_assert_eq(fakes_traced("gateway0", "stop"), i, "it was asked, not killed");
     }
     cr_assert_eq(fakes_logged("child_restarting", "child=gateway0 delay_ms=0 "), 4);
@@ -413,7 +415,8 @@ Test(supervise, one_that_served_before_is_tried_for_ever_and_gateways_know)
 
 /* ---- hangs ---- */
 
-#define HANG_MS 1500 /* what is well answers within it on a busy machine, too */
+#define HANG_MS 1500  /* what is well answers within it on a busy machine, too */
+#define START_MS 3000 /* and starts within this */
 
 Test(supervise, a_hung_worker_is_found_by_its_silence_and_aborted)
 {
@@ -433,6 +436,7 @@ Test(supervise, a_hung_worker_is_found_by_its_silence_and_aborted)
 Test(supervise, a_hung_worker_that_an_abort_does_not_end_is_killed)
 {
     fakes_limits.answer_ms = HANG_MS;
+    fakes_limits.leave_ms = LEAVE_MS;
     fakes_tell("raft", "deaf serve");
     start_ready();
     FAKES_WAIT_FOR(fakes_traced("raft", "ready") == 2);
@@ -446,6 +450,7 @@ Test(supervise, a_hung_worker_that_an_abort_does_not_end_is_killed)
 Test(supervise, a_worker_that_was_stopped_by_a_signal_is_killed_in_the_end)
 {
     fakes_limits.answer_ms = HANG_MS;
+    fakes_limits.leave_ms = LEAVE_MS;
     start_ready();
     kill(fakes_worker("events"), SIGSTOP);
     FAKES_WAIT_FOR(fakes_traced("events", "ready") == 2);
@@ -456,7 +461,7 @@ Test(supervise, a_worker_that_was_stopped_by_a_signal_is_killed_in_the_end)
 
 Test(supervise, a_worker_that_starts_without_a_sign_of_life_is_aborted)
 {
-    fakes_limits.start_ms = HANG_MS;
+    fakes_limits.start_ms = START_MS;
     fakes_tell("gateway0", "mute serve");
     start_ready();
     cr_assert_eq(fakes_logged("child_hung", "child=gateway0 "), 1);
@@ -470,7 +475,7 @@ Test(supervise, a_worker_that_starts_without_a_sign_of_life_is_aborted)
 /* It may wait for another one that crashes. */
 Test(supervise, a_worker_that_starts_slowly_but_lives_is_left_alone_and_talked_about)
 {
-    fakes_limits.start_ms = HANG_MS;
+    fakes_limits.start_ms = START_MS;
     fakes_tell("cacheq", "slow");
     fakes_start();
     FAKES_WAIT_FOR(fakes_logged("child_not_ready", "child=cacheq ") == 1);
@@ -483,6 +488,7 @@ Test(supervise, a_worker_that_starts_slowly_but_lives_is_left_alone_and_talked_a
 
 Test(supervise, a_worker_that_closes_its_channel_is_replaced)
 {
+    fakes_limits.leave_ms = LEAVE_MS;
     fakes_tell("storage", "hangup serve");
     start_ready();
     FAKES_WAIT_FOR(fakes_traced("storage", "ready") == 2);

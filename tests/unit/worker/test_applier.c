@@ -347,7 +347,7 @@ Test(applier, killed_anywhere_it_goes_on_from_its_last_commit_as_if_nothing_had_
         pid_t pid = fork();
         if (pid == 0)
             play_until_killed(round);
-        usleep(300 + round % 10 * 150);
+        usleep(300 + round % 10 * 150 + round * 10); /* a busy machine gets further with time */
         kill(pid, SIGKILL);
         cr_assert_eq(waitpid(pid, &status, 0), pid);
         is_done = WIFEXITED(status);
