@@ -14,22 +14,6 @@ from harness.wait import until
 RATES = {"values": {"limit": 2, "burst": 5}}
 
 
-def set_request_timeout(cluster, timeout):
-    """Of a running node. A short one from the start would also hit the writes that must succeed."""
-    node = cluster.nodes[0]
-    position = node.log.size()
-    cluster.rewrite(limits={"requestTimeout": timeout})
-    node.process.send_signal(signal.SIGHUP)
-    node.log.wait_for("config_reloaded", position, process="gateway0")
-
-
-def wait_for_links(node):
-    """A node is ready before cacheq and events have started. When the gateway reaches one of them,
-    it opens a session, with a log entry."""
-    for worker in ("cacheq", "events"):
-        node.log.wait_for("link_up", process="gateway0", peer=worker)
-
-
 def test_requests_beyond_the_rate_are_429_and_say_when_to_come_back(make_cluster):
     cluster = make_cluster(rateLimiters=RATES).start()
     client = cluster.tenant("eager")
@@ -102,11 +86,11 @@ def test_many_small_appends_to_a_large_value_stop_nobody(make_cluster):
 @pytest.mark.parametrize("worker", ["storage", "raft"])
 def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node, worker):
     """And happens once or not at all, when the worker goes on."""
-    wait_for_links(node)
+    node.wait_links()
     client = cluster.tenant("tenant")
     assert expect(client.bump("n", 1), 200).json["value"] == "1"
     cluster.wait_equal()  # or looking up the token could wait for storage
-    set_request_timeout(cluster, "500ms")
+    cluster.set_request_timeout("500ms")
     process = node.worker(worker)
     process.signal(signal.SIGSTOP)
     started = time.monotonic()
@@ -116,7 +100,7 @@ def test_a_write_that_gets_no_answer_in_time_is_of_unknown_outcome(cluster, node
         timing.expect_below(time.monotonic() - started, 3)
     finally:
         process.signal(signal.SIGCONT)
-    set_request_timeout(cluster, "30s")
+    cluster.set_request_timeout("30s")
     now = until(lambda: bumped(client), "writes go on")
     assert now in ("2", "3"), now
     client.close()
@@ -129,7 +113,7 @@ def bumped(client):
 
 def test_reads_need_no_worker(cluster, node):
     """They come from the map: what is stopped behind it does not matter to what was written."""
-    wait_for_links(node)
+    node.wait_links()
     client = cluster.tenant("tenant")
     expect(client.set("k", "v"), 200)
     cluster.wait_equal()  # reads would wait for storage to pass an entry of the node's start

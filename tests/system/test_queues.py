@@ -12,7 +12,6 @@ from harness import timing
 from harness.client import Client, expect
 from harness.maps import wait_for_pops
 from harness.wait import until
-from test_limits import set_request_timeout
 
 
 @pytest.fixture
@@ -235,12 +234,12 @@ def test_a_wait_outlasts_the_request_timeout(cluster, node):
     token = cluster.create_key("patient")
     client = node.client(token)
     expect(client.queue_new("q"), 200)
-    set_request_timeout(cluster, "2s")  # each renewal of the wait must be applied in this time
+    cluster.set_request_timeout("2s")  # each renewal of the wait must be applied in this time
     popper = Popper(node.client(token), 20)
     wait_for_pops(cluster, 1)
     time.sleep(3)  # the pause is part of the scenario
     assert popper.answer is None
-    set_request_timeout(cluster, "30s")
+    cluster.set_request_timeout("30s")
     expect(client.push("q", "item"), 200)
     assert expect(popper.join(), 200).json["value"] == "item"
     client.close()

@@ -12,7 +12,6 @@ from harness.binaries import WORKERS
 from harness.client import Dropped, expect
 from harness.wait import until
 from harness.writers import Writers
-from test_limits import wait_for_links
 
 SIGNALS = [signal.SIGTERM, signal.SIGKILL]
 BEHIND = [name for name in WORKERS if name != "gateway"]  # a client has no connection to them
@@ -27,7 +26,7 @@ def signal_name(value):
 def cluster(make_cluster):
     """All its workers have started, and requests outlast a restart on a slow disk."""
     cluster = make_cluster(limits={"requestTimeout": "20s"}).start()
-    wait_for_links(cluster.nodes[0])
+    cluster.nodes[0].wait_links()
     return cluster
 
 
@@ -247,7 +246,7 @@ def test_a_hung_worker_is_found_and_restarted(make_cluster, worker):
     """SIGSTOP: the process lives, but answers no heartbeat."""
     cluster = make_cluster(limits={"requestTimeout": "30s"}).start()
     node = cluster.nodes[0]
-    wait_for_links(node)  # a worker that is still starting may be silent for a minute
+    node.wait_links()  # a worker that is still starting may be silent for a minute
     client = cluster.tenant("tenant")
     with Writers(node.http_port, client.token, timeout=60, patience=60) as writers:
         process, position = node.signal_worker(worker, signal.SIGSTOP)

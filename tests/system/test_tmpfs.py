@@ -10,7 +10,6 @@ from harness.client import expect
 from harness.disk import Unavailable, small_tmpfs
 from harness.publisher import publish_all
 from harness.wait import until
-from test_limits import set_request_timeout
 
 TMPFS_MIB = 64  # what containers have
 
@@ -226,7 +225,7 @@ def test_a_tmpfs_that_others_fill_is_told_and_waited_for(on_tmpfs):
     cluster.allow("event=apply_held")
     node, client = cluster.nodes[0], cluster.tenant("tenant")
     expect(client.cache_set("k", "v", 3000), 200)
-    set_request_timeout(cluster, "5s")
+    cluster.set_request_timeout("5s")
     disks[0].fill(0)
     # the first one is under way when the worker finds out
     until(lambda: client.cache_set("k2", "v" * 1000).status == 507, "there is no room")

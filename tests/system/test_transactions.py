@@ -12,7 +12,6 @@ from harness.maps import wait_for_pops
 from harness.subscriber import Subscriber
 from harness.wait import until
 from harness.watcher import WatchSocket
-from test_limits import set_request_timeout, wait_for_links
 
 REPLAYED = "Idempotency-Replayed"
 MIB = 1 << 20
@@ -255,12 +254,12 @@ def test_nobody_reads_half_of_a_transaction(make_cluster, tmp_path, early, late)
     cluster = make_cluster()
     node = cluster.nodes[0]
     node.start(environment={"INSI_TEST_FAIL": f"shared_applied_{late}:hold:{tmp_path}/held"})
-    wait_for_links(node)
+    node.wait_links()
     client, root = cluster.tenant("reader"), node.root()
     shown, hidden = ("/cache/get", "/get") if late == "storage" else ("/get", "/cache/get")
     expect(client.cache_delete("a"), 200)  # both workers know the gateway's session now
     cluster.wait_equal()
-    set_request_timeout(cluster, "500ms")
+    cluster.set_request_timeout("500ms")
     # The other one sends its verdict before it is held.
     _, position = node.signal_worker(early, signal.SIGSTOP)
     expect(run(client, SET, CACHE), 503, "OUTCOME_UNKNOWN")

@@ -15,7 +15,6 @@ from harness.raw import Raw, request
 from harness.subscriber import Refused, Stream, Subscriber, subscription
 from harness.wait import until
 from harness.watcher import WatchSocket, WatchStream, replay
-from test_limits import set_request_timeout
 
 KINDS = pytest.mark.parametrize("kind", [WatchSocket, WatchStream])
 
@@ -258,7 +257,7 @@ def test_without_a_majority_it_says_which_nodes_are_missing(make_cluster, consis
     cluster = make_cluster(3).start()
     cluster.wait_voters()
     client = cluster.nodes[0].client(cluster.create_key("majority"))
-    set_request_timeout(cluster, "1s")
+    cluster.set_request_timeout("1s")
     for node in cluster.nodes[1:]:
         node.stop()
 

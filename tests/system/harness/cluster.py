@@ -1,6 +1,7 @@
 """A configuration file with N nodes, each run by an insid of its own; N is 1 for most tests."""
 
 import os
+import signal
 
 from .client import Dropped
 from .network import Network, address
@@ -66,6 +67,15 @@ class Cluster:
         """Changes the configuration file (a running node reads it on SIGHUP)."""
         self.settings.values.update(options)
         self.settings.write(self.config_path)
+
+    def set_request_timeout(self, timeout):
+        """Of the first node, while it runs. A short one from the start would also hit the writes
+        that must succeed."""
+        node = self.nodes[0]
+        position = node.log.size()
+        self.rewrite(limits={"requestTimeout": timeout})
+        node.process.send_signal(signal.SIGHUP)
+        node.log.wait_for("config_reloaded", position, process="gateway0")
 
     def _node(self, node_id):
         return Node(node_id, self.config_path, self.settings, self.scratch.path)

@@ -79,6 +79,12 @@ class Node:
         except Timeout as error:
             raise Timeout(f"{error}\n{self.log.text()[-3000:]}") from None
 
+    def wait_links(self):
+        """A node is ready before cacheq and events have started. When the gateway reaches one of
+        them, it opens a session, with a log entry."""
+        for worker in ("cacheq", "events"):
+            self.log.wait_for("link_up", process="gateway0", peer=worker)
+
     def wait_exit(self, timeout=STOP_SECONDS + 5):
         """The exit status; the node must end by itself."""
         try:
