@@ -285,7 +285,7 @@ def test_what_is_dropped_while_one_does_not_read_is_a_gap_for_it_and_nobody_else
     with Subscriber(node, token, "t") as good:
         slow = RawSocket(node, token, "t", receive_buffer=KERNEL)
         indexes = []
-        # Not faster than who reads can, and well within the half minute that the goodbye waits.
+        # Not faster than who reads can, and within the 30 s that `slow` has to read its close frame.
         while len(indexes) < 200:
             indexes += sorted(publish_all(node, token, "t", [EVENT] * 10))
             good.wait_index(indexes[-1])

@@ -87,7 +87,7 @@ def test_rates_add_up_the_requests_of_all_gateways(make_cluster):
     node = make_cluster(gateway={"processes": 2}).start().nodes[0]
     token = node.root().token
     wanted = {"op_vs": 2, "op_cache": 0.6, "op_events": 0.4, "op_subscribers": 0.2, "op_blobs": 0}
-    for _ in range(2):  # first, because they may be slow, and all must end within four seconds
+    for _ in range(2):  # writes first: they may be slow, and rates count only recent requests
         expect(send(node, token, "POST", "/events", {"topic": "t", "data": 1}), 200)
     for path in ["/get"] * 10 + ["/cache/get"] * 3:
         expect(send(node, token, "GET", path, key="k"), 404)

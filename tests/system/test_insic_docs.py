@@ -48,7 +48,8 @@ def masked(text, key):
 @pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
-    # Node0 must lead until the transfer. But a removed node hears of that only after six timeouts.
+    # A long election timeout keeps node0 the leader until the transfer. It is only 2 s, because a
+    # removed node needs six of them to notice.
     cluster = make_cluster(3, raft={"electionTimeout": "2s"}).start()
     cluster.allow("event=node_removed", "event=rebuild_ordered")
     cluster.wait_voters()

@@ -6,7 +6,8 @@ import time
 
 import pytest
 
-from harness.settings import PATIENT
+from harness import timing
+from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
 from harness.wait import until
 from harness.workload import Workload
 
@@ -22,6 +23,7 @@ def three(make_three):
 # ---- killed
 
 
+@pytest.mark.timing
 def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record_property):
     with Workload(three) as work:
         for _ in range(4):
@@ -33,10 +35,12 @@ def test_the_leaders_raft_killed_again_and_again_is_latency_to_all(three, record
                 f"{work.slowest(begun) * 1000:.0f} ms",
             )
     work.check_no_errors()
+    timing.expect_below(work.slowest(), DEFAULT_REQUEST_SECONDS, "the failover")
     work.check()
 
 
 @pytest.mark.quick
+@pytest.mark.timing
 def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
     three, record_property
 ):
@@ -50,6 +54,7 @@ def test_a_leader_killed_with_all_it_has_is_latency_to_the_clients_of_others(
             record_property(
                 "measured slowest request, leader's node killed", f"{slowest * 1000:.0f} ms"
             )
+            timing.expect_below(slowest, DEFAULT_REQUEST_SECONDS, "the failover")
             leader.start()
             work.wait_progress()
             work.check_no_errors(survivors, begun)

@@ -8,13 +8,12 @@ import pytest
 
 from harness import timing
 from harness.client import Dropped, expect
-from harness.settings import PATIENT
+from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
 from harness.subscriber import Stream
 from harness.wait import until
 from harness.writers import Writers
 
 MB = 1_000_000
-REQUEST = 5.0  # limits.requestTimeout, the default
 LIMITS = {"maxBody": "64MiB", "maxValue": "64MiB"}
 ROOM = {"cache": {"maxBytes": "512MiB"}, "events": {"retention": "128MiB"}}
 
@@ -72,7 +71,7 @@ def test_large_values_of_all_kinds_beside_small_writes(make_three):
             stream.wait(1, timeout=60)
             assert stream.data == [a]
     writers.check_no_errors()
-    timing.expect_below(writers.slowest(), REQUEST, "the slowest small write")
+    timing.expect_below(writers.slowest(), DEFAULT_REQUEST_SECONDS, "the slowest small write")
     check_quiet(cluster, before)
     client.close()
     cluster.wait_equal()
@@ -104,7 +103,7 @@ def test_large_writes_on_a_slow_network(make_three):
     with Writers(cluster.nodes, cluster.create_key("small"), count=3) as writers:
         begun = time.monotonic()
         expect(client.set("k", text(60 * MB, "a")), 200)
-        assert time.monotonic() - begun > REQUEST, "the network was not slow"
+        assert time.monotonic() - begun > DEFAULT_REQUEST_SECONDS, "the network was not slow"
     writers.check_no_errors()
     check_quiet(cluster, before)
     cluster.proxies.clear()

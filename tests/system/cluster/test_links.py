@@ -53,7 +53,7 @@ def test_a_slow_link_costs_the_others_nothing(make_three):
         links = [link for link in proxied.proxies.links() if proxied.number(slow) in link]
         begun, term = time.monotonic(), proxied.term(leader)
         proxied.proxies.set(links, rate=2000)
-        time.sleep(2.5 * LONG_ELECTION)  # the slow one would stand after 1.5 of them
+        time.sleep(2.5 * LONG_ELECTION)  # so that the slow one would stand for election
         proxied.proxies.clear()
         work.check_no_errors([leader, quick], begun)
         assert proxied.term(leader) == term, "they had an election"

@@ -7,12 +7,11 @@ import pytest
 
 from harness import seeds, timing
 from harness.client import expect
-from harness.settings import PATIENT
+from harness.settings import DEFAULT_REQUEST_SECONDS, PATIENT
 from harness.workload import Workload
 
 ELECTION = 1.0  # raft.electionTimeout, the default
 LONG_ELECTION = 2  # the same, where a busy machine must not cause an election
-REQUEST = 5.0  # limits.requestTimeout, the default
 
 
 def others(cluster, node):
@@ -22,6 +21,7 @@ def others(cluster, node):
 # ---- cut off
 
 
+@pytest.mark.timing
 def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(make_three):
     networked = make_three(network=True, limits=PATIENT)
     with Workload(networked) as work:
@@ -35,6 +35,7 @@ def test_a_leader_that_is_cut_off_is_latency_to_the_clients_of_others(make_three
             networked.network.heal()
             work.wait_progress()
             work.check_no_errors(rest, begun)
+            timing.expect_below(work.slowest(begun, rest), DEFAULT_REQUEST_SECONDS, "the failover")
     work.check()
 
 
@@ -54,7 +55,7 @@ def test_a_node_that_is_cut_off_refuses_within_the_request_timeout(networked):
         answer = call()
         assert answer.status == 503, answer
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        timing.expect_below(time.monotonic() - begun, REQUEST + 1)
+        timing.expect_below(time.monotonic() - begun, DEFAULT_REQUEST_SECONDS + 1)
     assert expect(client.get("k", consistency="stale"), 200).data == "before"
     expect(client.call("GET", "/readyz"), 503)
     assert expect(elsewhere.get("k"), 200).data == "after"
@@ -91,7 +92,7 @@ def test_nodes_that_are_all_alone_take_no_writes_and_go_on_together(networked):
         one, begun = node.client(client.token), time.monotonic()
         answer = one.set("k", node.id)
         assert answer.error_type in ("NO_LEADER", "OUTCOME_UNKNOWN"), answer
-        timing.expect_below(time.monotonic() - begun, REQUEST + 1)
+        timing.expect_below(time.monotonic() - begun, DEFAULT_REQUEST_SECONDS + 1)
         assert expect(one.get("k", consistency="stale"), 200).data == "v"
         one.close()
     networked.network.heal()

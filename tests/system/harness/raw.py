@@ -74,7 +74,8 @@ class Raw:
         received."""
         deadline = time.monotonic() + timeout
         while True:
-            self.socket.settimeout(max(deadline - time.monotonic(), 0.001))
+            left = deadline - time.monotonic()
+            self.socket.settimeout(max(left, 0.001))  # looks once, even if this process was late
             try:
                 chunk = self.socket.recv(65536)
             except ConnectionError:
@@ -84,6 +85,8 @@ class Raw:
             if not chunk:
                 return True
             self.received += chunk
+            if left <= 0:
+                return False
 
 
 def request(method, path, token=None, body=None, headers=(), base=BASE):

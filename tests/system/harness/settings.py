@@ -8,6 +8,8 @@ import yaml
 
 RAFT_PORT, HTTP_PORT = 7000, 8000  # in a network of their own
 
+DEFAULT_REQUEST_SECONDS = 5.0  # limits.requestTimeout
+
 # `limits` for tests in which no request may fail. On a busy machine, an election with split votes
 # can outlast the default. The clients of workload.py wait longer still.
 PATIENT = {"requestTimeout": "12s"}

@@ -17,7 +17,7 @@ void cluster_start(const char *extra);
 void cluster_start_with_found(const char *extra);
 /* node0 is a follower of the friend, and has a config with both of them. */
 void cluster_follow_with(const char *extra);
-void cluster_follow(void); /* it bears any silence of its leader */
+void cluster_follow(void); /* with RIG_PATIENT, so it never stands for election */
 
 /* Waits while the friend goes on to lead. */
 #define LEAD_WAIT(condition)                                                                       \

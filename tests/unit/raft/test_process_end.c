@@ -30,9 +30,12 @@ Test(ending, what_was_applied_survives_kill_9_in_mid_stream)
     struct rig_worker *storage = rig_worker_of(PROC_STORAGE);
     rig_start_all();
     for (unsigned round = 0; round < 12; round++) {
+        uint64_t sequence = 0;
+        for (unsigned i = 0; i < 100; i++) /* each round adds entries, however slow the disk is */
+            sequence = rig_propose(PROC_STORAGE, 40);
+        RIG_WAIT(rig_has(PROC_STORAGE, sequence));
         uint64_t end_ms = clock_boot_ms() + 20 + (uint64_t)nrand48(seed) % 60;
-        size_t least = storage->count + 100; /* however slow the disk is */
-        while (clock_boot_ms() < end_ms || storage->count < least) {
+        while (clock_boot_ms() < end_ms) {
             for (unsigned i = 0; i < 50; i++)
                 rig_propose(i % 5 == 0 ? PROC_CACHEQ : PROC_STORAGE,
                             40 + (size_t)nrand48(seed) % 400);
@@ -227,10 +230,10 @@ static uint64_t ending_wakeups(void)
     return sum;
 }
 
-static uint64_t ending_wakeups_in_a_second(void)
+static uint64_t ending_wakeups_in(unsigned seconds)
 {
     uint64_t before = ending_wakeups();
-    sleep(1);
+    sleep(seconds);
     return ending_wakeups() - before;
 }
 
@@ -255,7 +258,7 @@ Test(ending, an_idle_process_does_not_wake_up_and_gives_memory_back)
     RIG_WAIT(rig_has(PROC_STORAGE, rig.sequence));
     RIG_WAIT(ending_private_kib() <= 7000);
     /* It is idle when its last timer has fired and the log's next segment is ready. */
-    RIG_WAIT(ending_wakeups_in_a_second() <= 2);
+    RIG_WAIT(ending_wakeups_in(2) <= 4);
 }
 
 #endif
