@@ -163,7 +163,7 @@ Test(link_random, what_arrives_is_a_beginning_of_what_was_sent)
         pattern[i] = (uint8_t)rng_next(&rng);
     /* What a seed does also depends on how long the ends take to meet. */
     for (seed = 1; seed <= SEEDS || ups <= 10 * SEEDS; seed++) {
-        cr_assert_leq(seed, 3 * SEEDS, "there were few breaks");
+        cr_assert(seed <= 3ull * SEEDS, "there were few breaks");
         run_seed();
         for (unsigned i = 0; i < 2; i++) {
             ups += sides[i].ups;
