@@ -33,6 +33,7 @@ struct board_slot {
     board_word lack;
     board_word data_bytes;
     board_word copying_index, copying_bytes;
+    board_word is_withdrawn;
     _Alignas(BOARD_LINE_BYTES) board_word shared_index[PROC_WORKER_COUNT]; /* by sibling */
     board_word is_rebuilt; /* the map was begun from nothing since the node started */
     board_word lost_index; /* shown_index when that happened last */
@@ -323,6 +324,17 @@ void board_raise_applied(struct board *board, enum proc worker, uint64_t index)
         board_write_applied(board, worker, index);
 }
 
+void board_withdraw_map(struct board *board, enum proc worker)
+{
+    board_write_applied(board, worker, 0);
+    atomic_store(&board_slot(board, worker)->is_withdrawn, 1);
+}
+
+bool board_map_is_withdrawn(const struct board *board, enum proc worker)
+{
+    return atomic_load(&board_slot(board, worker)->is_withdrawn) != 0;
+}
+
 void board_lose_map(struct board *board, enum proc worker)
 {
     struct board_slot *slot = board_slot(board, worker);
@@ -330,7 +342,7 @@ void board_lose_map(struct board *board, enum proc worker)
     CHECK(board->writable);
     board_put(&slot->lost_index, board_get(&slot->shown_index));
     atomic_store_explicit(&slot->is_rebuilt, 1, memory_order_release);
-    board_write_applied(board, worker, 0);
+    board_withdraw_map(board, worker);
 }
 
 void board_count_repair(struct board *board, enum proc worker)
@@ -357,8 +369,11 @@ uint64_t board_read_map_token(const struct board *board, enum proc worker)
 
 void board_raise_generation(struct board *board, enum proc worker)
 {
+    struct board_slot *slot = board_slot(board, worker);
+
     CHECK(board->writable);
-    atomic_fetch_add_explicit(&board_slot(board, worker)->generation, 1, memory_order_release);
+    atomic_fetch_add_explicit(&slot->generation, 1, memory_order_release);
+    atomic_store(&slot->is_withdrawn, 0);
 }
 
 void board_raise_shared(struct board *board, enum proc worker, enum proc sibling, uint64_t index)

@@ -135,7 +135,10 @@ void board_write_cluster_limit(struct board *board, uint64_t limit_bytes);
 void board_write_applied(struct board *board, enum proc worker, uint64_t index);
 /* The same, unless it has a higher index. */
 void board_raise_applied(struct board *board, enum proc worker, uint64_t index);
-/* The worker is about to remove its map, or to begin an empty one. Resets the applied index. */
+/* The worker is about to replace its map's files. Resets the applied index. Until the generation
+ * is raised, nobody may open the map, because data and lock file may be of different maps. */
+void board_withdraw_map(struct board *board, enum proc worker);
+/* The same, before the worker removes its map or begins an empty one. */
 void board_lose_map(struct board *board, enum proc worker);
 /* The worker rebuilds its map because readers found damage: see board_may_repair. */
 void board_count_repair(struct board *board, enum proc worker);
@@ -179,6 +182,9 @@ uint64_t board_caught_up(const struct board *board);
 uint64_t board_read_shared(const struct board *board, enum proc worker);
 uint64_t board_log_start(const struct board *board); /* 0: unknown yet */
 uint64_t board_read_generation(const struct board *board, enum proc worker);
+/* See board_withdraw_map. A map that was just opened is whole if this is false, and after that the
+ * generation is still the one from before the opening. */
+bool board_map_is_withdrawn(const struct board *board, enum proc worker);
 /* Returns the cluster time, in which deadlines are measured. Do not call this before raft has set
  * it. Within a process it never runs backwards: it stands still when the offset is reduced. */
 uint64_t board_cluster_time_ms(const struct board *board);

@@ -229,7 +229,8 @@ static void worker_open_state(struct worker *worker)
     worker_check_tmpfs(worker);
     FAILPOINT("map_made");
     worker_open_applier(worker);
-    if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0)
+    if (map_is_fresh(worker->map) || board_read_generation(worker->board, kind->proc) == 0 ||
+        board_map_is_withdrawn(worker->board, kind->proc))
         board_raise_generation(worker->board, kind->proc);
     if (map_is_fresh(worker->map) &&
         store_accept(worker->folder, board_read_map_token(worker->board, kind->proc)) != 0)

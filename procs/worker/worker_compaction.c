@@ -186,7 +186,7 @@ static void compaction_change_over(struct worker *worker)
     struct worker_compaction *compaction = &worker->compaction;
     const enum proc proc = worker->kind->proc;
 
-    board_write_applied(worker->board, proc, 0);
+    board_withdraw_map(worker->board, proc);
     if (store_place_compact(compaction->to, worker->folder) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("compact_placed");

@@ -247,7 +247,7 @@ static void worker_replace_map(struct worker *worker, struct map *staged)
     applier_close(&worker->applier);
     map_close(&worker->map);
     worker->map = staged;
-    board_write_applied(worker->board, proc, 0);
+    board_withdraw_map(worker->board, proc);
     board_write_data(worker->board, proc, 0); /* not known until the next look */
     if (store_place(staged, worker->folder) != 0)
         process_exit(&worker->process, 1);

@@ -72,11 +72,16 @@ static bool reads_open_map(struct reads *reads)
     reads->is_damaged = false;
     map_close(&reads->map);
     reads->generation = generation;
-    if (generation == 0)
+    if (generation == 0 || board_map_is_withdrawn(reads->board, reads->worker))
         return false;
     map_crashes_set_reading(reads->folder);
     int error = map_open_reader(&reads->map, reads->folder, reads->kind);
     map_crashes_set_reading(NULL);
+    if (board_map_is_withdrawn(reads->board, reads->worker) ||
+        board_read_generation(reads->board, reads->worker) != generation) {
+        map_close(&reads->map); /* its files were being replaced meanwhile */
+        return false;
+    }
     if (error != 0 && error != E_NOT_FOUND && error != reads->open_error)
         LOG_ERROR("map_open_failed", LOG_STR("folder", reads->folder),
                   LOG_STR("error", error_name(error)));

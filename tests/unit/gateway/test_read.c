@@ -286,6 +286,32 @@ Test(read, a_map_that_was_replaced_is_closed_without_another_read)
     cr_assert_eq(reading_try_read(READ_STALE, 0, &look), 0);
 }
 
+/* A new lock file with the old data would name a transaction that these data do not have. */
+Test(read, no_map_is_opened_between_the_moves_of_its_files)
+{
+    char staging[128], from[160], to[160];
+    struct look look = {0};
+    struct map *staged;
+    reading_make_map();
+    for (uint64_t index = 1; index <= 4; index++)
+        reading_apply(index);
+    snprintf(staging, sizeof(staging), "%s/staging", reading.dir);
+    cr_assert_eq(map_open_writer(&staged, staging, MAP_VALUES), 0);
+    map_close(&reading.writer);
+    reading.writer = staged;
+    board_withdraw_map(reading.board, PROC_STORAGE);
+    snprintf(from, sizeof(from), "%s/values.mdb-lock", staging);
+    snprintf(to, sizeof(to), "%s/values.mdb-lock", reading.folder);
+    cr_assert_eq(rename(from, to), 0);
+    cr_assert_eq(reading_try_read(READ_AT_INDEX, 0, &look), E_BUSY);
+    cr_assert_eq(count_mappings(), 0);
+    cr_assert_eq(map_finish_move(staging, reading.folder, MAP_VALUES), 0);
+    board_raise_generation(reading.board, PROC_STORAGE);
+    reading_apply(9);
+    cr_assert_eq(reading_try_read(READ_AT_INDEX, 9, &look), 0);
+    cr_assert_eq(look.index, 9);
+}
+
 /* ---- maps that are rebuilt ---- */
 
 static void lose_map(void)

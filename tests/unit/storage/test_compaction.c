@@ -98,9 +98,12 @@ static void kill_at(const char *failpoint, bool is_compact)
     cr_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
     uint64_t told_index = rig.applied_index;
     uint64_t generation = board_read_generation(rig.board, PROC_STORAGE);
+    bool was_withdrawn = board_map_is_withdrawn(rig.board, PROC_STORAGE);
     rig_start();
     RIG_WAIT_FOR(rig.resumes == 2);
     cr_assert_geq(rig.resume.applied_index, told_index, "the map was thrown away");
+    cr_assert_eq(was_withdrawn, is_compact && generation == 1, "until readers are told");
+    cr_assert_not(board_map_is_withdrawn(rig.board, PROC_STORAGE));
     cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE) > generation, is_compact);
     cr_assert_eq(map_file_bytes() < LARGE_COUNT * LARGE_BYTES, is_compact);
     bump_some(10);
