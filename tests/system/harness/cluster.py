@@ -166,12 +166,10 @@ class Cluster:
             answers = last[0] = [self.status(node) for node in asked]
             if None in answers:
                 return None
-            applied = {
-                worker["applied_index"]
-                for answer in answers
-                for worker in answer["node"]["workers"].values()
-            }
-            return answers if len(applied) == 1 else None
+            every = [worker for answer in answers for worker in answer["node"]["workers"].values()]
+            if not all(worker["state_hash"] for worker in every):  # a map is being replaced
+                return None
+            return answers if len({worker["applied_index"] for worker in every}) == 1 else None
 
         try:
             answers = until(caught_up, "all nodes applied the same index", timeout, 0.05)
@@ -179,8 +177,7 @@ class Cluster:
             shown = [answer and answer["node"] for answer in last[0]]
             raise AssertionError(f"{error}: {shown}") from None
         workers = [answer["node"]["workers"] for answer in answers]
-        for name, worker in workers[0].items():
-            assert worker["state_hash"], workers
+        for name in workers[0]:
             hashes = {other[name]["state_hash"] for other in workers}
             assert len(hashes) == 1, f"the nodes differ: {workers}"
 
