@@ -19,7 +19,9 @@ import insi
 IS_ASYNC = sys.argv[1] == "asyncio"
 objects, stops, answers = {}, {}, {}
 ask_numbers = itertools.count(1)
-output = threading.Lock()
+# With PYTHONUNBUFFERED, sys.stdout drops the rest of a write that a signal interrupts.
+output = open(sys.stdout.fileno(), "w", closefd=False)  # noqa: SIM115 - for the life of the process
+output_lock = threading.Lock()
 tasks = set()
 
 
@@ -68,8 +70,8 @@ async def each(items):
 
 def write(**message):
     line = json.dumps(message, default=lambda data: {"base64": base64.b64encode(data).decode()})
-    with output:
-        print(line, flush=True)
+    with output_lock:
+        print(line, file=output, flush=True)
 
 
 def decode(members):
