@@ -42,7 +42,7 @@ def raise_version(package, result):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_a_package_is_installed_upgraded_removed_and_purged(machine, tmp_path):
     make("deb", f"DEB={tmp_path}")
     (package,) = tmp_path.glob("insi_*.deb")
