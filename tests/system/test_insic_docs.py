@@ -3,13 +3,13 @@
 import os
 import re
 import subprocess
-import time
+from contextlib import suppress
 
 import pytest
 
 from harness import binaries
 from harness.shell import examples
-from harness.wait import WAIT_SECONDS
+from harness.wait import Timeout, until
 from insic_tool import Tool
 
 KEY = re.compile(r"insi_[A-Za-z0-9_-]{43}")
@@ -75,13 +75,16 @@ def test_the_examples_print_what_stands_there(make_cluster, tmp_path):
 
     for command, expected in examples("reference/insic.md"):
         line = command.replace(shown, made) if shown else command
-        printed, deadline = output(line), time.monotonic() + WAIT_SECONDS
-        while (
-            ASKING.search(command)
-            and masked(printed, made) != masked(expected, shown)
-            and time.monotonic() < deadline
-        ):
-            printed = output(line)
+        outputs = []
+
+        def is_final():
+            outputs.append(output(line))
+            is_right = masked(outputs[-1], made) == masked(expected, shown)
+            return is_right or not ASKING.search(command)
+
+        with suppress(Timeout):  # the comparison below reports it
+            until(is_final, command)
+        printed = outputs[-1]
         if "api add" in command:
             shown, made = KEY.search(expected)[0], KEY.search(printed)[0]
             cluster.secrets.append(made)

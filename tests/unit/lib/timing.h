@@ -5,22 +5,21 @@
 #include <criterion/criterion.h>
 #include <stdint.h>
 
+#define timing_check_below(check, text, duration, bound)                                           \
+    do {                                                                                           \
+        const uint64_t duration_ = (duration), bound_ = (bound);                                   \
+        check(duration_, bound_, "too slow: %s is %llu, not below %llu", text,                     \
+              (unsigned long long)duration_, (unsigned long long)bound_);                          \
+    } while (0)
+
 /* A missed bound fails the test, but does not end it. If nothing else fails, tests/suite.py knows
  * this by the message, and repeats the test once, alone. Both operands have the same unit. */
 #define timing_expect_below(duration, bound)                                                       \
-    do {                                                                                           \
-        const uint64_t duration_ = (duration), bound_ = (bound);                                   \
-        cr_expect_lt(duration_, bound_, "too slow: %s is %llu, not below %llu", #duration,         \
-                     (unsigned long long)duration_, (unsigned long long)bound_);                   \
-    } while (0)
+    timing_check_below(cr_expect_lt, #duration, duration, bound)
 
 /* The same, and it ends the test: for a bound without which the rest would prove nothing. The test
  * must have freed its memory, because a leak would count as another failure. */
 #define timing_assert_below(duration, bound)                                                       \
-    do {                                                                                           \
-        const uint64_t duration_ = (duration), bound_ = (bound);                                   \
-        cr_assert_lt(duration_, bound_, "too slow: %s is %llu, not below %llu", #duration,         \
-                     (unsigned long long)duration_, (unsigned long long)bound_);                   \
-    } while (0)
+    timing_check_below(cr_assert_lt, #duration, duration, bound)
 
 #endif
