@@ -325,7 +325,7 @@ Test(limits, a_slow_check_of_the_memory_does_not_put_off_the_next_for_long, .fin
     fake_launch(&fake);
     FAKE_WAIT(&fake, access(hold, F_OK) == 0);
     fake_pass_ms(&fake, 200);
-    cr_assert_eq(truncate(hold, 1), 0); /* lets it go on */
+    cr_assert_eq(truncate(hold, 1), 0); /* releases the failpoint */
     refuse_more_bodies_than_fit();
 }
 

@@ -161,7 +161,7 @@ Test(link_random, what_arrives_is_a_beginning_of_what_was_sent)
     rng_init(&rng, 99);
     for (size_t i = 0; i < SIZE_MAX_BYTES + 251; i++)
         pattern[i] = (uint8_t)rng_next(&rng);
-    /* What a seed does also depends on how long the ends take to meet. */
+    /* The number of breaks also depends on how fast the two ends reconnect. */
     for (seed = 1; seed <= SEEDS || ups <= 10 * SEEDS; seed++) {
         cr_assert(seed <= 3ull * SEEDS, "there were few breaks");
         run_seed();

@@ -106,7 +106,7 @@ void rig_kill(void);             /* SIGKILL */
 void rig_yield(void);            /* the supervisor's YIELD */
 int rig_stop(int signal_number); /* SIGTERM, or 0: the supervisor's STOP; the exit status */
 int rig_wait_exit(void);
-void rig_renew_board(void);         /* as a node does that is started anew; nothing runs */
+void rig_renew_board(void);         /* as at the start of a node; nothing may run */
 struct board_lease rig_lease(void); /* on the board */
 
 /* One turn of all ends. */

@@ -18,7 +18,7 @@ TestSuite(leading, .fini = leading_teardown, .timeout = 120);
 
 /* For tests that wait for an election timeout. It is still longer than a busy machine's pauses. */
 #define LEADING_TIMED "# node1\nraft: {electionTimeout: 3s}\nlimits: {requestTimeout: 30s}\n"
-#define LEADING_GRACE_MS 3450 /* for so long, a node that has just started cannot take over */
+#define LEADING_GRACE_MS 3450 /* how long a new node cannot take over after its start */
 
 static const char *leading_config = "# node1\n" RIG_PATIENT;
 
