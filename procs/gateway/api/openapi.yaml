@@ -84,7 +84,7 @@ components:
     Index: &Index {<<: *Count, description: A place in the log. It grows with every write.}
     Fence: &Fence
       {<<: *Count, minimum: 1, description: Names one acquisition. It grows with each one.}
-    Integer: &Integer
+    WholeNumber: &WholeNumber
       description: A 64-bit integer, as a number or as a string of its digits.
       oneOf:
         - {type: integer, format: int64}
@@ -152,7 +152,7 @@ components:
           {<<: *Count, minimum: 1, description: The key must have been last written at this index.}
     CounterConditions: &CounterConditions
       allOf: [*LockCondition]
-      properties: {exists: *if_exists, old_value: *Integer, index: *if_index}
+      properties: {exists: *if_exists, old_value: *WholeNumber, index: *if_index}
 
     Error: &Error
       type: object
@@ -584,7 +584,7 @@ paths:
               title: BumpRequest
               allOf: [*Keyed, *ValueConditions]
               required: [value]
-              properties: {value: *Integer, exact: *Exact}
+              properties: {value: *WholeNumber, exact: *Exact}
       responses:
         <<: *write_results
         '200':
@@ -682,7 +682,7 @@ paths:
           content:
             application/json:
               schema:
-                title: DeletePrefixResponse
+                title: DeletePrefixResult
                 allOf:
                   - *Indexed
                   - &Deleted
@@ -801,7 +801,7 @@ paths:
               title: CacheBumpRequest
               allOf: [*Keyed, *CacheConditions]
               required: [value]
-              properties: {value: *Integer, ttl: *CacheTtl, exact: *Exact}
+              properties: {value: *WholeNumber, ttl: *CacheTtl, exact: *Exact}
       responses:
         <<: *write_results
         '200':
@@ -899,7 +899,7 @@ paths:
                   data:
                     description: For each key the response of the single read, or null for a 404.
                     type: array
-                    items: {oneOf: [*StoredValue, *CacheEntry, *Counter, {type: 'null'}]}
+                    items: {anyOf: [*StoredValue, *CacheEntry, *Counter, {type: 'null'}]}
   /atomic/add:
     post:
       <<: *write
@@ -915,7 +915,7 @@ paths:
               title: CounterAddRequest
               allOf: [*Keyed, *CounterConditions]
               required: [delta]
-              properties: {delta: *Integer, exact: *Exact}
+              properties: {delta: *WholeNumber, exact: *Exact}
       responses:
         <<: *write_results
         '200':
@@ -946,7 +946,7 @@ paths:
             schema: &CounterCreate
               title: CounterCreateRequest
               allOf: [*Keyed]
-              properties: {value: *Integer, overwrite: {type: boolean, default: false}}
+              properties: {value: *WholeNumber, overwrite: {type: boolean, default: false}}
       responses: {<<: *write_results, '409': *Exists}
   /atomic/delete:
     post:
@@ -1837,7 +1837,7 @@ paths:
           content:
             application/json:
               schema:
-                title: NewApiKey
+                title: CreatedApiKey
                 allOf: [*Indexed]
                 required: [key_name, key, id]
                 properties:
@@ -1931,7 +1931,7 @@ paths:
           content:
             application/json:
               schema:
-                title: NewAlias
+                title: CreatedAlias
                 allOf: [*Indexed]
                 required: [alias, id]
                 properties: {alias: *secret, id: *ApiKeyId}
