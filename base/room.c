@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "base/clock.h"
+
 static uint64_t room_less(uint64_t bytes, uint64_t by)
 {
     return bytes > by ? bytes - by : 0;
@@ -56,6 +58,17 @@ int room_look(const struct room_place *place, struct room *out)
     return 0;
 }
 
+const struct room *room_gauge_read(struct room_gauge *gauge)
+{
+    const uint64_t now_ms = clock_boot_ms();
+
+    if (now_ms >= gauge->next_ms) {
+        gauge->next_ms = now_ms + ROOM_GAUGE_MS;
+        gauge->is_known |= room_look(&gauge->place, &gauge->room) == 0;
+    }
+    return gauge->is_known ? &gauge->room : NULL;
+}
+
 /* ---- parts of the space -----------------------------------------------------------------------
  */
 
@@ -74,48 +87,28 @@ uint64_t room_events_bytes(const struct room *room, uint64_t retention_bytes)
                       room->total_bytes / ROOM_EVENTS_PART);
 }
 
+uint64_t room_ring_bytes(const struct room *room, uint64_t retention_bytes, uint64_t ring_bytes,
+                         uint64_t map_bytes)
+{
+    const uint64_t part = room_events_bytes(room, retention_bytes);
+
+    if (map_bytes <= part)
+        return retention_bytes;
+    return room_least(retention_bytes,
+                      (uint64_t)((double)ring_bytes * (double)part / (double)map_bytes));
+}
+
 uint64_t room_changes_bytes(const struct room *room, uint64_t retention_bytes)
 {
     return room_least(retention_bytes / ROOM_CHANGES_PART, room->total_bytes / ROOM_CHANGES_LEAST);
 }
 
-static uint64_t room_filled(uint64_t bytes)
-{
-    return bytes / 100 * ROOM_FILL_PERCENT;
-}
-
-uint64_t room_cache_bytes(const struct room *room, const struct room_use *use,
-                          const struct room_retention *retention)
-{
-    uint64_t events_bytes = room_events_bytes(room, retention->events_bytes);
-    uint64_t changes_bytes = room_changes_bytes(room, retention->watch_bytes);
-    uint64_t kept = room_reserve_bytes(room) + room_less(events_bytes, use->events_file_bytes) +
-                    room_less(changes_bytes, use->changes_bytes);
-    uint64_t spare = room_less(room->free_bytes, kept);
-    uint64_t file_bytes = room_less(use->volatile_file_bytes, use->changes_bytes);
-
-    /* Values that fill their pages badly count less than their pages take. The difference is not
-     * free space. */
-    uint64_t limit = room_filled(spare) + room_least(use->counted_bytes, room_filled(file_bytes));
-    uint64_t unclaimed = room_less(spare + use->free_page_bytes, use->growth_bytes);
-    return use->counted_bytes +
-           room_least(room_less(limit, use->counted_bytes), room_filled(unclaimed));
-}
-
-bool room_is_short(const struct room *room)
-{
-    return room->free_bytes < room_reserve_bytes(room) / 2;
-}
-
-/* ---- settings ---------------------------------------------------------------------------------
- */
-
-uint64_t room_fitting_cache_bytes(const struct room *room, const struct room_retention *retention)
+uint64_t room_cache_bytes(const struct room *room, const struct room_retention *retention)
 {
     uint64_t kept = room_reserve_bytes(room) + room_events_bytes(room, retention->events_bytes) +
                     room_changes_bytes(room, retention->watch_bytes);
 
-    return room_filled(room_less(room->total_bytes, kept));
+    return room_less(room->total_bytes, kept) / 100 * ROOM_FILL_PERCENT;
 }
 
 uint64_t room_fitting_retention_bytes(const struct room *room)

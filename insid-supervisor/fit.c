@@ -30,7 +30,7 @@ unsigned fit_judge(const struct config *config, const struct room *room,
     unsigned count = 0;
 
     count += fit_note(&out[count], "cache.maxBytes", config->cache.max_bytes,
-                      room_fitting_cache_bytes(room, &retention));
+                      room_cache_bytes(room, &retention));
     count += fit_note(&out[count], "events.retention", retention.events_bytes,
                       room_fitting_retention_bytes(room));
     count += fit_note(&out[count], "limits.maxBody", config->limits.max_body_bytes,

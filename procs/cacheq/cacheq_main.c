@@ -1,12 +1,13 @@
 /* cacheq_main.c - insi-cacheq: cache entries and queues in volatile.mdb, on tmpfs. */
 #include <stddef.h>
 
-#include "procs/cacheq/allowance.h"
+#include "base/room.h"
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/pops.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/run.h"
-#include "procs/worker/worker_state.h"
+#include "procs/worker/worker.h"
+#include "shm/board.h"
 
 #define CACHEQ_RESERVE_BYTES (4u << 20)
 #define CACHEQ_LATE_MS 1000 /* expired data may stay this long, so that much goes at a time */
@@ -14,7 +15,8 @@
 #define CACHEQ_WAKE_PAUSE_MS 2
 
 static struct cacheq cacheq;
-static struct allowance allowance;
+static struct room_gauge gauge;
+static struct room_retention retention;
 
 /* Removes what is no longer needed: data of deleted keys, deleted queues, expired entries, waiters
  * whose gateway has died. */
@@ -46,13 +48,22 @@ static uint64_t cacheq_next_wake(const void *state, struct command *command)
 static void cacheq_configured(void *arg, const struct config *config)
 {
     (void)arg;
-    allowance_configured(&allowance, config);
+    room_open(&gauge.place, config->shm_dir);
+    retention =
+        (struct room_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
 
+/* Shows how much cache and queues may hold on this node. An operator may resize the tmpfs or the
+ * memory at any time, and even a refused write is a commit. */
 static void cacheq_on_committed(void *arg, struct worker *worker)
 {
+    const struct room *room = room_gauge_read(&gauge);
+
     (void)arg;
-    allowance_on_committed(&allowance, worker);
+    if (room == NULL)
+        return;
+    worker_set_retention(worker, room_changes_bytes(room, retention.watch_bytes));
+    board_write_node_limit(worker_board(worker), room_cache_bytes(room, &retention));
 }
 
 static const struct sweeper_job cacheq_sweepers[] = {
@@ -80,6 +91,5 @@ int main(int argc, char **argv)
         .arg = &cacheq,
     };
 
-    allowance_init(&allowance, &cacheq);
     worker_run(&kind, argc, argv);
 }

@@ -2,7 +2,6 @@
 #include "procs/cacheq/items.h"
 
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
@@ -38,29 +37,6 @@ int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
         items_quota_cost(item) <= room &&
         (cacheq->limit_bytes == 0 || cacheq->used_bytes + items_cost(item) <= cacheq->limit_bytes);
     return error;
-}
-
-/* Each item may get records in three more databases. Where it arrives, it may leave pages half
- * empty or need one more, but that at most doubles them. And a command writes its copies before the
- * old pages are free: a pop or a move of any items, and a nack or extend of more large ones. */
-int items_growth(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *bytes)
-{
-    const MDB_dbi databases[] = {cacheq->items, cacheq->leased, cacheq->timers};
-    uint64_t count = 0, pages = 0, large_pages = 0;
-    MDB_stat stat;
-
-    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
-        int error = map_error_unless_done("stat", mdb_stat(txn, databases[i], &stat));
-        if (error != 0)
-            return error;
-        count += databases[i] == cacheq->leased ? 0 : stat.ms_entries; /* each has a timer */
-        pages += stat.ms_leaf_pages + stat.ms_overflow_pages;
-        large_pages += stat.ms_overflow_pages;
-    }
-    *bytes = count * (QUEUE_JOB_BYTES + QUEUE_LEASED_BYTES + QUEUE_TAKEN_BYTES) +
-             MIN(pages, count) * stat.ms_psize + MIN(pages * stat.ms_psize, QUEUE_MOVE_BYTES) +
-             MIN(large_pages * stat.ms_psize, QUEUE_SETTLE_BYTES);
-    return 0;
 }
 
 /* ---- places ---------------------------------------------------------------------------------- */

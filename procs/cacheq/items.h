@@ -13,9 +13,6 @@ uint64_t items_quota_cost(const struct queue_item *item); /* of queue_bytes, whi
 /* Whether an item that is in no database is within the limit of the cache and its scope's quota. */
 int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
               const struct scope *scope, const struct queue_item *item, bool *fits);
-/* By how many bytes the map may grow if all items are leased, moved and rewritten. It depends on
- * this node's pages, so no command may use it. */
-int items_growth(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *bytes);
 
 /* The number of a new item, which is in no database yet. */
 uint64_t items_number(struct queue_view *queue);

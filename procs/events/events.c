@@ -25,6 +25,7 @@ void events_configured(void *arg, const struct config *config)
 {
     struct events *events = arg;
 
+    room_open(&events->gauge.place, config->shm_dir);
     events->retention_bytes = config->events.retention_bytes;
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
 }
@@ -122,9 +123,12 @@ static int events_on_drop(const struct ring_event *event, void *arg)
 /* Keeps the events of this transaction, because live subscribers must get them first. */
 static int events_drop(struct events *events, const struct map *map, MDB_txn *txn)
 {
-    uint64_t limit_bytes;
-    int error = retention_of(&events->retention, map, txn, &events->ring, events->retention_bytes,
-                             &limit_bytes);
+    const struct room *room = room_gauge_read(&events->gauge);
+    uint64_t limit_bytes = events->retention_bytes, map_bytes;
+
+    int error = ring_map_bytes(&events->ring, txn, &map_bytes);
+    if (error == 0 && room != NULL)
+        limit_bytes = room_ring_bytes(room, limit_bytes, events->ring.bytes, map_bytes);
     if (error == 0)
         error = ring_drop(&events->ring, txn, limit_bytes, map_applied_index(map), EVENTS_DROP_STEP,
                           events_on_drop, events);

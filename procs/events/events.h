@@ -11,8 +11,8 @@
 #ifndef INSI_PROCS_EVENTS_H
 #define INSI_PROCS_EVENTS_H
 
+#include "base/room.h"
 #include "procs/events/fanout.h"
-#include "procs/events/retention.h"
 #include "procs/worker/deleted_scopes.h"
 #include "procs/worker/worker.h"
 
@@ -25,7 +25,7 @@ struct events {
     struct deleted_scopes deleted_scopes;
     struct position purge_after; /* up to here, no event of the first pending scope is left */
     uint64_t retention_bytes;    /* as configured */
-    struct retention retention;
+    struct room_gauge gauge;
     bool is_shrinking; /* the ring exceeds a retention that was reduced */
     struct fanout fanouts[LIMIT_GATEWAYS];
 };

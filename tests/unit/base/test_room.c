@@ -20,18 +20,6 @@ static struct room judge(uint64_t tmpfs_mib, uint64_t free_mib, uint64_t limit_m
     return room;
 }
 
-/* A node whose tmpfs has this size and holds nothing else, with so much in its maps. */
-static uint64_t limit_of(uint64_t tmpfs_mib, uint64_t counted_mib, uint64_t volatile_mib,
-                         uint64_t events_mib)
-{
-    const struct room_use use = {counted_mib * MIB, volatile_mib * MIB,
-                                 .events_file_bytes = events_mib * MIB};
-    const struct room room =
-        judge(tmpfs_mib, tmpfs_mib - volatile_mib - events_mib, 1 << 20, 1 << 20, 1);
-
-    return room_cache_bytes(&room, &use, &defaults) / MIB;
-}
-
 Test(room, ends_with_the_file_system_or_with_the_memory)
 {
     struct room room = judge(450, 300, 64000, 60000, 1);
@@ -59,52 +47,32 @@ Test(room, of_the_parts_fits_together_whatever_the_size)
 {
     for (uint64_t mib = 16; mib < 100000; mib += mib / 5) {
         const struct room room = judge(mib, mib, 1 << 20, 1 << 20, 1);
-        const struct room_use empty = {0};
-        uint64_t cache = room_cache_bytes(&room, &empty, &defaults);
+        uint64_t cache = room_cache_bytes(&room, &defaults);
         uint64_t parts = room_reserve_bytes(&room) + room_events_bytes(&room, 64 * MIB) +
                          room_changes_bytes(&room, 64 * MIB) + cache / ROOM_FILL_PERCENT * 100;
         cr_assert_leq(parts, room.total_bytes, "of %lu MiB", mib);
         cr_assert_gt(cache, 0, "of %lu MiB", mib);
-        cr_assert_eq(cache, room_fitting_cache_bytes(&room, &defaults));
     }
 }
 
-Test(room, for_the_cache_does_not_depend_on_how_full_the_maps_are)
+Test(room, for_the_cache_follows_from_the_sizes_and_not_from_what_is_free)
 {
-    uint64_t empty = limit_of(450, 0, 0, 0);
-    cr_assert_gt(empty, 150);
-    cr_assert_lt(empty, 200);
-    cr_assert_eq(limit_of(450, 100, 130, 0), empty);
-    cr_assert_eq(limit_of(450, 100, 130, 100), empty);
+    const struct room empty = judge(64, 64, 4000, 4000, 1), full = judge(64, 0, 4000, 0, 1);
+    const struct room little_memory = judge(8000, 8000, 256, 220, 1);
+
+    cr_assert_eq(room_cache_bytes(&empty, &defaults) / MIB, 22);
+    cr_assert_eq(room_cache_bytes(&full, &defaults), room_cache_bytes(&empty, &defaults));
+    cr_assert_eq(room_cache_bytes(&little_memory, &defaults) / MIB, 65);
 }
 
-Test(room, that_values_fill_badly_ends_before_the_file_system)
+Test(room, is_unknown_until_it_could_be_measured)
 {
-    cr_assert_lt(limit_of(450, 100, 200, 100), limit_of(450, 120, 200, 100));
-    cr_assert_eq(limit_of(450, 150, 310, 112), 150, "no more room: what counts now may stay");
-    cr_assert_eq(limit_of(450, 400, 310, 112), 400);
-}
+    struct room_gauge missing = {0}, root = {0};
 
-Test(room, that_items_may_grow_into_is_not_given_away)
-{
-    const struct room room = judge(450, 220, 1 << 20, 1 << 20, 1); /* 167 MiB are spare */
-    struct room_use use = {100 * MIB, 130 * MIB, .events_file_bytes = 100 * MIB};
-    const uint64_t plain = room_cache_bytes(&room, &use, &defaults);
-
-    use.growth_bytes = 20 * MIB;
-    cr_assert_eq(room_cache_bytes(&room, &use, &defaults), plain, "the pages have that to spare");
-    use.growth_bytes = 170 * MIB;
-    cr_assert_eq(room_cache_bytes(&room, &use, &defaults), use.counted_bytes);
-    use.free_page_bytes = 20 * MIB;
-    cr_assert_eq(room_cache_bytes(&room, &use, &defaults) / MIB, 110);
-}
-
-Test(room, is_short_when_the_reserve_is_half_gone)
-{
-    cr_assert_not(room_is_short(&(struct room){.total_bytes = 450 * MIB, .free_bytes = 20 * MIB}));
-    cr_assert(room_is_short(&(struct room){.total_bytes = 450 * MIB, .free_bytes = 15 * MIB}));
-    cr_assert_not(room_is_short(&(struct room){.total_bytes = 16 * MIB, .free_bytes = 5 * MIB}));
-    cr_assert(room_is_short(&(struct room){.total_bytes = 16 * MIB, .free_bytes = 3 * MIB}));
+    room_open(&missing.place, "/proc/no such folder");
+    cr_assert_null(room_gauge_read(&missing));
+    room_open(&root.place, "/");
+    cr_assert_gt(room_gauge_read(&root)->tmpfs_bytes, 0);
 }
 
 Test(room, for_events_is_what_their_setting_takes_or_a_quarter)
@@ -113,4 +81,21 @@ Test(room, for_events_is_what_their_setting_takes_or_a_quarter)
     cr_assert_eq(room_events_bytes(&large, 64 * MIB), 129 * MIB);
     cr_assert_eq(room_events_bytes(&small, 64 * MIB), 16 * MIB);
     cr_assert_eq(room_fitting_retention_bytes(&small), 8 * MIB);
+}
+
+Test(room, retains_the_configured_events_where_they_fit)
+{
+    const struct room large = {.total_bytes = 1000 * MIB};
+    cr_assert_eq(room_ring_bytes(&large, 64 * MIB, 0, MIB), 64 * MIB);
+    cr_assert_eq(room_ring_bytes(&large, 64 * MIB, 64 * MIB, 127 * MIB), 64 * MIB);
+    cr_assert_eq(room_ring_bytes(&large, 1024, 1024, 4096), 1024);
+}
+
+Test(room, retains_the_events_that_fit_their_part_however_full_the_tmpfs_is)
+{
+    const struct room small = {.total_bytes = 64 * MIB, .free_bytes = 0};
+    cr_assert_eq(room_ring_bytes(&small, 64 * MIB, 15 * MIB, 16 * MIB), 64 * MIB, "it may grow");
+    cr_assert_eq(room_ring_bytes(&small, 64 * MIB, 20 * MIB, 20 * MIB), 16 * MIB);
+    cr_assert_eq(room_ring_bytes(&small, 64 * MIB, 10 * MIB, 20 * MIB), 8 * MIB,
+                 "of events that take twice their bytes");
 }

@@ -103,7 +103,7 @@ Test(resume, retention_goes_by_bytes)
 
 Test(resume, a_smaller_retention_takes_effect_without_anything_published)
 {
-    struct config config = {.events.retention_bytes = 10 * EACH};
+    struct config config = {.shm_dir = (char[]){"/"}, .events.retention_bytes = 10 * EACH};
     for (unsigned i = 0; i < 3 * EVENTS_DROP_STEP; i++)
         publish("t", "1");
     turns();
