@@ -69,6 +69,7 @@
     X(PREFIX,               BYTES, prefix,               0, LIMIT_KEY_BYTES)                       \
     X(REFUNDS,              BOOL,  refunds,              0, 0)                                     \
     X(SEQUENCE,             U64,   sequence,             0, UINT64_MAX)                            \
+    X(SLOT_NUMBER,          U64,   slot_number,          1, SLOT_NUMBER_MAX)                       \
     X(STEP,                 U64,   step,                 0, UINT64_MAX)                            \
     X(TARGET,               BYTES, target,               0, SCOPE_BYTES)                           \
     X(TO,                   BYTES, to,                   0, LIMIT_KEY_BYTES)                       \
@@ -183,6 +184,12 @@ bool command_is_batch(int operation)
 {
     const struct command_row *row = command_row(operation);
     return row != NULL && command_operands[row->operands[0]].kind == OPERAND_ITEMS;
+}
+
+bool command_is_wrapper(int operation)
+{
+    return operation == COMMAND_IDEMPOTENT || operation == COMMAND_IDEMPOTENT_KEY ||
+           operation == COMMAND_IDEMPOTENT_SLOT;
 }
 
 /* The elements of an item of a batch. */
@@ -376,7 +383,7 @@ int command_decode(struct command *command, struct slice bytes)
 struct slice command_inner(struct slice bytes)
 {
     struct command command;
-    if (command_operation(bytes) != COMMAND_IDEMPOTENT)
+    if (!command_is_wrapper(command_operation(bytes)))
         return bytes;
     return command_decode(&command, bytes) == 0 ? command.inner : slice_of(NULL, 0);
 }

@@ -52,12 +52,13 @@
  * between them in the log (procs/worker/pieces.h): PIECE_PUT for each, in any order, and when all
  * are applied PIECE_RUN, whose result is that of the command.
  *
- * IDEMPOTENT wraps a command whose client has sent an idempotency key (procs/worker/idempotency.h).
- * The command itself follows as the last element. Its result is that of IDEMPOTENT, unless it is
+ * A *wrapper* holds a command whose client has sent an idempotency key (procs/worker/once.h):
+ * IDEMPOTENT_SLOT if it has sent a slot too, else IDEMPOTENT_KEY, or IDEMPOTENT below their level.
+ * The command itself follows as the last element. Its result is that of the wrapper, unless it is
  * one of these:
  *   - E_REPLAYED: it was applied before, and the detail has its first result (struct replay);
- *   - E_KEY_REUSED: the key came with another body, and E_KEYS_FULL: the worker has too many keys.
- *     Nothing was applied.
+ *   - E_KEY_REUSED: the key came with another body, or the slot has had another write since;
+ *   - E_KEYS_FULL: the worker cannot remember more. After these two, nothing was applied.
  *
  * QUEUE_TAKE_IDEMPOTENT is a QUEUE_TAKE with an idempotency key. It is not wrapped, because
  * only leases tell whether it may be repeated. While a lease of the first one lasts, a repeated one
@@ -87,6 +88,7 @@
 #define QUEUE_ATTEMPTS_KEPT (LIMIT_QUEUE_ATTEMPTS + 1) /* max_attempts: that of the queue */
 #define QUEUE_SETTLE_BYTES (16u << 20)
 #define IDEMPOTENCY_HASH_BYTES 16
+#define SLOT_NUMBER_MAX (1ull << 53)
 #define CACHE_TTL_MAX_MS (1ull << 53) /* a bound that adding to a stamp does not overflow */
 
 enum command_operation {
@@ -117,7 +119,8 @@ struct command {
     uint64_t ttl_ms;     /* from the entry's stamp */
     uint64_t created_ms; /* a date (shm/board.h) */
     /* cache.maxBytes, or limits.maxValue for VALUE_APPEND, of the node that took the write. Nodes
-     * may be configured differently, and applying must depend on the log alone. */
+     * may be configured differently, and applying must depend on the log alone. In a wrapper, it
+     * bounds the large results that are remembered. */
     uint64_t limit_bytes;
     bool overwrite;  /* a counter that exists begins again */
     bool is_exact;   /* not an operand: it tells the gateway to choose a ..._EXACT command */
@@ -138,8 +141,9 @@ struct command {
     struct slice calls;                   /* a list, as in transaction.h */
 
     /* Idempotency keys */
-    struct slice idempotency_hash;
-    uint64_t body_hash;            /* of the request */
+    struct slice idempotency_hash; /* of the key, or of the slot */
+    uint64_t body_hash;            /* of the request; with a slot, also of the key */
+    uint64_t slot_number;
     uint64_t max_idempotency_keys; /* the setting of the node that took the write */
     struct slice inner;            /* the wrapped command; only decoding sets it */
 
@@ -217,6 +221,7 @@ const char *command_name(int operation);              /* "?" for an unknown one 
 uint32_t command_level(int operation);                /* 0 for an unknown one */
 enum command_growth command_growth(int operation);    /* an unknown one grows */
 bool command_is_batch(int operation);
+bool command_is_wrapper(int operation);
 
 /* ---- encoded commands ---- */
 
@@ -225,14 +230,14 @@ int command_operation(struct slice bytes);
 /* How many bytes applying it may write: its own, or those of the command that pieces make. */
 uint64_t command_weight(struct slice bytes);
 
-/* The command in an IDEMPOTENT one; any other is returned as it is. Empty: it is malformed. */
+/* The command in a wrapper; any other is returned as it is. Empty: it is malformed. */
 struct slice command_inner(struct slice bytes);
 
 /* The level of an encoded command, including the one in it. */
 uint32_t command_level_of(struct slice bytes);
 
-/* Everything but batches. Appends; E_TOO_LARGE. pack: the result says whether it fits. After an
- * IDEMPOTENT command, the caller encodes the command that belongs in it. */
+/* Everything but batches. Appends; E_TOO_LARGE. pack: the result says whether it fits. After a
+ * wrapper, the caller encodes the command that belongs in it. */
 int command_encode(struct buf *out, const struct command *command);
 int command_pack(struct pack *pack, const struct command *command);
 
@@ -242,8 +247,8 @@ void command_batch_begin(struct pack *pack, enum command_operation operation,
 void command_batch_item(struct pack *pack, enum command_operation operation, struct slice key,
                         struct slice value);
 
-/* Decodes and checks the whole command, the items of a batch included, but not the command in an
- * IDEMPOTENT one. E_BAD_COMMAND. */
+/* Decodes and checks the whole command, the items of a batch included, but not the command in a
+ * wrapper. E_BAD_COMMAND. */
 int command_decode(struct command *command, struct slice bytes);
 
 /* Walks the items of a decoded batch: false after the last. Works on the command's own cursor, so

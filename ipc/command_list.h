@@ -47,6 +47,11 @@
     X(IDEMPOTENT,                6, 1, NONE, OUTER, GROWS, NO,   NO,   NO,                         \
         IDEMPOTENCY_HASH, BODY_HASH, MAX_IDEMPOTENCY_KEYS, INNER)                                  \
     X(TRANSACTION,               7, 2, ANY,  ALONE, GROWS, NO,   NO,   NO,    LIMIT_BYTES, CALLS)  \
+    X(IDEMPOTENT_KEY,            8, 4, ANY,  OUTER, GROWS, NO,   NO,   NO,                         \
+        IDEMPOTENCY_HASH, BODY_HASH, MAX_IDEMPOTENCY_KEYS, LIMIT_BYTES, INNER)                     \
+    X(IDEMPOTENT_SLOT,           9, 4, ANY,  OUTER, GROWS, NO,   NO,   NO,                         \
+        IDEMPOTENCY_HASH, SLOT_NUMBER, BODY_HASH, MAX_IDEMPOTENCY_KEYS, LIMIT_BYTES, INNER)        \
+    X(SLOTS_EXPIRE,            130, 4, NONE, OUTER, KEEPS, NO,   NO,   NO,    NOTHING)             \
     /* Values                          scope runs   growth quota watch copies operands */          \
     X(VALUE_SET,                10, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, VALUE)          \
     X(VALUE_DELETE,             11, 0, LIVE, CALL,  KEEPS, NO,   YES,  NO,    KEY)                 \

@@ -14,7 +14,7 @@ bool transaction_is_possible(struct slice command)
 {
     int operation = command_operation(command);
 
-    if (operation == COMMAND_IDEMPOTENT)
+    if (command_is_wrapper(operation))
         return command_operation(command_inner(command)) == COMMAND_TRANSACTION;
     return operation == COMMAND_TRANSACTION || operation == COMMAND_PIECE_RUN;
 }

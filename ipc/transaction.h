@@ -2,7 +2,7 @@
  *
  * A transaction is one entry with a *part* for each worker that it concerns. A part is a
  * TRANSACTION command with this worker's calls, in the client's order. It may have none. Like any
- * command, it may be inside an IDEMPOTENT one and travel in pieces. An entry with several such
+ * command, it may be inside a wrapper and travel in pieces. An entry with several such
  * parts is *shared*: all its workers apply their parts, or none does (procs/worker/verdicts.h).
  *
  * The calls of a part, and their results, are lists: msgpack byte strings in a row (pack_bytes).
@@ -15,9 +15,9 @@
  *   - E_ABORTED: another part was refused.
  *   - An error of the session, of the idempotency key or of the pieces, as for any command.
  *
- * A short part can cause a large result, and results take room in the map. So limit_bytes bounds
- * both the stored data that a part moves (E_TRANSACTION_TOO_LARGE), and all large results that the
- * worker remembers for idempotency keys (E_KEYS_FULL). Sessions remember a result of more than
+ * A short part can cause a large result, and results take space in the map. So limit_bytes bounds
+ * the stored data that a part moves (E_TRANSACTION_TOO_LARGE), and procs/worker/once.h bounds the
+ * results that are remembered for idempotent writes. Sessions remember a result of more than
  * TRANSACTION_RECALL_BYTES only as E_OUTCOME_UNKNOWN.
  *
  * An ack, nack or extend refuses a transaction with E_LEASE_LOST if any of its leases is lost or

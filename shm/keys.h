@@ -7,6 +7,7 @@
  *     sessions  see procs/worker/sessions.h (only for the writer)
  *     pieces    see procs/worker/pieces.h (only for the writer)
  *     keyed     see procs/worker/idempotency.h (only for the writer)
+ *     slots     and their indexes, see procs/worker/slots.h (only for the writer)
  *     refusals  see procs/worker/outcomes.h (only for the writer)
  *     values    scope(16) key(1..480)       -> index(8) bytes       index: the write that set it
  *     apikeys   and their indexes, see shm/apikeys.h
@@ -17,10 +18,10 @@
  *     changes   see shm/changes.h
  *     quotas    see shm/quota.h; the other maps have it, too
  *   volatile.mdb
- *     meta, sessions, pieces, keyed, refusals, doomed, changes as above;
+ *     meta, sessions, pieces, keyed, slots, refusals, doomed, changes as above;
  *     the rest see shm/volatile.h
  *   events.mdb
- *     meta, sessions, pieces, keyed, refusals, doomed as above; the rest see shm/ring.h
+ *     meta, sessions, pieces, keyed, slots, refusals, doomed as above; the rest see shm/ring.h
  */
 #ifndef INSI_SHM_KEYS_H
 #define INSI_SHM_KEYS_H

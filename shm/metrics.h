@@ -52,6 +52,8 @@
     X(SECONDS, WORKER, apply_duration_seconds, "Time from a batch's first entry to its commit.")   \
     X(SIZES, WORKER, apply_batch_entries, "Log entries that a worker applied in one transaction.") \
     X(GAUGE, WORKER, idempotency_keys, "Keys of writes that the node remembers.")                  \
+    X(GAUGE, WORKER, idempotency_slots, "Slots whose last write the node remembers.")              \
+    X(GAUGE, WORKER, idempotency_result_bytes, "Large results that keys and slots hold.")          \
     X(GAUGE, NODE, cache_used_bytes, "Size of cache and queues, as cache.maxBytes counts it.")     \
     X(GAUGE, NODE, http_connections, "Open connections of clients.")                               \
     X(GAUGE, NODE, subscribers, "Subscribers that are connected to this node.")                    \

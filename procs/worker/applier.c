@@ -10,6 +10,8 @@
 #include "base/job_id.h"
 #include "base/version.h"
 #include "ipc/transaction.h"
+#include "procs/worker/once.h"
+#include "procs/worker/slots.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
 
@@ -35,6 +37,22 @@ static bool applier_has_changes(const struct applier *applier)
     return map_kind(applier->map) != MAP_EVENTS;
 }
 
+/* Sets the metrics of keys and slots, and finds when slots are due. */
+static int applier_survey(struct applier *applier, MDB_txn *txn)
+{
+    const struct remembered_use keys =
+        idempotency_uses(&applier->idempotency, 0, applier->last_stamp_ms).of_all;
+    struct remembered_uses slots;
+
+    int error = slots_uses(applier->map, txn, 0, &slots);
+    if (error != 0)
+        return error;
+    metric_set(&metrics->idempotency_keys, applier->idempotency.next - applier->idempotency.first);
+    metric_set(&metrics->idempotency_slots, slots.of_all.count);
+    metric_set(&metrics->idempotency_result_bytes, keys.large_bytes + slots.of_all.large_bytes);
+    return slots_next_due(applier->map, txn, &applier->slots_due_ms);
+}
+
 static int applier_load(struct applier *applier, MDB_txn *txn)
 {
     const struct worker_kind *kind = applier->kind;
@@ -53,6 +71,8 @@ static int applier_load(struct applier *applier, MDB_txn *txn)
         error = pieces_load(&applier->pieces, applier->map, txn);
     if (error == 0)
         error = idempotency_load(&applier->idempotency, applier->map, txn);
+    if (error == 0)
+        error = applier_survey(applier, txn);
     if (error == 0)
         error = outcomes_load(&applier->outcomes, applier->map, txn);
     if (error == 0)
@@ -251,18 +271,18 @@ static int applier_run_inner(struct applier *applier, const struct msg_apply *en
 static int applier_run_idempotent(struct applier *applier, const struct msg_apply *entry,
                                   const struct command *command, struct session_result *result)
 {
+    struct once once = {.map = applier->map,
+                        .txn = applier->txn,
+                        .keys = &applier->idempotency,
+                        .wrapper = command,
+                        .stamp_ms = entry->stamp_ms};
     bool is_new;
 
-    int error = idempotency_judge(&applier->idempotency, applier->txn, command, entry->stamp_ms,
-                                  &is_new, result);
+    int error = once_judge(&once, &applier->result.detail, &is_new, result);
     if (error != 0 || !is_new)
         return error;
-    applier->part.idempotency = &applier->idempotency;
     error = applier_run_inner(applier, entry, command->inner, result);
-    if (error != 0)
-        return error;
-    return idempotency_remember(&applier->idempotency, applier->txn, command, entry->stamp_ms,
-                                result);
+    return error != 0 ? error : once_remember(&once, &applier->part, result);
 }
 
 static int applier_run_pieces(struct applier *applier, const struct msg_apply *entry,
@@ -274,7 +294,8 @@ static int applier_run_pieces(struct applier *applier, const struct msg_apply *e
     int error = pieces_join(&applier->pieces, applier->txn, run, &bytes, &result->error);
     if (error != 0 || result->error != 0)
         return error;
-    if (command_operation(bytes) == COMMAND_IDEMPOTENT && command_decode(&command, bytes) == 0)
+    if (command_is_wrapper(command_operation(bytes)) && command_decode(&command, bytes) == 0 &&
+        applier_knows(applier, &command))
         return applier_run_idempotent(applier, entry, &command, result);
     return applier_run_inner(applier, entry, bytes, result);
 }
@@ -302,7 +323,12 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
     case COMMAND_PIECE_DROP:
         return pieces_drop(&applier->pieces, applier->txn, command->pieces, entry->stamp_ms);
     case COMMAND_IDEMPOTENT:
+    case COMMAND_IDEMPOTENT_KEY:
+    case COMMAND_IDEMPOTENT_SLOT:
         return applier_run_idempotent(applier, entry, command, result);
+    case COMMAND_SLOTS_EXPIRE:
+        applier->slot_steps++;
+        return slots_expire(applier->map, applier->txn, entry->stamp_ms);
     default:
         return applier_run(applier, entry, command, result);
     }
@@ -550,6 +576,8 @@ static int applier_store(struct applier *applier)
     if (error == 0)
         error = idempotency_store(&applier->idempotency, applier->txn, applier->last_stamp_ms);
     if (error == 0)
+        error = applier_survey(applier, applier->txn);
+    if (error == 0)
         error = outcomes_store(&applier->outcomes, applier->txn, log_start);
     if (error == 0)
         error = usage_store(&applier->usage, applier->txn);
@@ -572,7 +600,6 @@ static int applier_commit_open(struct applier *applier)
     int error = applier_store(applier);
     if (error != 0)
         return error;
-    metric_set(&metrics->idempotency_keys, applier->idempotency.next - applier->idempotency.first);
     error = map_write_commit(applier->map, applier->last_index);
     if (applier->entries > 0) {
         metric_time(&metrics->apply_duration_seconds, clock_boot_ns() - applier->began_ns);

@@ -57,7 +57,9 @@ struct applier {
     const struct worker_kind *kind;
     struct sessions *sessions;
     struct pieces pieces;           /* of commands that are not complete yet */
-    struct idempotency idempotency; /* results of idempotent writes */
+    struct idempotency idempotency; /* results of writes, by their keys */
+    uint64_t slots_due_ms;          /* as of the last commit (slots.h) */
+    uint64_t slot_steps;            /* SLOTS_EXPIRE, since the map was opened */
     struct changes changes;         /* for watchers; the maps of events have none */
     struct outcomes outcomes;       /* of shared entries */
     struct usage usage;             /* use and limits of scopes */

@@ -1,4 +1,4 @@
-/* idempotency.c - see idempotency.h, whose rules are cited by number. */
+/* idempotency.c - the keys in memory, what each scope holds of them, and their records. */
 #include "procs/worker/idempotency.h"
 
 #include <stdlib.h>
@@ -12,16 +12,22 @@
 
 #define IDEMPOTENCY_FIRST_CAPACITY 64
 #define IDEMPOTENCY_KEY_BYTES 8
+#define IDEMPOTENCY_NAME_BYTES (IDEMPOTENCY_HASH_BYTES + 4) /* with a holder */
 #define IDEMPOTENCY_KEEP_BYTES (16u << 10)
 
 struct idempotency_result {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
     uint64_t body_hash;
-    uint64_t stamp_ms;       /* never lower than that of an older result (I8) */
-    uint64_t details_before; /* idempotency->detail_bytes when it was added */
+    uint64_t stamp_ms; /* never lower than that of an older result (I8) */
+    uint32_t holder, large_bytes;
     uint64_t index : 55;
     uint64_t has_detail : 1;
     uint64_t error : 8;
+};
+
+struct idempotency_holder {
+    struct table_entry entry;
+    struct remembered_use use;
 };
 
 /* ---- the table in memory ----------------------------------------------------------------------
@@ -33,7 +39,7 @@ static struct idempotency_result *idempotency_at(const struct idempotency *idemp
     return &idempotency->results[number & (idempotency->capacity - 1)];
 }
 
-/* The upper half of a slot: it tells most other keys apart without a look at their results. The
+/* The upper half of a bucket: it tells most other keys apart without a look at their results. The
  * hash is one of SHA-256, so any of its bytes will do. */
 static uint64_t idempotency_tag(const uint8_t hash[IDEMPOTENCY_HASH_BYTES])
 {
@@ -45,25 +51,25 @@ static uint64_t idempotency_home(const struct idempotency *idempotency, uint64_t
     return tag >> 32 & (2 * idempotency->capacity - 1);
 }
 
-static uint64_t idempotency_slot_place(uint64_t slot)
+static uint64_t idempotency_bucket_place(uint64_t bucket)
 {
-    return (uint32_t)slot - 1;
+    return (uint32_t)bucket - 1;
 }
 
-static uint64_t idempotency_after(const struct idempotency *idempotency, uint64_t slot)
+static uint64_t idempotency_after(const struct idempotency *idempotency, uint64_t bucket)
 {
-    return (slot + 1) & (2 * idempotency->capacity - 1);
+    return (bucket + 1) & (2 * idempotency->capacity - 1);
 }
 
 static void idempotency_insert(struct idempotency *idempotency, uint64_t value)
 {
-    uint64_t slot = idempotency_home(idempotency, value);
-    while (idempotency->slots[slot] != 0)
-        slot = idempotency_after(idempotency, slot);
-    idempotency->slots[slot] = value;
+    uint64_t bucket = idempotency_home(idempotency, value);
+    while (idempotency->buckets[bucket] != 0)
+        bucket = idempotency_after(idempotency, bucket);
+    idempotency->buckets[bucket] = value;
 }
 
-/* What the slot of a result holds. */
+/* What the bucket of a result holds. */
 static uint64_t idempotency_value(const struct idempotency *idempotency, uint64_t number)
 {
     return idempotency_tag(idempotency_at(idempotency, number)->hash) |
@@ -75,48 +81,81 @@ static void idempotency_resize(struct idempotency *idempotency, uint64_t capacit
     struct idempotency old = *idempotency;
     idempotency->capacity = capacity;
     idempotency->results = mem_alloc(capacity * sizeof(idempotency->results[0]));
-    idempotency->slots = mem_alloc(2 * capacity * sizeof(idempotency->slots[0]));
+    idempotency->buckets = mem_alloc(2 * capacity * sizeof(idempotency->buckets[0]));
     for (uint64_t number = old.first; number < old.next; number++) {
         *idempotency_at(idempotency, number) = *idempotency_at(&old, number);
         idempotency_insert(idempotency, idempotency_value(idempotency, number));
     }
     free(old.results);
-    free(old.slots);
+    free(old.buckets);
+}
+
+static struct idempotency_holder *idempotency_find_holder(const struct idempotency *idempotency,
+                                                          uint32_t holder)
+{
+    return (struct idempotency_holder *)table_first(&idempotency->holders,
+                                                    table_hash_number(holder));
+}
+
+static void idempotency_count(struct idempotency *idempotency, uint64_t number)
+{
+    const struct idempotency_result *result = idempotency_at(idempotency, number);
+    struct idempotency_holder *holder = idempotency_find_holder(idempotency, result->holder);
+    if (holder == NULL) {
+        holder = mem_alloc(sizeof(*holder));
+        table_add(&idempotency->holders, &holder->entry, table_hash_number(result->holder));
+    }
+    idempotency->use.count++;
+    idempotency->use.large_bytes += result->large_bytes;
+    holder->use.count++;
+    holder->use.large_bytes += result->large_bytes;
+}
+
+static void idempotency_uncount(struct idempotency *idempotency, uint64_t number)
+{
+    const struct idempotency_result *result = idempotency_at(idempotency, number);
+    struct idempotency_holder *holder = idempotency_find_holder(idempotency, result->holder);
+    CHECK(holder != NULL);
+    idempotency->use.count--;
+    idempotency->use.large_bytes -= result->large_bytes;
+    holder->use.large_bytes -= result->large_bytes;
+    if (--holder->use.count > 0)
+        return;
+    table_remove(&idempotency->holders, &holder->entry);
+    free(holder);
 }
 
 static void idempotency_add(struct idempotency *idempotency,
-                            const struct idempotency_result *result, size_t detail_len)
+                            const struct idempotency_result *result)
 {
     if (idempotency->next - idempotency->first == idempotency->capacity)
         idempotency_resize(idempotency, idempotency->capacity > 0 ? 2 * idempotency->capacity
                                                                   : IDEMPOTENCY_FIRST_CAPACITY);
     *idempotency_at(idempotency, idempotency->next) = *result;
-    idempotency_at(idempotency, idempotency->next)->details_before = idempotency->detail_bytes;
-    idempotency->detail_bytes += detail_len > IDEMPOTENCY_SMALL_BYTES ? detail_len : 0;
     idempotency_insert(idempotency, idempotency_value(idempotency, idempotency->next));
-    idempotency->next++;
+    idempotency_count(idempotency, idempotency->next++);
 }
 
-/* Empties the slot of a result. Then inserts the following ones again, because this one
+/* Empties the bucket of a result. Then inserts the following ones again, because this one
  * may have displaced them. */
 static void idempotency_drop(struct idempotency *idempotency, uint64_t number)
 {
     uint64_t value = idempotency_value(idempotency, number),
-             slot = idempotency_home(idempotency, value);
-    while (idempotency->slots[slot] != value)
-        slot = idempotency_after(idempotency, slot);
-    idempotency->slots[slot] = 0;
-    for (slot = idempotency_after(idempotency, slot); idempotency->slots[slot] != 0;
-         slot = idempotency_after(idempotency, slot)) {
-        uint64_t follower = idempotency->slots[slot];
-        idempotency->slots[slot] = 0;
+             bucket = idempotency_home(idempotency, value);
+    while (idempotency->buckets[bucket] != value)
+        bucket = idempotency_after(idempotency, bucket);
+    idempotency->buckets[bucket] = 0;
+    for (bucket = idempotency_after(idempotency, bucket); idempotency->buckets[bucket] != 0;
+         bucket = idempotency_after(idempotency, bucket)) {
+        uint64_t follower = idempotency->buckets[bucket];
+        idempotency->buckets[bucket] = 0;
         idempotency_insert(idempotency, follower);
     }
 }
 
 static bool idempotency_is_known(const struct idempotency_result *result, uint64_t stamp_ms)
 {
-    return stamp_ms < result->stamp_ms + IDEMPOTENCY_MS;
+    return remembered_is_known(result->stamp_ms, stamp_ms);
 }
 
 /* A key that was forgotten may be in the table twice. */
@@ -127,12 +166,12 @@ static const struct idempotency_result *idempotency_find(const struct idempotenc
     if (idempotency->capacity == 0)
         return NULL;
     uint64_t tag = idempotency_tag(hash);
-    for (uint64_t slot = idempotency_home(idempotency, tag); idempotency->slots[slot] != 0;
-         slot = idempotency_after(idempotency, slot)) {
-        if (((idempotency->slots[slot] ^ tag) >> 32) != 0)
+    for (uint64_t bucket = idempotency_home(idempotency, tag); idempotency->buckets[bucket] != 0;
+         bucket = idempotency_after(idempotency, bucket)) {
+        if (((idempotency->buckets[bucket] ^ tag) >> 32) != 0)
             continue;
         const struct idempotency_result *result =
-            &idempotency->results[idempotency_slot_place(idempotency->slots[slot])];
+            &idempotency->results[idempotency_bucket_place(idempotency->buckets[bucket])];
         if (memcmp(result->hash, hash, IDEMPOTENCY_HASH_BYTES) == 0 &&
             idempotency_is_known(result, stamp_ms))
             return result;
@@ -140,27 +179,19 @@ static const struct idempotency_result *idempotency_find(const struct idempotenc
     return NULL;
 }
 
-/* The number of the oldest key that is known, whatever is left of the others. */
-static uint64_t idempotency_first_known(const struct idempotency *idempotency, uint64_t stamp_ms)
+/* After a rollback, the stamp may be earlier than that of the last call. */
+struct remembered_uses idempotency_uses(struct idempotency *idempotency, uint32_t holder,
+                                        uint64_t stamp_ms)
 {
-    uint64_t low = idempotency->first, high = idempotency->next;
-    while (low < high) {
-        uint64_t middle = low + (high - low) / 2;
-        if (idempotency_is_known(idempotency_at(idempotency, middle), stamp_ms))
-            high = middle;
-        else
-            low = middle + 1;
-    }
-    return low;
-}
-
-uint64_t idempotency_large_bytes(const struct idempotency *idempotency, uint64_t stamp_ms)
-{
-    const uint64_t first = idempotency_first_known(idempotency, stamp_ms);
-
-    return first < idempotency->next
-               ? idempotency->detail_bytes - idempotency_at(idempotency, first)->details_before
-               : 0;
+    while (idempotency->counted < idempotency->next &&
+           !idempotency_is_known(idempotency_at(idempotency, idempotency->counted), stamp_ms))
+        idempotency_uncount(idempotency, idempotency->counted++);
+    while (idempotency->counted > idempotency->first &&
+           idempotency_is_known(idempotency_at(idempotency, idempotency->counted - 1), stamp_ms))
+        idempotency_count(idempotency, --idempotency->counted);
+    const struct idempotency_holder *found = idempotency_find_holder(idempotency, holder);
+    return (struct remembered_uses){idempotency->use,
+                                    found != NULL ? found->use : (struct remembered_use){0}};
 }
 
 /* ---- records of the map -----------------------------------------------------------------------
@@ -190,18 +221,20 @@ static bool idempotency_read_next(struct idempotency_reader *reader,
     struct unpack *unpack = &reader->unpack;
     if (!unpack_more(unpack))
         return false;
-    struct slice hash = unpack_bytes(unpack);
+    struct slice name = unpack_bytes(unpack);
     result->body_hash = unpack_u64(unpack);
     result->stamp_ms = reader->base_stamp_ms + unpack_u64(unpack);
     result->index = reader->first_index + unpack_u64(unpack);
     result->error = unpack_error_code(unpack) & UINT8_MAX;
     reader->detail = unpack_bytes(unpack);
     result->has_detail = reader->detail.len > 0;
-    if (hash.len != IDEMPOTENCY_HASH_BYTES)
+    result->large_bytes = remembered_large_bytes(reader->detail);
+    if (name.len != IDEMPOTENCY_HASH_BYTES && name.len != IDEMPOTENCY_NAME_BYTES)
         unpack_refuse(unpack);
     if (unpack->error != 0)
         return false;
-    memcpy(result->hash, hash.data, IDEMPOTENCY_HASH_BYTES);
+    memcpy(result->hash, slice_cut(&name, IDEMPOTENCY_HASH_BYTES).data, IDEMPOTENCY_HASH_BYTES);
+    result->holder = name.len > 0 ? bytes_get_u32(name.data) : 0;
     return true;
 }
 
@@ -247,21 +280,6 @@ static int idempotency_find_detail(struct idempotency *idempotency, MDB_txn *txn
     return error;
 }
 
-static int idempotency_replay(struct idempotency *idempotency, MDB_txn *txn,
-                              const struct idempotency_result *result, uint64_t stamp_ms)
-{
-    struct replay replay = {
-        .index = result->index, .error = result->error, .age_ms = stamp_ms - result->stamp_ms};
-    int error =
-        result->has_detail ? idempotency_find_detail(idempotency, txn, result, &replay.detail) : 0;
-    if (error != 0)
-        return error;
-    buf_clear(&idempotency->replay);
-    buf_shrink(&idempotency->replay, IDEMPOTENCY_KEEP_BYTES);
-    replay_encode(&idempotency->replay, &replay);
-    return 0;
-}
-
 /* ---- loading ---- */
 
 static int idempotency_load_record(struct idempotency *idempotency, const MDB_val *key,
@@ -271,7 +289,7 @@ static int idempotency_load_record(struct idempotency *idempotency, const MDB_va
     struct idempotency_result result;
     int error = idempotency_read_begin(&reader, key, stored);
     while (error == 0 && idempotency_read_next(&reader, &result))
-        idempotency_add(idempotency, &result, reader.detail.len);
+        idempotency_add(idempotency, &result);
     return error == 0 && unpack_end(&reader.unpack) == 0 ? 0 : E_CORRUPT;
 }
 
@@ -281,7 +299,6 @@ int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB
     MDB_val key, stored;
     *idempotency = (struct idempotency){.database = map_database(map, MAP_IDEMPOTENCY)};
     buf_init(&idempotency->pending, LIMIT_MESSAGE_BYTES);
-    buf_init(&idempotency->replay, LIMIT_MESSAGE_BYTES);
     int error =
         map_error_unless_done("cursor", mdb_cursor_open(txn, idempotency->database, &cursor));
     if (error != 0)
@@ -297,71 +314,64 @@ int idempotency_load(struct idempotency *idempotency, const struct map *map, MDB
     return error;
 }
 
+static void idempotency_free_holder(struct table_entry *entry, void *arg)
+{
+    (void)arg;
+    free(entry);
+}
+
 void idempotency_free(struct idempotency *idempotency)
 {
     free(idempotency->results);
-    free(idempotency->slots);
+    free(idempotency->buckets);
     buf_fini(&idempotency->pending);
-    buf_fini(&idempotency->replay);
+    table_visit(&idempotency->holders, idempotency_free_holder, NULL);
+    table_free(&idempotency->holders);
     *idempotency = (struct idempotency){0};
 }
 
-/* ---- decisions --------------------------------------------------------------------------------
- */
+/* ---- keys ---- */
 
-int idempotency_judge(struct idempotency *idempotency, MDB_txn *txn, const struct command *command,
-                      uint64_t stamp_ms, bool *is_new, struct session_result *result)
+int idempotency_get(struct idempotency *idempotency, MDB_txn *txn, struct slice hash,
+                    uint64_t stamp_ms, struct remembered *out)
 {
-    const struct idempotency_result *known =
-        idempotency_find(idempotency, command->idempotency_hash.data, stamp_ms);
-    *is_new = false;
-    if (known != NULL && known->body_hash != command->body_hash) {
-        result->error = E_KEY_REUSED;
-    } else if (known != NULL) {
-        int error = idempotency_replay(idempotency, txn, known, stamp_ms);
-        if (error != 0)
-            return error;
-        result->error = E_REPLAYED;
-        result->detail = buf_slice(&idempotency->replay);
-    } else if (idempotency->next - idempotency->first >= command->max_idempotency_keys &&
-               idempotency->next - idempotency_first_known(idempotency, stamp_ms) >=
-                   command->max_idempotency_keys) {
-        result->error = E_KEYS_FULL;
-    } else {
-        *is_new = true;
-    }
-    return 0;
+    const struct idempotency_result *known = idempotency_find(idempotency, hash.data, stamp_ms);
+    if (known == NULL)
+        return E_NOT_FOUND;
+    *out = (struct remembered){.holder = known->holder,
+                               .body_hash = known->body_hash,
+                               .stamp_ms = known->stamp_ms,
+                               .result = {.index = known->index, .error = known->error}};
+    return known->has_detail ? idempotency_find_detail(idempotency, txn, known, &out->result.detail)
+                             : 0;
 }
 
-static bool idempotency_is_final(int error) /* rule 1 */
+int idempotency_put(struct idempotency *idempotency, MDB_txn *txn, struct slice hash,
+                    const struct remembered *write)
 {
-    return error != E_STORAGE_FULL && error != E_QUEUE_EMPTY && error != E_BAD_COMMAND &&
-           error != E_ABORTED && error != E_KEYS_FULL && error != E_QUOTA_EXCEEDED;
-}
-
-int idempotency_remember(struct idempotency *idempotency, MDB_txn *txn,
-                         const struct command *command, uint64_t stamp_ms,
-                         const struct session_result *result)
-{
-    struct idempotency_result fresh = {.body_hash = command->body_hash,
-                                       .stamp_ms = stamp_ms,
+    const struct session_result *result = &write->result;
+    struct idempotency_result fresh = {.body_hash = write->body_hash,
+                                       .stamp_ms = write->stamp_ms,
+                                       .holder = write->holder,
+                                       .large_bytes = remembered_large_bytes(result->detail),
                                        .index = result->index,
                                        .has_detail = result->detail.len > 0,
                                        .error = (uint8_t)result->error};
+    uint8_t name[IDEMPOTENCY_NAME_BYTES];
     struct pack pack;
-    if (!idempotency_is_final(result->error))
-        return 0;
-    memcpy(fresh.hash, command->idempotency_hash.data, IDEMPOTENCY_HASH_BYTES);
-    idempotency_add(idempotency, &fresh, result->detail.len);
+    memcpy(fresh.hash, hash.data, IDEMPOTENCY_HASH_BYTES);
+    idempotency_add(idempotency, &fresh);
     pack_init(&pack, &idempotency->pending);
     if (idempotency->pending.len == 0) {
         idempotency->pending_index = result->index;
-        idempotency->pending_stamp_ms = stamp_ms;
-        pack_u64(&pack, stamp_ms);
+        idempotency->pending_stamp_ms = write->stamp_ms;
+        pack_u64(&pack, write->stamp_ms);
     }
-    pack_bytes(&pack, command->idempotency_hash);
-    pack_u64(&pack, command->body_hash);
-    pack_u64(&pack, stamp_ms - idempotency->pending_stamp_ms);
+    memcpy(name, hash.data, IDEMPOTENCY_HASH_BYTES);
+    bytes_put_u32(name + IDEMPOTENCY_HASH_BYTES, write->holder);
+    pack_bytes(&pack, write->holder != 0 ? slice_of(name, sizeof(name)) : hash);
+    pack_u64(&pack, write->body_hash);
+    pack_u64(&pack, write->stamp_ms - idempotency->pending_stamp_ms);
     pack_u64(&pack, result->index - idempotency->pending_index);
     pack_u64(&pack, (uint64_t)result->error);
     pack_bytes(&pack, result->detail);
@@ -380,7 +390,10 @@ void idempotency_rewind(struct idempotency *idempotency, uint64_t applied_index)
     while (idempotency->next > idempotency->first &&
            idempotency_at(idempotency, idempotency->next - 1)->index > applied_index) {
         idempotency_drop(idempotency, --idempotency->next);
-        idempotency->detail_bytes = idempotency_at(idempotency, idempotency->next)->details_before;
+        if (idempotency->counted <= idempotency->next)
+            idempotency_uncount(idempotency, idempotency->next);
+        else
+            idempotency->counted = idempotency->next;
     }
 }
 
@@ -403,8 +416,11 @@ static int idempotency_remove_first(struct idempotency *idempotency, MDB_cursor 
         return E_CORRUPT;
     if (idempotency_is_known(&last, stamp_ms))
         return E_NOT_FOUND;
-    for (; count > 0; count--)
+    for (; count > 0; count--) {
+        if (idempotency->counted == idempotency->first)
+            idempotency_uncount(idempotency, idempotency->counted++);
         idempotency_drop(idempotency, idempotency->first++);
+    }
     return map_delete_at(cursor);
 }
 

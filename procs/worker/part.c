@@ -25,7 +25,6 @@ void part_free(struct part *part)
 
 void part_reset(struct part *part)
 {
-    part->idempotency = NULL;
     if (part->state == PART_NONE)
         return;
     part->state = PART_NONE;
@@ -35,7 +34,7 @@ void part_reset(struct part *part)
     worker_result_clear(&part->call);
 }
 
-static void part_refuse(struct part *part, int error)
+void part_refuse(struct part *part, int error)
 {
     part->state = PART_REFUSED;
     part->error = error;
@@ -61,18 +60,6 @@ static int part_run_call(const struct worker_kind *kind, const struct worker_tur
     worker_result_clear(result);
     result->error = E_BAD_COMMAND;
     return 0;
-}
-
-static void part_check_room(struct part *part, const struct worker_turn *turn, uint64_t limit_bytes)
-{
-    const size_t len = part->detail.len;
-
-    if (part->idempotency == NULL || len <= IDEMPOTENCY_SMALL_BYTES)
-        return;
-    if (len > limit_bytes)
-        part_refuse(part, E_TRANSACTION_TOO_LARGE);
-    else if (len + idempotency_large_bytes(part->idempotency, turn->stamp_ms) > limit_bytes)
-        part_refuse(part, E_KEYS_FULL);
 }
 
 int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
@@ -114,8 +101,6 @@ int part_apply(struct part *part, const struct worker_kind *kind, const struct w
     CHECK(pack_result(&details) == 0);
     if (calls.len > 0)
         part_refuse(part, E_BAD_COMMAND);
-    else
-        part_check_room(part, turn, command->limit_bytes);
     return 0;
 }
 

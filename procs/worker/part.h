@@ -6,7 +6,6 @@
 #ifndef INSI_PROCS_WORKER_PART_H
 #define INSI_PROCS_WORKER_PART_H
 
-#include "procs/worker/idempotency.h"
 #include "procs/worker/worker_kind.h"
 
 enum part_state {
@@ -18,7 +17,6 @@ enum part_state {
 
 struct part { /* of the entry that is being applied */
     enum part_state state;
-    const struct idempotency *idempotency; /* which will remember the result; NULL: no key */
     int error;
     struct buf detail;
     struct worker_result call; /* of the last call */
@@ -32,6 +30,8 @@ void part_reset(struct part *part); /* before each entry */
  * E_CORRUPT. */
 int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
                const struct command *command);
+/* Refuses the part as a whole, after its calls have run. */
+void part_refuse(struct part *part, int error);
 /* A sibling has refused its part. The worker's own refusal, if it has one, stays the result. */
 void part_veto(struct part *part);
 

@@ -6,8 +6,8 @@
 #include "base/error.h"
 #include "procs/worker/worker.h"
 
-#define SWEEPER_TIME_MS 100 /* between two checks whether cluster time is known */
-#define SWEEPER_BACKFILL_PAUSE_MS 1
+#define SWEEPER_TIME_MS 100    /* between two checks whether cluster time is known */
+#define SWEEPER_OWN_PAUSE_MS 1 /* of the jobs that all workers have */
 
 struct sweeper {
     struct sweeper_job job;
@@ -79,21 +79,31 @@ static uint64_t sweeper_next_backfill(const void *state, struct command *command
     return usage->backfill.stage == QUOTA_BACKFILL_DONE ? UINT64_MAX : 0;
 }
 
+static uint64_t sweeper_next_slots(const void *state, struct command *command)
+{
+    const struct applier *applier = state;
+
+    *command = (struct command){.operation = COMMAND_SLOTS_EXPIRE};
+    return applier->slots_due_ms;
+}
+
 void sweepers_open(struct worker *worker)
 {
-    const struct usage *usage = &worker->applier.usage;
-    const struct sweeper_job backfill = {sweeper_next_backfill, usage, &usage->steps,
-                                         SWEEPER_BACKFILL_PAUSE_MS, false};
+    const struct applier *applier = &worker->applier;
+    const struct sweeper_job own[] = {
+        {sweeper_next_backfill, &applier->usage, &applier->usage.steps, SWEEPER_OWN_PAUSE_MS,
+         false},
+        {sweeper_next_slots, applier, &applier->slot_steps, SWEEPER_OWN_PAUSE_MS, false}};
     const struct sweeper_job *jobs = worker->kind->sweepers;
     unsigned count = 0;
 
     while (jobs != NULL && jobs[count].next != NULL)
         count++;
-    worker->sweeper_count = count + 1;
+    worker->sweeper_count = count + sizeof(own) / sizeof(own[0]);
     worker->sweepers = mem_alloc(worker->sweeper_count * sizeof(*worker->sweepers));
-    for (unsigned i = 0; i <= count; i++) {
+    for (unsigned i = 0; i < worker->sweeper_count; i++) {
         struct sweeper *sweeper = &worker->sweepers[i];
-        *sweeper = (struct sweeper){.job = i < count ? jobs[i] : backfill,
+        *sweeper = (struct sweeper){.job = i < count ? jobs[i] : own[i - count],
                                     .worker = worker,
                                     .timer = {.fire = sweeper_on_timer, .arg = sweeper}};
     }

@@ -1,6 +1,6 @@
 /* sweeper.h - while this node is the leader, proposes the commands that a state worker needs at a
  * certain time, such as the removal of expired data. There is a sweeper for each sweeper_job of the
- * worker's kind, and one for the backfill of usage.h.
+ * worker's kind, one for the backfill of usage.h, and one for the expiry of slots.h.
  *
  * Each has one command in flight at a time, with a pause before the next one, so that a million
  * entries that expire in the same second do not block other work. Raft may lose a proposal, so the

@@ -135,6 +135,7 @@ static void give_commands(void (*add)(struct slice seed))
                               .calls = slice_text("\xc4\x01x"),
                               .expected = slice_text("old"),
                               .idempotency_hash = slice_text("a hash, 16 bytes"),
+                              .slot_number = 1,
                               .fence = 4711,
                               .conditions = 1,
                               .content_type = slice_text("text/plain"),

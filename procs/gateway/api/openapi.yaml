@@ -179,6 +179,14 @@ components:
         A new one for each write, such as a UUID. For ten minutes, the same request with the same
         key gets the first response, at any node.
       schema: {type: string, minLength: 1, maxLength: 128, pattern: '^[ -~]*$'}
+    IdempotencySlot: &IdempotencySlot
+      name: Idempotency-Slot
+      in: header
+      description: >-
+        `<name>:<number>`, besides `Idempotency-Key`. The cluster then remembers only the last write
+        of this slot, and refuses lower numbers. The name is random, and each write has a higher
+        number, up to 2^53. It needs level 4.
+      schema: {type: string, pattern: '^[A-Za-z0-9]{16,64}:[0-9]{1,16}$'}
     IfMatch: &IfMatch
       name: If-Match
       in: header
@@ -290,6 +298,9 @@ components:
     IdempotencyReplayed: &IdempotencyReplayed
       description: This is the response to an earlier request with the same `Idempotency-Key`.
       schema: {type: string, enum: ['true']}
+    InsiLevel: &InsiLevel
+      description: The cluster's level, if the request has an `Idempotency-Key`.
+      schema: {type: integer}
     ETag: &ETag
       description: The index of the blob's PUT, in quotes.
       required: true
@@ -309,7 +320,8 @@ components:
     Written: &Written
       description: The write is on the disks of a majority, and applied.
       headers: &write_headers
-        {Idempotency-Replayed: *IdempotencyReplayed, Preference-Applied: *PreferenceApplied}
+        {Idempotency-Replayed: *IdempotencyReplayed, Insi-Level: *InsiLevel,
+         Preference-Applied: *PreferenceApplied}
       content: {application/json: {schema: *Indexed}}
     Ok: &Ok
       description: Success.
@@ -398,7 +410,9 @@ components:
       content: {application/json: {schema: {title: BadRangeError, allOf: [*Error], properties: {
         error_type: {enum: [RANGE_NOT_SATISFIABLE]}}}}}
     KeyReused: &KeyReused
-      description: The same `Idempotency-Key` came with another body. Nothing was written.
+      description: >-
+        The same `Idempotency-Key` came with another body, or the `Idempotency-Slot` has had another
+        write with this number or a higher one. This request wrote nothing.
       content: {application/json: {schema: {title: KeyReusedError, allOf: [*Error], properties: {
         error_type: {enum: [KEY_REUSED]}}}}}
     NoWebSocket: &NoWebSocket
@@ -436,8 +450,10 @@ x-templates:
     parameters:
       [*PagePrefix, *RangeFrom, *RangeTo, *RangeReverse, *RangeLimit, *PageAfter, *PageOffset,
        *PageValues, *RangeDetails, *Consistency, *Prefer]
-  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *Prefer]}
-  - &write_with_tags {<<: *write, parameters: [*IdempotencyKey, *IfMatch, *IfNoneMatch, *Prefer]}
+  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot, *Prefer]}
+  - &write_with_tags
+    <<: *write
+    parameters: [*IdempotencyKey, *IdempotencySlot, *IfMatch, *IfNoneMatch, *Prefer]
   - &admin {security: [token: [root]], parameters: [*Prefer]}
   - &public {security: [], parameters: [*Prefer]}
   # Bodies.

@@ -30,10 +30,6 @@
 #define TRANSACTIONS_MARKS (3 * BODY_VALUES_MAX) /* enough for the most calls and items together */
 #define TRANSACTIONS_CALL_DEPTH 3                /* {"do":[{ */
 #define TRANSACTIONS_PACKING_BYTES (1u << 20)    /* more than packing adds to all calls */
-#define TRANSACTIONS_DISK_BYTES (64u << 20)
-#define TRANSACTIONS_TMPFS_PART 16 /* of the limit of the cache, but at least ... */
-#define TRANSACTIONS_TMPFS_BYTES                                                                   \
-    (3u << 19) /* ... enough for a value of 1 MiB, or a pop of 1000 items */
 
 /* What the answer needs of a call, or of the check for one of its conditions. */
 struct transaction_command {
@@ -124,7 +120,9 @@ static struct part_result transactions_read_result(const struct request *request
         result.call = transactions_place(transaction, worker, refusal.call);
         result.outcome.detail = refusal.detail;
     }
-    result.rank = transactions_rank(worker == request->route->worker, outcome->error, result.call);
+    /* A later write of the slot may have been refused, and so be remembered by any one worker. */
+    const bool knows_keys = worker == request->route->worker || idempotency_key_has_slot(request);
+    result.rank = transactions_rank(knows_keys, outcome->error, result.call);
     return result;
 }
 
@@ -483,28 +481,19 @@ static bool transactions_may_copy(struct request *request, struct transaction *t
 
 /* ---- the entry ------------------------------------------------------------------------------- */
 
-/* The limit_bytes of a part. On tmpfs they must fit next to a full cache (base/room.h). */
-static uint64_t transactions_limit(const struct request *request, enum proc worker)
-{
-    const struct transaction *transaction = request->own;
-    if (transaction->is_one_write)
-        return TRANSACTION_ONE_WRITE;
-    if (worker == PROC_STORAGE)
-        return TRANSACTIONS_DISK_BYTES;
-    uint64_t bytes = write_cache_limit(request->shared) / TRANSACTIONS_TMPFS_PART;
-    return bytes > TRANSACTIONS_TMPFS_BYTES ? bytes : TRANSACTIONS_TMPFS_BYTES;
-}
-
 /* Replaces a list of calls with the command that holds it. */
-static void transactions_make_part(const struct request *request, enum proc worker,
+static void transactions_make_part(struct request *request, enum proc worker,
                                    struct gather_buf *list)
 {
+    const struct transaction *transaction = request->own;
+    const uint64_t limit_bytes = write_results_limit(request->shared, worker);
     struct gather_buf part;
     struct pack pack;
     gather_buf_init(&part, LIMIT_COMMAND_BYTES);
     pack_init_gather(&pack, &part);
-    idempotency_key_pack(request, &pack);
-    transaction_pack(&pack, &request->who.scope, transactions_limit(request, worker), list);
+    idempotency_key_pack(request, limit_bytes, &pack);
+    transaction_pack(&pack, &request->who.scope,
+                     transaction->is_one_write ? TRANSACTION_ONE_WRITE : limit_bytes, list);
     CHECK(pack_result(&pack) == 0);
     gather_buf_fini(list);
     *list = part;

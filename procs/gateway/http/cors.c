@@ -123,10 +123,10 @@ void cors_describe(h2o_req_t *http, struct slice origin, const char *methods)
                    origin.data, origin.len);
     http_vary(http, "Origin");
     if (methods == NULL) {
-        cors_add(
-            http, "access-control-expose-headers",
-            slice_text("accept-ranges, allow, content-disposition, content-range, etag, "
-                       "idempotency-replayed, ping-interval, preference-applied, retry-after"));
+        cors_add(http, "access-control-expose-headers",
+                 slice_text("accept-ranges, allow, content-disposition, content-range, etag, "
+                            "idempotency-replayed, insi-level, ping-interval, preference-applied, "
+                            "retry-after"));
         return;
     }
     struct slice headers = http_header(http, "access-control-request-headers");

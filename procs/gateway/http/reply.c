@@ -137,13 +137,12 @@ static void reply_add_header(h2o_req_t *http, const h2o_token_t *name, const cha
     h2o_add_header(&http->pool, &http->res.headers, name, NULL, value, strlen(value));
 }
 
-static void reply_add_number(h2o_req_t *http, const h2o_token_t *name, uint64_t number,
-                             const char *quote)
+static const char *reply_number(h2o_req_t *http, uint64_t number, const char *quote)
 {
     const size_t size = sizeof(H2O_UINT64_LONGEST_STR) + 2 * strlen(quote);
     char *text = h2o_mem_alloc_pool(&http->pool, size);
     snprintf(text, size, "%s%llu%s", quote, (unsigned long long)number, quote);
-    reply_add_header(http, name, text);
+    return text;
 }
 
 bool reply_apply_preference(h2o_req_t *http)
@@ -189,10 +188,15 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
     if (reply->is_replay)
         h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("idempotency-replayed"),
                               0, NULL, H2O_STRLIT("true"));
+    if (reply->has_level) {
+        const char *level = reply_number(http, reply->level, "");
+        h2o_add_header_by_str(&http->pool, &http->res.headers, H2O_STRLIT("insi-level"), 0, NULL,
+                              level, strlen(level));
+    }
     if (reply->retry_after_s != 0)
-        reply_add_number(http, H2O_TOKEN_RETRY_AFTER, reply->retry_after_s, "");
+        reply_add_header(http, H2O_TOKEN_RETRY_AFTER, reply_number(http, reply->retry_after_s, ""));
     if (reply->etag != 0)
-        reply_add_number(http, H2O_TOKEN_ETAG, reply->etag, "\"");
+        reply_add_header(http, H2O_TOKEN_ETAG, reply_number(http, reply->etag, "\""));
     if (reply->range != NULL)
         reply_add_header(http, H2O_TOKEN_CONTENT_RANGE, reply->range);
     for (const struct reply_header *at = reply->headers; at != NULL && at->name != NULL; at++)
@@ -320,8 +324,8 @@ enum reply_error reply_of_outcome(int error, const char **message)
         *message = "a pop with an Idempotency-Key needs a 'lease'";
         return REPLY_BAD_REQUEST;
     case E_KEYS_FULL:
-        *message = "limits.maxIdempotencyKeys is reached, or the results of keyed transactions "
-                   "fill their room; nothing was written";
+        *message = "the cluster cannot remember more idempotency keys or slots "
+                   "(limits.maxIdempotencyKeys), or more large results; nothing was written";
         return REPLY_RATE_LIMITED;
     case E_OUTCOME_UNKNOWN:
     case E_SESSION_EXPIRED:

@@ -88,6 +88,8 @@ struct reply {
     const char *range;        /* Content-Range of 206 and 416, else NULL */
     bool wants_authorization; /* of 401 */
     bool is_replay;           /* the answer to an earlier request with this idempotency key */
+    bool has_level;           /* the header Insi-Level ... */
+    uint32_t level;           /* ... with the cluster's level */
     bool closes;              /* the connection, afterwards */
     bool is_stream;           /* the body is of Server-Sent Events, not JSON */
     const char *type;         /* Content-Type of any other body; NULL: JSON */

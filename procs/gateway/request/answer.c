@@ -12,6 +12,7 @@
 #include "procs/gateway/http/cors.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/json/write.h"
+#include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/long_answer.h"
 #include "procs/gateway/streams/websocket.h"
 #include "shm/metrics.h"
@@ -134,6 +135,11 @@ void request_refuse_outcome(struct request *request, int error)
         message = request->route->not_found;
     if (error == E_UPGRADE_PENDING && request->write.has_bytes)
         message = "some nodes take only UTF-8 text as a value: upgrade them; nothing was written";
+    if (error == E_UPGRADE_PENDING && idempotency_key_has_slot(request))
+        message = "some nodes do not know Idempotency-Slot yet: upgrade them; nothing was written";
+    if (error == E_KEY_REUSED && idempotency_key_has_slot(request))
+        message = "this Idempotency-Slot has had a higher number, or this number with another key "
+                  "or body; this request wrote nothing";
     if (type == REPLY_INTERNAL)
         LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
                   LOG_STR("error", error_name(error)));
@@ -250,9 +256,19 @@ static void request_let_page_retry(struct request *request)
     request->reply.is_stream = true;
 }
 
+/* A client may use slots only after it has seen their level, and this saves it a request. */
+static void request_show_level(struct request *request)
+{
+    const struct board *board = request->shared->board;
+    request->reply.has_level =
+        http_header(request->http, IDEMPOTENCY_KEY_HEADER).data != NULL && board_knows_level(board);
+    request->reply.level = board_level(board);
+}
+
 void request_send(struct request *request)
 {
     request_let_page_retry(request);
+    request_show_level(request);
     request->reply.origin = cors_origin(&request->shared->process->config, request->http,
                                         request_is_for_stream(request));
     /* An open connection would delay the end of the process. */

@@ -1,14 +1,18 @@
-/* idempotency_key.c - takes the header, and hashes it and the body for the worker. */
+/* idempotency_key.c - takes the headers, and hashes them and the body for the worker. */
 #include "procs/gateway/request/idempotency_key.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #include "base/check.h"
 #include "base/error.h"
+#include "procs/gateway/http/http_request.h"
 #include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/params.h"
 
-#define IDEMPOTENCY_KEY_HEADER "idempotency-key"
 #define IDEMPOTENCY_KEY_BYTES 128
+#define IDEMPOTENCY_SLOT_LEAST_BYTES 16 /* of its name */
+#define IDEMPOTENCY_SLOT_MOST_BYTES 64
 
 /* Admin calls, PUT and DELETE take no key, and ignore the header like any other. */
 static bool idempotency_key_is_taken_by(const struct route *route)
@@ -37,42 +41,70 @@ static uint64_t idempotency_key_hash_body(const h2o_req_t *http)
     return hash;
 }
 
-bool idempotency_key_take(struct request *request)
+/* Parses "<name>:<number>". */
+static bool idempotency_key_parse_slot(struct slice text, struct idempotency_key *key)
 {
-    const h2o_headers_t *headers = &request->http->headers;
-    struct slice text = slice_of(NULL, 0);
+    if (!http_cut_until(&text, ':', &key->slot) || key->slot.len < IDEMPOTENCY_SLOT_LEAST_BYTES ||
+        key->slot.len > IDEMPOTENCY_SLOT_MOST_BYTES)
+        return false;
+    for (size_t i = 0; i < key->slot.len; i++) {
+        if (!isalnum(((const unsigned char *)key->slot.data)[i]))
+            return false;
+    }
+    return params_parse_number(text, &key->slot_number) && key->slot_number >= 1 &&
+           key->slot_number <= SLOT_NUMBER_MAX;
+}
+
+/* Returns how many headers have this name. *text: the value of the last one. */
+static unsigned idempotency_key_find(const h2o_req_t *http, const char *name, struct slice *text)
+{
     unsigned count = 0;
-    if (!idempotency_key_is_taken_by(request->route))
-        return true;
-    for (size_t i = 0; i < headers->size; i++) {
-        const h2o_header_t *header = &headers->entries[i];
-        if (!h2o_memis(header->name->base, header->name->len, H2O_STRLIT(IDEMPOTENCY_KEY_HEADER)))
+    for (size_t i = 0; i < http->headers.size; i++) {
+        const h2o_header_t *header = &http->headers.entries[i];
+        if (!h2o_memis(header->name->base, header->name->len, name, strlen(name)))
             continue;
-        text = slice_of(header->value.base, header->value.len);
+        *text = slice_of(header->value.base, header->value.len);
         count++;
     }
-    if (count == 0)
+    return count;
+}
+
+bool idempotency_key_take(struct request *request)
+{
+    struct idempotency_key key = {0};
+    struct slice slot;
+    const char *wrong = NULL;
+    if (!idempotency_key_is_taken_by(request->route))
         return true;
-    if (count > 1 || !idempotency_key_is_valid(text)) {
-        request_refuse(request, REPLY_BAD_REQUEST,
-                       "Idempotency-Key must be one header of 1 to 128 printable characters");
+    const unsigned keys = idempotency_key_find(request->http, IDEMPOTENCY_KEY_HEADER, &key.text);
+    const unsigned slots = idempotency_key_find(request->http, "idempotency-slot", &slot);
+    if (keys == 0 && slots == 0)
+        return true;
+    if (keys == 0)
+        wrong = "Idempotency-Slot needs an Idempotency-Key";
+    else if (keys > 1 || !idempotency_key_is_valid(key.text))
+        wrong = "Idempotency-Key must be one header of 1 to 128 printable characters";
+    else if (slots > 1 || (slots == 1 && !idempotency_key_parse_slot(http_trim(slot), &key)))
+        wrong = "Idempotency-Slot must be one header <name>:<number>, with a name of 16 to 64 "
+                "letters and digits, and a number from 1 to 2^53";
+    if (wrong != NULL) {
+        request_refuse(request, REPLY_BAD_REQUEST, wrong);
         return false;
     }
-    request->idempotency_key =
-        h2o_mem_alloc_pool(&request->http->pool, sizeof(struct idempotency_key));
-    *request->idempotency_key =
-        (struct idempotency_key){text, idempotency_key_hash_body(request->http)};
+    key.body_hash = idempotency_key_hash_body(request->http);
+    request->idempotency_key = h2o_mem_alloc_pool(&request->http->pool, sizeof(key));
+    *request->idempotency_key = key;
     return true;
 }
 
-/* The hash covers scope and path, so the same key means another write in another place. The path
- * ends with a NUL, so no path and key look like another pair.
+/* The hash covers scope and path, so the same key or slot is another one in another place. The
+ * path ends with a NUL, so no path and key look like another pair.
  *
  * It also covers the restrictions of an API key. Only a checksum compares the bodies, so an API
  * key could otherwise get the answer to a request that it may not make. */
-void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY_HASH_BYTES])
+static void idempotency_key_hash_name(const struct request *request, struct slice text,
+                                      uint8_t out[IDEMPOTENCY_HASH_BYTES])
 {
-    const struct slice text = request->idempotency_key->text;
     uint8_t bytes[SCOPE_BYTES + 64 + IDEMPOTENCY_KEY_BYTES + 2 + LIMIT_KEY_BYTES],
         hash[SHA256_BYTES];
     size_t path_len = strlen(request->route->path) + 1, len = SCOPE_BYTES;
@@ -92,18 +124,37 @@ void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY
     memcpy(out, hash, IDEMPOTENCY_HASH_BYTES);
 }
 
-void idempotency_key_pack(const struct request *request, struct pack *pack)
+void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY_HASH_BYTES])
 {
+    idempotency_key_hash_name(request, request->idempotency_key->text, out);
+}
+
+/* Both wrappers for a key use one table, so the gateway may choose between them. But only the
+ * client may choose a slot, or a retry across the raise of the level could be applied twice. */
+void idempotency_key_pack(struct request *request, uint64_t limit_bytes, struct pack *pack)
+{
+    const struct idempotency_key *key = request->idempotency_key;
     uint8_t hash[IDEMPOTENCY_HASH_BYTES];
-    if (request->idempotency_key == NULL)
+    if (key == NULL)
         return;
-    idempotency_key_hash(request, hash);
-    const struct command command = {
-        .operation = COMMAND_IDEMPOTENT,
-        .idempotency_hash = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
-        .body_hash = request->idempotency_key->body_hash,
-        .max_idempotency_keys = request->shared->process->config.limits.max_idempotency_keys};
-    CHECK(command_pack(pack, &command) == 0);
+    idempotency_key_hash_name(request, key->slot.len > 0 ? key->slot : key->text, hash);
+    struct command wrapper = {.operation = COMMAND_IDEMPOTENT_KEY,
+                              .scope = request->who.scope,
+                              .idempotency_hash = slice_of(hash, IDEMPOTENCY_HASH_BYTES),
+                              .body_hash = key->body_hash,
+                              .slot_number = key->slot_number,
+                              .max_idempotency_keys =
+                                  request->shared->process->config.limits.max_idempotency_keys,
+                              .limit_bytes = limit_bytes};
+    if (key->slot.len > 0) { /* clones of a client share their slots, but not their keys */
+        wrapper.operation = COMMAND_IDEMPOTENT_SLOT;
+        wrapper.body_hash = hash_crc64(key->body_hash, key->text.data, key->text.len);
+        request_need_level(request, command_level(COMMAND_IDEMPOTENT_SLOT));
+    } else if (board_level(request->shared->board) < command_level(COMMAND_IDEMPOTENT_KEY)) {
+        wrapper.operation = COMMAND_IDEMPOTENT;
+        wrapper.scope = (struct scope){0};
+    }
+    CHECK(command_pack(pack, &wrapper) == 0);
 }
 
 bool idempotency_key_take_replay(const struct inflight_outcome *outcome,

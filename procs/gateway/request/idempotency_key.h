@@ -1,14 +1,19 @@
-/* idempotency_key.h - the header Idempotency-Key of a write, and how it enters the command. The
- * worker that applies the write decides what it means (procs/worker/idempotency.h).
+/* idempotency_key.h - the headers Idempotency-Key and Idempotency-Slot of a write, and how they
+ * enter the command. The worker that applies the write decides what they mean
+ * (procs/worker/once.h).
  */
 #ifndef INSI_GATEWAY_IDEMPOTENCY_KEY_H
 #define INSI_GATEWAY_IDEMPOTENCY_KEY_H
 
 #include "procs/gateway/request/request.h"
 
+#define IDEMPOTENCY_KEY_HEADER "idempotency-key"
+
 struct idempotency_key { /* in the request's memory */
     struct slice text;
     uint64_t body_hash; /* of the body as it arrived */
+    struct slice slot;  /* its name; empty: there is none */
+    uint64_t slot_number;
 };
 
 /* Sets request->idempotency_key if there is one, and the call takes it. To be called before the
@@ -18,8 +23,14 @@ bool idempotency_key_take(struct request *request);
 /* The hash that stands for the request's idempotency key, in its scope and path. */
 void idempotency_key_hash(const struct request *request, uint8_t out[IDEMPOTENCY_HASH_BYTES]);
 
-/* Packs the beginning of an IDEMPOTENT command, if the request has an idempotency key. */
-void idempotency_key_pack(const struct request *request, struct pack *pack);
+/* Packs the beginning of a wrapper (ipc/command.h), if the request has an idempotency key.
+ * limit_bytes: of the large results that the worker remembers. */
+void idempotency_key_pack(struct request *request, uint64_t limit_bytes, struct pack *pack);
+
+static inline bool idempotency_key_has_slot(const struct request *request)
+{
+    return request->idempotency_key != NULL && request->idempotency_key->slot.len > 0;
+}
 
 /* *first: what the client gets. True: it is the answer to an earlier request with the same
  * idempotency key, and *age_ms is set. */

@@ -16,6 +16,10 @@
 #include "procs/gateway/request/params.h"
 #include "shm/metrics.h"
 
+#define WRITE_RESULTS_DISK_BYTES (64u << 20)
+#define WRITE_RESULTS_TMPFS_PART 16          /* of the limit of the cache, but at least ... */
+#define WRITE_RESULTS_TMPFS_BYTES (3u << 19) /* ... enough for 1 MiB, or a pop of 1000 items */
+
 /* ---- from JSON to a command ------------------------------------------------------------------ */
 
 static bool write_take_integer(struct request *request, const char *name,
@@ -129,6 +133,14 @@ uint64_t write_cache_limit(const struct request_shared *shared)
     return there_bytes < limit_bytes ? there_bytes : limit_bytes;
 }
 
+uint64_t write_results_limit(const struct request_shared *shared, enum proc worker)
+{
+    if (worker == PROC_STORAGE)
+        return WRITE_RESULTS_DISK_BYTES;
+    uint64_t bytes = write_cache_limit(shared) / WRITE_RESULTS_TMPFS_PART;
+    return bytes > WRITE_RESULTS_TMPFS_BYTES ? bytes : WRITE_RESULTS_TMPFS_BYTES;
+}
+
 bool write_take_fields(struct request *request, const struct route *route, struct command *command)
 {
     const struct body_value *body = params_object(request);
@@ -163,7 +175,8 @@ struct pack *write_pack(struct request *request)
     struct request_shared *shared = request->shared;
     gather_buf_clear(&shared->command, SIZE_MAX);
     pack_init_gather(&shared->command_pack, &shared->command);
-    idempotency_key_pack(request, &shared->command_pack);
+    idempotency_key_pack(request, write_results_limit(shared, request->route->worker),
+                         &shared->command_pack);
     return &shared->command_pack;
 }
 

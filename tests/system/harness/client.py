@@ -97,9 +97,10 @@ class Client:
     def get_path(self, path, **parameters):
         return self.call("GET", query(path, **parameters))
 
-    def post(self, path, body, key=None):
-        """key: an idempotency key."""
-        return self.call("POST", path, body, key and {"Idempotency-Key": key})
+    def post(self, path, body, key=None, slot=None):
+        """key: an idempotency key. slot: "<name>:<number>"."""
+        headers = {"Idempotency-Key": key, "Idempotency-Slot": slot}
+        return self.call("POST", path, body, {name: value for name, value in headers.items() if value})
 
     # blobs; if_match="*" stands for the header If-Match
     def blob(self, method, key, content=None, **headers):
