@@ -124,6 +124,7 @@ struct command {
     uint64_t limit_bytes;
     bool overwrite;  /* a counter that exists begins again */
     bool is_exact;   /* not an operand: it tells the gateway to choose a ..._EXACT command */
+    bool evicts;     /* the same for a ..._EVICTABLE command */
     bool uncounted;  /* QUEUE_NACK by a gateway, whose client has left */
     bool refunds;    /* QUEUE_NACK_ERROR gives the attempt back, as QUEUE_NACK_REFUND does */
     bool must_exist; /* QUEUE_CONFIGURE does not create its queue: E_QUEUE_NOT_FOUND */

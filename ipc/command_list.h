@@ -20,7 +20,7 @@
  *           NO     it never adds
  * watch     YES    it writes values, counters or cache entries, and reports each write for watchers
  *           MUTE   it writes them and reports nothing, because nobody can watch any more
- *           NO     it writes none of them, not even to remove an expired entry
+ *           NO     it writes none of them, not even to remove an expired or evictable entry
  * copies    VALUE, ENTRY, ITEM  it copies the value, the cache entry or the first item of its key,
  *                  so gateways bound how many such commands are under way
  *           STEP   it copies or rewrites stored data, within a bound of its own
@@ -116,41 +116,45 @@
         KEY, DELTA, TTL_MS, LIMIT_BYTES)                                                           \
     X(CACHE_TOUCH,              49, 3, LIVE, CALL,  GROWS, NO,   YES,  ENTRY, KEY, TTL_MS)         \
     X(CACHE_DELETE_PREFIX,     120, 3, LIVE, CALL,  KEEPS, NO,   YES,  STEP,  PREFIX)              \
+    X(CACHE_SET_EVICTABLE,     121, 4, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, TTL_MS, LIMIT_BYTES)                                                           \
+    X(CACHE_SETNX_EVICTABLE,   122, 4, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
+        KEY, VALUE, TTL_MS, LIMIT_BYTES)                                                           \
     /* Queues                          scope runs   growth quota watch copies operands */          \
     X(QUEUE_NEW,                50, 0, LIVE, CALL,  GROWS, ASKS, YES,  NO,    KEY, LIMIT_BYTES)    \
     X(QUEUE_DELETE,             51, 0, LIVE, CALL,  KEEPS, NO,   NO,   NO,    KEY)                 \
     X(QUEUE_PUSH,               52, 0, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, VALUE, LIMIT_BYTES)                                                                   \
-    X(QUEUE_POP,                53, 0, LIVE, ALONE, KEEPS, FREE, NO,   STEP,  KEY, WAIT_MS)        \
+    X(QUEUE_POP,                53, 0, LIVE, ALONE, KEEPS, FREE, YES,  STEP,  KEY, WAIT_MS)        \
     X(QUEUE_POP_CANCEL,         54, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
     X(QUEUE_WAIT_RENEW,         55, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(QUEUE_SWEEP,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
-    X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY)                 \
-    X(QUEUE_PEEK,               58, 2, LIVE, CALL,  KEEPS, FREE, NO,   ITEM,  KEY)                 \
+    X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, YES,  STEP,  KEY)                 \
+    X(QUEUE_PEEK,               58, 2, LIVE, CALL,  KEEPS, FREE, YES,  ITEM,  KEY)                 \
     X(QUEUE_SET,                80, 1, LIVE, CALL,  GROWS, ASKS, YES,  NO,                         \
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES)                                            \
     X(QUEUE_DELAY,              81, 1, LIVE, CALL,  GROWS, ASKS, YES,  STEP,                       \
         KEY, VALUE, DELAY_MS, LIMIT_BYTES)                                                         \
-    X(QUEUE_TAKE,               82, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_TAKE,               82, 1, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
         KEY, WAIT_MS, LEASE_MS, COUNT)                                                             \
-    X(QUEUE_ACK,                83, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,  KEY, LEASES)         \
-    X(QUEUE_NACK,               84, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_ACK,                83, 1, LIVE, CALL,  KEEPS, FREE, YES,  STEP,  KEY, LEASES)         \
+    X(QUEUE_NACK,               84, 1, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
         KEY, LEASES, DELAY_MS, UNCOUNTED)                                                          \
-    X(QUEUE_EXTEND,             85, 1, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_EXTEND,             85, 1, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
         KEY, LEASES, LEASE_MS)                                                                     \
-    X(QUEUE_WAKE,               86, 1, NONE, FINAL, KEEPS, FREE, NO,   STEP,  NOTHING)             \
-    X(QUEUE_TAKE_IDEMPOTENT,    87, 1, LIVE, ALONE, KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_WAKE,               86, 1, NONE, FINAL, KEEPS, FREE, YES,  STEP,  NOTHING)             \
+    X(QUEUE_TAKE_IDEMPOTENT,    87, 1, LIVE, ALONE, KEEPS, FREE, YES,  STEP,                       \
         KEY, WAIT_MS, LEASE_MS, COUNT, IDEMPOTENCY_HASH, BODY_HASH)                                \
-    X(QUEUE_NACK_REFUND,        88, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_NACK_REFUND,        88, 3, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
         KEY, LEASES, DELAY_MS)                                                                     \
-    X(QUEUE_NACK_ERROR,         89, 3, LIVE, CALL,  KEEPS, FREE, NO,   STEP,                       \
+    X(QUEUE_NACK_ERROR,         89, 3, LIVE, CALL,  KEEPS, FREE, YES,  STEP,                       \
         KEY, LEASES, DELAY_MS, REFUNDS, ERROR, LIMIT_BYTES)                                        \
     X(QUEUE_PURGE,              59, 3, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY)                 \
     /* Resuming a queue is how space becomes free. limit_bytes bounds the queues it creates. */    \
     X(QUEUE_CONFIGURE,         124, 3, LIVE, CALL,  KEEPS, ASKS, YES,  STEP,                       \
         KEY, LEASE_MS, MAX_ATTEMPTS, DEAD, LIMIT_BYTES, PAUSE, MUST_EXIST)                         \
     /* No limit bounds it, and small items may take several times their space afterwards. */       \
-    X(QUEUE_MOVE,              125, 3, LIVE, CALL,  GROWS, FREE, NO,   STEP,                       \
+    X(QUEUE_MOVE,              125, 3, LIVE, CALL,  GROWS, FREE, YES,  STEP,                       \
         KEY, TO, JOBS, PREFIX)                                                                     \
     X(QUEUE_REMOVE,            126, 3, LIVE, CALL,  KEEPS, NO,   NO,   STEP,  KEY, JOBS)           \
     /* Events                          scope runs   growth quota watch copies operands */          \

@@ -29,6 +29,8 @@
  *     ATOMIC_GET    index(8) decimal text  QUEUE_PEEK    index(8) bytes
  *     QUEUE_LENGTH  length(8) leased(8) delayed(8), and from level 3 on: oldest_ms(8) is_paused(1)
  *
+ * The highest bit of ttl_ms says that the entry is evictable.
+ *
  * A check has no detail. It is refused with E_CONFLICT or E_KEY_MISSING, VALUE_MATCH with
  * E_PRECONDITION, and LOCK_CHECK with E_LOCK_LOST.
  *

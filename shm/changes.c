@@ -26,6 +26,7 @@
 #define CHANGE_KIND_MASK 3
 #define CHANGE_HAS_SCOPE 16
 #define CHANGE_HAS_DEADLINE 32
+#define CHANGE_IS_EVICTION 64
 
 static int changes_count(const struct map *map, MDB_txn *txn, MDB_stat *out)
 {
@@ -121,6 +122,7 @@ static int changes_read_next(struct changes_reader *reader, struct change *chang
         memcpy(reader->scope.id, scope, SCOPE_BYTES);
     *change = (struct change){.of = head[0] & CHANGE_OF_MASK,
                               .kind = head[0] >> CHANGE_KIND_SHIFT & CHANGE_KIND_MASK,
+                              .is_eviction = (head[0] & CHANGE_IS_EVICTION) != 0,
                               .index = reader->first_index + bytes_get_u32(head + 5),
                               .scope = reader->scope,
                               .key = slice_of(key, key_len),
@@ -308,7 +310,8 @@ static void changes_encode(struct changes *changes, const struct change *change,
     uint8_t *at = buf_reserve(out, CHANGE_MOST_BYTES);
 
     CHECK(at != NULL);
-    at[0] = (uint8_t)(change->of | kind << CHANGE_KIND_SHIFT);
+    at[0] = (uint8_t)(change->of | kind << CHANGE_KIND_SHIFT |
+                      (change->is_eviction ? CHANGE_IS_EVICTION : 0));
     at[1] = (uint8_t)change->key.len;
     at[2] = (uint8_t)(change->key.len >> 8);
     at[3] = (uint8_t)value.len;

@@ -12,7 +12,8 @@
  *   changes   first_index(8) part(4) -> last_index(8), then each change: what(1) key_len(2)
  *                                       value_len(2) index - first_index(4) scope(16) deadline(8)
  *                                       key value. what: of + 4 * kind, and 16: it has a scope
- *                                       (else it is that of the change before), 32: a deadline
+ *                                       (else it is that of the change before), 32: a deadline,
+ *                                       64: it is an eviction
  *   meta      changes                -> from(8) to(8) records(8), and the next such record, key and
  *                                       value. It moves when it is full, so that most commits
  *                                       change no other page
@@ -46,7 +47,8 @@ enum change_kind { /* stored, too */
 struct change {
     enum change_of of;
     enum change_kind kind;
-    uint64_t index; /* of the log entry that made it */
+    bool is_eviction; /* a CHANGE_DELETED that has freed space for another write */
+    uint64_t index;   /* of the log entry that made it */
     struct scope scope;
     struct slice key;   /* borrowed */
     struct slice value; /* borrowed; an atomic's is its number (8 bytes, little-endian) */

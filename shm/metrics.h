@@ -55,6 +55,9 @@
     X(GAUGE, WORKER, idempotency_slots, "Slots whose last write the node remembers.")              \
     X(GAUGE, WORKER, idempotency_result_bytes, "Large results that keys and slots hold.")          \
     X(GAUGE, NODE, cache_used_bytes, "Size of cache and queues, as cache.maxBytes counts it.")     \
+    X(GAUGE, NODE, cache_spare_bytes, "The part of that which gives way to other writes.")         \
+    X(COUNTER, NODE, cache_evictions_total, "Cache entries that were evicted.")                    \
+    X(COUNTER, NODE, queue_acks_dropped_total, "Acks that were forgotten early to free space.")    \
     X(GAUGE, NODE, http_connections, "Open connections of clients.")                               \
     X(GAUGE, NODE, subscribers, "Subscribers that are connected to this node.")                    \
     X(COUNTER, NODE, events_delivered_total, "Events that were sent to subscribers.")              \

@@ -19,7 +19,8 @@ enum record_flag {
     RECORD_ERROR = 8,
     RECORD_FROM = 16,
     RECORD_PUSHED_READY = 32,
-    RECORD_LEASE_ENDED = 64
+    RECORD_LEASE_ENDED = 64,
+    RECORD_KEEPS_COST = 128
 };
 
 enum record_held { /* the kind in "held" */
@@ -75,7 +76,8 @@ static unsigned record_flags(const struct queue_item *item, uint64_t ready_ms)
     return (item->pushed_ms != 0 ? pushed : 0) | (item->is_moved ? RECORD_JOB : 0) |
            (item->dead_attempts > 0 ? RECORD_DEAD_ATTEMPTS : 0) |
            (item->error.len > 0 ? RECORD_ERROR : 0) | (item->from.len > 0 ? RECORD_FROM : 0) |
-           (item->has_lease_ended ? RECORD_LEASE_ENDED : 0);
+           (item->has_lease_ended ? RECORD_LEASE_ENDED : 0) |
+           (item->keeps_cost ? RECORD_KEEPS_COST : 0);
 }
 
 static size_t record_len(const struct queue_item *item, uint64_t ready_ms)
@@ -126,6 +128,7 @@ static int record_read(struct slice rest, size_t hash_len, struct queue_item *it
     item->index = item->job.index = head & ((1ull << RECORD_FLAGS_SHIFT) - 1);
     item->job.number = item->number;
     item->is_moved = (flags & RECORD_JOB) != 0;
+    item->keeps_cost = (flags & RECORD_KEEPS_COST) != 0;
     item->has_lease_ended = (flags & RECORD_LEASE_ENDED) != 0;
     item->pushed_ms = flags & RECORD_PUSHED_READY ? item->ready_ms : 0;
     if ((flags & RECORD_PUSHED && !record_cut_number(&rest, QUEUE_TIME_BYTES, &item->pushed_ms)) ||

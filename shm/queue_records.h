@@ -8,7 +8,7 @@
  *     flag  1  pushed_ms(6)              16  from: length(2) bytes
  *           2  job (base/job_id.h)       32  nothing: pushed_ms is the ready_ms of its key
  *           4  dead_attempts(4)          64  nothing: its error is that its lease ended
- *           8  error: length(2) bytes
+ *           8  error: length(2) bytes   128  nothing: it keeps its cost; from level 4 on
  *
  * Below level 3 there are no flags.
  */
@@ -36,6 +36,7 @@ struct queue_item {
     uint32_t dead_attempts; /* of a dead letter, in the queue that it came from */
     bool is_refunded;       /* the last attempt no longer counts, because a nack gave it back */
     bool is_moved;          /* it has left the place that its job names, so "jobs" has its number */
+    bool keeps_cost;        /* that record does not count for the limit (procs/cacheq/items.c) */
     bool has_lease_ended;   /* in place of an error */
     struct slice error;     /* of its last attempt; empty: none */
     struct slice from;      /* the queue that a dead letter came from; empty: none */

@@ -11,7 +11,7 @@
 /* ---- cache ---- */
 
 #define CACHE_DUE_INDEX_BITS 16
-#define CACHE_DEADLINE_MAX_MS (UINT64_MAX >> CACHE_DUE_INDEX_BITS) /* in the year 10889 */
+#define CACHE_DEADLINE_MAX_MS (~CACHE_EVICTABLE >> CACHE_DUE_INDEX_BITS) /* in the year 6429 */
 
 uint64_t cache_due(uint64_t deadline_ms, uint64_t index)
 {
@@ -33,7 +33,8 @@ int cache_view_of(const MDB_val *stored, struct cache_view *out)
 
     if (stored->mv_size < CACHE_HEAD_BYTES)
         return E_CORRUPT;
-    out->due = bytes_get_u64(bytes);
+    out->due = bytes_get_u64(bytes) & ~CACHE_EVICTABLE;
+    out->is_evictable = (bytes_get_u64(bytes) & CACHE_EVICTABLE) != 0;
     out->deadline_ms = cache_due_deadline_ms(out->due);
     out->data = slice_of(bytes + CACHE_HEAD_BYTES, stored->mv_size - CACHE_HEAD_BYTES);
     return 0;

@@ -3,6 +3,9 @@
  *
  *   cache      scope(16) key(1..480)        -> due(8) bytes
  *   deadlines  due(8) scope(16) key         -> nothing           one for each cache entry
+ *   evictable  scope(16) due(8) key         -> nothing           one for each evictable entry
+ *              scope(16)                    -> bytes(8)          their size in this scope
+ *   evictable_ranks  bytes(8) scope(16)     -> nothing           the scopes in the order of that
  *   queues     scope(16) key                -> id(8) head(8) tail(8) waiters(8) next_waiter(8)
  *                                              and, if any of these is not 0: leased(8) delayed(8)
  *                                              wake_ms(8) lease_ms(8) max_attempts(8) dead
@@ -27,6 +30,7 @@
  *   wakes      wake_ms(8) id(8)             -> scope(16) key     queues with records in "later"
  *   acked      id(8) block(8)               -> until_ms(8), and of each ack:
  *                                              place(1) hand(2) index(6)
+ *   acked_order  index(6) id(8) block(8)    -> nothing           blocks by their last ack
  *   waiters    line(8) number(8)            -> session(8) sequence(8) deadline_ms(8)
  *                                              and of a QUEUE_TAKE: lease_ms(8)
  *   waiting    session(8)                   -> renewed_ms(8)     sessions with waiting pops
@@ -37,7 +41,8 @@
  * Deadlines are in cluster time. The due of an entry is its deadline (48 bits), followed by the
  * last 16 bits of the index of the write that set it. So entries with the same deadline are in the
  * order of the log, and LMDB fills its pages when deadlines arrive in order. The due need not be
- * unique, because the whole key follows it.
+ * unique, because the whole key follows it. In "cache" alone, the highest bit of the due says that
+ * the entry is evictable.
  *
  * The highest bit of attempts says that a nack has given the last attempt back.
  *
@@ -56,6 +61,7 @@ struct cache_view { /* borrowed from the map until the transaction ends */
     struct slice data;
     uint64_t deadline_ms;
     uint64_t due;
+    bool is_evictable;
 };
 
 /* Reads an entry as of now_ms in cluster time. An entry whose deadline is at or before now_ms
@@ -112,6 +118,7 @@ int queue_scan(MDB_txn *txn, MDB_dbi queues, const struct scope *scope, struct s
 /* ---- the records, for the writer ---- */
 
 #define CACHE_HEAD_BYTES 8
+#define CACHE_EVICTABLE (1ull << 63) /* in the due of a record, and in the result of CACHE_GET */
 #define QUEUE_RECORD_BYTES (QUEUE_HEAD_BYTES + 48 + LIMIT_KEY_BYTES) /* the longest one */
 #define QUEUE_HEAD_BYTES 40                                          /* the shortest one */
 #define QUEUE_PART_BYTES 16                                          /* key of items and waiters */

@@ -1,8 +1,12 @@
-/* acked.c - the records of the database "acked".
+/* acked.c - the records of the databases "acked" and "acked_order".
  *
  * One record holds the acks of ACKED_ITEMS items with neighbouring numbers, which mostly come
  * soon after each other. So an ack takes about 12 bytes. A block is forgotten as a whole, at a time
  * that is rounded up, so that a busy queue seldom wakes the worker.
+ *
+ * A block that was begun from level 4 on is *listed* in "acked_order", and can give way. Its timer
+ * is always at its until_ms, so that it can be found without the queue. The timer of an older block
+ * may be earlier.
  */
 #include "procs/cacheq/acked.h"
 
@@ -22,8 +26,10 @@
 #define ACKED_RECORD_BYTES (ACKED_HEAD_BYTES + ACKED_ITEMS * ACKED_ONE_BYTES)
 #define ACKED_NUMBER                                                                               \
     (1ull << 63) /* in "later", numbers of blocks must differ from those of items */
+#define ACKED_INDEX_BYTES 6
+#define ACKED_ORDER_BYTES (ACKED_INDEX_BYTES + QUEUE_PART_BYTES)
 
-uint64_t acked_cost(size_t record_len)
+static uint64_t acked_cost(size_t record_len)
 {
     return record_len + QUEUE_ACKED_BYTES;
 }
@@ -56,8 +62,10 @@ static int acked_get(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_i
     int found = mdb_get(txn, cacheq->acked, &key, stored);
     if (found != 0)
         return found == MDB_NOTFOUND ? E_NOT_FOUND : map_error_unless_done("get", found);
-    return stored->mv_size >= ACKED_HEAD_BYTES && stored->mv_size <= ACKED_RECORD_BYTES ? 0
-                                                                                        : E_CORRUPT;
+    return stored->mv_size >= ACKED_HEAD_BYTES + ACKED_ONE_BYTES &&
+                   stored->mv_size <= ACKED_RECORD_BYTES
+               ? 0
+               : E_CORRUPT;
 }
 
 static int acked_forget_at(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
@@ -69,31 +77,90 @@ static int acked_forget_at(struct cacheq *cacheq, MDB_txn *txn, struct queue_vie
     return queue_timers_put(cacheq, txn, queue, &timer);
 }
 
+/* The sweep of a deleted queue may have removed the timer already. */
+static int acked_drop_timer(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                            uint64_t block, uint64_t until_ms)
+{
+    uint8_t bytes[QUEUE_TIMER_KEY_BYTES];
+    MDB_val key = queue_timer_key(bytes, queue_id, QUEUE_LINE_ACKS, until_ms, ACKED_NUMBER | block);
+
+    return map_delete_any(txn, cacheq->timers, &key);
+}
+
+/* A record ends with the index of its last ack, whose bytes a key needs in reverse. */
+static MDB_val acked_order_key(uint8_t bytes[ACKED_ORDER_BYTES], const MDB_val *key,
+                               const MDB_val *stored)
+{
+    for (size_t i = 0; i < ACKED_INDEX_BYTES; i++)
+        bytes[i] = ((const uint8_t *)stored->mv_data)[stored->mv_size - 1 - i];
+    memcpy(bytes + ACKED_INDEX_BYTES, key->mv_data, QUEUE_PART_BYTES);
+    return (MDB_val){ACKED_ORDER_BYTES, bytes};
+}
+
+static int acked_enter(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                       const MDB_val *stored, bool is_listed)
+{
+    uint8_t bytes[ACKED_ORDER_BYTES];
+    MDB_val order = acked_order_key(bytes, key, stored), nothing = {0, NULL};
+
+    cacheq->used_bytes += acked_cost(stored->mv_size);
+    if (!is_listed)
+        return 0;
+    cacheq->acked_bytes += acked_cost(stored->mv_size);
+    return map_put(txn, cacheq->acked_order, &order, &nothing, 0);
+}
+
+static int acked_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                         const MDB_val *stored, bool *was_listed)
+{
+    uint8_t bytes[ACKED_ORDER_BYTES];
+    const uint64_t cost = acked_cost(stored->mv_size);
+
+    if (key->mv_size != QUEUE_PART_BYTES || stored->mv_size < ACKED_HEAD_BYTES)
+        return E_CORRUPT;
+    MDB_val order = acked_order_key(bytes, key, stored);
+    int error = map_delete_found(txn, cacheq->acked_order, &order, was_listed);
+    if (error == 0 && *was_listed)
+        cacheq->acked_bytes -= cost;
+    return error != 0 ? error : cacheq_give_back(cacheq, cost);
+}
+
+int acked_leave(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const MDB_val *stored)
+{
+    bool was_listed;
+
+    return acked_release(cacheq, txn, key, stored, &was_listed);
+}
+
 int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
               const struct lease_id *lease)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES], record[ACKED_RECORD_BYTES];
     const uint64_t block = lease->number / ACKED_ITEMS, until_ms = acked_until_ms(turn);
     MDB_val key = queue_part_key(key_bytes, queue->id, block);
-    MDB_val stored;
-    size_t len = ACKED_HEAD_BYTES;
+    MDB_val old, stored = {ACKED_HEAD_BYTES, record};
+    bool is_listed = turn->level >= EVICTION_LEVEL;
 
-    int error = acked_get(cacheq, turn->txn, queue->id, block, &stored);
-    bool is_new = error == E_NOT_FOUND;
-    if (error != 0 && !is_new)
-        return error;
-    if (!is_new) {
-        len = stored.mv_size;
-        if (len == ACKED_RECORD_BYTES)
+    int error = acked_get(cacheq, turn->txn, queue->id, block, &old);
+    bool needs_timer = error == E_NOT_FOUND;
+    if (error == 0) {
+        if (old.mv_size == ACKED_RECORD_BYTES)
             return E_CORRUPT; /* an item is acked once */
-        memcpy(record, stored.mv_data, len);
+        stored = (MDB_val){old.mv_size, memcpy(record, old.mv_data, old.mv_size)};
+        error = acked_release(cacheq, turn->txn, &key, &stored, &is_listed);
+        needs_timer = error == 0 && is_listed && bytes_get_u64(record) != until_ms;
+        if (needs_timer)
+            error = acked_drop_timer(cacheq, turn->txn, queue->id, block, bytes_get_u64(record));
     }
+    if (error != 0 && error != E_NOT_FOUND)
+        return error;
     bytes_put_u64(record, until_ms);
-    acked_write(record + len, lease, turn->index);
-    stored = (MDB_val){len + ACKED_ONE_BYTES, record};
-    cacheq->used_bytes += is_new ? acked_cost(stored.mv_size) : ACKED_ONE_BYTES;
-    error = map_put(turn->txn, cacheq->acked, &key, &stored, 0);
-    if (error != 0 || !is_new)
+    acked_write(record + stored.mv_size, lease, turn->index);
+    stored.mv_size += ACKED_ONE_BYTES;
+    error = acked_enter(cacheq, turn->txn, &key, &stored, is_listed);
+    if (error == 0)
+        error = map_put(turn->txn, cacheq->acked, &key, &stored, 0);
+    if (error != 0 || !needs_timer)
         return error;
     return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
 }
@@ -134,6 +201,28 @@ int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct q
     uint64_t until_ms = bytes_get_u64(stored.mv_data);
     if (until_ms > turn->stamp_ms)
         return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
-    error = cacheq_give_back(cacheq, acked_cost(stored.mv_size));
+    error = acked_leave(cacheq, turn->txn, &key, &stored);
     return error != 0 ? error : map_delete(turn->txn, cacheq->acked, &key);
+}
+
+int acked_forget_oldest(struct cacheq *cacheq, MDB_txn *txn)
+{
+    uint8_t key_bytes[QUEUE_PART_BYTES];
+    MDB_val order, stored;
+
+    int error = key_seek(txn, cacheq->acked_order, MDB_FIRST, &order, &stored);
+    if (error != 0 || order.mv_size != ACKED_ORDER_BYTES)
+        return error != 0 ? error : E_CORRUPT;
+    const uint8_t *place = (const uint8_t *)order.mv_data + ACKED_INDEX_BYTES;
+    const uint64_t queue_id = bytes_get_key_u64(place), block = bytes_get_key_u64(place + 8);
+    MDB_val key = queue_part_key(key_bytes, queue_id, block);
+    error = acked_get(cacheq, txn, queue_id, block, &stored);
+    if (error != 0)
+        return error == E_NOT_FOUND ? E_CORRUPT : error;
+    const uint64_t until_ms = bytes_get_u64(stored.mv_data);
+    cacheq->dropped_acks += (stored.mv_size - ACKED_HEAD_BYTES) / ACKED_ONE_BYTES;
+    error = acked_leave(cacheq, txn, &key, &stored);
+    if (error == 0)
+        error = acked_drop_timer(cacheq, txn, queue_id, block, until_ms);
+    return error != 0 ? error : map_delete(txn, cacheq->acked, &key);
 }

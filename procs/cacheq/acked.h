@@ -1,4 +1,5 @@
-/* acked.h - acks of the last ten minutes, so that a client may repeat one. */
+/* acked.h - acks of the last ten minutes, so that a client may repeat one. From level 4 on, they
+ * are forgotten earlier if data needs their space (eviction.h). */
 #ifndef INSI_PROCS_CACHEQ_ACKED_H
 #define INSI_PROCS_CACHEQ_ACKED_H
 
@@ -11,6 +12,9 @@ int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
 /* The time of QUEUE_TIMER_FORGET has come: forgets the block, unless a later ack is in it. */
 int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
                  uint64_t number);
-uint64_t acked_cost(size_t record_len);
+/* Forgets the block whose last ack is the oldest. Returns E_NOT_FOUND if acked_bytes is 0. */
+int acked_forget_oldest(struct cacheq *cacheq, MDB_txn *txn);
+/* Call before a record of "acked" is removed. It writes only to other databases. */
+int acked_leave(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const MDB_val *stored);
 
 #endif

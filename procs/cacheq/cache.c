@@ -2,9 +2,12 @@
  * stamp of the log entry that reads it (I2, I8), whether it has been deleted from the map or
  * not. */
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/error.h"
 #include "procs/cacheq/entries.h"
+#include "procs/cacheq/evictable.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/number.h"
 #include "procs/worker/part.h"
@@ -87,44 +90,88 @@ static int cache_free_quota(struct cacheq *cacheq, const struct worker_turn *tur
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* Refuses a write to the cache unless its scope has quota left. If that takes the removal of
- * expired entries, it sets *has_swept. The command's own entry may be one of them. */
-static int cache_admit(struct cacheq *cacheq, const struct worker_turn *turn,
-                       const struct command *command, struct worker_result *result, bool *has_swept)
+/* ---- space for a write ----------------------------------------------------------------------- */
+
+struct cache_plan {
+    struct entries_record old;
+    uint64_t cost;       /* of the new entry, which is the same for the limit and for the quota */
+    uint64_t own_need;   /* what the scope has to evict for its quota */
+    uint64_t limit_need; /* what has to give way for the limit */
+};
+
+/* A write that adds nothing always fits, because a limit may have been lowered. */
+static uint64_t cache_added(const struct cache_plan *plan)
 {
+    return plan->cost > plan->old.cost ? plan->cost - plan->old.cost : 0;
+}
+
+/* Whether these bytes suffice without the old entry, which the write replaces anyway. */
+static bool cache_can_free(const struct cache_plan *plan, uint64_t need, uint64_t spare_bytes)
+{
+    return need + (plan->old.is_evictable ? plan->old.cost : 0) <= spare_bytes;
+}
+
+/* Refuses the write unless its scope has quota left, or can evict enough. It first removes expired
+ * entries, and the old entry may be one of them. */
+static int cache_plan_quota(struct cacheq *cacheq, const struct worker_turn *turn,
+                            const struct command *command, const MDB_val *key,
+                            struct cache_plan *plan, struct worker_result *result)
+{
+    uint64_t quota_left, own_bytes;
+
     int error = cache_ask_quota(turn, command, result);
-
-    *has_swept = error == 0 && result->error != 0;
-    return *has_swept ? cache_free_quota(cacheq, turn, command, result) : error;
-}
-
-/* ---- the limit of the cache ------------------------------------------------------------------ */
-
-/* Returns whether the write fits after removing the old entry. A write that does not need more
- * space always fits, because the limit may have been lowered. */
-static bool cache_fits(const struct cacheq *cacheq, uint64_t cost, const struct entries_record *old,
-                       uint64_t limit_bytes)
-{
-    return cost <= old->cost || cacheq->used_bytes - old->cost + cost <= limit_bytes;
-}
-
-/* Removes expired entries if that makes the write fit. The old entry may be one of them. */
-static int cache_make_room(struct cacheq *cacheq, const struct worker_turn *turn,
-                           const struct command *command, const MDB_val *key,
-                           struct entries_record *old, bool *fits)
-{
-    uint64_t cost = entries_cost(command->key.len, command->value.len);
-    unsigned removed = 0;
-
-    *fits = cache_fits(cacheq, cost, old, command->limit_bytes);
-    if (*fits || cost > command->limit_bytes)
-        return 0;
-    int error =
-        entries_expire(cacheq, turn, CACHE_FULL_EXPIRES, command->limit_bytes - cost, &removed);
+    if (error != 0 || result->error == 0)
+        return error;
+    error = cache_free_quota(cacheq, turn, command, result);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, key, old);
-    *fits = error == 0 && cache_fits(cacheq, cost, old, command->limit_bytes);
+        error = entries_look_up(cacheq, turn->txn, key, &plan->old);
+    if (error != 0 || result->error == 0)
+        return error;
+    error = usage_room(turn, &command->scope, QUOTA_CACHE, &quota_left);
+    if (error == 0)
+        error = evictable_sum(cacheq, turn->txn, &command->scope, &own_bytes);
+    if (error != 0)
+        return error;
+    plan->own_need = cache_added(plan) - quota_left;
+    if (cache_can_free(plan, plan->own_need, own_bytes))
+        worker_result_clear(result);
+    return 0;
+}
+
+/* The same for the limit of the cache. */
+static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *turn,
+                            const struct command *command, const MDB_val *key,
+                            struct cache_plan *plan, struct worker_result *result)
+{
+    const uint64_t limit_bytes = command->limit_bytes;
+
+    if (eviction_need(cacheq, cache_added(plan), limit_bytes) == 0)
+        return 0;
+    int error = eviction_expire(cacheq, turn, plan->cost, limit_bytes);
+    if (error == 0)
+        error = entries_look_up(cacheq, turn->txn, key, &plan->old);
+    plan->limit_need = eviction_need(cacheq, cache_added(plan), limit_bytes);
+    if (plan->cost > limit_bytes ||
+        !cache_can_free(plan, plan->limit_need, cacheq_spare_bytes(cacheq)))
+        result->error = E_STORAGE_FULL;
     return error;
+}
+
+/* Nothing is evicted until both limits have accepted the write. What the scope evicts for its quota
+ * also counts for the limit. */
+static int cache_carry_out(struct cacheq *cacheq, const struct worker_turn *turn,
+                           const struct command *command, MDB_val *key,
+                           const struct cache_plan *plan, bool is_evictable)
+{
+    int error = entries_release(cacheq, turn->txn, key, &plan->old);
+    const uint64_t used_bytes = cacheq->used_bytes;
+
+    if (error == 0)
+        error = eviction_free_own(cacheq, turn, &command->scope,
+                                  used_bytes - MIN(plan->own_need, used_bytes));
+    if (error == 0)
+        error = eviction_free(cacheq, turn, used_bytes - plan->limit_need, command->limit_bytes);
+    return error != 0 ? error : entries_put(cacheq, turn, command, key, is_evictable);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -143,7 +190,8 @@ static int cache_decide(const struct worker_turn *turn, struct command *command,
 {
     int64_t number = 0;
 
-    if (command->operation == COMMAND_CACHE_SETNX)
+    if (command->operation == COMMAND_CACHE_SETNX ||
+        command->operation == COMMAND_CACHE_SETNX_EVICTABLE)
         return live == NULL ? 0 : E_CONFLICT;
     if (command->operation == COMMAND_CACHE_CAS && live == NULL)
         return worker_turn_missing(turn);
@@ -169,34 +217,32 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
     char sum[NUMBER_TEXT_BYTES];
-    struct entries_record old;
+    struct cache_plan plan = {0};
     unsigned removed = 0;
-    bool fits, has_swept;
 
     int error = entries_expire(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, &key, &old);
+        error = entries_look_up(cacheq, turn->txn, &key, &plan.old);
     if (error != 0)
         return error;
-    bool is_live = old.is_there && old.deadline_ms > turn->stamp_ms;
-    result->error = cache_decide(turn, command, is_live ? &old : NULL, sum);
+    const bool is_live = plan.old.deadline_ms > turn->stamp_ms;
+    const bool is_evictable = command->operation == COMMAND_CACHE_SET_EVICTABLE ||
+                              command->operation == COMMAND_CACHE_SETNX_EVICTABLE ||
+                              (cache_is_bump(command) && is_live && plan.old.is_evictable);
+    result->error = cache_decide(turn, command, is_live ? &plan.old : NULL, sum);
     if (result->error != 0)
         return 0;
-    error = cache_admit(cacheq, turn, command, result, &has_swept);
-    if (error == 0 && has_swept)
-        error = entries_look_up(cacheq, turn->txn, &key, &old);
+    plan.cost = entries_cost(command->key.len, command->value.len);
+    error = cache_plan_quota(cacheq, turn, command, &key, &plan, result);
+    if (error == 0 && result->error == 0)
+        error = cache_plan_limit(cacheq, turn, command, &key, &plan, result);
     if (error != 0 || result->error != 0)
-        return error;
-    error = cache_make_room(cacheq, turn, command, &key, &old, &fits);
-    if (error == 0 && !fits)
-        result->error = E_STORAGE_FULL;
-    if (error != 0 || !fits)
         return error;
     if (cache_is_bump(command)) {
         worker_result_add_u64(result, command->ttl_ms);
         worker_result_add(result, command->value);
     }
-    return entries_replace(cacheq, turn, command, &key, &old);
+    return cache_carry_out(cacheq, turn, command, &key, &plan, is_evictable);
 }
 
 /* The deadline is a part of the record, so the value is written again. */
@@ -220,7 +266,8 @@ static int cache_touch(struct cacheq *cacheq, const struct worker_turn *turn,
     command->value = old.data;
     worker_turn_move(turn, cacheq_empty_item(cacheq), &command->value);
     worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
-    return entries_replace(cacheq, turn, command, &key, &old);
+    error = entries_release(cacheq, turn->txn, &key, &old);
+    return error != 0 ? error : entries_put(cacheq, turn, command, &key, old.is_evictable);
 }
 
 /* Implements prefix_remove_fn. */
@@ -266,7 +313,8 @@ static int cache_read(struct cacheq *cacheq, const struct worker_turn *turn,
         cache_get(turn->txn, cacheq->cache, &command->scope, command->key, turn->stamp_ms, &entry);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
-    const struct part_found found = {entry.deadline_ms - turn->stamp_ms, entry.data};
+    const uint64_t mark = entry.is_evictable ? CACHE_EVICTABLE : 0;
+    const struct part_found found = {(entry.deadline_ms - turn->stamp_ms) | mark, entry.data};
     part_answer(turn, command, error == 0 ? &found : NULL, result);
     return 0;
 }
@@ -275,6 +323,8 @@ const struct cacheq_command cache_commands[] = {
     {COMMAND_CACHE_SET, cache_write},
     {COMMAND_CACHE_DELETE, cache_delete},
     {COMMAND_CACHE_SETNX, cache_write},
+    {COMMAND_CACHE_SET_EVICTABLE, cache_write},
+    {COMMAND_CACHE_SETNX_EVICTABLE, cache_write},
     {COMMAND_CACHE_CAS, cache_write},
     {COMMAND_CACHE_BUMP, cache_write},
     {COMMAND_CACHE_BUMP_EXACT, cache_write},

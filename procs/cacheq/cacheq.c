@@ -2,18 +2,29 @@
  * that concern both the cache and queues. */
 #include "procs/cacheq/cacheq.h"
 
+#include <stddef.h>
 #include <string.h>
 
 #include "base/error.h"
 #include "procs/cacheq/entries.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/waiters.h"
 #include "shm/metrics.h"
 
 static const char cacheq_meta_used[] = "used_bytes";
-static const char cacheq_meta_leased[] = "leased";
-static const char cacheq_meta_limit[] = "limit_bytes";
+
+/* Numbers that "meta" gets only when they change, so a map has none before its level. */
+static const struct {
+    const char *name;
+    size_t place; /* in struct cacheq */
+} cacheq_numbers[CACHEQ_NUMBERS] = {
+    {"leased", offsetof(struct cacheq, leased_count)},
+    {"limit_bytes", offsetof(struct cacheq, limit_bytes)},
+    {"evictable_bytes", offsetof(struct cacheq, evictable_bytes)},
+    {"acked_bytes", offsetof(struct cacheq, acked_bytes)},
+};
 
 /* ---- deleted scopes -------------------------------------------------------------------------- */
 
@@ -81,6 +92,11 @@ static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* ---- loading and storing --------------------------------------------------------------------- */
 
+static uint64_t *cacheq_number(struct cacheq *cacheq, unsigned which)
+{
+    return (uint64_t *)((char *)cacheq + cacheq_numbers[which].place);
+}
+
 static uint64_t cacheq_count(MDB_txn *txn, MDB_dbi database)
 {
     MDB_stat stat = {0};
@@ -96,6 +112,7 @@ static void cacheq_show(const struct cacheq *cacheq, MDB_txn *txn)
     uint64_t timers = cacheq_count(txn, cacheq->timers);
 
     metric_set(&metrics->cache_used_bytes, cacheq->used_bytes);
+    metric_set(&metrics->cache_spare_bytes, cacheq_spare_bytes(cacheq));
     metric_set(&metrics->queue_leased_items, cacheq->leased_count);
     metric_set(&metrics->queue_delayed_items, timers > others ? timers - others : 0);
 }
@@ -104,14 +121,12 @@ int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct cacheq *cacheq = arg;
 
-    cacheq->dead_items = 0;
+    cacheq->dead_items = cacheq->evictions = cacheq->dropped_acks = 0;
     int error = map_meta_get(map, txn, cacheq_meta_used, &cacheq->used_bytes);
-    if (error == 0)
-        error = map_meta_get(map, txn, cacheq_meta_leased, &cacheq->leased_count);
-    cacheq->stored_leased_count = cacheq->leased_count;
-    if (error == 0)
-        error = map_meta_get(map, txn, cacheq_meta_limit, &cacheq->limit_bytes);
-    cacheq->stored_limit_bytes = cacheq->limit_bytes;
+    for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
+        error = map_meta_get(map, txn, cacheq_numbers[i].name, &cacheq->stored_numbers[i]);
+        *cacheq_number(cacheq, i) = cacheq->stored_numbers[i];
+    }
     if (error == 0)
         error = entries_load(cacheq, txn);
     if (error == 0)
@@ -143,6 +158,9 @@ int cacheq_load(void *arg, const struct map *map, MDB_txn *txn)
     cacheq->acked = map_database(map, MAP_ACKED);
     cacheq->taken = map_database(map, MAP_TAKEN);
     cacheq->jobs = map_database(map, MAP_JOBS);
+    cacheq->evictable = map_database(map, MAP_EVICTABLE);
+    cacheq->evictable_ranks = map_database(map, MAP_EVICTABLE_RANKS);
+    cacheq->acked_order = map_database(map, MAP_ACKED_ORDER);
     int error = deleted_scopes_load(&cacheq->deleted_scopes, map, txn, cacheq_remove_some, cacheq);
     if (error == 0)
         error = eras_load(&cacheq->eras, map, txn);
@@ -155,15 +173,17 @@ int cacheq_store(void *arg, const struct map *map, MDB_txn *txn)
 
     cacheq_show(cacheq, txn);
     metric_add(&metrics->queue_dead_items_total, cacheq->dead_items);
-    cacheq->dead_items = 0;
+    metric_add(&metrics->cache_evictions_total, cacheq->evictions);
+    metric_add(&metrics->queue_acks_dropped_total, cacheq->dropped_acks);
+    cacheq->dead_items = cacheq->evictions = cacheq->dropped_acks = 0;
     int error = map_meta_put(map, txn, cacheq_meta_used, cacheq->used_bytes);
-    if (error == 0 && cacheq->limit_bytes != cacheq->stored_limit_bytes)
-        error = map_meta_put(map, txn, cacheq_meta_limit, cacheq->limit_bytes);
-    cacheq->stored_limit_bytes = cacheq->limit_bytes;
-    if (error != 0 || cacheq->leased_count == cacheq->stored_leased_count)
-        return error;
-    cacheq->stored_leased_count = cacheq->leased_count;
-    return map_meta_put(map, txn, cacheq_meta_leased, cacheq->leased_count);
+    for (unsigned i = 0; i < CACHEQ_NUMBERS && error == 0; i++) {
+        const uint64_t number = *cacheq_number(cacheq, i);
+        if (number != cacheq->stored_numbers[i])
+            error = map_meta_put(map, txn, cacheq_numbers[i].name, number);
+        cacheq->stored_numbers[i] = number;
+    }
+    return error;
 }
 
 void cacheq_free(struct cacheq *cacheq)
@@ -233,5 +253,9 @@ int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *comm
     if (command->limit_bytes != 0 && turn->level >= JOB_ID_LEVEL)
         cacheq->limit_bytes = command->limit_bytes;
     int error = deleted_scopes_admit(&cacheq->deleted_scopes, turn, command, result);
-    return error != 0 || result->error != 0 ? error : apply(cacheq, turn, command, result);
+    if (error != 0 || result->error != 0)
+        return error;
+    const uint64_t used_before = cacheq->used_bytes;
+    error = apply(cacheq, turn, command, result);
+    return error != 0 ? error : eviction_settle(cacheq, turn, used_before);
 }

@@ -1,10 +1,12 @@
-/* entries.c - an entry is a record in "cache" and one in "deadlines", which change together. */
+/* entries.c - an entry is a record in "cache" and one in "deadlines", which change together. An
+ * evictable one also has a record in "evictable". */
 #include "procs/cacheq/entries.h"
 
 #include <string.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "procs/cacheq/evictable.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
@@ -104,8 +106,9 @@ int entries_look_up(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *ke
     if (error == 0)
         error = cache_view_of(&stored, &view);
     if (error == 0)
-        *old = (struct entries_record){true, view.due, view.deadline_ms,
-                                       entries_cost_of(key, &view), view.data};
+        *old = (struct entries_record){
+            true,     view.is_evictable, view.due, view.deadline_ms, entries_cost_of(key, &view),
+            view.data};
     return error;
 }
 
@@ -125,6 +128,9 @@ static int entries_erase(struct cacheq *cacheq, MDB_cursor *cursor, const MDB_va
         error = cache_view_of(&stored, &view);
     if (error == 0)
         error = cacheq_give_back(cacheq, entries_cost_of(key, &view));
+    if (error == 0 && view.is_evictable)
+        error = evictable_drop(cacheq, mdb_cursor_txn(cursor), key, view.due,
+                               entries_cost_of(key, &view));
     if (error != 0)
         return error;
     *due = view.due;
@@ -146,46 +152,77 @@ int entries_remove(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint
     return error != 0 ? error : expiry_drop(cacheq, txn, *due, key);
 }
 
-int entries_changed(const struct worker_turn *turn, enum change_kind kind, const MDB_val *key,
-                    struct slice value, uint64_t due)
+static struct change entries_change(enum change_kind kind, const MDB_val *key)
 {
     const uint8_t *bytes = key->mv_data;
     struct change change = {.of = CHANGE_OF_CACHE,
                             .kind = kind,
-                            .key = slice_of(bytes + SCOPE_BYTES, key->mv_size - SCOPE_BYTES),
-                            .value = value,
-                            .deadline_ms = kind != CHANGE_DELETED ? cache_due_deadline_ms(due) : 0};
+                            .key = slice_of(bytes + SCOPE_BYTES, key->mv_size - SCOPE_BYTES)};
 
     memcpy(change.scope.id, bytes, SCOPE_BYTES);
+    return change;
+}
+
+int entries_changed(const struct worker_turn *turn, enum change_kind kind, const MDB_val *key,
+                    struct slice value, uint64_t due)
+{
+    struct change change = entries_change(kind, key);
+
+    change.value = value;
+    change.deadline_ms = kind != CHANGE_DELETED ? cache_due_deadline_ms(due) : 0;
     return worker_turn_changed(turn, &change);
 }
 
-static int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
-                       const struct command *command, MDB_val *key)
+int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                    const struct entries_record *old)
+{
+    int error = cacheq_give_back(cacheq, old->cost);
+
+    if (error == 0 && old->is_there)
+        error = expiry_drop(cacheq, txn, old->due, key);
+    if (error == 0 && old->is_evictable)
+        error = evictable_drop(cacheq, txn, key, old->due, old->cost);
+    return error;
+}
+
+int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
+                const struct command *command, MDB_val *key, bool is_evictable)
 {
     MDB_val stored = {CACHE_HEAD_BYTES + command->value.len, NULL};
-    uint64_t due = cache_due(turn->stamp_ms + command->ttl_ms, turn->index);
+    const uint64_t due = cache_due(turn->stamp_ms + command->ttl_ms, turn->index);
+    const uint64_t cost = entries_cost(command->key.len, command->value.len);
 
     int error = map_put(turn->txn, cacheq->cache, key, &stored, MDB_RESERVE);
     if (error != 0)
         return error;
     uint8_t *bytes = stored.mv_data;
-    bytes_put_u64(bytes, due);
+    bytes_put_u64(bytes, due | (is_evictable ? CACHE_EVICTABLE : 0));
     if (command->value.len > 0)
         memcpy(bytes + CACHE_HEAD_BYTES, command->value.data, command->value.len);
-    cacheq->used_bytes += entries_cost(command->key.len, command->value.len);
+    cacheq->used_bytes += cost;
     error = expiry_add(cacheq, turn->txn, due, key);
+    if (error == 0 && is_evictable)
+        error = evictable_add(cacheq, turn->txn, key, due, cost);
     return error != 0 ? error : entries_changed(turn, CHANGE_SET, key, command->value, due);
 }
 
-int entries_replace(struct cacheq *cacheq, const struct worker_turn *turn,
-                    const struct command *command, MDB_val *key, const struct entries_record *old)
+int entries_evict(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope)
 {
-    int error = cacheq_give_back(cacheq, old->cost);
+    uint8_t bytes[KEY_SCOPED_BYTES];
+    MDB_val key;
+    uint64_t due;
 
-    if (error == 0 && old->is_there)
-        error = expiry_drop(cacheq, turn->txn, old->due, key);
-    return error != 0 ? error : entries_put(cacheq, turn, command, key);
+    int error = evictable_first(cacheq, turn->txn, scope, bytes, &key);
+    if (error == 0)
+        error = entries_remove(cacheq, turn->txn, &key, &due);
+    if (error != 0 || due == 0)
+        return error != 0 ? error : E_CORRUPT;
+    if (cache_due_deadline_ms(due) <= turn->stamp_ms)
+        return entries_changed(turn, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
+    struct change change = entries_change(CHANGE_DELETED, &key);
+    change.is_eviction = true;
+    cacheq->evictions++;
+    return worker_turn_changed(turn, &change);
 }
 
 /* ---- expiry ---------------------------------------------------------------------------------- */
@@ -248,19 +285,4 @@ int entries_expire(struct cacheq *cacheq, const struct worker_turn *turn, unsign
     mdb_cursor_close(cache);
     mdb_cursor_close(deadlines);
     return error == E_NOT_FOUND ? 0 : error;
-}
-
-int entries_make_room(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
-                      uint64_t limit_bytes, bool *fits)
-{
-    unsigned removed = 0;
-    int error = 0;
-
-    *fits = false;
-    if (bytes > limit_bytes)
-        return 0;
-    if (cacheq->used_bytes > limit_bytes - bytes)
-        error = entries_expire(cacheq, turn, CACHE_FULL_EXPIRES, limit_bytes - bytes, &removed);
-    *fits = cacheq->used_bytes <= limit_bytes - bytes;
-    return error;
 }

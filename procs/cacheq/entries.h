@@ -1,5 +1,5 @@
 /* entries.h - cache entries in the map, their index by deadline, and the removal of expired
- * ones. */
+ * and evictable ones. */
 #ifndef INSI_PROCS_CACHEQ_ENTRIES_H
 #define INSI_PROCS_CACHEQ_ENTRIES_H
 
@@ -7,7 +7,7 @@
 
 /* The record under a key, expired or not. */
 struct entries_record {
-    bool is_there;
+    bool is_there, is_evictable;
     uint64_t due, deadline_ms, cost; /* 0 if there is none */
     struct slice data;               /* borrowed until the next write */
 };
@@ -18,10 +18,13 @@ uint64_t entries_cost(size_t key_len, size_t value_len); /* as a part of used_by
 /* `key` is that of the database: scope and key. */
 int entries_look_up(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
                     struct entries_record *old);
-/* Writes the command's value with its time to live in place of the old record, and tells
- * watchers. */
-int entries_replace(struct cacheq *cacheq, const struct worker_turn *turn,
-                    const struct command *command, MDB_val *key, const struct entries_record *old);
+/* A write has two steps, so that it can evict in between without evicting its own entry. The first
+ * gives back the size of the old record, and removes it from the indexes. The second writes the
+ * command's value with its time to live in its place, and tells watchers. */
+int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                    const struct entries_record *old);
+int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
+                const struct command *command, MDB_val *key, bool is_evictable);
 /* Removes the entry with this database key and its deadline. *due: 0 if it does not exist. */
 int entries_remove(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t *due);
 /* Tells watchers that the entry with this database key was set or removed. */
@@ -32,9 +35,8 @@ int entries_changed(const struct worker_turn *turn, enum change_kind kind, const
  * limit or used_bytes is at most enough_bytes. Adds to *removed. */
 int entries_expire(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
                    uint64_t enough_bytes, unsigned *removed);
-/* Sets *fits if `bytes` more are within the limit. If they are not, it first removes entries that
- * are due. */
-int entries_make_room(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
-                      uint64_t limit_bytes, bool *fits);
+/* Removes the entry that evictable_first finds for this scope, or for NULL. Returns E_NOT_FOUND if
+ * there is none. */
+int entries_evict(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope);
 
 #endif

@@ -11,10 +11,11 @@
 /* ---- sizes ----------------------------------------------------------------------------------- */
 
 /* Every delayed item moves, and nobody can refuse that. So it pays from its push on, unless that
- * was below level 3. */
+ * was below level 3. Such an item was accepted at its old size, and from level 4 on it keeps it. */
 uint64_t items_cost(const struct queue_item *item)
 {
-    const bool moves = item->is_moved || (item->job.due_ms != 0 && item->pushed_ms != 0);
+    const bool moves =
+        (item->is_moved && !item->keeps_cost) || (item->job.due_ms != 0 && item->pushed_ms != 0);
 
     return item->data.len + item->error.len + item->from.len + QUEUE_ITEM_BYTES +
            (moves ? QUEUE_JOB_BYTES : 0);
@@ -30,12 +31,12 @@ uint64_t items_quota_cost(const struct queue_item *item)
 int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
               const struct scope *scope, const struct queue_item *item, bool *fits)
 {
+    const uint64_t kept_bytes = cacheq->used_bytes - cacheq_spare_bytes(cacheq);
     uint64_t room;
 
     int error = usage_room(turn, scope, QUOTA_QUEUES, &room);
-    *fits =
-        items_quota_cost(item) <= room &&
-        (cacheq->limit_bytes == 0 || cacheq->used_bytes + items_cost(item) <= cacheq->limit_bytes);
+    *fits = items_quota_cost(item) <= room &&
+            (cacheq->limit_bytes == 0 || kept_bytes + items_cost(item) <= cacheq->limit_bytes);
     return error;
 }
 
@@ -57,6 +58,7 @@ void items_renumber(const struct worker_turn *turn, struct queue_view *queue,
                     struct queue_item *item)
 {
     item->number = items_number(queue);
+    item->keeps_cost = turn->level >= EVICTION_LEVEL && item->pushed_ms == 0;
     item->is_moved = turn->level >= JOB_ID_LEVEL;
     item->ready_ms = 0;
     item->hand = item->attempts = 0;

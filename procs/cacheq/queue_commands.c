@@ -5,7 +5,7 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/cacheq/delivery.h"
-#include "procs/cacheq/entries.h"
+#include "procs/cacheq/eviction.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
@@ -33,7 +33,7 @@ static int queues_new(struct cacheq *cacheq, const struct worker_turn *turn,
     if (error != 0 || result->error != 0)
         return error;
     uint64_t bytes = queues_cost(command->key.len, &queue);
-    error = entries_make_room(cacheq, turn, bytes, command->limit_bytes, &fits);
+    error = eviction_make_space(cacheq, turn, bytes, command->limit_bytes, &fits);
     if (error != 0)
         return error;
     if (!fits) {
@@ -136,7 +136,7 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
         return error;
     error = queues_growth(cacheq, turn, command, &queue, is_new, &bytes);
     if (error == 0 && bytes > 0)
-        error = entries_make_room(cacheq, turn, bytes, command->limit_bytes, &fits);
+        error = eviction_make_space(cacheq, turn, bytes, command->limit_bytes, &fits);
     if (error == 0 && !fits)
         result->error = E_STORAGE_FULL;
     if (error == 0 && fits && is_new)
@@ -212,7 +212,8 @@ static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *tur
         items_forgo_number(queue);
     if (error != 0 || is_fed)
         return error;
-    error = entries_make_room(cacheq, turn, items_cost(&pushed.item), command->limit_bytes, &fits);
+    error =
+        eviction_make_space(cacheq, turn, items_cost(&pushed.item), command->limit_bytes, &fits);
     if (error != 0)
         return error;
     if (!fits) {

@@ -8,8 +8,9 @@
  *
  * The files form layers, and each calls only those before it:
  *
- *   records    entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c, acked.c
- *   movement   handout.c, waiters.c, delivery.c
+ *   records    evictable.c, entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c,
+ *              acked.c
+ *   movement   eviction.c, handout.c, waiters.c, delivery.c
  *   commands   cache.c; queue_commands.c, pops.c, leases.c, jobs.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
@@ -27,6 +28,8 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
+#define EVICTION_LEVEL 4 /* from which acks and evictable entries give way */
+
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
 #define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */
@@ -40,7 +43,7 @@
 #define QUEUE_JOB_BYTES 64          /* the same for an item that has moved, or is going to */
 #define QUEUE_TAKEN_BYTES 128       /* the same for a lease by a pop with an idempotency key */
 #define QUEUE_ACKED_BYTES 128       /* size of a block of remembered acks in addition to them */
-#define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, at least */
+#define QUEUE_ACKED_MS 600000       /* how long an ack is remembered, if there is space */
 #define QUEUE_TAKE_BYTES (4u << 20) /* of items per pop; the last item may exceed it */
 #define QUEUE_MOVE_BYTES (4u << 20) /* the same per QUEUE_MOVE */
 #define QUEUE_MOVE_CHECKS 1024 /* queues that it reads for a prefix; the last chain may exceed it */
@@ -51,28 +54,33 @@
 #define WAKE_TURN_PARTS 64            /* ... and of one queue before it is the next one's turn */
 #define QUEUE_WAITERS 8192            /* per queue; further pops do not wait: E_QUEUE_EMPTY */
 #define CACHEQ_KEEP_BYTES (64u << 10) /* of cacheq.item, for reuse */
+#define CACHEQ_NUMBERS 4
 
 struct cacheq {
     const struct map *map;
     MDB_dbi cache, deadlines, queues, items, deleted;
     MDB_dbi leased, timers, wakes, acked, taken, jobs;
+    MDB_dbi evictable, evictable_ranks, acked_order;
     struct deleted_scopes deleted_scopes;
     struct eras eras;
     uint64_t used_bytes; /* size of entries, queues and items; "used_bytes" in "meta" */
+    /* The parts of used_bytes that can give way (eviction.h), under the same names in "meta". */
+    uint64_t evictable_bytes, acked_bytes;
     /* The last limit that a command has carried from level 3 on, for those that carry none. 0: none
      * has yet. It is "limit_bytes" in "meta". */
-    uint64_t limit_bytes, stored_limit_bytes;
-    uint64_t earliest_ms; /* no deadline is earlier; UINT64_MAX: there is none */
-    uint64_t latest_due;  /* no entry has a later due (shm/volatile.h) */
-    uint64_t leased_count, stored_leased_count; /* items of all queues; "leased" in "meta" */
-    uint64_t newest_queue;                      /* with items */
-    uint64_t last_queue; /* the highest id, if an entry created several queues */
-    uint64_t wake_ms;    /* no queue has something to do earlier; UINT64_MAX: there is none */
+    uint64_t limit_bytes;
+    uint64_t earliest_ms;  /* no deadline is earlier; UINT64_MAX: there is none */
+    uint64_t latest_due;   /* no entry has a later due (shm/volatile.h) */
+    uint64_t leased_count; /* items of all queues; "leased" in "meta" */
+    uint64_t newest_queue; /* with items */
+    uint64_t last_queue;   /* the highest id, if an entry created several queues */
+    uint64_t wake_ms;      /* no queue has something to do earlier; UINT64_MAX: there is none */
     uint64_t deleted_count;
     struct waiting waiting; /* pops */
     uint64_t sweeps;        /* how many commands of the sweeper (cacheq_main.c) were applied */
     uint64_t wakings;       /* the same for QUEUE_WAKE */
-    uint64_t dead_items;    /* since the last commit, which counts them */
+    uint64_t dead_items, evictions, dropped_acks; /* since the last commit, which counts them */
+    uint64_t stored_numbers[CACHEQ_NUMBERS];      /* what "meta" has (cacheq.c) */
 
     struct buf item; /* an item or a value on its way from one record to another */
     uint8_t item_error[LIMIT_QUEUE_ERROR_BYTES], item_from[LIMIT_KEY_BYTES]; /* of that item */
@@ -95,6 +103,12 @@ static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
     buf_clear(&cacheq->item);
     buf_shrink(&cacheq->item, CACHEQ_KEEP_BYTES);
     return &cacheq->item;
+}
+
+/* The part of used_bytes that gives way to other data. */
+static inline uint64_t cacheq_spare_bytes(const struct cacheq *cacheq)
+{
+    return cacheq->evictable_bytes + cacheq->acked_bytes;
 }
 
 /* Subtracts bytes from used_bytes. Returns E_CORRUPT if that is smaller. */

@@ -30,7 +30,7 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
         return error != 0 ? error : leased_forget(cacheq, txn, queue_id, &leased);
     }
     if (database == cacheq->acked)
-        return cacheq_give_back(cacheq, acked_cost(stored->mv_size));
+        return acked_leave(cacheq, txn, key, stored);
     error = queue_timer_read(key, stored, &timer);
     if (error != 0 || timer.kind != QUEUE_TIMER_ITEM)
         return error;

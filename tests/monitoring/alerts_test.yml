@@ -33,7 +33,8 @@ tests:
       - {series: 'insi_disk_size_bytes{instance="a"}', values: "100e9x30"}
       - {series: 'insi_disk_free_bytes{instance="b"}', values: "10e9x30"}
       - {series: 'insi_disk_size_bytes{instance="b"}', values: "100e9x30"}
-      - {series: 'insi_cache_used_bytes{instance="a"}', values: "80x30"}
+      - {series: 'insi_cache_used_bytes{instance="a"}', values: "100x30"}
+      - {series: 'insi_cache_spare_bytes{instance="a"}', values: "20x30"}
       - {series: 'insi_cache_limit_bytes{instance="a"}', values: "100x30"}
       - {series: 'insi_cache_used_bytes{instance="b"}', values: "95x30"}
       - {series: 'insi_cache_limit_bytes{instance="b"}', values: "100x30"}

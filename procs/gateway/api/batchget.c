@@ -22,6 +22,7 @@ struct batchget_item {
     bool exists;
     struct slice data; /* borrowed from the map */
     uint64_t number;   /* the index of a value, the ttl of an entry in ms, or a counter */
+    bool is_evictable;
 };
 
 static bool batchget_take(struct request *request, struct batchget *batch)
@@ -72,11 +73,12 @@ static int batchget_find(const struct request *request, struct map *map, MDB_txn
     if (batch->of == CHANGE_OF_VALUES) {
         struct value_view value = {0};
         error = value_get(txn, map_database(map, MAP_VALUES_DB), scope, key, &value);
-        *out = (struct batchget_item){true, value.data, value.index};
+        *out = (struct batchget_item){true, value.data, value.index, false};
     } else if (batch->of == CHANGE_OF_CACHE) {
         struct cache_view entry = {0};
         error = cache_get(txn, map_database(map, MAP_CACHE), scope, key, now_ms, &entry);
-        *out = (struct batchget_item){true, entry.data, entry.deadline_ms - now_ms};
+        *out = (struct batchget_item){true, entry.data, entry.deadline_ms - now_ms,
+                                      entry.is_evictable};
     } else {
         struct atomic_view atomic = {0};
         error = atomic_get(txn, map_database(map, MAP_ATOMICS), scope, key, &atomic);
@@ -106,6 +108,8 @@ static void batchget_put(struct request *request, struct buf *out, struct slice 
             json_put_seconds(out, "ttl", item->number);
         else
             json_put_uint(out, "index", item->number);
+        if (item->is_evictable)
+            json_put_bool(out, "evict", true);
     }
     json_close_object(out);
 }

@@ -15,6 +15,8 @@ static void cache_answer(struct request *request, const struct cache_view *entry
     if (!request_put_read(request, out, "data", entry->data, entry->due))
         return;
     json_put_seconds(out, "ttl", entry->deadline_ms - now_ms);
+    if (entry->is_evictable)
+        json_put_bool(out, "evict", true);
     json_end(out);
     request_reply(request);
 }
@@ -38,7 +40,9 @@ int call_cache_look(struct request *request, struct map *map, MDB_txn *txn)
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome)
 {
     struct cache_view entry = {0};
-    entry.deadline_ms = values_split_result(outcome->detail, &entry.data); /* counted from now */
+    const uint64_t number = values_split_result(outcome->detail, &entry.data);
+    entry.deadline_ms = number & ~CACHE_EVICTABLE; /* counted from now */
+    entry.is_evictable = (number & CACHE_EVICTABLE) != 0;
     cache_answer(request, &entry, 0);
 }
 
@@ -56,6 +60,8 @@ static void cache_put_members(struct buf *out, const void *item)
     if (list->page.with_details) {
         json_put_seconds(out, "ttl", list->entry->deadline_ms - list->now_ms);
         json_put_uint(out, "bytes", list->entry->data.len);
+        if (list->entry->is_evictable)
+            json_put_bool(out, "evict", true);
     }
 }
 
@@ -76,6 +82,22 @@ int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn)
     int error = cache_scan(txn, map_database(map, MAP_CACHE), &request->who.scope, &list.page.range,
                            list.now_ms, cache_list_one, page_on_gone, &list);
     return page_end(&list.page, request, error);
+}
+
+/* Below the level, an entry that stays until its deadline keeps every promise of "evict". So only a
+ * strict request insists, and gets 503 there. */
+void call_cache_set(struct request *request)
+{
+    struct command command;
+    if (!write_take(request, &command))
+        return;
+    const enum command_operation evictable = command.operation == COMMAND_CACHE_SET
+                                                 ? COMMAND_CACHE_SET_EVICTABLE
+                                                 : COMMAND_CACHE_SETNX_EVICTABLE;
+    if (command.evicts &&
+        (request->is_strict || board_level(request->shared->board) >= command_level(evictable)))
+        command.operation = evictable;
+    write_propose(request, &command);
 }
 
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome)

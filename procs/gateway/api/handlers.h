@@ -26,6 +26,7 @@ int call_batchget_look(struct request *request, struct map *map, MDB_txn *txn);
 int call_cache_look(struct request *request, struct map *map, MDB_txn *txn);
 void call_cache_got(struct request *request, const struct inflight_outcome *outcome);
 int call_cache_iterate(struct request *request, struct map *map, MDB_txn *txn);
+void call_cache_set(struct request *request); /* also /cache/setnx */
 void call_cache_bumped(struct request *request, const struct inflight_outcome *outcome);
 
 /* counters.c */

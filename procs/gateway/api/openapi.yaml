@@ -97,6 +97,10 @@ components:
     CacheTtl: &CacheTtl
       <<: *Duration
       description: Up to `cache.maxTTL`. The default is `cache.defaultTTL`.
+    Evict: &Evict
+      type: boolean
+      default: false
+      description: The cache entry may vanish before its time, when another write needs its space.
     LockTtl: &LockTtl {<<: *Duration, maximum: 86400, default: 30}
     Exact: &Exact
       {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
@@ -532,6 +536,7 @@ paths:
                             encoding: *Encoding
                             index: {<<: *Count, description: The last write of a value.}
                             ttl: {<<: *Seconds, description: The time that a cache entry has left.}
+                            evict: *Evict
                             bytes: {<<: *Count, description: The size of the value.}
   /set:
     post:
@@ -725,7 +730,7 @@ paths:
                 title: CacheEntry
                 type: object
                 required: [data, ttl]
-                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds}
+                properties: {data: *Value, encoding: *Encoding, ttl: *Seconds, evict: *Evict}
         '404': *NotFound
   /cache/iterate/prefix:
     get:
@@ -748,7 +753,7 @@ paths:
             schema: &CacheSet
               title: CacheSetRequest
               allOf: [*Item, *CacheConditions]
-              properties: {ttl: *CacheTtl}
+              properties: {ttl: *CacheTtl, evict: *Evict}
       responses: {<<: *write_results, '409': *Unmet}
   /cache/delete:
     post:
@@ -786,7 +791,9 @@ paths:
         content:
           application/json:
             schema: &CacheCreate
-              {title: CacheCreateRequest, allOf: [*Item], properties: {ttl: *CacheTtl}}
+              title: CacheCreateRequest
+              allOf: [*Item]
+              properties: {ttl: *CacheTtl, evict: *Evict}
       responses: {<<: *write_results, '409': *Exists}
   /cache/cas:
     post:
@@ -1610,6 +1617,7 @@ paths:
                               ttl: *Seconds
                               deleted: {type: boolean}
                               expired: {type: boolean}
+                              evicted: {type: boolean}
         '426': *NoWebSocket
 
   # ---- transactions ----------------------------------------------------------------------------

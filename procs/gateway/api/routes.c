@@ -57,6 +57,7 @@
 #define IF_NUMBER(name) OPTIONAL(name, WRITE_INTEGER, delta, 0)
 #define IF_INDEX OPTIONAL("index", WRITE_COUNT, index, 0, INT64_MAX, 1)
 #define EXACT(...) OPTIONAL("exact", WRITE_FLAG, is_exact, false, __VA_ARGS__)
+#define EVICT OPTIONAL("evict", WRITE_FLAG, evicts, false, ADDED)
 #define ADDED .is_added = true
 
 /* The conditions of a write: a lock; a lock and its own key; If-Match and If-None-Match. */
@@ -152,11 +153,13 @@ const struct route routes_table[] = {
     {"/cache/get", READS, CACHE, .look = call_cache_look, .flags = ROUTE_NEEDS_TIME,
      COMMAND(CACHE_GET, KEY), .applied = call_cache_got, ALSO("key")},
     {"/cache/iterate/prefix", READS, CACHE, .look = call_cache_iterate, RANGES(ROUTE_NEEDS_TIME)},
-    {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL), IF_KEY(CACHE)},
+    {"/cache/set", WRITES, CACHE, COMMAND(CACHE_SET, KEY, VALUE, TTL, EVICT),
+     .handle = call_cache_set, IF_KEY(CACHE)},
     {"/cache/delete", WRITES, CACHE, COMMAND(CACHE_DELETE, KEY), IF_KEY(CACHE)},
     {"/cache/touch", WRITES, CACHE, COMMAND(CACHE_TOUCH, KEY, TTL),
      .not_found = "no such cache entry"},
-    {"/cache/setnx", WRITES, CACHE, COMMAND(CACHE_SETNX, KEY, VALUE, TTL), EXISTS},
+    {"/cache/setnx", WRITES, CACHE, COMMAND(CACHE_SETNX, KEY, VALUE, TTL, EVICT),
+     .handle = call_cache_set, EXISTS},
     {"/cache/cas", WRITES, CACHE, COMMAND(CACHE_CAS, KEY, OLD_VALUE, NEW_VALUE, TTL), DIFFERS,
      .flags = ROUTE_TWO_VALUES},
     {"/cache/bump", WRITES, CACHE, COMMAND(CACHE_BUMP, KEY, CHANGE("value"), TTL, EXACT(ADDED)),

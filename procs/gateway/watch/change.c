@@ -62,9 +62,9 @@ int change_find(const struct map *map, MDB_txn *txn, struct change *change, uint
 static bool change_is_of(const struct change *found, const MDB_val *stored,
                          const struct change *change)
 {
-    return change->of == CHANGE_OF_CACHE
-               ? bytes_get_u64(stored->mv_data) == cache_due(change->deadline_ms, change->index)
-               : found->index == change->index;
+    return change->of == CHANGE_OF_CACHE ? (bytes_get_u64(stored->mv_data) & ~CACHE_EVICTABLE) ==
+                                               cache_due(change->deadline_ms, change->index)
+                                         : found->index == change->index;
 }
 
 int change_complete(const struct map *map, MDB_txn *txn, struct change *change)
@@ -114,6 +114,8 @@ int change_json_add(struct buf *out, const struct change *change, bool with_valu
         json_put_bool(out, "deleted", true);
     if (change->kind == CHANGE_EXPIRED)
         json_put_bool(out, "expired", true);
+    if (change->is_eviction)
+        json_put_bool(out, "evicted", true);
     json_close_object(out);
     return error != 0 ? error : out->error;
 }

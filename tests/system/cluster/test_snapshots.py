@@ -8,6 +8,7 @@ import signal
 import subprocess
 import threading
 import time
+from contextlib import closing
 
 import pytest
 
@@ -108,6 +109,43 @@ class Readers:
 
 
 # ---- who is behind
+
+
+def test_nodes_evict_alike_after_a_restart_and_from_a_snapshot(make_three):
+    three = make_three(cache={"maxBytes": "32KiB"}, **SMALL)
+    tokens = [three.create_key(name) for name in ("site", "shop")]
+    leader = three.wait_leader()
+    restarted, behind = three.followers(leader)
+
+    def crawl(node, name):
+        """Each transaction also has a part for storage, so cacheq may have to rehearse it."""
+        for number in range(40):
+            page = {"key": f"{name}/{number}", "value": "x" * 1000, "evict": True}
+            calls = [{"call": "/cache/set"} | page, {"call": "/setnx", "key": name, "value": ""}]
+            with closing(node.client(tokens[number % 3 == 0])) as client:
+                expect(client.post("/transaction", {"do": calls}), 409 if number > 1 else 200)
+                expect(client.post("/cache/set", page), 200)
+
+    def keys(node):
+        found = []
+        for token in tokens:
+            with closing(node.client(token)) as client:
+                found.append(expect(client.get_path("/cache/iterate/prefix"), 200).data)
+        return found
+
+    crawl(behind, "first")
+    behind.stop()
+    restarted.restart_worker("cacheq", signal.SIGKILL)
+    crawl(restarted, "second")
+    outrun(three, tokens[0], behind)
+    position = behind.log.size()
+    behind.start()
+    crawl(behind, "third")
+    assert behind.log.find("snapshot_installed", position)
+    three.wait_equal()
+    site, shop = keys(leader)
+    assert abs(len(site) - len(shop)) <= 2 and len(site) + len(shop) == 28
+    assert keys(restarted) == keys(behind) == [site, shop]
 
 
 def test_a_follower_too_far_behind_goes_on_from_a_snapshot(three):

@@ -1,11 +1,11 @@
-/* A random log at level 3, with what test_job_model.c avoids: late and repeated ids, rings of dead
+/* A random log at level 3 or 4, with what test_job_model.c avoids: late and repeated ids, rings of dead
  * queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No command
  * may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
 #include "base/rng.h"
 #include "steering.h"
 
-#define SEEDS 3
+#define SEEDS 4 /* the even ones are at level 4 */
 #define STEPS 2500
 #define CALLS 3 /* of a transaction */
 #define IDS 3   /* of a command */
@@ -24,6 +24,7 @@ static struct step { /* an entry of the log */
 } steps[STEPS];
 
 static struct rng rng;
+static uint64_t level;
 static unsigned outcomes[UINT8_MAX + 1]; /* by error */
 
 static bool chance(unsigned one_in)
@@ -95,6 +96,8 @@ static enum command_operation some_operation(bool is_call)
         COMMAND_QUEUE_REMOVE,     COMMAND_QUEUE_LENGTH};
     if (chance(60))
         return seldom[rng_below(&rng, sizeof(seldom) / sizeof(seldom[0]))];
+    if (level >= EVICTION_LEVEL && chance(10))
+        return COMMAND_CACHE_SET_EVICTABLE;
     if (!is_call && chance(4))
         return alone[rng_below(&rng, sizeof(alone) / sizeof(alone[0]))];
     return calls[rng_below(&rng, sizeof(calls) / sizeof(calls[0]))];
@@ -111,6 +114,7 @@ static void make_call(struct step *step, unsigned place)
     command->value = slice_of(text, rng_below(&rng, sizeof(text)));
     command->error = slice_of(text, rng_below(&rng, sizeof(text)));
     command->limit_bytes = rng_between(&rng, FULL_BYTES / 2, FULL_BYTES);
+    command->ttl_ms = rng_between(&rng, 1, 5000);
     command->wait_ms = is_call ? 0 : rng_below(&rng, 3) * 700;
     command->lease_ms = rng_below(&rng, 8) * 50;
     command->delay_ms = rng_below(&rng, 3) * 100;
@@ -139,7 +143,7 @@ static void begin(void)
 {
     caching_fini();
     caching_init();
-    raise_to(JOB_ID_LEVEL);
+    raise_to(level);
     set_quota(FULL_BYTES / 2);
     caching_commit();
 }
@@ -175,8 +179,9 @@ static void follow(void)
 /* Covers the results so far, and the records of queues. */
 static uint64_t checksum(void)
 {
-    const MDB_dbi databases[] = {cacheq.queues, cacheq.items, cacheq.leased, cacheq.timers,
-                                 cacheq.wakes,  cacheq.acked, cacheq.taken,  cacheq.jobs};
+    const MDB_dbi databases[] = {cacheq.queues,      cacheq.items,    cacheq.leased, cacheq.timers,
+                                 cacheq.wakes,       cacheq.acked,    cacheq.taken,  cacheq.jobs,
+                                 cacheq.acked_order, cacheq.evictable};
     uint64_t sum = applier.state_hash + cacheq.used_bytes + quota_used();
     MDB_txn *txn = begin_reading(NULL, NULL);
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
@@ -195,12 +200,13 @@ static uint64_t checksum(void)
 static void expect_that_deletes_free_all(void)
 {
     for (unsigned i = 0; i < QUEUES; i++)
-        cr_assert_eq(queue_delete(names[i]), 0);
+        cr_assert(queue_delete(names[i]) == 0 && cache_del(names[i]) == 0);
     sweep_all();
     expect_nothing_left();
     cr_assert_eq(cacheq.used_bytes + cacheq.leased_count + quota_used(), 0);
     cr_assert_eq(count(cacheq.leased) + count(cacheq.timers) + count(cacheq.wakes), 0);
     cr_assert_eq(count(cacheq.acked) + count(cacheq.taken) + count(cacheq.jobs), 0);
+    cr_assert_eq(cacheq_spare_bytes(&cacheq) + count(cacheq.acked_order), 0);
 }
 
 Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
@@ -209,6 +215,7 @@ Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);
+        level = seed % 2 == 0 ? EVICTION_LEVEL : JOB_ID_LEVEL;
         begin();
         lead();
         const uint64_t led = checksum();

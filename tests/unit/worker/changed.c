@@ -29,7 +29,7 @@ static int describe(const struct change *change, void *arg)
     add_text(out, change->key);
     if (change->kind != CHANGE_SET) {
         cr_assert_eq(change->value.len, 0);
-        add_text(out, slice_text(kinds[change->kind]));
+        add_text(out, slice_text(change->is_eviction ? " evicted" : kinds[change->kind]));
     } else if (change->of == CHANGE_OF_ATOMICS) {
         cr_assert_eq(change->value.len, 8);
         cr_assert_eq(buf_printf(out, "=%" PRIu64, bytes_get_u64(change->value.data)), 0);

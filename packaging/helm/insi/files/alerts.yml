@@ -77,12 +77,15 @@ groups:
           description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/operations/runbook.md."
 
       - alert: InsiCacheFills
-        expr: insi_cache_used_bytes > 0.9 * insi_cache_limit_bytes
+        # Nodes of 0.4.0 and older have no spare bytes.
+        expr: >
+          (insi_cache_used_bytes - insi_cache_spare_bytes or insi_cache_used_bytes)
+          > 0.9 * insi_cache_limit_bytes
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Cache and queues of INSI node {{ $labels.instance }} are nearly full"
-          description: "Consume the queues, use shorter times to live, or raise cache.maxBytes."
+          description: "Consume the queues, use shorter times to live or \"evict\", or raise cache.maxBytes."
 
       - alert: InsiItemsDie
         expr: max by (job) (increase(insi_queue_dead_items_total[15m])) > 0

@@ -1,0 +1,131 @@
+/* evictable.c - the records of the databases "evictable" and "evictable_ranks". */
+#include "procs/cacheq/evictable.h"
+
+#include <string.h>
+
+#include "base/bytes.h"
+#include "base/error.h"
+#include "shm/map/map_error.h"
+#include "shm/map/map_write.h"
+
+#define EVICTABLE_HEAD_BYTES (SCOPE_BYTES + 8) /* of a key: scope and due */
+#define EVICTABLE_KEY_BYTES (EVICTABLE_HEAD_BYTES + LIMIT_KEY_BYTES)
+#define EVICTABLE_RANK_BYTES (8 + SCOPE_BYTES)
+
+/* ---- the sums of scopes ---------------------------------------------------------------------- */
+
+int evictable_sum(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
+                  uint64_t *bytes)
+{
+    MDB_val key = {SCOPE_BYTES, (void *)scope->id}, stored;
+
+    *bytes = 0;
+    int found = mdb_get(txn, cacheq->evictable, &key, &stored);
+    if (found != 0)
+        return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
+    if (stored.mv_size != sizeof(*bytes))
+        return E_CORRUPT;
+    *bytes = bytes_get_u64(stored.mv_data);
+    return 0;
+}
+
+static MDB_val evictable_rank_key(uint8_t bytes[EVICTABLE_RANK_BYTES], uint64_t sum,
+                                  const struct scope *scope)
+{
+    bytes_put_key_u64(bytes, sum);
+    memcpy(bytes + sizeof(sum), scope->id, SCOPE_BYTES);
+    return (MDB_val){EVICTABLE_RANK_BYTES, bytes};
+}
+
+/* Changes the sum of the key's scope, and its rank. A scope whose sum is 0 has no records. */
+static int evictable_count(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t added,
+                           uint64_t removed)
+{
+    uint8_t rank_bytes[EVICTABLE_RANK_BYTES], sum_bytes[8];
+    struct scope scope;
+    MDB_val where = {SCOPE_BYTES, scope.id}, stored = {sizeof(sum_bytes), sum_bytes};
+    MDB_val nothing = {0, NULL};
+    uint64_t sum;
+
+    memcpy(scope.id, key->mv_data, SCOPE_BYTES);
+    int error = evictable_sum(cacheq, txn, &scope, &sum);
+    MDB_val rank = evictable_rank_key(rank_bytes, sum, &scope);
+    if (error == 0 && sum > 0)
+        error = map_delete(txn, cacheq->evictable_ranks, &rank);
+    if (error != 0 || removed > sum || removed > cacheq->evictable_bytes)
+        return error != 0 ? error : E_CORRUPT;
+    sum = sum + added - removed;
+    cacheq->evictable_bytes = cacheq->evictable_bytes + added - removed;
+    if (sum == 0)
+        return map_delete(txn, cacheq->evictable, &where);
+    bytes_put_u64(sum_bytes, sum);
+    rank = evictable_rank_key(rank_bytes, sum, &scope);
+    error = map_put(txn, cacheq->evictable, &where, &stored, 0);
+    return error != 0 ? error : map_put(txn, cacheq->evictable_ranks, &rank, &nothing, 0);
+}
+
+static int evictable_largest(const struct cacheq *cacheq, MDB_txn *txn, struct scope *scope)
+{
+    MDB_val rank, nothing;
+
+    int error = key_seek(txn, cacheq->evictable_ranks, MDB_LAST, &rank, &nothing);
+    if (error != 0 || rank.mv_size != EVICTABLE_RANK_BYTES)
+        return error != 0 ? error : E_CORRUPT;
+    memcpy(scope->id, (const uint8_t *)rank.mv_data + sizeof(uint64_t), SCOPE_BYTES);
+    return 0;
+}
+
+/* ---- entries --------------------------------------------------------------------------------- */
+
+static MDB_val evictable_key(uint8_t bytes[EVICTABLE_KEY_BYTES], const MDB_val *key, uint64_t due)
+{
+    const size_t name_len = key->mv_size - SCOPE_BYTES;
+
+    memcpy(bytes, key->mv_data, SCOPE_BYTES);
+    bytes_put_key_u64(bytes + SCOPE_BYTES, due);
+    memcpy(bytes + EVICTABLE_HEAD_BYTES, (const uint8_t *)key->mv_data + SCOPE_BYTES, name_len);
+    return (MDB_val){EVICTABLE_HEAD_BYTES + name_len, bytes};
+}
+
+int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+                  uint64_t cost)
+{
+    uint8_t bytes[EVICTABLE_KEY_BYTES];
+    MDB_val where = evictable_key(bytes, key, due), nothing = {0, NULL};
+
+    int error = map_put(txn, cacheq->evictable, &where, &nothing, 0);
+    return error != 0 ? error : evictable_count(cacheq, txn, key, cost, 0);
+}
+
+int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+                   uint64_t cost)
+{
+    uint8_t bytes[EVICTABLE_KEY_BYTES];
+    MDB_val where = evictable_key(bytes, key, due);
+
+    int error = map_delete(txn, cacheq->evictable, &where);
+    return error != 0 ? error : evictable_count(cacheq, txn, key, 0, cost);
+}
+
+int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
+                    uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key)
+{
+    uint8_t start[EVICTABLE_HEAD_BYTES] = {0}; /* follows the scope's sum */
+    MDB_val record = {sizeof(start), start}, nothing;
+    struct scope largest;
+
+    int error = scope == NULL ? evictable_largest(cacheq, txn, &largest) : 0;
+    if (error != 0)
+        return error;
+    scope = scope != NULL ? scope : &largest;
+    memcpy(start, scope->id, SCOPE_BYTES);
+    error = key_seek(txn, cacheq->evictable, MDB_SET_RANGE, &record, &nothing);
+    if (error != 0 || memcmp(record.mv_data, scope->id, SCOPE_BYTES) != 0)
+        return error != 0 ? error : E_NOT_FOUND;
+    if (record.mv_size <= EVICTABLE_HEAD_BYTES || record.mv_size > EVICTABLE_KEY_BYTES)
+        return E_CORRUPT;
+    const struct slice name = slice_of((const uint8_t *)record.mv_data + EVICTABLE_HEAD_BYTES,
+                                       record.mv_size - EVICTABLE_HEAD_BYTES);
+    *key = (MDB_val){key_scoped(bytes, scope, name), bytes};
+    return 0;
+}

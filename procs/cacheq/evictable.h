@@ -1,0 +1,25 @@
+/* evictable.h - the index of the cache entries that may be evicted, and their size in each scope.
+ * Each function costs a few searches, however many entries and scopes there are.
+ *
+ * `key` is that of the database "cache": scope and key. `cost` is the entry's entries_cost.
+ */
+#ifndef INSI_PROCS_CACHEQ_EVICTABLE_H
+#define INSI_PROCS_CACHEQ_EVICTABLE_H
+
+#include "procs/cacheq/state.h"
+
+int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+                  uint64_t cost);
+int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t due,
+                   uint64_t cost);
+
+/* The cost of all evictable entries of a scope. */
+int evictable_sum(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
+                  uint64_t *bytes);
+
+/* Finds the entry with the nearest deadline in this scope, or for NULL in the scope with the
+ * largest sum. Copies its key to `bytes`. Returns E_NOT_FOUND if there is none. */
+int evictable_first(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
+                    uint8_t bytes[KEY_SCOPED_BYTES], MDB_val *key);
+
+#endif

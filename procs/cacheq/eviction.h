@@ -1,0 +1,42 @@
+/* eviction.h - what gives way when cache and queues reach their limit, in this order:
+ *
+ *   1. expired entries, the earliest first;
+ *   2. remembered acks, the oldest first, while they take more than 1/EVICTION_ACKS_PART of the
+ *      limit;
+ *   3. evictable entries: those of the scope that has the most, the nearest deadline first;
+ *   4. the other acks.
+ *
+ * Acks keep a part of the limit because a cache that evicts is always full. Below level 4, only
+ * expired entries give way. A command frees no more than it adds, so its work is bounded by its
+ * size even after the limit was lowered.
+ */
+#ifndef INSI_PROCS_CACHEQ_EVICTION_H
+#define INSI_PROCS_CACHEQ_EVICTION_H
+
+#include "procs/cacheq/state.h"
+
+#define EVICTION_ACKS_PART 16
+
+/* Sets *fits if a write may add `bytes`, and then frees what it needs. If it may not, only expired
+ * entries were removed. */
+int eviction_make_space(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
+                        uint64_t limit_bytes, bool *fits);
+/* Call after a command that no limit can refuse, such as a lease. It frees what the command has
+ * added beyond the limit, as far as possible. */
+int eviction_settle(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t used_before);
+
+/* ---- the single steps, for a write that replaces an entry ---- */
+
+/* Removes expired entries until `bytes` more fit. */
+int eviction_expire(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
+                    uint64_t limit_bytes);
+/* How much has to give way before a write adds `bytes`. */
+uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes);
+/* These remove acks and evictable entries, or only the evictable entries of one scope, until
+ * used_bytes is at most enough_bytes or none is left. */
+int eviction_free(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t enough_bytes,
+                  uint64_t limit_bytes);
+int eviction_free_own(struct cacheq *cacheq, const struct worker_turn *turn,
+                      const struct scope *scope, uint64_t enough_bytes);
+
+#endif
