@@ -197,7 +197,7 @@ func (r *BlobReader) Read(p []byte) (int, error) {
 		if failures > len(r.client.endpoints) && time.Since(began) > r.client.timeout {
 			return 0, giveUp(false, nil, err)
 		}
-		r.client.sleep(r.ctx, backoff(failures, firstPause, time.Second))
+		r.client.sleep(r.ctx, backoff(failures, firstPause, longestPause))
 	}
 	return 0, io.EOF
 }

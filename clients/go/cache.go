@@ -10,10 +10,17 @@ import (
 
 // A Cache holds values that expire. Its methods work as those of [Client] do. A ttl of 0 stands
 // for the cluster's default, cache.defaultTTL.
-type Cache struct{ client *Client }
+type Cache struct {
+	client *Client
+	evict  bool
+}
 
 // Cache returns the cache.
-func (c *Client) Cache() Cache { return Cache{c} }
+func (c *Client) Cache() Cache { return Cache{client: c} }
+
+// Evictable returns the same cache, but its Set, SetIf and Create mark their entries: when the cache
+// is full, those vanish before their time. Below level 4, it writes them without the mark.
+func (c Cache) Evictable() Cache { return Cache{c.client, true} }
 
 // Get reads an entry, or returns [ErrNotFound]. It does not extend the entry's life.
 func (c Cache) Get(ctx context.Context, key string) (Entry, error) {
@@ -22,12 +29,17 @@ func (c Cache) Get(ctx context.Context, key string) (Entry, error) {
 
 // Set writes an entry.
 func (c Cache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) (index uint64, err error) {
-	return c.client.write(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl))
+	return c.SetIf(ctx, key, value, ttl)
+}
+
+// SetIf writes an entry if all conditions hold.
+func (c Cache) SetIf(ctx context.Context, key string, value []byte, ttl time.Duration, conditions ...Condition) (index uint64, err error) {
+	return c.store(ctx, "/cache/set", fields{"key": key, "value": value}.with("ttl", ttl), conditions)
 }
 
 // Create writes an entry, or returns [ErrConflict] if it exists.
 func (c Cache) Create(ctx context.Context, key string, value []byte, ttl time.Duration) (index uint64, err error) {
-	return c.client.write(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl))
+	return c.store(ctx, "/cache/setnx", fields{"key": key, "value": value}.with("ttl", ttl), nil)
 }
 
 // CAS replaces the value old, or returns [ErrConflict] if the entry does not have it.
@@ -53,6 +65,11 @@ func (c Cache) Delete(ctx context.Context, key string) (index uint64, err error)
 	return c.client.write(ctx, "/cache/delete", fields{"key": key})
 }
 
+// DeleteIf removes an entry if all conditions hold.
+func (c Cache) DeleteIf(ctx context.Context, key string, conditions ...Condition) (index uint64, err error) {
+	return c.client.writeIf(ctx, "/cache/delete", fields{"key": key}, conditions)
+}
+
 // GetMany reads entries at one moment, as [Client.GetMany] does.
 func (c Cache) GetMany(ctx context.Context, keys ...string) ([]Entry, error) {
 	return c.client.getMany(ctx, OfCache, keys)
@@ -71,6 +88,17 @@ func (c Cache) DeletePrefix(ctx context.Context, prefix string) (int, error) {
 // DeleteAll is DeletePrefix for all entries.
 func (c Cache) DeleteAll(ctx context.Context) (int, error) {
 	return c.client.deleteKeys(ctx, OfCache, fields{"prefix": "", "all": true})
+}
+
+func (c Cache) store(ctx context.Context, path string, body fields, conditions []Condition) (uint64, error) {
+	if c.evict {
+		canEvict, err := c.client.canEvict(ctx)
+		if err != nil {
+			return 0, err
+		}
+		body.with("evict", canEvict)
+	}
+	return c.client.writeIf(ctx, path, body, conditions)
 }
 
 func (c Cache) bump(ctx context.Context, key string, amount int64, ttl time.Duration) (int64, time.Duration, error) {

@@ -9,10 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -24,6 +24,8 @@ const (
 	maxTimeout     = 5 * time.Minute // the cluster remembers an idempotency key for ten
 )
 
+var errNoLevel = errors.New("no node knows the level of the cluster yet")
+
 // An Option configures a [Client].
 type Option func(*config)
 
@@ -32,6 +34,7 @@ type config struct {
 	token, caFile string
 	tls           *tls.Config
 	timeout       time.Duration
+	connections   int
 	log           *slog.Logger
 }
 
@@ -64,6 +67,10 @@ func WithTLS(settings *tls.Config) Option { return func(c *config) { c.tls = set
 // most. The context of a call can end it sooner.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
+// WithConnections sets how many calls are under way at a time: 128 by default. Further ones wait,
+// within their timeout. Renewals have as many again. Waits, streams and blobs do not count.
+func WithConnections(n int) Option { return func(c *config) { c.connections = n } }
+
 // WithLogger sets where errors of the background go, such as that of a job. The default is
 // [slog.Default].
 func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log } }
@@ -73,11 +80,15 @@ func WithLogger(log *slog.Logger) Option { return func(c *config) { c.log = log 
 type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
-	hasLevel3     atomic.Bool
+	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none has
+	slots         freeSlots
 	authorization []string
 	timeout       time.Duration
 	log           *slog.Logger
-	calls, bulk   *http.Transport
+	tls           *tls.Config
+	pool          atomic.Pointer[pool]
+
+	turns, urgentTurns chan struct{} // each attempt that is under way has an element
 
 	// Close stops these in this order. Workers need all the others, and the waits for locks must
 	// not be granted what the background releases.
@@ -86,7 +97,7 @@ type Client struct {
 
 // Connect returns a client. It checks the options, but opens no connection before the first call.
 func Connect(options ...Option) (*Client, error) {
-	cfg := config{timeout: defaultTimeout}
+	cfg := config{timeout: defaultTimeout, connections: 128}
 	FromEnv()(&cfg)
 	for _, option := range options {
 		option(&cfg)
@@ -99,13 +110,17 @@ func Connect(options ...Option) (*Client, error) {
 		return nil, errors.New("insi: no token; set INSI_API_KEY, or use WithToken")
 	case strings.ContainsFunc(cfg.token, func(r rune) bool { return r <= ' ' || r > '~' }):
 		return nil, errors.New("insi: the token has a space, or a character that is not ASCII")
-	case cfg.timeout <= 0 || cfg.timeout > maxTimeout:
-		return nil, fmt.Errorf("insi: the timeout must be above 0 and at most %v", maxTimeout)
+	case cfg.timeout < time.Millisecond || cfg.timeout > maxTimeout:
+		return nil, fmt.Errorf("insi: the timeout must be from 1ms to %v, not %v", maxTimeout, cfg.timeout)
+	case cfg.connections < 1:
+		return nil, errors.New("insi: the number of connections must be at least 1")
 	}
 	c := &Client{
 		authorization: []string{"Bearer " + cfg.token},
 		timeout:       cfg.timeout,
 		log:           cfg.log,
+		turns:         make(chan struct{}, cfg.connections),
+		urgentTurns:   make(chan struct{}, cfg.connections),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
 	for i, endpoint := range cfg.endpoints {
@@ -118,12 +133,12 @@ func Connect(options ...Option) (*Client, error) {
 		root := strings.TrimSuffix(strings.TrimRight(endpoint, "/"), basePath)
 		c.endpoints = append(c.endpoints, root+basePath)
 	}
-	settings, err := cfg.tlsConfig()
-	if err != nil {
+	var err error
+	if c.tls, err = cfg.tlsConfig(); err != nil {
 		return nil, err
 	}
-	// Blobs and backups use HTTP/1.1: on a shared connection they would delay renewals and pings.
-	c.calls, c.bulk = c.newTransport(settings, true), c.newTransport(settings, false)
+	c.pool.Store(newPool(c.tls, c.connections))
+	runtime.AddCleanup(c, func(connections *group) { connections.cancel() }, c.connections)
 	return c, nil
 }
 
@@ -144,45 +159,6 @@ func (cfg *config) tlsConfig() (*tls.Config, error) {
 	return settings, nil
 }
 
-func (c *Client) newTransport(settings *tls.Config, http2 bool) *http.Transport {
-	return &http.Transport{
-		DialContext:           c.dial,
-		TLSClientConfig:       settings.Clone(),
-		TLSHandshakeTimeout:   attemptTimeout,
-		ExpectContinueTimeout: time.Second,
-		DisableCompression:    true,
-		MaxIdleConnsPerHost:   256,
-		IdleConnTimeout:       time.Minute, // a node closes it after 75 s
-		ForceAttemptHTTP2:     http2,
-		// Without pings, requests would return to a frozen connection for ever.
-		HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 3 * time.Second},
-	}
-}
-
-// dial opens a connection that Close can end. A transport itself closes only idle ones.
-func (c *Client) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	ctx, leave, err := c.connections.enter(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	conn, err := (&net.Dialer{Timeout: attemptTimeout / 2}).DialContext(ctx, network, address)
-	if err != nil {
-		return nil, err
-	}
-	return &connection{conn, context.AfterFunc(c.connections.ctx, func() { conn.Close() })}, nil
-}
-
-type connection struct {
-	net.Conn
-	forget func() bool
-}
-
-func (c *connection) Close() error {
-	c.forget()
-	return c.Conn.Close()
-}
-
 // Close stops [Queue.Work] and [Client.Every], and waits for their running functions, which
 // therefore must not call it. Then it releases locks, removes registrations, and ends mirrors.
 // Streams and calls that are still under way end with [ErrClosed]. No goroutine stays behind.
@@ -191,8 +167,7 @@ func (c *Client) Close() error {
 	c.waits.stop()
 	c.background.stop()
 	c.connections.stop()
-	c.calls.CloseIdleConnections()
-	c.bulk.CloseIdleConnections()
+	c.pool.Load().closeIdle()
 	return nil
 }
 
@@ -229,22 +204,33 @@ func (c *Client) Call(ctx context.Context, path string, body, result any) error 
 
 // needLevel3 waits until the cluster has no node before 0.4.0, which would ignore what.
 func (c *Client) needLevel3(ctx context.Context, what string) error {
+	return c.awaitLevel(ctx, 3, fmt.Errorf("%w: %s needs release 0.4.0 on all nodes", ErrUpgradePending, what))
+}
+
+// canEvict reports whether the cluster knows the field evict. Only a client that knows no level
+// asks for it. The responses to its writes show when the level rises.
+func (c *Client) canEvict(ctx context.Context) (bool, error) {
+	err := c.awaitLevel(ctx, 1, errNoLevel)
+	return c.level.Load() >= level4, err
+}
+
+// awaitLevel asks the nodes until one shows this level. It gives up with the cause tooLow.
+func (c *Client) awaitLevel(ctx context.Context, level int32, tooLow error) error {
 	deadline := time.Now().Add(c.timeout)
-	for failures := 1; !c.hasLevel3.Load(); failures++ {
-		var health struct{ Level int }
+	for failures := 1; c.level.Load() < level; failures++ {
+		var health struct{ Level int32 }
 		node := c.moves.Load()
 		if err := c.get(ctx, "/healthz", nil, &health); err != nil {
 			return err
 		}
-		if health.Level >= 3 {
-			c.hasLevel3.Store(true)
+		if health.Level >= level {
+			c.level.Store(health.Level)
 			break
 		}
 		c.leave(node) // another node may know better
-		pause := backoff(failures, firstPause, time.Second)
+		pause := backoff(failures, firstPause, longestPause)
 		if time.Until(deadline) <= pause || !c.sleep(ctx, pause) {
-			err := fmt.Errorf("%w: %s needs release 0.4.0 on all nodes", ErrUpgradePending, what)
-			return giveUp(false, c.interrupted(ctx), err)
+			return giveUp(false, c.interrupted(ctx), tooLow)
 		}
 	}
 	return nil

@@ -22,14 +22,16 @@ import (
 
 func TestConnectNamesWhatIsWrong(t *testing.T) {
 	for wanted, option := range map[string]insi.Option{
-		"no endpoint":        insi.WithEndpoints(),
-		"endpoint 2":         insi.WithEndpoints(endpoint, "127.0.0.1:8443"),
-		"endpoint 1":         insi.WithEndpoints("http://me:secret@127.0.0.1"),
-		"no token":           insi.WithToken(""),
-		"the token has":      insi.WithToken("secret\nmore"),
-		"the timeout":        insi.WithTimeout(time.Hour),
-		"cannot read the CA": insi.WithCA("missing.crt"),
-		"no certificate":     insi.WithCA("go.mod"),
+		"no endpoint":           insi.WithEndpoints(),
+		"endpoint 2":            insi.WithEndpoints(endpoint, "127.0.0.1:8443"),
+		"endpoint 1":            insi.WithEndpoints("http://me:secret@127.0.0.1"),
+		"no token":              insi.WithToken(""),
+		"the token has":         insi.WithToken("secret\nmore"),
+		"the timeout":           insi.WithTimeout(time.Hour),
+		"not 30ns":              insi.WithTimeout(30),
+		"number of connections": insi.WithConnections(0),
+		"cannot read the CA":    insi.WithCA("missing.crt"),
+		"no certificate":        insi.WithCA("go.mod"),
 	} {
 		_, err := insi.Connect(option)
 		if text := fmt.Sprint(err); !strings.Contains(text, wanted) || strings.Contains(text, "secret") {
@@ -81,6 +83,19 @@ func TestTxKeepsNoBytesOfItsCaller(t *testing.T) {
 	_, err := result.Entry(2)
 	wantErr(t, err, insi.ErrNotFound)
 	want(t, must(result.Count(3)), 1<<62+1)
+}
+
+func TestNoConditionIsDropped(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	must(db.Set(ctx, "k", []byte("1")))
+	for _, conditions := range [][]insi.Condition{
+		{{}}, {insi.IfIndex(0)}, {insi.IfOldValue(nil)}, {insi.IfExists(false), insi.IfExists(true)},
+	} {
+		_, err := db.DeleteIf(ctx, "k", conditions...)
+		want(t, errors.Is(err, insi.ErrBadRequest) || errors.Is(err, insi.ErrConflict), true)
+	}
+	must(db.Get(ctx, "k"))
 }
 
 func TestWatchOneCounter(t *testing.T) {

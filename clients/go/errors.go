@@ -139,10 +139,10 @@ func (e *Error) mayHaveWritten() bool {
 }
 
 // isVerdict reports whether an earlier attempt must have had the same result. Other refusals come
-// from a node that has not looked at the idempotency key.
+// from a node that has not looked at the idempotency key, or whose slot has lost that result.
 func (e *Error) isVerdict() bool {
 	switch e.Code {
-	case ErrAuthenticationFailed, ErrForbidden, ErrNoSuchCall, ErrBadResponse:
+	case ErrAuthenticationFailed, ErrForbidden, ErrNoSuchCall, ErrBadResponse, ErrKeyReused:
 		return false
 	}
 	return e.Status < 500

@@ -67,7 +67,7 @@ func eventData(data any) any {
 // connection failed. Leave the loop or end ctx to free the connection.
 func (c *Client) Subscribe(ctx context.Context, topic, after string) iter.Seq2[Event, error] {
 	query := url.Values{"topic": {topic}, "rewind": {"true"}}
-	return follow(ctx, c, "/events/stream", query, after, func(frame []byte, cursor string) (Event, error) {
+	return follow(ctx, c.newStream("/events/stream", query, after), func(frame []byte, cursor string) (Event, error) {
 		var event struct {
 			Event
 			Encoding string

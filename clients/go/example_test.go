@@ -21,7 +21,7 @@ func Example() {
 	body := []byte("1 apple")
 	price := func(*insi.Job) []byte { stop(); return []byte("30") } // one job is enough here
 
-	db, err := insi.Connect(insi.FromEnv())
+	db, err := insi.Connect()
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -10,11 +10,7 @@ import (
 	"time"
 )
 
-const (
-	defaultTTL = 30 * time.Second // of a lock, and of a job's lease
-	// waitStep is the longest wait of one request. A frozen node shows only when it is over.
-	waitStep = 10 * time.Second
-)
+const defaultTTL = 30 * time.Second // of a lock, and of a job's lease
 
 // A lease is the time for which a lock or a job is ours. It counts from when a request was sent,
 // so it ends here before it ends in the cluster.
@@ -58,7 +54,7 @@ func (l *lease) count(since time.Time) {
 	l.due.Reset(time.Until(since.Add(l.ttl / 3)))
 }
 
-func (l *lease) expire() { l.cancel(fmt.Errorf("%w: its time is over", l.lost)) }
+func (l *lease) expire() { l.cancel(fmt.Errorf("%w: it was not renewed in time", l.lost)) }
 
 // err returns why the lease has ended, or nil. It looks at the clock, because the timer is late
 // after a pause of the process.
@@ -120,73 +116,4 @@ func (c *Client) renew(ctx context.Context, path string, body fields, ttl time.D
 		_, err = c.do(ctx, r, nil)
 	}
 	return err
-}
-
-// await posts a pop or an acquisition that waits until a time, and returns when the successful
-// request was sent. busy is the refusal at the end of a wait. A node that stops sends it early.
-func await[T any](ctx context.Context, c *Client, path string, body func() fields, until time.Time,
-	busy Code) (result T, sent time.Time, err error) {
-	for early := 1; ; early++ {
-		wait := min(max(time.Until(until), 0), waitStep)
-		r, err := body().with("wait", wait).request(path)
-		if err != nil {
-			return result, sent, err
-		}
-		r.wait = wait
-		if wait < waitStep {
-			sent, err = c.do(ctx, r, &result)
-		} else {
-			result, sent, err = stayInLine[T](ctx, c, r, until.Add(-wait), busy)
-		}
-		if refusal, ok := err.(*Error); ok && refusal.Code == ErrConflict {
-			refusal.Code = busy // an earlier attempt has arrived late, and taken the place
-		}
-		pause := backoff(early, firstPause, time.Second)
-		if !errors.Is(err, busy) || time.Until(until) < pause {
-			return result, sent, err
-		}
-		c.sleep(ctx, pause)
-	}
-}
-
-// stayInLine sends a waiting request again before its wait is over, for the last time at last. The
-// new request takes the place of the old one, which has to stay open until then.
-func stayInLine[T any](ctx context.Context, c *Client, r *request, last time.Time, busy Code) (T, time.Time, error) {
-	type outcome struct {
-		number int
-		result T
-		sent   time.Time
-		err    error
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	outcomes, done := make(chan outcome), make(chan struct{})
-	defer close(done)
-	next := time.After(0)
-	for newest, open := 0, 0; ; {
-		select {
-		case <-next:
-			newest, open = newest+1, open+1
-			go func(o outcome) {
-				o.sent, o.err = c.do(ctx, r, &o.result)
-				select {
-				case outcomes <- o:
-				case <-done:
-				}
-			}(outcome{number: newest})
-			if rest := time.Until(last); rest > 0 {
-				next = time.After(min(rest, waitStep/2))
-			}
-		case o := <-outcomes:
-			open--
-			refusal, _ := o.err.(*Error)
-			if refusal == nil || refusal.Code != busy && refusal.Code != ErrConflict {
-				return o.result, o.sent, o.err
-			}
-			// Nodes before 0.4.0 do not say that a request was replaced.
-			if open == 0 || o.number == newest && refusal.Reason != "replaced" {
-				return o.result, o.sent, o.err
-			}
-		}
-	}
 }

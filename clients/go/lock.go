@@ -29,43 +29,47 @@ type Lock struct {
 
 // Lock waits in line for a lock, also through outages. It returns [ErrConflict] if options.Wait
 // passes first. ctx bounds only the wait: the lock is held until [Lock.Release] or [Client.Close].
+// If the lock is granted just as ctx ends, the client releases it.
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
+	if err := checkUnit("wait", max(options.Wait, 0)); err != nil {
+		return nil, err
+	}
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
 	for failures := 1; ; failures++ {
-		lock, err := c.acquire(ctx, key, options, until)
+		lock, err := c.acquire(ctx, key, options, time.Until(until))
 		mayPass := isAny(err, ErrLockLost, ErrUnavailable, ErrOutcomeUnknown) && !isMisconfigured(err)
 		if !mayPass || ctx.Err() != nil || time.Now().After(until) {
 			return lock, err
 		}
 		c.report("cannot acquire a lock yet", err, "key", key)
-		c.sleep(ctx, backoff(failures, firstPause, time.Second))
+		c.sleep(ctx, backoff(failures, firstPause, longestPause))
 	}
 }
 
 // TryLock is Lock without a wait: it returns [ErrConflict] if the lock is not free.
 func (c *Client) TryLock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	return c.acquire(ctx, key, options, time.Now())
+	return c.acquire(ctx, key, options, 0)
 }
 
-func (c *Client) acquire(ctx context.Context, key string, options LockOptions, until time.Time) (_ *Lock, err error) {
+func (c *Client) acquire(ctx context.Context, key string, options LockOptions, wait time.Duration) (*Lock, error) {
+	take := func(ctx context.Context, w waiter) (*Lock, error) { return c.hold(ctx, w, key, options) }
+	return obtain(ctx, c, wait, take, func(late *Lock) {
+		if err := late.Release(); err != nil {
+			c.report("cannot give a lock back", err, "key", key)
+		}
+	})
+}
+
+// hold acquires a lock, and starts its renewals.
+func (c *Client) hold(ctx context.Context, w waiter, key string, options LockOptions) (*Lock, error) {
 	type grant struct {
 		Fence uint64
 		TTL   seconds
 	}
-	ctx, leave, err := c.waits.enter(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	defer func() {
-		if err != nil && c.waits.ctx.Err() != nil {
-			err = ErrClosed
-		}
-	}()
 	ttl := cmp.Or(options.TTL, defaultTTL)
-	granted, sent, err := await[grant](ctx, c, "/lock/acquire", func() fields {
+	granted, sent, err := await[grant](ctx, w, "/lock/acquire", func() fields {
 		return fields{"key": key, "ttl": ttl}.with("owner", options.Owner).with("limit", options.Limit)
-	}, until, ErrConflict)
+	}, ErrConflict)
 	if err != nil {
 		return nil, err
 	}

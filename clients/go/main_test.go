@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +68,13 @@ func want[T comparable](t *testing.T, got, wanted T) {
 	t.Helper()
 	if got != wanted {
 		t.Fatalf("got %+v, want %+v", got, wanted)
+	}
+}
+
+func wantText(t *testing.T, got, part string) {
+	t.Helper()
+	if !strings.Contains(got, part) {
+		t.Fatalf("got %q, want %q in it", got, part)
 	}
 }
 

@@ -14,10 +14,11 @@ import (
 const (
 	maxJobsPerCall = 1000
 	maxErrorBytes  = 1024
+	leaseMemory    = 10 * time.Second // until a consumer follows a change of its queue's lease
 )
 
 // A QueueOption is a setting of a queue. One that is left out stays as the cluster has it.
-type QueueOption func(*queueSettings)
+type QueueOption func(*Queue)
 
 type queueSettings struct {
 	lease       time.Duration
@@ -27,22 +28,35 @@ type queueSettings struct {
 
 // WithLease sets for how long a consumer gets a job, and so how soon the job of a dead one
 // returns. A queue without this setting has 30 seconds.
-func WithLease(d time.Duration) QueueOption { return func(s *queueSettings) { s.lease = d } }
+func WithLease(d time.Duration) QueueOption { return func(q *Queue) { q.settings.lease = d } }
 
 // WithMaxAttempts moves a job that has failed this often to the queue of [WithDead].
-func WithMaxAttempts(n int) QueueOption { return func(s *queueSettings) { s.maxAttempts = n } }
+func WithMaxAttempts(n int) QueueOption { return func(q *Queue) { q.settings.maxAttempts = n } }
 
 // WithDead names the queue for jobs that have failed too often.
-func WithDead(queue string) QueueOption { return func(s *queueSettings) { s.dead = queue } }
+func WithDead(queue string) QueueOption { return func(q *Queue) { q.settings.dead = queue } }
+
+// WithRetryDelay sets how long a job waits after it has failed in [Queue.Work]. By default, that
+// doubles with each attempt, from about a second up to five minutes. The cluster does not store it.
+func WithRetryDelay(delay func(*Job) time.Duration) QueueOption {
+	return func(q *Queue) { q.retryDelay = delay }
+}
 
 // A Queue hands each of its jobs to one consumer at a time, until one acknowledges it. It is safe
 // for concurrent use.
 type Queue struct {
-	client    *Client
-	name      string
-	settings  queueSettings
-	isCreated atomic.Bool
-	lease     atomic.Int64 // as the cluster has it; 0 until it is needed
+	client     *Client
+	name       string
+	settings   queueSettings
+	isCreated  atomic.Bool
+	retryDelay func(*Job) time.Duration
+	stored     atomic.Pointer[storedLease]
+}
+
+// A storedLease is the lease of a queue as the cluster had it.
+type storedLease struct {
+	lease time.Duration
+	read  time.Time
 }
 
 // Queue returns the queue of a name. It does no I/O: the first push or pop creates the queue, and
@@ -50,7 +64,7 @@ type Queue struct {
 func (c *Client) Queue(name string, options ...QueueOption) *Queue {
 	q := &Queue{client: c, name: name}
 	for _, option := range options {
-		option(&q.settings)
+		option(q)
 	}
 	return q
 }
@@ -74,16 +88,21 @@ func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration
 }
 
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
-// call [Job.Extend], or use [Queue.Work].
+// call [Job.Extend], or use [Queue.Work]. If a job comes just as ctx ends, the client gives it back.
 func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
-	jobs, err := q.pop(ctx, 1, wait)
-	if err == nil {
-		err = jobs[0].begin(ctx)
-	}
-	if err != nil {
+	if err := checkUnit("wait", max(wait, 0)); err != nil {
 		return nil, err
 	}
-	return jobs[0], nil
+	return obtain(ctx, q.client, wait, func(ctx context.Context, w waiter) (*Job, error) {
+		jobs, err := q.pop(ctx, w, 1)
+		if err != nil {
+			return nil, err
+		}
+		return jobs[0], jobs[0].begin(ctx)
+	}, func(late *Job) {
+		late.finish()
+		late.giveBack()
+	})
 }
 
 // Delete removes the queue with its jobs. It need not exist.
@@ -128,8 +147,11 @@ func (q *Queue) create(ctx context.Context) error {
 
 // leaseTime returns the lease to ask for. A pop must name one, or it could lose its job.
 func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
-	if known := cmp.Or(q.settings.lease, time.Duration(q.lease.Load())); known != 0 {
-		return known, nil
+	if q.settings.lease != 0 {
+		return q.settings.lease, nil
+	}
+	if stored := q.stored.Load(); stored != nil && time.Since(stored.read) < leaseMemory {
+		return stored.lease, nil
 	}
 	var list struct{ Data []listedQueue }
 	query := url.Values{"prefix": {q.name}, "limit": {"1"}}
@@ -140,12 +162,12 @@ func (q *Queue) leaseTime(ctx context.Context) (time.Duration, error) {
 	if len(list.Data) > 0 && list.Data[0].Key == q.name {
 		lease = cmp.Or(time.Duration(list.Data[0].Lease), lease)
 	}
-	q.lease.Store(int64(lease))
+	q.stored.Store(&storedLease{lease, time.Now()})
 	return lease, nil
 }
 
 // pop returns 1 to count jobs, whose leases have yet to begin.
-func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job, error) {
+func (q *Queue) pop(ctx context.Context, w waiter, count int) ([]*Job, error) {
 	type leased struct {
 		item
 		ID, Job string
@@ -156,7 +178,6 @@ func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job,
 		leased
 		Items []leased
 	}
-	until := time.Now().Add(wait)
 	ttl, err := q.leaseTime(ctx)
 	if err != nil {
 		return nil, err
@@ -165,7 +186,7 @@ func (q *Queue) pop(ctx context.Context, count int, wait time.Duration) ([]*Job,
 	var sent time.Time
 	err = q.use(ctx, func() (err error) {
 		body := func() fields { return fields{"key": q.name, "lease": ttl, "count": count} }
-		result, sent, err = await[popped](ctx, q.client, "/queue/pop", body, until, ErrQueueEmpty)
+		result, sent, err = await[popped](ctx, w, "/queue/pop", body, ErrQueueEmpty)
 		return err
 	})
 	if err != nil {
@@ -194,6 +215,7 @@ type Job struct {
 	Value   []byte
 	Attempt int // from 1
 	// Tx commits together with the ack, so its calls happen exactly once, however often the job runs.
+	// A call that it gets after the ack, or after the handler has returned, is logged as an error.
 	Tx *Tx
 
 	queue     *Queue
@@ -201,6 +223,7 @@ type Job struct {
 	sent      time.Time     // of the pop
 	left      time.Duration // of the lease, as the pop has returned it
 	lease     lease
+	isSealed  atomic.Bool // a further call of Tx would come too late
 	isDone    atomic.Bool
 }
 
@@ -259,6 +282,14 @@ func (j *Job) begin(ctx context.Context) error {
 }
 
 func (j *Job) finish() {
+	j.isSealed.Store(true)
 	j.isDone.Store(true)
 	j.lease.end()
+}
+
+// report logs an error, unless it is nil.
+func (j *Job) report(what string, err error) {
+	if err != nil {
+		j.queue.client.report(what, err, "queue", j.queue.name, "job", j.ID, "attempt", j.Attempt)
+	}
 }

@@ -13,6 +13,7 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"net/http/httptrace"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -23,6 +24,7 @@ const (
 	attemptTimeout = 6 * time.Second
 	slowestUpload  = 256 << 10 // bytes a second
 	firstPause     = 25 * time.Millisecond
+	longestPause   = time.Second
 )
 
 var errSilent = errors.New("no response in time")
@@ -59,6 +61,11 @@ func newPost(path string, body []byte) *request {
 	return &request{method: http.MethodPost, path: path, body: body, effect: writes, key: rand.Text()}
 }
 
+// fitsSlot is false for pops and waits, for which a node uses only the key.
+func (r *request) fitsSlot() bool {
+	return r.key != "" && r.wait == 0 && !strings.HasPrefix(r.path, "/queue/pop")
+}
+
 // A response is a success whose body is still to be read.
 type response struct {
 	*http.Response
@@ -74,9 +81,21 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 	var last error
 	unknown := false // an attempt may have written
 	tried := map[uint64]bool{}
+	var slot *slot
+	defer func() { c.slots.put(slot) }()
 	for failures := 1; c.interrupted(ctx) == nil; failures++ {
+		endTurn, ok := c.takeTurn(ctx, r, deadline)
+		if !ok {
+			last = cmp.Or(last, errNoTurn)
+			break
+		}
+		// A call chooses once: a retry in a slot would not find what was written under the key.
+		if failures == 1 && r.fitsSlot() && c.level.Load() >= level4 {
+			slot = c.slots.take()
+		}
 		node, began := c.moves.Load(), time.Now()
-		delivered, err := c.attempt(ctx, r, node, r.wait+min(patience, deadline.Sub(began)), accept)
+		delivered, err := c.attempt(ctx, r, slot, node, r.wait+min(patience, deadline.Sub(began)), accept)
+		endTurn()
 		if err == nil {
 			return nil
 		}
@@ -85,6 +104,17 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		}
 		unknown = unknown || delivered && r.effect != reads
 		refusal, isRefusal := err.(*Error)
+		if isRefusal && slot != nil && refusal.Code == ErrUpgradePending {
+			c.level.Store(0) // the cluster may have been restored from an older backup
+		}
+		if isRefusal && slot != nil && refusal.Code == ErrKeyReused {
+			c.slots.drop() // a clone of this machine has the same ones
+			if !unknown && slot.number > 1 {
+				slot = newSlot()
+				continue
+			}
+			slot = nil
+		}
 		tried[node%uint64(len(c.endpoints))] = true
 		// Another node may have a later release.
 		asksNext := isRefusal && refusal.Code == ErrNoSuchCall && len(tried) < len(c.endpoints)
@@ -107,9 +137,9 @@ func (c *Client) send(ctx context.Context, r *request, accept func(*response) er
 		var pause, reserve time.Duration
 		rounds := failures / len(c.endpoints)
 		if isRefusal && refusal.Status == http.StatusTooManyRequests {
-			pause = refusal.RetryAfter + backoff(failures, firstPause, time.Second)
+			pause = refusal.RetryAfter + backoff(failures, firstPause, longestPause)
 		} else if c.leave(node); rounds > 0 {
-			pause = backoff(rounds, firstPause, min(time.Second, patience))
+			pause = backoff(rounds, firstPause, min(longestPause, patience))
 		}
 		if failures == 1 { // neither a wait nor a transfer that went well uses up the timeout
 			deadline = deadline.Add(min(time.Since(began), r.wait) + r.upload.duration())
@@ -132,19 +162,19 @@ func (c *Client) patienceFor(ctx context.Context, r *request) time.Duration {
 	if r.effect == writesOnce && r.upload == nil {
 		return c.timeout // no other node can help once it is sent
 	}
-	patience, total := cmp.Or(r.patience, attemptTimeout), c.timeout
-	if deadline, ok := ctx.Deadline(); ok && r.wait == 0 {
-		total = min(total, time.Until(deadline))
-	}
-	if len(c.endpoints) > 1 {
-		// A frozen node must leave time for another, but one that is only slow gets a second.
-		patience = min(patience, max(total*3/5, time.Second))
+	patience := cmp.Or(r.patience, attemptTimeout)
+	if len(c.endpoints) > 1 { // a frozen node must leave time for another
+		patience = min(patience, c.timeout/2)
+		if deadline, ok := ctx.Deadline(); ok && r.wait == 0 {
+			// The rest of a context can be so short that no node would answer in half of it.
+			patience = min(patience, max(time.Until(deadline)/2, time.Second))
+		}
 	}
 	return patience + time.Duration(len(r.body))*time.Second/slowestUpload
 }
 
 // attempt sends a request once. If it fails, delivered says whether a node may have applied it.
-func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit time.Duration,
+func (c *Client) attempt(ctx context.Context, r *request, slot *slot, node uint64, limit time.Duration,
 	accept func(*response) error) (delivered bool, err error) {
 	var connected atomic.Bool
 	if r.effect != reads {
@@ -159,10 +189,14 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 		cancel(nil)
 		return false, &Error{Code: ErrBadRequest, Message: err.Error(), Call: -1, Path: r.path}
 	}
-	watchdog := time.AfterFunc(limit, func() { cancel(errSilent) })
-	transport, silence := c.calls, min(attemptTimeout, c.timeout)
+	if slot != nil {
+		req.Header["Idempotency-Slot"] = []string{slot.String()}
+	}
+	pool := c.pool.Load()
+	watchdog := time.AfterFunc(limit, func() { c.retire(pool); cancel(errSilent) })
+	transport, silence := pool.calls, min(attemptTimeout, c.timeout)
 	if r.isBulk {
-		transport, silence = c.bulk, c.timeout/2
+		transport, silence = pool.bulk, c.timeout/2
 	}
 	r.upload.attach(req, watchdog, silence)
 	sent := time.Now()
@@ -170,6 +204,9 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 	isComplete := r.upload.detach()
 	watchdog.Stop()
 	if err == nil {
+		if level, err := strconv.ParseInt(resp.Header.Get("Insi-Level"), 10, 32); err == nil {
+			c.level.Store(int32(level))
+		}
 		body := &watchedBody{resp.Body, ctx, cancel, watchdog, silence}
 		resp.Body = body
 		path, _, _ := strings.Cut(r.path, "?")
@@ -190,6 +227,10 @@ func (c *Client) attempt(ctx context.Context, r *request, node uint64, limit tim
 			}
 		}
 	}
+	// Calls with short deadlines must leave dead connections, too, but not with a handshake each.
+	if ctx.Err() == nil || ctx.Err() == context.DeadlineExceeded && time.Since(pool.born) > time.Second {
+		c.retire(pool)
+	}
 	cancel(err) // an earlier cause stays
 	return connected.Load() && isComplete, fmt.Errorf("%s: %w", req.Host, context.Cause(ctx))
 }
@@ -206,6 +247,8 @@ func (c *Client) newHTTPRequest(ctx context.Context, r *request, endpoint string
 		// Idempotency-Key, and hide that the first outcome is unknown.
 		req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(r.body)), int64(len(r.body))
 		req.Header["Content-Type"] = []string{"application/json"}
+	} else if r.method == http.MethodGet && r.effect != reads {
+		req.Body = io.NopCloser(http.NoBody) // it would also repeat any GET that has no body
 	}
 	if r.key != "" {
 		req.Header["Idempotency-Key"] = []string{r.key}

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,7 +27,8 @@ type stream struct {
 	resp     *response
 	lines    *bufio.Reader
 	opened   time.Time
-	failures int // connections in a row that did not last
+	failures int         // connections in a row that did not last
+	isOpen   atomic.Bool // for other goroutines
 }
 
 // open connects. A node first sends the id from which the stream begins, and without that id a
@@ -46,12 +48,14 @@ func (s *stream) open(ctx context.Context) error {
 		if resp.Header.Get("Ping-Interval") == "" {
 			resp.body.silence = oldSilence
 		}
+		s.isOpen.Store(true)
 		return nil
 	})
 }
 
 func (s *stream) close() {
 	if s.resp != nil {
+		s.isOpen.Store(false)
 		s.resp.Body.Close()
 		s.resp = nil
 	}
@@ -107,17 +111,19 @@ func (s *stream) next(ctx context.Context) ([]byte, error) {
 			}
 		}
 		s.failures++
-		s.client.sleep(ctx, backoff(s.failures, firstPause, 2*time.Second))
+		s.client.sleep(ctx, backoff(s.failures, firstPause, longestPause))
 	}
 	return nil, s.client.interrupted(ctx)
 }
 
+func (c *Client) newStream(path string, query url.Values, after string) *stream {
+	query.Set("ping", pingSeconds)
+	return &stream{client: c, path: path + "?" + query.Encode(), cursor: after}
+}
+
 // follow opens a stream now, and returns its decoded frames. An error is the last item. A second
 // loop continues where the first one ended.
-func follow[T any](ctx context.Context, c *Client, path string, query url.Values, after string,
-	decode func(frame []byte, cursor string) (T, error)) iter.Seq2[T, error] {
-	query.Set("ping", pingSeconds)
-	s := &stream{client: c, path: path + "?" + query.Encode(), cursor: after}
+func follow[T any](ctx context.Context, s *stream, decode func(frame []byte, cursor string) (T, error)) iter.Seq2[T, error] {
 	err := s.open(ctx)
 	return func(yield func(T, error) bool) {
 		defer s.close()

@@ -10,7 +10,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -48,6 +50,52 @@ func TestHiddenReplayDoesNotHideAnUnknownOutcome(t *testing.T) {
 	_, err := db.Set(t.Context(), "k", nil)
 	wantErr(t, err, insi.ErrOutcomeUnknown)
 	want(t, errors.Is(err, insi.ErrAuthenticationFailed), false)
+}
+
+// The library gives such a GET a body, so that net/http does not repeat it.
+func TestGETThatWritesWorksWithHTTP2(t *testing.T) {
+	t.Parallel()
+	var created struct{ Alias string }
+	wantErr(t, connect(t).Call(t.Context(), "/alias/set", nil, &created))
+	want(t, created.Alias != "", true)
+}
+
+func TestCallsWaitForAConnectionButRenewalsDoNot(t *testing.T) {
+	t.Parallel()
+	var open atomic.Int32
+	release := make(chan struct{})
+	db := fakeNode(t, func(_ int32, w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/get") {
+			open.Add(1)
+			<-release
+		}
+		io.WriteString(w, `{"data":""}`)
+	}, insi.WithConnections(2), insi.WithTimeout(time.Minute))
+	var all sync.WaitGroup
+	for range 2 {
+		all.Add(1)
+		go func() { defer all.Done(); must(db.Get(t.Context(), "k")) }()
+	}
+	eventually(t, func() string { return "two calls are not under way" }, func() bool { return open.Load() == 2 })
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, err := db.Set(ctx, "k", nil)
+	wantErr(t, err, insi.ErrUnavailable)
+	wantText(t, err.Error(), "WithConnections")
+	must(db.Register(t.Context(), "me", nil, time.Hour))
+	close(release)
+	all.Wait()
+}
+
+func TestDroppedClientClosesItsConnections(t *testing.T) {
+	t.Parallel()
+	var isClosed atomic.Bool
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	server.Config.ConnState = func(_ net.Conn, state http.ConnState) { isClosed.Store(state == http.StateClosed) }
+	server.Start()
+	defer server.Close()
+	wantErr(t, must(insi.Connect(insi.WithEndpoints(server.URL))).Call(t.Context(), "/ping", nil, nil))
+	eventually(t, func() string { return "the connection stays" }, func() bool { runtime.GC(); return isClosed.Load() })
 }
 
 func TestEndOfContextTellsWhetherAWriteWasSent(t *testing.T) {
@@ -161,4 +209,19 @@ func TestFrozenHTTP2ConnectionIsLeft(t *testing.T) {
 		want(t, string(event.Bytes()), "after")
 		break
 	}
+}
+
+// No ping has found the connection dead by the time that these calls give up.
+func TestShortDeadlinesLeaveAFrozenHTTP2Connection(t *testing.T) {
+	t.Parallel()
+	url, freeze := balancer(t)
+	db := connect(t, insi.WithEndpoints(url))
+	wantErr(t, db.Call(t.Context(), "/ping", nil, nil))
+	frozen := freeze()
+	for range 2 {
+		ctx, cancel := context.WithTimeout(t.Context(), 1100*time.Millisecond)
+		db.Call(ctx, "/ping", nil, nil)
+		cancel()
+	}
+	eventually(t, func() string { return "the client stays with its connection" }, func() bool { return freeze() > frozen })
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -24,6 +25,7 @@ type txCall struct {
 	path, key string
 	body      []byte
 	isTake    bool
+	evict     bool // Commit adds the field, if the cluster knows it
 	pushed    *Queue
 	acked     *Job
 }
@@ -121,6 +123,12 @@ func (tx *Tx) CacheSet(key string, value []byte, ttl time.Duration) *Tx {
 	return tx.add("/cache/set", fields{"key": key, "value": value}.with("ttl", ttl))
 }
 
+// CacheSetEvictable writes a cache entry that may be evicted; see [Cache.Evictable].
+func (tx *Tx) CacheSetEvictable(key string, value []byte, ttl time.Duration) *Tx {
+	tx.CacheSet(key, value, ttl).last().evict = true
+	return tx
+}
+
 // CacheTouch gives a cache entry a new time to live. The transaction fails with [ErrNotFound] if
 // the entry does not exist.
 func (tx *Tx) CacheTouch(key string, ttl time.Duration) *Tx {
@@ -153,6 +161,13 @@ func (tx *Tx) Holds(lock *Lock) *Tx {
 // Ack completes a job, without the calls of its own Tx. The transaction fails with [ErrLeaseLost]
 // if the job is done, or another consumer has got it.
 func (tx *Tx) Ack(job *Job) *Tx {
+	if tx != job.Tx && len(job.Tx.calls) > 0 {
+		job.report("another transaction acknowledges a job", errors.New("the calls of job.Tx are left out"))
+	}
+	return tx.ack(job)
+}
+
+func (tx *Tx) ack(job *Job) *Tx {
 	tx.add("/queue/ack", job.fields()).last().acked = job
 	return tx
 }
@@ -178,7 +193,7 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 	if tx.job != nil {
 		whole := *tx
 		whole.job = nil
-		return whole.Ack(tx.job).Commit(ctx)
+		return whole.ack(tx.job).Commit(ctx)
 	}
 	if tx.err != nil {
 		return Commit{}, tx.err
@@ -188,6 +203,13 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 		if call.pushed != nil {
 			if err := call.pushed.prepare(ctx); err != nil {
 				return Commit{}, err
+			}
+		}
+		if call.evict {
+			if canEvict, err := tx.client.canEvict(ctx); err != nil {
+				return Commit{}, err
+			} else if canEvict {
+				call.body = append([]byte(`{"evict":true,`), call.body[1:]...)
 			}
 		}
 		body = append(append(body, call.body...), ',')
@@ -226,6 +248,11 @@ func (tx *Tx) Commit(ctx context.Context) (Commit, error) {
 }
 
 func (tx *Tx) add(path string, body fields) *Tx {
+	if tx.job != nil && tx.job.isSealed.Load() {
+		err := fmt.Errorf("%w: job.Tx got %s after the job's ack, nack or handler had ended", ErrBadRequest, path)
+		tx.job.report("a call is not applied", err)
+		tx.fail(err)
+	}
 	key, _ := body["key"].(string) // empty for a Call, whose members are JSON
 	body["call"] = path
 	data, err := body.encode()

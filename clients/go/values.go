@@ -47,6 +47,11 @@ func (c *Client) Set(ctx context.Context, key string, value []byte) (index uint6
 	return c.write(ctx, "/set", fields{"key": key, "value": value})
 }
 
+// SetIf writes a value if all conditions hold.
+func (c *Client) SetIf(ctx context.Context, key string, value []byte, conditions ...Condition) (index uint64, err error) {
+	return c.writeIf(ctx, "/set", fields{"key": key, "value": value}, conditions)
+}
+
 // Create writes a value, or returns [ErrConflict] if the key exists.
 func (c *Client) Create(ctx context.Context, key string, value []byte) (index uint64, err error) {
 	return c.write(ctx, "/setnx", fields{"key": key, "value": value})
@@ -65,6 +70,11 @@ func (c *Client) Append(ctx context.Context, key string, value []byte) (index ui
 // Delete removes a value. The key need not exist.
 func (c *Client) Delete(ctx context.Context, key string) (index uint64, err error) {
 	return c.write(ctx, "/delete", fields{"key": key})
+}
+
+// DeleteIf removes a value if all conditions hold.
+func (c *Client) DeleteIf(ctx context.Context, key string, conditions ...Condition) (index uint64, err error) {
+	return c.writeIf(ctx, "/delete", fields{"key": key}, conditions)
 }
 
 // GetMany reads up to 1000 values at one moment. It returns an entry for each key; see

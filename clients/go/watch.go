@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"net/url"
 	"strconv"
 	"sync"
@@ -31,11 +32,16 @@ type Change struct {
 	Entry
 	Deleted bool
 	Expired bool // it was deleted because its time was over; this change may come twice
+	Evicted bool // it was deleted because the cache was full
 }
 
 // Watch yields the keys that begin with prefix, and then every change of them. It begins and ends
 // as [Client.Subscribe] does. [Client.Mirror] applies the batches to a map for you.
 func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions) iter.Seq2[Batch, error] {
+	return batches(ctx, c.watchStream(prefix, options), options.Of)
+}
+
+func (c *Client) watchStream(prefix string, options WatchOptions) *stream {
 	query, after := url.Values{"prefix": {prefix}}, ""
 	if options.Exact {
 		query = url.Values{"key": {prefix}}
@@ -46,13 +52,17 @@ func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions)
 	if options.After != 0 {
 		after = strconv.FormatUint(options.After, 10)
 	}
-	return follow(ctx, c, "/watch", query, after, func(data []byte, _ string) (Batch, error) {
+	return c.newStream("/watch", query, after)
+}
+
+func batches(ctx context.Context, s *stream, of Kind) iter.Seq2[Batch, error] {
+	return follow(ctx, s, func(data []byte, _ string) (Batch, error) {
 		var frame struct {
 			Reset   bool
 			Index   uint64
 			Changes []struct {
 				item
-				Deleted, Expired bool
+				Deleted, Expired, Evicted bool
 			}
 		}
 		if err := unmarshal(data, &frame); err != nil {
@@ -60,11 +70,11 @@ func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions)
 		}
 		batch := Batch{Reset: frame.Reset, Index: frame.Index}
 		for _, change := range frame.Changes {
-			entry, err := change.entry(options.Of)
+			entry, err := change.entry(of)
 			if err != nil {
 				return Batch{}, err
 			}
-			batch.Changes = append(batch.Changes, Change{entry, change.Deleted, change.Expired})
+			batch.Changes = append(batch.Changes, Change{entry, change.Deleted, change.Expired, change.Evicted})
 		}
 		return batch, nil
 	})
@@ -73,14 +83,16 @@ func (c *Client) Watch(ctx context.Context, prefix string, options WatchOptions)
 // A Mirror is a local copy of the keys below a prefix that stays current. It always shows a state
 // that the database has had; during an outage, that is the last one. It is safe for concurrent use.
 type Mirror struct {
-	of   Kind
-	stop func() error
+	of     Kind
+	stream *stream
+	stop   func() error
 
-	mu      sync.RWMutex
-	values  map[string][]byte
-	index   uint64
-	changed chan struct{}
-	err     error
+	mu        sync.RWMutex
+	values    map[string][]byte
+	index     uint64
+	isLoading bool // the state after a reset is not complete yet
+	changed   chan struct{}
+	err       error
 }
 
 // Mirror returns a mirror of the values whose keys begin with prefix, once it is loaded. ctx bounds
@@ -100,10 +112,10 @@ func (c Counters) Mirror(ctx context.Context, prefix string) (*Mirror, error) {
 }
 
 func (c *Client) mirror(ctx context.Context, prefix string, of Kind) (_ *Mirror, err error) {
-	m := &Mirror{of: of, changed: make(chan struct{})}
+	m := &Mirror{of: of, stream: c.watchStream(prefix, WatchOptions{Of: of}), changed: make(chan struct{})}
 	loaded := m.changed
 	m.stop, err = c.background.start(func(open context.Context) error {
-		err := m.follow(c.Watch(open, prefix, WatchOptions{Of: of}))
+		err := m.follow(batches(open, m.stream, of))
 		if open.Err() != nil {
 			err = ErrClosed
 		} else if m.Index() != 0 {
@@ -140,36 +152,37 @@ func (m *Mirror) follow(batches iter.Seq2[Batch, error]) error {
 		if batch.Reset {
 			next = map[string][]byte{}
 		}
-		if next != nil {
-			apply(next, batch.Changes)
-			if batch.Index == 0 {
-				continue
-			}
-		} else if len(batch.Changes) == 0 {
-			continue
-		}
 		m.mu.Lock()
-		if next != nil {
+		differs := false
+		if next == nil {
+			differs = apply(m.values, batch.Changes)
+		} else if apply(next, batch.Changes); batch.Index != 0 {
+			differs = m.values == nil || !maps.EqualFunc(m.values, next, bytes.Equal)
 			m.values, next = next, nil
-		} else {
-			apply(m.values, batch.Changes)
 		}
+		m.isLoading = next != nil
 		m.index = cmp.Or(batch.Index, m.index) // an expiry has no index
-		close(m.changed)
-		m.changed = make(chan struct{})
+		if differs {
+			close(m.changed)
+			m.changed = make(chan struct{})
+		}
 		m.mu.Unlock()
 	}
 	return nil
 }
 
-func apply(values map[string][]byte, changes []Change) {
+func apply(values map[string][]byte, changes []Change) (differs bool) {
 	for _, change := range changes {
+		old, existed := values[change.Key]
 		if change.Deleted {
+			differs = differs || existed
 			delete(values, change.Key)
 		} else {
+			differs = differs || !existed || !bytes.Equal(old, change.Value)
 			values[change.Key] = change.Value
 		}
 	}
+	return differs
 }
 
 // Get returns the entry of a whole key, and whether it exists.
@@ -198,12 +211,20 @@ func (m *Mirror) Index() uint64 {
 	return m.index
 }
 
-// Changed returns a channel that is closed at the next change, or when the mirror stops. To miss
-// no change, call it before you read.
+// Changed returns a channel that is closed when a key or a value changes, or when the mirror stops.
+// A write of the same value is not a change. To miss none, call it before you read.
 func (m *Mirror) Changed() <-chan struct{} {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.changed
+}
+
+// Connected reports whether the mirror follows a node now. If not, it shows its last state. It
+// notices a frozen node within 10 seconds.
+func (m *Mirror) Connected() bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.stream.isOpen.Load() && !m.isLoading
 }
 
 // Err returns why the mirror has stopped, or nil: [ErrClosed], or a refusal, such as that of a

@@ -53,6 +53,9 @@ func (f fields) encode() ([]byte, error) {
 			}
 			f[name] = append([]string{}, value...) // null would count as no list at all
 		case time.Duration:
+			if err := checkUnit(name, value); err != nil {
+				return nil, err
+			}
 			f[name] = seconds(value)
 		case []byte:
 			if isBinary {
@@ -66,6 +69,15 @@ func (f fields) encode() ([]byte, error) {
 		f["encoding"] = "base64"
 	}
 	return marshal(f)
+}
+
+// checkUnit refuses what is probably a number of seconds: the constant 30 compiles as 30ns.
+func checkUnit(name string, d time.Duration) error {
+	if d != 0 && d.Abs() < time.Millisecond {
+		return fmt.Errorf("%w: the %s of %v is less than 1ms; for seconds, write %d*time.Second",
+			ErrBadRequest, name, d, int64(d))
+	}
+	return nil
 }
 
 // isText is false for control characters, too: JSON would need six bytes for each.
@@ -92,7 +104,7 @@ func unmarshal(data []byte, result any) error {
 	return nil
 }
 
-// seconds is a duration in JSON. It is rounded up to milliseconds, so that it never becomes 0.
+// seconds is a duration in JSON. It is rounded up to milliseconds.
 type seconds time.Duration
 
 func (s seconds) MarshalJSON() ([]byte, error) {

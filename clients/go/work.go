@@ -4,26 +4,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
-	"strconv"
+	"runtime"
+	"strings"
 	"sync"
 	"time"
 )
 
+const maxDelay = 30 * 24 * time.Hour
+
 // Work runs handle for each job of the queue, for up to concurrency of them at a time.
 //
-// If handle returns nil, Work commits [Job.Tx] together with the ack. If handle fails or panics, or
-// the transaction is refused, Work logs that. The job keeps the error, and returns after a delay
-// that doubles with each attempt, from about a second up to five minutes. Work renews the lease
-// while handle runs. handle gets [Job.Context], which ends when the lease is lost, but not when ctx
-// does.
+// If handle returns nil, Work commits [Job.Tx] together with the ack. If handle fails, panics or
+// ends its goroutine, or the transaction is refused, Work logs that. The job keeps the error, and
+// returns after a delay; see [WithRetryDelay]. Work renews the lease while handle runs. handle gets
+// [Job.Context], which ends when the lease is lost, but not when ctx does.
 //
 // Work outlasts any outage. When ctx ends or the client is closed, it takes no more jobs, lets the
 // running ones finish, and returns nil. It returns an error if the cluster refuses it for good,
 // for example because its API key was revoked.
 func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.Context, *Job) error) error {
-	if concurrency < 1 {
-		return fmt.Errorf("%w: the concurrency must be at least 1", ErrBadRequest)
+	if concurrency < 1 || handle == nil {
+		return fmt.Errorf("%w: Work needs a handler, and a concurrency of at least 1", ErrBadRequest)
 	}
 	ctx, leave, err := q.client.workers.enter(ctx)
 	if err != nil {
@@ -64,36 +65,23 @@ func (q *Queue) Work(ctx context.Context, concurrency int, handle func(context.C
 	}
 }
 
-// popForWork pops jobs. When ctx ends, a young pop may still finish, because its jobs are probably
-// on their way. An older one is waiting, and the node returns what it finds after we have left.
+// popForWork pops jobs. When ctx ends, a young pop may still finish. An older one is cut off, unlike
+// that of [Queue.Pop]: the program may exit as soon as Work returns, so it must take nothing then.
 func (q *Queue) popForWork(ctx context.Context, count int) ([]*Job, error) {
-	grace := time.After(time.Second)
-	popping, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	popping, cancel := linger(ctx, ctx)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		select {
-		case <-grace:
-			cancel()
-		case <-popping.Done():
-		}
-	})()
-	return q.pop(popping, count, waitStep/2)
+	return q.pop(popping, waiter{q.client, ctx, time.Now().Add(waitStep / 2)}, count)
 }
 
 // work takes a job from its pop to its ack or nack. The worker stops when its context ends.
 func (j *Job) work(worker context.Context, handle func(context.Context, *Job) error) {
 	c, ctx := j.queue.client, context.WithoutCancel(worker)
-	report := func(what string, err error) {
-		if err != nil {
-			c.report(what, err, "queue", j.queue.name, "attempt", j.Attempt)
-		}
-	}
 	if worker.Err() != nil {
-		report("cannot give a job back", j.giveBack(ctx))
+		j.giveBack()
 		return
 	}
 	if err := j.begin(ctx); err != nil {
-		report("cannot begin a job", err)
+		j.report("cannot begin a job", err)
 		return
 	}
 	defer j.lease.end()
@@ -110,104 +98,89 @@ func (j *Job) work(worker context.Context, handle func(context.Context, *Job) er
 		}
 	}
 	err := protect(func() error { return handle(j.lease.ctx, j) })
+	j.isSealed.Store(true)
 	if err == nil && !j.isDone.Load() {
 		err = persist(func() error { return j.Ack(ctx) })
 		if isAny(err, ErrLeaseLost, ErrUnavailable, ErrOutcomeUnknown) {
-			report("cannot complete a job", err) // if it is still open, its lease returns it
+			// If it is still open, its lease returns it.
+			j.report("cannot complete a job", errors.Join(err, j.lease.err()))
 			return
 		}
 	}
-	report("a job has failed", err)
+	j.report("a job has failed", err)
 	if !j.isDone.Load() {
-		delay := backoff(j.Attempt, time.Second, 5*time.Minute)
+		delay := j.retryDelay()
 		if err := persist(func() error { return j.Nack(ctx, delay, err) }); !errors.Is(err, ErrLeaseLost) {
-			report("cannot return a job", err)
+			j.report("cannot return a job", err)
 		}
 	}
 }
 
+// retryDelay takes the default if the user's function fails, so that the job keeps its error.
+func (j *Job) retryDelay() (delay time.Duration) {
+	if choose := j.queue.retryDelay; choose != nil {
+		err := protect(func() error {
+			if delay = choose(j); delay < 0 || delay > maxDelay {
+				return fmt.Errorf("%v is not from 0 to 30 days", delay)
+			}
+			return checkUnit("delay", delay)
+		})
+		if err == nil {
+			return delay
+		}
+		j.report("cannot use the retry delay", err)
+	}
+	return backoff(j.Attempt, time.Second, 5*time.Minute)
+}
+
 // giveBack returns a job that has not begun. Below level 3, that costs it an attempt.
-func (j *Job) giveBack(ctx context.Context) error {
+func (j *Job) giveBack() {
+	c, ctx := j.queue.client, context.Background()
 	body := j.fields()
 	body["counts"] = false
 	r, err := body.request("/queue/nack")
 	if err == nil {
 		r.final = ErrUpgradePending
-		_, err = j.queue.client.do(ctx, r, nil)
+		_, err = c.do(ctx, r, nil)
 	}
 	if errors.Is(err, ErrUpgradePending) {
-		return j.queue.client.post(ctx, "/queue/nack", j.fields(), nil)
+		err = c.post(ctx, "/queue/nack", j.fields(), nil)
 	}
-	return err
+	j.report("cannot give a job back", err)
 }
 
-// Every runs task once in each interval, on one of all the programs that call it with this name.
-// Intervals count from the Unix epoch, by the clock of this machine, and the current one counts.
-//
-// A program claims an interval in the value name before it runs task. So task runs at most once in
-// each: a run that fails is logged but not repeated, and missed ones are not made up. Every ends as
-// [Queue.Work] does.
-func (c *Client) Every(ctx context.Context, name string, interval time.Duration, task func(context.Context) error) error {
-	step := interval.Milliseconds()
-	if step < 1 {
-		return fmt.Errorf("%w: the interval must be at least a millisecond", ErrBadRequest)
-	}
-	ctx, leave, err := c.workers.enter(ctx)
-	if err != nil {
-		return err
-	}
-	defer leave()
-	for failures := 0; ctx.Err() == nil; {
-		slot, isOurs, err := c.claim(ctx, name, step)
-		switch {
-		case err == nil:
-			failures = 0
-			if isOurs {
-				if err := protect(func() error { return task(context.WithoutCancel(ctx)) }); err != nil {
-					c.report("a task has failed", err, "name", name)
-				}
+// protect turns a panic of the user's function into an error, as net/http does for a handler. The
+// function has a goroutine of its own, because nothing stops runtime.Goexit.
+func protect(run func() error) error {
+	result := make(chan error)
+	go func() {
+		var err error
+		hasReturned := false
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("panic: %v%s", cause, stack())
+			} else if !hasReturned {
+				err = fmt.Errorf("runtime.Goexit was called%s", stack())
 			}
-			c.sleep(ctx, min(time.Until(time.UnixMilli(slot+step)), interval))
-		case ctx.Err() != nil || errors.Is(err, ErrConflict):
-		case isOutage(err):
-			failures++
-			c.report("cannot claim a task", err, "name", name)
-			c.sleep(ctx, backoff(failures, 100*time.Millisecond, 2*time.Second))
-		default:
-			return err
-		}
-	}
-	return nil
-}
-
-// claim raises the value name to the start of the current interval, in Unix milliseconds.
-func (c *Client) claim(ctx context.Context, name string, step int64) (slot int64, isOurs bool, err error) {
-	last, err := c.Get(ctx, name)
-	if err != nil && !errors.Is(err, ErrNotFound) {
-		return 0, false, err
-	}
-	slot = time.Now().UnixMilli() / step * step
-	if last.Exists() {
-		claimed, err := strconv.ParseInt(last.Text(), 10, 64)
-		if err != nil {
-			return 0, false, fmt.Errorf("%w: the value %q is not the time of a task", ErrNotANumber, name)
-		}
-		if claimed >= slot {
-			return slot, false, nil
-		}
-	}
-	// Nobody would run the task of a claim that was cancelled after it was sent.
-	tx := c.Tx().Check(last).Set(name, strconv.AppendInt(nil, slot, 10))
-	_, err = tx.Commit(context.WithoutCancel(ctx))
-	return slot, err == nil, err
-}
-
-// protect turns a panic of the user's function into an error, as net/http does for a handler.
-func protect(run func() error) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("panic: %v\n%s", cause, debug.Stack())
-		}
+			result <- err
+		}()
+		err = run()
+		hasReturned = true
 	}()
-	return run()
+	return <-result
+}
+
+// stack returns the frames below the deferred function that calls it, the innermost first. A job
+// keeps only 1 KiB, of which debug.Stack would spend half on frames of the runtime and on arguments.
+func stack() string {
+	var text strings.Builder
+	callers := make([]uintptr, 50)
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers)])
+	for more := true; more; {
+		var frame runtime.Frame
+		if frame, more = frames.Next(); !strings.HasPrefix(frame.Function, "runtime.") {
+			fmt.Fprintf(&text, "\n%s\n\t%s:%d", frame.Function, frame.File, frame.Line)
+		}
+	}
+	return text.String()
 }

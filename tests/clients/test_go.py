@@ -21,11 +21,13 @@ pytestmark = pytest.mark.timeout(600)  # a test compiles, or runs a whole suite
 # What the snippets of the README take for granted.
 SURROUNDINGS = """package main
 
-import ("context"; "errors"; "fmt"; "io"; "os"; "time"; "insi.internal/insi")
+import ("context"; "errors"; "fmt"; "io"; "os"; "os/signal"; "syscall"; "time")
+import "insi.internal/insi"
 
 var (
     ctx context.Context; db *insi.Client; err error; body []byte; cursor string; file *os.File
     price func(*insi.Job) []byte; report func(context.Context) error
+    handle func(context.Context, *insi.Job) error
 )
 """
 

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	db       = must(insi.Connect(insi.FromEnv()))
+	db       = must(insi.Connect())
 	invoices = db.Queue("invoices", insi.WithLease(30*time.Second), insi.WithMaxAttempts(5), insi.WithDead("invoices.dead"))
 )
 

@@ -29,7 +29,7 @@ func main() {
 	if len(os.Args) > 3 {
 		parallel = must(strconv.Atoi(os.Args[3]))
 	}
-	ctx, db := context.Background(), must(insi.Connect(insi.FromEnv()))
+	ctx, db := context.Background(), must(insi.Connect())
 	defer db.Close()
 	text := strings.Repeat("x", 100)
 	value, bare := []byte(text), newBare(parallel)

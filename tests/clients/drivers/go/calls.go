@@ -12,6 +12,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 	"unicode/utf8"
 
 	"insi.internal/insi"
@@ -41,7 +43,7 @@ func (r request) run(on int64, op string) (any, error) {
 	case kind == "admin":
 		return r.admin(kept[*insi.Client](on).Admin(), call)
 	case kind == "queue":
-		return r.queue(kept[*insi.Queue](on), call)
+		return r.queue(kept[queue](on), call)
 	case op == "job.ack":
 		return nil, kept[*insi.Job](on).Ack(r.ctx)
 	case op == "job.nack":
@@ -60,12 +62,49 @@ func (r request) run(on int64, op string) (any, error) {
 		return nil, kept[*insi.Lock](on).Release()
 	case op == "mirror.read":
 		values := object{}
-		for key, content := range kept[*insi.Mirror](on).Snapshot() {
+		for key, content := range kept[*mirror](on).Snapshot() {
 			values[key] = value(content)
 		}
 		return values, nil
+	case op == "mirror.state":
+		m := kept[*mirror](on)
+		return object{"connected": m.Connected(), "changes": m.changes.Load()}, nil
 	}
 	return unknown(op)
+}
+
+type mirror struct {
+	*insi.Mirror
+	changes atomic.Int64
+}
+
+func (m *mirror) count(changed <-chan struct{}) {
+	for <-changed; m.Err() == nil; <-changed {
+		changed = m.Changed()
+		m.changes.Add(1)
+	}
+}
+
+// A queue keeps its options, because the retry delay is one of them, and only comes with the work.
+type queue struct {
+	*insi.Queue
+	with func(insi.QueueOption) *insi.Queue
+}
+
+func (a arguments) conditions() (all []insi.Condition) {
+	if a.Exists != nil {
+		all = append(all, insi.IfExists(*a.Exists))
+	}
+	if a.OldValue != nil {
+		all = append(all, insi.IfOldValue(*a.OldValue))
+	}
+	if a.Index != nil {
+		all = append(all, insi.IfIndex(*a.Index))
+	}
+	if a.Lock != 0 {
+		all = append(all, insi.IfLock(kept[*insi.Lock](a.Lock)))
+	}
+	return all
 }
 
 func unknown(op string) (any, error) {
@@ -103,6 +142,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	case "get":
 		return r.entry(db.Get(ctx, r.Key))
 	case "set":
+		if conditions := r.conditions(); conditions != nil {
+			return db.SetIf(ctx, r.Key, r.Value, conditions...)
+		}
 		return db.Set(ctx, r.Key, r.Value)
 	case "create":
 		return db.Create(ctx, r.Key, r.Value)
@@ -111,6 +153,9 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 	case "cas":
 		return db.CAS(ctx, r.Key, r.Old, r.Value)
 	case "delete":
+		if conditions := r.conditions(); conditions != nil {
+			return db.DeleteIf(ctx, r.Key, conditions...)
+		}
 		return db.Delete(ctx, r.Key)
 	case "queues":
 		return collect(db.Queues(ctx, r.Prefix), func(queue insi.QueueInfo) any {
@@ -133,8 +178,11 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 			return answer.Value, err
 		}))
 	case "queue":
-		r.keep(db.Queue(r.Name, insi.WithLease(r.Lease.duration()), insi.WithMaxAttempts(r.MaxAttempts),
-			insi.WithDead(r.Dead)))
+		with := func(option insi.QueueOption) *insi.Queue {
+			return db.Queue(r.Name, insi.WithLease(r.Lease.duration()), insi.WithMaxAttempts(r.MaxAttempts),
+				insi.WithDead(r.Dead), option)
+		}
+		r.keep(queue{with(insi.WithRetryDelay(nil)), with})
 		return nil, nil
 	case "lock":
 		return r.lock(db)
@@ -151,8 +199,12 @@ func (r request) client(db *insi.Client, op string) (any, error) {
 		if r.Of == "cache" {
 			open = db.Cache().Mirror
 		}
-		mirror, err := open(ctx, r.Prefix)
-		r.keep(mirror)
+		opened, err := open(ctx, r.Prefix)
+		if err == nil {
+			m := &mirror{Mirror: opened}
+			go m.count(m.Changed())
+			r.keep(m)
+		}
 		return nil, err
 	case "rate_limit":
 		rate, err := db.RateLimit(ctx, r.Key, int64(r.Limit), r.Per.duration())
@@ -201,16 +253,25 @@ func (r request) space(db *insi.Client, kind, op string) (any, error) {
 
 func (r request) cache(cache insi.Cache, op string) (any, error) {
 	ctx, ttl := r.ctx, r.TTL.duration()
+	if r.Evict {
+		cache = cache.Evictable()
+	}
 	switch op {
 	case "get":
 		return r.entry(cache.Get(ctx, r.Key))
 	case "set":
+		if conditions := r.conditions(); conditions != nil {
+			return cache.SetIf(ctx, r.Key, r.Value, ttl, conditions...)
+		}
 		return cache.Set(ctx, r.Key, r.Value, ttl)
 	case "create":
 		return cache.Create(ctx, r.Key, r.Value, ttl)
 	case "cas":
 		return cache.CAS(ctx, r.Key, r.Old, r.Value, ttl)
 	case "delete":
+		if conditions := r.conditions(); conditions != nil {
+			return cache.DeleteIf(ctx, r.Key, conditions...)
+		}
 		return cache.Delete(ctx, r.Key)
 	case "touch":
 		return found(true, false, cache.Touch(ctx, r.Key, ttl))
@@ -236,7 +297,7 @@ func (r request) counter(counter insi.Counter, op string) (any, error) {
 	return unknown(op)
 }
 
-func (r request) queue(queue *insi.Queue, op string) (any, error) {
+func (r request) queue(queue queue, op string) (any, error) {
 	show := func(job *insi.Job) object { return object{"value": value(job.Value), "attempt": job.Attempt} }
 	switch op {
 	case "push":
@@ -285,6 +346,11 @@ func (r request) queue(queue *insi.Queue, op string) (any, error) {
 	case "delete":
 		return nil, queue.Delete(r.ctx)
 	case "work":
+		if r.RetryDelay != 0 {
+			queue.Queue = queue.with(insi.WithRetryDelay(func(job *insi.Job) time.Duration {
+				return r.RetryDelay.duration() * time.Duration(job.Attempt)
+			}))
+		}
 		return nil, queue.Work(r.ctx, r.Concurrency, func(ctx context.Context, job *insi.Job) error {
 			answer, err := r.ask(show(job), ctx.Done())
 			addCalls(job.Tx, answer.Calls)
@@ -353,11 +419,15 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "take":
 			tx.Take(c.Key, c.Amount)
 		case "cache_set":
-			tx.CacheSet(c.Key, c.Value, c.TTL.duration())
+			if c.Evict {
+				tx.CacheSetEvictable(c.Key, c.Value, c.TTL.duration())
+			} else {
+				tx.CacheSet(c.Key, c.Value, c.TTL.duration())
+			}
 		case "cache_delete":
 			tx.CacheDelete(c.Key)
 		case "push":
-			tx.PushTo(kept[*insi.Queue](c.Queue), c.Value, c.Delay.duration())
+			tx.PushTo(kept[queue](c.Queue).Queue, c.Value, c.Delay.duration())
 		case "cache_touch":
 			tx.CacheTouch(c.Key, c.TTL.duration())
 		case "counter_get":
@@ -365,13 +435,13 @@ func addCalls(tx *insi.Tx, calls []arguments) *insi.Tx {
 		case "delete_prefix":
 			tx.DeletePrefix(c.Prefix)
 		case "retry":
-			tx.Retry(kept[*insi.Queue](c.Queue).Name(), c.IDs...)
+			tx.Retry(kept[queue](c.Queue).Name(), c.IDs...)
 		case "move":
-			tx.Move(kept[*insi.Queue](c.Queue).Name(), c.To, c.IDs...)
+			tx.Move(kept[queue](c.Queue).Name(), c.To, c.IDs...)
 		case "remove":
-			tx.Remove(kept[*insi.Queue](c.Queue).Name(), c.IDs...)
+			tx.Remove(kept[queue](c.Queue).Name(), c.IDs...)
 		case "purge":
-			tx.Purge(kept[*insi.Queue](c.Queue).Name())
+			tx.Purge(kept[queue](c.Queue).Name())
 		case "check":
 			tx.Check(kept[insi.Entry](c.Entry))
 		case "holds":
@@ -413,7 +483,7 @@ func (r request) subscribe(db *insi.Client) error {
 }
 
 func (r request) watch(db *insi.Client) error {
-	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{Exact: r.Exact}) {
+	for batch, err := range db.Watch(r.ctx, r.Prefix, insi.WatchOptions{Of: insi.Kind(r.Of), Exact: r.Exact}) {
 		if err != nil {
 			return err
 		}
@@ -424,6 +494,9 @@ func (r request) watch(db *insi.Client) error {
 			item := object{"key": change.Key, "value": value(change.Value)}
 			if change.Deleted {
 				item = object{"key": change.Key, "deleted": true}
+			}
+			if change.Evicted {
+				item["evicted"] = true
 			}
 			write(object{"id": r.id, "item": item})
 		}

@@ -25,10 +25,10 @@ type message struct {
 	Op     string
 	Args   arguments
 
-	Answer int64
-	Calls  []arguments
-	Value  value
-	Fail   string
+	Answer      int64
+	Calls       []arguments
+	Value       value
+	Fail, Crash string
 }
 
 // arguments has those of all requests, and of the calls of a transaction.
@@ -37,8 +37,9 @@ type arguments struct {
 
 	Start, End, To, State, Error              string
 	Keys, IDs                                 []string
-	Reverse, Exact, All                       bool
-	Values                                    *bool
+	Reverse, Exact, All, Evict                bool
+	Values, Exists                            *bool
+	Index                                     *uint64
 	Offset, Length                            int64
 	SHA256                                    value
 	Value, Old                                value
@@ -50,14 +51,16 @@ type arguments struct {
 	Data, Body                                json.RawMessage
 	Base64                                    []byte
 	Calls                                     []arguments
-	Amount                                    int64  `json:",string"`
-	MaxAttempts                               int    `json:"max_attempts"`
-	ContentType                               string `json:"content_type"`
-	ContentDisposition                        string `json:"content_disposition"`
-	CacheControl                              string `json:"cache_control"`
-	IfIndex                                   uint64 `json:"if_index"`
-	IfAbsent                                  bool   `json:"if_absent"`
-	ValueBytes                                int64  `json:"value_bytes"`
+	Amount                                    int64   `json:",string"`
+	OldValue                                  *value  `json:"old_value"`
+	RetryDelay                                seconds `json:"retry_delay"`
+	MaxAttempts                               int     `json:"max_attempts"`
+	ContentType                               string  `json:"content_type"`
+	ContentDisposition                        string  `json:"content_disposition"`
+	CacheControl                              string  `json:"cache_control"`
+	IfIndex                                   uint64  `json:"if_index"`
+	IfAbsent                                  bool    `json:"if_absent"`
+	ValueBytes                                int64   `json:"value_bytes"`
 }
 
 type seconds float64
@@ -158,6 +161,8 @@ func kept[T any](id int64) T {
 	return thing.(T)
 }
 
+func crash(text string) { panic(text) }
+
 // ask lets the suite play the user's function. lost may be nil.
 func (r request) ask(with object, lost <-chan struct{}) (message, error) {
 	number, answer := asks.Add(1), make(chan message, 1)
@@ -169,6 +174,9 @@ func (r request) ask(with object, lost <-chan struct{}) (message, error) {
 			write(object{"id": r.id, "lost": number})
 			lost = nil
 		case m := <-answer:
+			if m.Crash != "" {
+				crash(m.Crash)
+			}
 			if m.Fail != "" {
 				return m, errors.New(m.Fail)
 			}

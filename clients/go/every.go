@@ -1,0 +1,86 @@
+package insi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// Every runs task once in each interval, on one of all the programs that call it with this name.
+// Intervals count from the Unix epoch, by the clock of this machine, and the current one counts.
+//
+// A program claims an interval in the value name before it runs task. So task runs at most once in
+// each: a run that fails is logged but not repeated, and missed ones are not made up. Runs never
+// overlap, because each holds the lock name+"/running". The context of task ends if that is lost,
+// but not when ctx does. Every ends as [Queue.Work] does.
+func (c *Client) Every(ctx context.Context, name string, interval time.Duration, task func(context.Context) error) error {
+	if err := checkUnit("interval", interval); err != nil {
+		return err
+	}
+	if interval <= 0 || task == nil {
+		return fmt.Errorf("%w: Every needs a task, and an interval above 0", ErrBadRequest)
+	}
+	ctx, leave, err := c.workers.enter(ctx)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	step := interval.Milliseconds()
+	for failures := 0; ctx.Err() == nil; {
+		start, err := c.runIfDue(ctx, name, step, task)
+		switch {
+		case err == nil:
+			failures = 0
+			c.sleep(ctx, min(time.Until(time.UnixMilli(start+step)), interval))
+		case ctx.Err() != nil:
+		case isAny(err, ErrConflict, ErrLockLost): // another program is claiming, or still runs
+			c.sleep(ctx, min(interval, time.Second))
+		case isOutage(err):
+			failures++
+			c.report("cannot claim a task", err, "name", name)
+			c.sleep(ctx, backoff(failures, 100*time.Millisecond, 2*time.Second))
+		default:
+			return err
+		}
+	}
+	return nil
+}
+
+// runIfDue runs task if it can raise the value name to the start of the current interval, which it
+// returns, in Unix milliseconds.
+func (c *Client) runIfDue(ctx context.Context, name string, step int64, task func(context.Context) error) (start int64, err error) {
+	last, err := c.Get(ctx, name)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return 0, err
+	}
+	start = time.Now().UnixMilli() / step * step
+	if last.Exists() {
+		claimed, err := strconv.ParseInt(last.Text(), 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("%w: the value %q is not the time of a task", ErrNotANumber, name)
+		}
+		if claimed >= start {
+			return start, nil
+		}
+	}
+	lock, err := c.TryLock(ctx, name+"/running", LockOptions{})
+	if err != nil {
+		return 0, err
+	}
+	defer func() {
+		if err := lock.Release(); err != nil {
+			c.report("cannot release the lock of a task", err, "name", name)
+		}
+	}()
+	// Nobody would run the task of a claim that was cancelled after it was sent.
+	claim := c.Tx().Holds(lock).Check(last).Set(name, strconv.AppendInt(nil, start, 10))
+	if _, err := claim.Commit(context.WithoutCancel(ctx)); err != nil {
+		return 0, err
+	}
+	if err := protect(func() error { return task(lock.Context()) }); err != nil {
+		c.report("a task has failed", err, "name", name)
+	}
+	return start, nil
+}

@@ -1,0 +1,100 @@
+package insi
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"time"
+)
+
+var errNoTurn = errors.New("all connections of the client were busy; see WithConnections")
+
+// A pool has the connections that new attempts use.
+type pool struct {
+	// Blobs and backups use HTTP/1.1: on a shared connection they would delay renewals and pings.
+	calls, bulk *http.Transport
+	born        time.Time
+}
+
+// newPool must not refer to the client, or idle connections would keep that from being collected.
+func newPool(settings *tls.Config, connections *group) *pool {
+	newTransport := func(http2 bool) *http.Transport {
+		return &http.Transport{
+			DialContext:           connections.dial,
+			TLSClientConfig:       settings.Clone(),
+			TLSHandshakeTimeout:   attemptTimeout,
+			ExpectContinueTimeout: time.Second,
+			DisableCompression:    true,
+			MaxIdleConnsPerHost:   256,
+			IdleConnTimeout:       time.Minute, // a node closes it after 75 s
+			ForceAttemptHTTP2:     http2,
+			// Pings end the waits on a frozen connection.
+			HTTP2: &http.HTTP2Config{SendPingTimeout: 2 * time.Second, PingTimeout: 3 * time.Second},
+		}
+	}
+	return &pool{newTransport(true), newTransport(false), time.Now()}
+}
+
+func (p *pool) closeIdle() {
+	p.calls.CloseIdleConnections()
+	p.bulk.CloseIdleConnections()
+}
+
+// retire replaces a pool in which a connection has failed. Its other connections probably lead to
+// the same machine, and each would cost an attempt. Requests that are under way continue.
+func (c *Client) retire(p *pool) {
+	if c.pool.Load() == p && c.pool.CompareAndSwap(p, newPool(c.tls, c.connections)) {
+		p.closeIdle()
+	}
+}
+
+// takeTurn bounds the attempts that are under way, and so the connections. Renewals have their own
+// turns. Waits and transfers need none, because they would keep them for long.
+func (c *Client) takeTurn(ctx context.Context, r *request, deadline time.Time) (end func(), ok bool) {
+	turns := c.turns
+	if r.wait > 0 || r.isBulk {
+		return func() {}, true
+	} else if r.patience > 0 {
+		turns = c.urgentTurns
+	}
+	end = func() { <-turns }
+	select {
+	case turns <- struct{}{}:
+		return end, true
+	default: // most calls need no timer
+	}
+	select {
+	case turns <- struct{}{}:
+		return end, true
+	case <-time.After(time.Until(deadline)):
+	case <-ctx.Done():
+	case <-c.connections.ctx.Done():
+	}
+	return nil, false
+}
+
+// dial opens a connection that ends with the group. A transport itself closes only idle ones.
+func (g *group) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, leave, err := g.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	conn, err := (&net.Dialer{Timeout: attemptTimeout / 2}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &connection{conn, context.AfterFunc(g.ctx, func() { conn.Close() })}, nil
+}
+
+type connection struct {
+	net.Conn
+	forget func() bool
+}
+
+func (c *connection) Close() error {
+	c.forget()
+	return c.Conn.Close()
+}

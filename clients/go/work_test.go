@@ -1,0 +1,146 @@
+package insi_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"insi.internal/insi"
+)
+
+// workOnce gives one job to a handler, and returns the log of the worker.
+func workOnce(t *testing.T, handle func(context.Context, *insi.Job) error, options ...insi.QueueOption) (*insi.Client, string) {
+	var logged bytes.Buffer
+	db := connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	id := must(db.Queue("q").Push(ctx, nil))
+	wantErr(t, db.Queue("q", options...).Work(ctx, 1, func(ctx context.Context, job *insi.Job) error {
+		stop()
+		return handle(ctx, job)
+	}))
+	for line := range strings.Lines(logged.String()) {
+		wantText(t, line, "queue=q job="+id)
+	}
+	return db, logged.String()
+}
+
+// failure returns the error of the only job, whose attempt must have failed.
+func failure(t *testing.T, db *insi.Client) string {
+	for _, state := range []insi.State{insi.Delayed, insi.Ready} {
+		for item, err := range db.Queue("q").Items(t.Context(), insi.ItemsOptions{State: state}) {
+			wantErr(t, err)
+			return item.Error
+		}
+	}
+	t.Fatal("the job was not returned")
+	return ""
+}
+
+func TestHandlerThatEndsItsGoroutineFailsItsJob(t *testing.T) {
+	t.Parallel()
+	db, logged := workOnce(t, func(context.Context, *insi.Job) error { runtime.Goexit(); return nil })
+	wantText(t, logged, "runtime.Goexit")
+	wantText(t, failure(t, db), "runtime.Goexit was called\ninsi.internal/insi_test."+t.Name())
+}
+
+func TestTaskThatEndsItsGoroutineRunsAgain(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	db, runs := connect(t, insi.WithLogger(slog.New(slog.DiscardHandler))), 0
+	wantErr(t, db.Every(ctx, "e", 10*time.Millisecond, func(context.Context) error {
+		if runs++; runs == 1 {
+			runtime.Goexit()
+		}
+		stop()
+		return nil
+	}))
+	want(t, runs, 2)
+}
+
+func TestCallsThatMissTheAckAreReported(t *testing.T) {
+	t.Parallel()
+	db, logged := workOnce(t, func(ctx context.Context, job *insi.Job) error {
+		acked := job.Ack(ctx)
+		_, err := job.Tx.Set("k", nil).Commit(t.Context())
+		return errors.Join(acked, err)
+	})
+	wantText(t, logged, `msg="insi: a call is not applied"`)
+	wantText(t, logged, `msg="insi: a job has failed"`)
+	_, err := db.Get(t.Context(), "k")
+	wantErr(t, err, insi.ErrNotFound)
+
+	_, logged = workOnce(t, func(_ context.Context, job *insi.Job) error {
+		job.Tx.Set("k", nil)
+		db.Tx().Ack(job)
+		return nil
+	})
+	wantText(t, logged, "the calls of job.Tx are left out")
+}
+
+func TestJobKeepsItsErrorIfTheRetryDelayFails(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []func(*insi.Job) time.Duration{
+		func(*insi.Job) time.Duration { return 30 },
+		func(*insi.Job) time.Duration { return -time.Second },
+		func(*insi.Job) time.Duration { return 1000 * time.Hour },
+		func(*insi.Job) time.Duration { panic("boom") },
+	} {
+		fail := func(context.Context, *insi.Job) error { return errors.New("no paper") }
+		db, logged := workOnce(t, fail, insi.WithRetryDelay(delay))
+		wantText(t, logged, "cannot use the retry delay")
+		want(t, failure(t, db), "no paper")
+	}
+}
+
+func TestNumberWithoutAUnitIsRefused(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	queue, handle := db.Queue("q"), func(context.Context, *insi.Job) error { return nil }
+	must(queue.Push(ctx, nil))
+	job := must(queue.Pop(ctx, 0))
+	second := func(_ any, err error) error { return err }
+	for _, err := range []error{
+		db.Queue("q", insi.WithLease(30)).Work(ctx, 1, handle),
+		second(queue.PushAfter(ctx, nil, 30)),
+		second(queue.Pop(ctx, 30)),
+		job.Extend(ctx, 30),
+		job.Nack(ctx, 30, nil),
+		second(db.Lock(ctx, "l", insi.LockOptions{TTL: 30})),
+		second(db.Lock(ctx, "l", insi.LockOptions{Wait: 30})),
+		second(db.Cache().Set(ctx, "k", nil, -30)),
+		second(db.Tx().CacheTouch("k", 30).Commit(ctx)),
+		second(db.RateLimit(ctx, "k", 1, 30)),
+		second(db.Register(ctx, "k", nil, 30)),
+		db.Every(ctx, "e", 30, func(context.Context) error { return nil }),
+		second(root.Admin().CreateKey(ctx, "k", insi.KeyOptions{ExpiresIn: 30})),
+	} {
+		wantErr(t, err, insi.ErrBadRequest)
+		wantText(t, err.Error(), "30ns is less than 1ms")
+	}
+	wantErr(t, queue.Work(ctx, 1, nil), insi.ErrBadRequest)
+	want(t, must(queue.Length(ctx)), insi.QueueLength{Leased: 1})
+}
+
+func TestConsumerFollowsTheLeaseOfItsQueue(t *testing.T) {
+	t.Parallel()
+	ctx, db := t.Context(), connect(t)
+	consumer := db.Queue("q")
+	for _, lease := range []time.Duration{time.Minute, time.Hour} {
+		id := must(db.Queue("q", insi.WithLease(lease)).Push(ctx, nil))
+		eventually(t, func() string { return "the consumer keeps its first lease" }, func() bool {
+			job := must(consumer.Pop(ctx, time.Minute))
+			if must(consumer.Item(ctx, id)).Due > lease/30 {
+				return job.Ack(ctx) == nil
+			}
+			wantErr(t, job.Nack(ctx, 250*time.Millisecond, nil))
+			return false
+		})
+	}
+}
