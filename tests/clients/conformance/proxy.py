@@ -32,6 +32,10 @@ class Request(Asked):
     def key(self):
         return self.headers.get("idempotency-key")
 
+    @property
+    def slot(self):
+        return self.headers.get("idempotency-slot")
+
     def has(self, call):
         """Whether it is this call, or a transaction with it."""
         if self.call == "/transaction":
@@ -82,6 +86,7 @@ class Connection:
         self.proxy, self.node = proxy, node
         self.reader, self.writer = reader, writer
         self.node_reader = self.node_writer = None
+        self.fate = None  # an action that takes the place of all rules
 
     async def serve(self):
         """Reads on while a request is under way, so that the node notices a client that leaves."""
@@ -109,7 +114,7 @@ class Connection:
         self.proxy.requests.append(request)
         self.proxy.under_way += 1
         try:
-            await self.proxy.choose_action(request)(self, request)
+            await (self.fate or self.proxy.choose_action(request))(self, request)
         except (OSError, EOFError, Broken):
             self.abort()
         finally:
@@ -188,6 +193,11 @@ async def relay(connection, request):
 async def drop_answer(connection, request):
     """The node carries out the request, but the connection breaks."""
     await connection.forward(request)
+    raise Broken
+
+
+async def reset(connection, request):
+    """The connection breaks before the node gets the request."""
     raise Broken
 
 
@@ -323,6 +333,11 @@ class Proxy:
     def cut(self, *nodes):
         """The connections to these nodes, or all, break; new ones too."""
         self._run(self._set(nodes, is_cut=True))
+
+    def doom(self, action):
+        """The connections that exist meet each further request with this action. New ones work."""
+        for connection in list(self.connections):
+            connection.fate = action
 
     def heal(self):
         """Ends all faults and rules."""

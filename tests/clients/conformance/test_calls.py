@@ -45,6 +45,25 @@ def test_a_conflict_has_its_reason(db):
     assert db.fails("create", "Conflict", key="a", value="2").reason == "exists"
 
 
+@pytest.mark.parametrize("of", ["", "cache."])
+def test_set_and_delete_take_conditions(db, api, of):
+    set_, delete, binary = f"{of}set", f"{of}delete", b"\xff"
+    db.fails(set_, "Conflict", key="k", value="1", exists=True)
+    index = db(set_, key="k", value=binary, exists=False)
+    held, lost = db.open("lock", key="held", ttl=600), db.open("lock", key="lost", ttl=600)
+    lost("lock.release")
+    refused = [{"exists": False}, {"old_value": ""}, {"exists": True, "old_value": "other"}]
+    for op, arguments in ((set_, {"key": "k", "value": "2"}), (delete, {"key": "k"})):
+        for conditions in refused + ([] if of else [{"index": index - 1}]):
+            db.fails(op, "Conflict", **arguments, **conditions)
+        db.fails(op, "LockLost", lock=lost, **arguments)
+    assert db(f"{of}get", key="k")["value"] == binary
+
+    index = db(set_, key="k", value="2", old_value=binary, lock=held)
+    db(delete, key="k", **({"old_value": "2"} if of else {"index": index}))
+    assert db(f"{of}get", key="k") is None
+
+
 def test_a_transaction_needs_a_call(db):
     db.fails("tx", "BadRequest", calls=[])
 

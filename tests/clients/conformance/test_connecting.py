@@ -106,6 +106,7 @@ def request_to_0_3(request):
         return {name: value for name, value in body.items() if name not in ignored}
 
     request = without_parameter(without_header(request, "prefer"), "ping")
+    assert not request.slot
     if request.call == "/transaction":
         return with_json(request, {"do": [known(one["call"], one) for one in request.json["do"]]})
     if request.method == "POST":
@@ -114,7 +115,8 @@ def request_to_0_3(request):
 
 
 def answer_of_0_3(request, answer):
-    answer.headers.pop("ping-interval", None)
+    for name in ("ping-interval", "insi-level"):
+        answer.headers.pop(name, None)
     if answer.pieces or not answer.body:
         return answer
     body = json.loads(answer.body)
@@ -178,6 +180,18 @@ def test_what_a_node_of_0_3_0_would_ignore_is_not_sent(connect, api, proxy, tmp_
     proxy.change_answer = lambda request, answer: answer  # the upgrade is done
     waiting.result()
     assert api.queue_length("jobs").json["paused"]
+
+
+def test_a_node_of_0_3_0_never_drops_a_condition(connect, api, proxy):
+    expect(api.set("k", "1"), 200)
+    expect(api.cache_set("k", "1"), 200)
+    proxy.change_request, proxy.change_answer = request_to_0_3, answer_of_0_3
+    db = connect(timeout=1)
+    calls = [db.start(op, key="k", value="2", exists=False) for op in ("set", "cache.set")]
+    calls += [db.start(op, key="k", old_value="2") for op in ("delete", "cache.delete")]
+    for call in calls:
+        call.error()
+    assert (reading.values(api), api.cache_get("k").data) == ({"k": "1"}, "1")
 
 
 def test_a_call_goes_to_the_node_that_has_it(connect, api, proxy):

@@ -143,6 +143,29 @@ def test_a_job_that_fails_writes_nothing_backs_off_and_ends_as_a_dead_letter(
     assert ("the printer is on fire" if failure == "handler" else "below 0") in driver.log()
 
 
+def test_a_function_chooses_the_delay_after_a_failure(db, api, proxy):
+    jobs = fill(db, ["x"], lease=600)
+    jobs.open("queue.pop")("job.nack")
+    jobs.start("queue.work", concurrency=1, retry_delay=300).next().answer(fail="not yet")
+    until(lambda: reading.items(api, "jobs") == (0, 0, 1), "the job is delayed", PATIENCE, 0.02)
+    assert proxy.seen(has("/queue/nack"))[-1].json["delay"] == 600
+
+
+def test_a_dead_letter_and_the_log_lead_to_the_line_that_failed(db, api, driver):
+    jobs = db.open("queue", name="invoices", lease=600, max_attempts=1, dead="dead")
+    job = jobs("queue.push", value="x")
+    text = "the printer is on fir" + "é" * 300  # only a part of the stack fits after it
+    work = jobs.start("queue.work", concurrency=1)
+    work.next().answer(crash=text)
+    until(lambda: api.queue_peek("dead").status == 200, "the job is a dead letter", PATIENCE, 0.02)
+    work.stop()
+    (letter,) = api.get_path("/queue/items", key="dead").data
+    first, _, stack = letter["error"].partition("\n")
+    assert text in first
+    assert "crash" in stack
+    assert any("invoices" in line and job in line for line in driver.log().splitlines())
+
+
 @pytest.mark.slow
 def test_a_lease_is_renewed_also_after_a_wait_that_was_longer(db, api, proxy):
     work = db.open("queue", name="jobs", lease=LEASE).start("queue.work", concurrency=1)

@@ -1,5 +1,6 @@
 """Locks, and waits that are longer than a node allows."""
 
+import asyncio
 import concurrent.futures
 import contextlib
 import itertools
@@ -64,6 +65,32 @@ def test_closing_does_not_hand_a_lock_to_a_waiter_of_the_same_client(db, api, pr
     closing.result()
     waiter.error("Closed")
     assert not reading.holders(api, "l")
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if name != "python"])
+@pytest.mark.parametrize("what", ["lock", "job"])
+def test_what_is_granted_as_its_wait_is_cancelled_is_given_back(db, api, proxy, what):
+    is_granted, is_cancelled = threading.Event(), threading.Event()
+
+    async def answer_too_late(connection, request):
+        answer = await connection.forward(request)
+        is_granted.set()
+        await asyncio.to_thread(is_cancelled.wait, PATIENCE)
+        await connection.respond(request, answer)
+
+    expect(api.queue_new("jobs", lease=600), 200)
+    expect(api.push("jobs", "x"), 200)
+    proxy.always(lambda request: request.call in ("/lock/acquire", "/queue/pop"), answer_too_late)
+    if what == "lock":
+        waiter = db.start("lock", key="l", ttl=600, wait=600)
+    else:
+        waiter = db.open("queue", name="jobs").start("queue.pop", wait=600)
+    assert is_granted.wait(PATIENCE)
+    waiter.start("stop")
+    assert waiter.ended.wait(PATIENCE)
+    is_cancelled.set()
+    expect(api.acquire("l", wait=30), 200)
+    assert expect(api.pop("jobs", wait=30), 200).json["attempt"] == 1
 
 
 def test_lost_answers_do_not_lock_a_client_out_of_its_own_lock(db, api, proxy):

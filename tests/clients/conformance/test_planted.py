@@ -2,20 +2,30 @@
 
 import pytest
 
-from . import test_retries, test_streams
+from . import test_retries, test_slots, test_streams
 from .driver import NAMES
 from .proxy import without_cursor, without_header
 from .test_storm import storm  # noqa: F401 - a fixture
 
 
+def without_slot(request):
+    return without_header(request, "idempotency-slot")
+
+
 def without_key(request):
-    return without_header(request, "idempotency-key")
+    return without_header(without_slot(request), "idempotency-key")
 
 
 def test_a_missing_idempotency_key_is_found(db, proxy, api):
     proxy.change_request = without_key
     with pytest.raises(AssertionError, match="has happened again"):
         test_retries.test_a_write_whose_answers_are_lost_happens_once(db, proxy, api)
+
+
+def test_a_missing_slot_is_found(db, proxy, api):
+    proxy.change_request = without_slot
+    with pytest.raises(AssertionError, match="a late copy was applied"):
+        test_slots.test_late_and_repeated_copies_write_nothing(db, api, proxy)
 
 
 def test_a_cursor_that_is_not_kept_is_found(db, api, proxy):

@@ -2,6 +2,7 @@
 
 import random
 import re
+import threading
 import time
 
 import pytest
@@ -9,10 +10,11 @@ import pytest
 from fake_server import NO_LEADER, Answer, ClosedPort, answer, refusal
 from harness import binaries, timing
 from harness.client import expect
+from harness.wait import until
 
 from . import reading
-from .driver import Failed
-from .proxy import cut_answer, drop_answer, has, is_any, is_write, reply
+from .driver import PATIENCE, Failed
+from .proxy import cut_answer, drop_answer, has, hold, is_any, is_write, reply, reset, swallow
 
 UNKNOWN = refusal(503, "OUTCOME_UNKNOWN")
 
@@ -51,6 +53,24 @@ def test_a_client_stays_with_one_node_until_that_fails(db, proxy, api, fault):
     assert reading.counter(api, "n") == 3
 
 
+@pytest.mark.parametrize("fate", [swallow, reset])
+def test_a_client_with_one_endpoint_leaves_all_its_dead_connections(connect, proxy, fate):
+    """The machine behind a load balancer has lost power, or has started again."""
+    db, all_sent = connect(endpoints=proxy.urls[:1]), threading.Event()
+    proxy.always(has("/get"), hold(all_sent))
+    reads = [db.start("get", key="k") for _ in range(6)]
+    proxy.wait_for(has("/get"), len(reads))
+    all_sent.set()
+    for read in reads:
+        read.result()
+    db("lock", key="l", ttl=6)
+    proxy.doom(fate)
+    is_renewal = has("/lock/renew")
+    until(lambda: proxy.seen(lambda one: is_renewal(one) and one.status), "a renewal", PATIENCE)
+    # Each dead connection would cost an attempt. A busy machine may cost one more.
+    assert len(proxy.seen(is_renewal)) <= 3
+
+
 def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
     jobs = db.open("queue", name="jobs")
     expect(api.queue_new("jobs"), 200)
@@ -76,7 +96,7 @@ def test_a_write_whose_answers_are_lost_happens_once(db, proxy, api):
         assert reading.counter(api, "n") in (5, 4, 14, 114), f"{op} has happened again"
         attempts = [one for one in proxy.seen(is_write)[begin:] if not one.has("/queue/new")]
         assert len(attempts) >= 3
-        assert len({(attempt.key, attempt.body) for attempt in attempts}) == 1, attempts
+        assert len({(one.key, one.slot, one.body) for one in attempts}) == 1, attempts
         assert attempts[0].key, op
 
     assert reading.counter(api, "n") == 114
@@ -102,13 +122,15 @@ def test_what_has_no_idempotency_key_is_not_repeated(connect, db, proxy, api, th
     for client, op, arguments in (
         (db, "call", {"path": "/queue/pop", "body": {"key": "jobs"}}),
         (db, "blobs.put", {"key": "b", "file": str(source)}),
+        (db, "blobs.delete", {"key": "b"}),
+        (db, "call", {"path": "/alias/set"}),
         (root, "admin.create_key", {"name": "once"}),
     ):
         client("get", key="k")  # HTTP libraries repeat by themselves on a connection that was used
-        begin = len(proxy.seen(is_write))
-        proxy.on(is_write, drop_answer)
+        begin = len(proxy.seen())
+        proxy.on(is_any, drop_answer)
         client.fails(op, "OutcomeUnknown", **arguments)
-        assert len(proxy.seen(is_write)) == begin + 1
+        assert len(proxy.seen()) == begin + 1, arguments
     assert reading.items(api, "jobs") == (1, 0, 0)
 
 

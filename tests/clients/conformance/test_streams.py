@@ -217,6 +217,34 @@ def test_a_mirror_of_the_cache_forgets_what_expires(db, api):
     wait_equal(mirror, {"up/a": "1"})
 
 
+def test_a_mirror_reports_only_what_differs_and_knows_whether_it_is_connected(db, api, proxy):
+    def wait_for(**wanted):
+        until(lambda: wanted.items() <= mirror("mirror.state").items(), f"{wanted}", PATIENCE, 0.02)
+
+    def renew_and_change(value):
+        before = mirror("mirror.state")["changes"]
+        for _ in range(3):
+            expect(api.cache_set("up/a", "1", 600), 200)
+            db("get", key="k")  # so that the mirror gets each write by itself
+        expect(api.cache_set("up/b", value, 600), 200)
+        wait_equal(mirror, {"up/a": "1", "up/b": value})
+        wait_for(changes=before + 1, connected=True)
+        return before + 1
+
+    expect(api.cache_set("up/a", "1", 600), 200)
+    mirror = db.open("mirror", prefix="up/", of="cache")
+    assert mirror("mirror.state")["connected"] is True
+    changes = renew_and_change("1")
+    proxy.cut()
+    wait_for(connected=False)
+    proxy.change_request = without_cursor  # the same state comes again
+    proxy.heal()
+    wait_for(connected=True)
+    assert renew_and_change("2") == changes + 1
+    mirror("mirror.close")
+    wait_for(connected=False)
+
+
 # ---- a frozen node
 
 

@@ -1,6 +1,8 @@
 """Programs of different languages share schedules, limits, registrations and queues. test_locks.py
 and test_storm.py have them share locks."""
 
+import contextlib
+import queue
 import time
 
 import pytest
@@ -73,6 +75,26 @@ def test_each_slot_runs_once_among_all_of_them(everyone, proxy):
     for schedule in schedules:
         schedule.stop()
     assert len(runs) <= time.time() // interval - begun // interval + 1
+
+
+def test_a_run_that_outlasts_its_interval_keeps_all_others_waiting(everyone, api):
+    runs = queue.SimpleQueue()
+    schedules = [
+        db.start("every", handler=runs.put, name="tick", interval=0.1) for db in everyone * 2
+    ]
+    for _ in range(2):
+        run = runs.get(timeout=PATIENCE)
+        assert len(reading.holders(api, "tick/running")) == 1
+        with pytest.raises(queue.Empty):
+            runs.get(timeout=0.5)
+        run.answer()
+    for schedule in schedules:
+        schedule.handler = lambda ask: ask.answer()
+        schedule.start("stop")
+    while not all(schedule.ended.is_set() for schedule in schedules):
+        with contextlib.suppress(queue.Empty):
+            runs.get(timeout=0.05).answer()
+    until(lambda: not reading.holders(api, "tick/running"), "the lock is released", 20)
 
 
 def test_a_schedule_claims_the_start_of_its_slot_and_outlasts_a_failure(db, api, driver):

@@ -1,0 +1,224 @@
+"""Slots, and what else a library sends only from level 4 on."""
+
+import asyncio
+import contextlib
+import json
+import re
+import threading
+
+import pytest
+
+from fake_server import refusal
+from harness.client import expect
+from harness.wait import until
+
+from . import reading
+from .driver import NAMES, PATIENCE, Failed
+from .proxy import Broken, drop_answer, has, hold, is_write, reply, with_json
+
+is_add = has("/atomic/add")
+
+
+def add(db):
+    return db("counter.add", key="n", amount="1")
+
+
+def learn_level(db):
+    db("set", key="k", value="1")
+
+
+def slot_of(request):
+    assert re.fullmatch(r"[A-Za-z0-9]{16,64}:[1-9]\d*", request.slot or ""), request
+    name, _, number = request.slot.partition(":")
+    return name, int(number)
+
+
+def send_copy(api, proxy, request, **headers):
+    """As if a slow node had kept the request until now."""
+    sent = proxy.change_request(request)
+    kept = {name: text for name, text in sent.headers.items() if name.startswith("idempotency-")}
+    return api.call("POST", sent.call, sent.body, kept | headers)
+
+
+def write_as_clone(api, proxy):
+    """Takes the number that the client will use next, with the same body and another key."""
+    last = proxy.seen(is_add)[-1]
+    name, number = slot_of(last)
+    headers = {"idempotency-key": f"clone of {last.key}", "idempotency-slot": f"{name}:{number + 1}"}
+    expect(send_copy(api, proxy, last, **headers), 200)
+    return name
+
+
+def at_level_3(request, answer):
+    if "insi-level" in answer.headers:
+        answer.headers["insi-level"] = "3"
+    if request.call == "/healthz":
+        return with_json(answer, json.loads(answer.body) | {"level": 3})
+    return answer
+
+
+def test_a_slot_carries_one_write_at_a_time_and_is_used_again(db, api, proxy):
+    learn_level(db)
+    all_sent = threading.Event()
+    proxy.always(is_add, hold(all_sent))
+    adds = [db.start("counter.add", key="n", amount="1") for _ in range(3)]
+    until(lambda: len({one.key for one in proxy.seen(is_add)}) == 3, "all are sent", PATIENCE)
+    all_sent.set()
+    assert sorted(one.result() for one in adds) == ["1", "2", "3"]
+    names = {slot_of(one)[0] for one in proxy.seen(is_add)}
+    assert len(names) == 3
+
+    assert [add(db) for _ in range(4)] == ["4", "5", "6", "7"]
+    slots = {one.key: slot_of(one) for one in proxy.seen(is_add)}.values()
+    assert {name for name, _ in slots} == names
+    assert len(set(slots)) == 7
+
+
+def test_late_and_repeated_copies_write_nothing(db, api, proxy):
+    learn_level(db)
+    proxy.on(is_add, drop_answer)
+    assert add(db) == "1"
+    first, *retries = proxy.seen(is_add)
+    assert {(one.key, slot_of(one)) for one in retries} == {(first.key, slot_of(first))}
+    assert expect(send_copy(api, proxy, first), 200).headers["idempotency-replayed"] == "true"
+
+    # No attempt of this write reaches a node before the client gives up.
+    proxy.on(is_add, reply(refusal(503, "OUTCOME_UNKNOWN")))
+    proxy.on(is_add, reply(refusal(401, "AUTHENTICATION_FAILED")))
+    db.fails("counter.add", "OutcomeUnknown", key="n", amount="100")
+    stuck = proxy.seen(is_add)[-1]
+    assert add(db) == "2"
+    copies = [send_copy(api, proxy, one) for one in (stuck, first)]
+    assert reading.counter(api, "n") == 2, "a late copy was applied"
+    assert [copy.error_type for copy in copies] == ["KEY_REUSED"] * 2
+
+
+@pytest.mark.skipif("python" not in NAMES, reason="only Python's threads can fork")
+def test_the_child_of_a_fork_has_its_own_slots(get_driver, api, proxy, token):
+    db = get_driver("python", is_own=True).connect(endpoints=proxy.urls, token=token)
+    learn_level(db)
+    add(db)
+    for _ in range(2):
+        db("fork", key="n")
+    assert add(db) == "4"
+    parent, *children, _ = {one.key: one for one in proxy.seen(is_add)}.values()
+    assert not any(child.slot and slot_of(child)[0] == slot_of(parent)[0] for child in children)
+    assert not proxy.seen(lambda request: request.status == 422)
+
+
+def test_a_client_leaves_a_slot_that_its_clone_has_used(db, api, proxy):
+    learn_level(db)
+    add(db)
+    shared = write_as_clone(api, proxy)
+    assert add(db) == "3"
+    assert proxy.seen(lambda request: request.status == 422)
+    assert add(db) == "4"
+    assert slot_of(proxy.seen(is_add)[-1])[0] != shared
+
+
+def test_a_write_that_a_clone_has_overtaken_has_an_unknown_outcome(db, api, proxy):
+    async def overtake(connection, request):
+        await connection.forward(request)
+        await asyncio.to_thread(write_as_clone, api, proxy)
+        raise Broken
+
+    learn_level(db)
+    proxy.on(is_add, overtake)
+    db.fails("counter.add", "OutcomeUnknown", key="n", amount="1")
+    assert add(db) == "3"
+    first, *_, last = proxy.seen(is_add)
+    assert slot_of(last)[0] != slot_of(first)[0]
+
+
+def test_a_retry_across_the_raise_of_the_level_keeps_to_its_key(db, api, proxy):
+    is_raised = threading.Event()
+
+    async def lose_answer_after_raise(connection, request):
+        await connection.forward(request)
+        await asyncio.to_thread(is_raised.wait, PATIENCE)
+        raise Broken
+
+    proxy.change_answer = at_level_3
+    learn_level(db)
+    proxy.always(lambda sent: is_add(sent) and not is_raised.is_set(), lose_answer_after_raise)
+    early = db.start("counter.add", key="n", amount="1")
+    until(lambda: reading.counter(api, "n"), "the first attempt is applied", PATIENCE)
+    proxy.change_answer = lambda request, answer: answer
+    for _ in range(2):
+        learn_level(db)
+    is_raised.set()
+    assert early.result() == "1"
+    assert proxy.seen(has("/set"))[-1].slot
+    assert {one.slot for one in proxy.seen(is_add)} == {None}
+
+
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+def test_below_level_4_nothing_has_a_slot_or_a_mark(db, proxy, release):
+    def answer_of_release(request, answer):
+        if release == "0.4.0":
+            answer.headers.pop("insi-level", None)
+        return at_level_3(request, answer)
+
+    proxy.change_answer = answer_of_release
+    for key in "abc":
+        db("cache.create", key=key, value="1", evict=True)
+        db("cache.set", key=key, value="2", evict=True)
+        db("tx", calls=[{"op": "cache_set", "key": key, "value": "3", "evict": True}])
+    assert not proxy.seen(lambda request: request.slot or b"evict" in request.body)
+    assert len(proxy.seen(has("/healthz"))) < 3
+
+    proxy.change_answer = lambda request, answer: answer  # the upgrade is done
+    learn_level(db)
+    db("cache.set", key="k", value="1", evict=True)
+    last = proxy.seen(is_write)[-1]
+    assert last.slot and last.json["evict"] is True
+
+
+def test_a_client_forgets_level_4_after_a_restore(connect, api, proxy):
+    db = connect(timeout=2)
+    until(lambda: learn_level(db) or proxy.seen()[-1].slot, "it uses slots", PATIENCE)
+    proxy.change_answer = at_level_3
+    proxy.always(lambda request: request.slot, reply(refusal(503, "UPGRADE_PENDING")))
+    with contextlib.suppress(Failed):  # a call never changes from its slot to its key
+        learn_level(db)
+    assert add(db) == "1"
+
+
+def test_a_client_writes_on_beyond_the_limit_of_idempotency_keys(
+    make_cluster, make_proxy, get_driver
+):
+    limit = 16
+    cluster = make_cluster(limits={"maxIdempotencyKeys": limit}).start()
+    proxy, token = make_proxy(cluster), cluster.create_key("busy")
+    for name in NAMES:
+        db = get_driver(name).connect(endpoints=proxy.urls, token=token)
+        jobs = db.open("queue", name=name)
+        for _ in range(limit + 1):
+            db("counter.add", key=name, amount="1")
+            db("publish", topic=name, data=1)
+            jobs("queue.push", value="x")
+        assert db("counter.get", key=name) == str(limit + 1)
+    assert not proxy.seen(lambda request: request.status == 429)
+
+
+def test_the_first_marked_write_of_a_client_is_marked(connect, proxy):
+    connect()("cache.create", key="k", value="1", evict=True)
+    connect()("cache.set", key="k", value="2", evict=True)
+    connect()("tx", calls=[{"op": "cache_set", "key": "k", "value": "3", "evict": True}])
+    connect()("cache.set", key="k", value="4")
+    bodies = [request.json.get("do", [request.json])[0] for request in proxy.seen(is_write)]
+    marks = {body["value"]: body.get("evict") for body in bodies}
+    assert marks == {"1": True, "2": True, "3": True, "4": None}
+
+
+def test_watchers_and_mirrors_see_an_eviction(db, api, three):
+    with contextlib.closing(three.nodes[0].root()) as root:
+        limits = {"scope": api.get_path("/limits").json["scope"], "cache_bytes": 15_000}
+        expect(root.post("/admin/limits", limits), 200)
+    db("cache.set", key="page/old", value="x" * 10_000, evict=True)
+    watch = db.start("watch", prefix="page/", of="cache")
+    mirror = db.open("mirror", prefix="page/", of="cache")
+    watch.take(2)
+    db("cache.set", key="session", value="x" * 10_000)
+    assert watch.next() == {"key": "page/old", "deleted": True, "evicted": True}
+    until(lambda: mirror("mirror.read") == {}, "the mirror forgets the entry", PATIENCE)
