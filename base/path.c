@@ -37,6 +37,37 @@ static int path_join(char out[PATH_BYTES], const char *folder, const char *name)
     return snprintf(out, PATH_BYTES, "%s/%s", folder, name) < PATH_BYTES ? 0 : E_TOO_LARGE;
 }
 
+static int path_of_pages(struct node_paths *out)
+{
+    int error = path_join(out->disk_pages, out->data, "pages");
+    const char *folder = !error && access(out->disk_pages, F_OK) == 0 ? out->disk_pages : out->shm;
+    error = error ? error : path_join(out->board, folder, "board");
+    error = error ? error : path_join(out->metrics, folder, "metrics");
+    error = error ? error : path_join(out->rate, folder, "rate");
+    error = error ? error : path_join(out->seats, folder, "seats");
+    return error ? error : path_join(out->traffic, folder, "traffic");
+}
+
+static int path_of_maps(struct node_paths *out)
+{
+    char(*other)[PATH_BYTES] = out->other_maps;
+    int error = path_join(out->values, out->data, "values");
+    error = error ? error : path_join(out->volatile_map, out->shm, "volatile");
+    error = error ? error : path_join(out->events_map, out->shm, "events");
+    error = error ? error : path_join(other[PROC_WORKER_SLOT(PROC_STORAGE)], out->shm, "values");
+    error = error ? error : path_join(other[PROC_WORKER_SLOT(PROC_CACHEQ)], out->data, "volatile");
+    return error ? error : path_join(other[PROC_WORKER_SLOT(PROC_EVENTS)], out->data, "events");
+}
+
+const char *path_of_map(const struct node_paths *paths, enum proc worker, bool is_on_disk)
+{
+    if (is_on_disk != (worker == PROC_STORAGE))
+        return paths->other_maps[PROC_WORKER_SLOT(worker)];
+    if (worker == PROC_STORAGE)
+        return paths->values;
+    return worker == PROC_CACHEQ ? paths->volatile_map : paths->events_map;
+}
+
 int path_of_node(struct node_paths *out, const struct config *config, const char *node_id)
 {
     char base[PATH_BYTES], shm[PATH_BYTES], name[32], hex[17];
@@ -44,7 +75,6 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     int error = path_absolute(base, config->data_dir);
     error = error ? error : path_join(out->data, base, node_id);
     error = error ? error : path_join(out->log, out->data, "log");
-    error = error ? error : path_join(out->values, out->data, "values");
     error = error ? error : path_join(out->snapshots, out->data, "snapshots");
     error = error ? error : path_join(out->disk_reserve, out->data, "ballast");
     error = error ? error : path_join(out->restoring, out->data, "restoring");
@@ -63,13 +93,8 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     snprintf(name, sizeof(name), "insi-%s", hex);
     error = path_absolute(shm, config->shm_dir);
     error = error ? error : path_join(out->shm, shm, name);
-    error = error ? error : path_join(out->board, out->shm, "board");
-    error = error ? error : path_join(out->metrics, out->shm, "metrics");
-    error = error ? error : path_join(out->rate, out->shm, "rate");
-    error = error ? error : path_join(out->seats, out->shm, "seats");
-    error = error ? error : path_join(out->traffic, out->shm, "traffic");
-    error = error ? error : path_join(out->volatile_map, out->shm, "volatile");
-    return error ? error : path_join(out->events_map, out->shm, "events");
+    error = error ? error : path_of_pages(out);
+    return error ? error : path_of_maps(out);
 }
 
 int path_make_folder(const char *path)

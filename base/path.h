@@ -5,6 +5,10 @@
  *   <dataDir>/<node>/ballast     space for a full disk          (base/disk_reserve.h)
  *   <dataDir>/<node>/log/        the write-ahead log            (raft; docs/internals/log.md)
  *   <dataDir>/<node>/values/     values.mdb, mark   (storage; docs/internals/storage.md)
+ *   <dataDir>/<node>/volatile/,  maps that do not fit the tmpfs (procs/worker/place.h)
+ *                    events/
+ *   <dataDir>/<node>/pages/      board, metrics, rate, seats and traffic, if the tmpfs had no space
+ *                                for them when insid started
  *   <dataDir>/<node>/snapshots/  a folder per snapshot          (raft, state workers)
  *   <runDir>/<node>/             NNG sockets, control.sock, insid.pid;
  *                                without runDir: <dataDir>/<node>/run/
@@ -19,6 +23,7 @@
 #include <stdint.h>
 
 #include "base/config/config.h"
+#include "base/proc.h"
 
 #define PATH_BYTES 1024
 /* An empty file in a node's folder. It means that insid replaces variables in the node's secrets
@@ -36,6 +41,7 @@ struct node_paths {
     char backup[PATH_BYTES];    /* an empty file; its time is that of the last complete backup */
     char run[PATH_BYTES];
     char shm[PATH_BYTES];
+    char disk_pages[PATH_BYTES]; /* while this folder exists, it has the next five files */
     char board[PATH_BYTES];
     char metrics[PATH_BYTES]; /* shm/metrics.h */
     char rate[PATH_BYTES];    /* shm/rate.h */
@@ -43,6 +49,7 @@ struct node_paths {
     char traffic[PATH_BYTES]; /* shm/traffic.h */
     char volatile_map[PATH_BYTES];
     char events_map[PATH_BYTES];
+    char other_maps[PROC_WORKER_COUNT][PATH_BYTES]; /* path_of_map */
 };
 
 /* Fills in all paths as absolute paths; relative ones in the configuration refer to the working
@@ -51,6 +58,9 @@ struct node_paths {
  * and proc_link_url checks them (base/proc.h). */
 #define PATH_SOCKET_BYTES 104
 int path_of_node(struct node_paths *out, const struct config *config, const char *node_id);
+
+/* The folder of a state worker's map, on the disk or on tmpfs. The board says which one has it. */
+const char *path_of_map(const struct node_paths *paths, enum proc worker, bool is_on_disk);
 
 /* Creates a folder and its parents with mode 0700; existing folders do not change. Returns E_IO
  * with errno, also if something other than a folder has that name. */

@@ -17,15 +17,17 @@
 #include "base/clock.h"
 #include "base/disk_reserve.h"
 #include "base/error.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/proc.h"
 #include "insid-supervisor/listen.h"
 #include "shm/board.h"
 #include "shm/metrics.h"
 
-#define NODE_DYING_MS 500      /* for a killed insid to disappear */
-#define NODE_LEFTOVER_MS 10000 /* for its workers to disappear */
-#define NODE_ALARM_US 50000    /* between checks of the time while waiting for a lock */
+#define NODE_DYING_MS 500             /* for a killed insid to disappear */
+#define NODE_LEFTOVER_MS 10000        /* for its workers to disappear */
+#define NODE_ALARM_US 50000           /* between checks of the time while waiting for a lock */
+#define NODE_PAGES_BYTES (256u << 10) /* of shared pages: for the node, and for each gateway */
 
 static void node_close(int *fd)
 {
@@ -330,6 +332,42 @@ static int node_open_sockets(struct node *node)
     return error;
 }
 
+/* These files last for one run only. A killed insid leaves them behind. */
+static void node_remove_displaced(const struct node *node)
+{
+    const char *folders[] = {path_of_map(&node->paths, PROC_CACHEQ, true),
+                             path_of_map(&node->paths, PROC_EVENTS, true), node->paths.disk_pages};
+    for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]); i++)
+        if (path_remove_tree(folders[i]) != 0)
+            (void)node_refuse("cannot remove", folders[i]);
+}
+
+static bool node_tmpfs_takes_pages(const struct node *node)
+{
+    uint64_t free_bytes;
+    return path_space(node->paths.shm, &free_bytes, NULL) != 0 ||
+           free_bytes >= (node->gateway_count + 2ull) * NODE_PAGES_BYTES;
+}
+
+/* The maps of a killed insid may fill the tmpfs, and the workers would discard them anyway. If
+ * others have filled it, the board and the other shared pages go to the data folder. */
+static int node_place_pages(struct node *node)
+{
+    int error = 0;
+    node_remove_displaced(node);
+    for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
+        if (!node_tmpfs_takes_pages(node))
+            (void)path_remove_tree(path_of_map(&node->paths, worker, false));
+    if (!node_tmpfs_takes_pages(node)) {
+        LOG_WARN("board_on_disk", LOG_STR("folder", node->paths.disk_pages),
+                 LOG_STR("reason", "the tmpfs is full"));
+        error = node_make_private(node->paths.disk_pages);
+        path_write_in_place(node->paths.disk_pages);
+    }
+    CHECK(path_of_node(&node->paths, node->config, node->self->id) == 0);
+    return error;
+}
+
 static int node_make_board(struct node *node)
 {
     struct stat info;
@@ -366,6 +404,7 @@ int node_prepare(struct node *node)
     disk_reserve_use(node->paths.disk_reserve);
     int error = node_prepare_folder(node);
     error = error ? error : node_lock_shm(node);
+    error = error ? error : node_place_pages(node);
     error = error ? error : node_make_folders(node);
     error = error ? error : node_write_pid(node);
     error = error ? error : node_make_board(node);
@@ -385,6 +424,8 @@ void node_release(struct node *node)
     listen_close(&node->admin_fd, 1);
     if (node->shm_fd >= 0 && path_remove_tree(node->paths.shm) != 0)
         fprintf(stderr, "insid: cannot remove %s: %s\n", node->paths.shm, strerror(errno));
+    if (node->shm_fd >= 0)
+        node_remove_displaced(node);
     node_close(&node->shm_fd);
     node_remove_sockets(node);
     node_pid_path(node, pid);

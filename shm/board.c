@@ -39,6 +39,7 @@ struct board_slot {
     board_word lost_index; /* shown_index when that happened last */
     board_word map_token;
     board_word repairs;
+    board_word place; /* 0: not written yet */
 };
 
 struct board_passed { /* raft writes it */
@@ -365,6 +366,21 @@ void board_write_map_token(struct board *board, enum proc worker, uint64_t token
 uint64_t board_read_map_token(const struct board *board, enum proc worker)
 {
     return board_get(&board_slot(board, worker)->map_token);
+}
+
+void board_write_place(struct board *board, enum proc worker, enum board_place place)
+{
+    CHECK(board->writable);
+    atomic_store(&board_slot(board, worker)->place, place);
+}
+
+enum board_place board_read_place(const struct board *board, enum proc worker)
+{
+    uint64_t place = atomic_load(&board_slot(board, worker)->place);
+
+    if (place != 0)
+        return (enum board_place)place;
+    return worker == PROC_STORAGE ? BOARD_PLACE_DISK : BOARD_PLACE_MEMORY;
 }
 
 void board_raise_generation(struct board *board, enum proc worker)

@@ -29,7 +29,7 @@
 #include "base/missing.h"
 #include "base/proc.h"
 
-#define BOARD_VERSION 7
+#define BOARD_VERSION 8
 #define BOARD_REPAIRS 3
 #define BOARD_INDEX_UNKNOWN UINT64_MAX /* no map reaches it */
 #define BOARD_LEASE_FOREVER UINT64_MAX /* a group with one voter: no other node can ever lead */
@@ -79,12 +79,18 @@ struct board_worker { /* one state worker writes it */
     uint64_t shown_index;
 };
 
-/* What a state worker has no space for on this node. */
+/* Where a state worker's map is (procs/worker/place.h). */
+enum board_place {
+    BOARD_PLACE_MEMORY = 1,
+    BOARD_PLACE_FULL_MEMORY, /* still in memory, where a write has found no space */
+    BOARD_PLACE_DISK
+};
+
+/* What a state worker has no space for on this node's disk. */
 enum board_lack {
     BOARD_LACKS_NOTHING,
-    BOARD_LACKS_GROWTH, /* the leader must refuse commands that take space */
-    BOARD_LACKS_ALL,    /* the worker applies nothing until there is space */
-    BOARD_LACKS_LARGE   /* the leader must refuse the pieces of large commands */
+    BOARD_LACKS_ALL,  /* the worker applies nothing until there is space */
+    BOARD_LACKS_LARGE /* the leader must refuse the pieces of large commands */
 };
 
 struct board;
@@ -145,6 +151,9 @@ void board_count_repair(struct board *board, enum proc worker);
 /* A number that the worker also writes into its map's mark (procs/worker/store.h). 0: none. */
 void board_write_map_token(struct board *board, enum proc worker, uint64_t token);
 uint64_t board_read_map_token(const struct board *board, enum proc worker);
+/* Between memory and disk, the place changes only while the map is withdrawn. Safe in signal
+ * handlers. */
+void board_write_place(struct board *board, enum proc worker, enum board_place place);
 void board_raise_generation(struct board *board, enum proc worker);
 /* The size of the pages that hold the worker's data, updated now and then while it writes. */
 void board_write_data(struct board *board, enum proc worker, uint64_t bytes);
@@ -182,6 +191,8 @@ uint64_t board_caught_up(const struct board *board);
 uint64_t board_read_shared(const struct board *board, enum proc worker);
 uint64_t board_log_start(const struct board *board); /* 0: unknown yet */
 uint64_t board_read_generation(const struct board *board, enum proc worker);
+/* Valid for the generation that was read before. At first, only storage's map is on the disk. */
+enum board_place board_read_place(const struct board *board, enum proc worker);
 /* See board_withdraw_map. A map that was just opened is whole if this is false, and after that the
  * generation is still the one from before the opening. */
 bool board_map_is_withdrawn(const struct board *board, enum proc worker);

@@ -51,6 +51,7 @@
     X(GAUGE, LATEST, snapshot_timestamp_seconds, "When the newest snapshot was made.")             \
     X(SECONDS, WORKER, apply_duration_seconds, "Time from a batch's first entry to its commit.")   \
     X(SIZES, WORKER, apply_batch_entries, "Log entries that a worker applied in one transaction.") \
+    X(COUNTER, WORKER, map_moves_total, "Moves of a map from memory to the disk.")                 \
     X(GAUGE, WORKER, idempotency_keys, "Keys of writes that the node remembers.")                  \
     X(GAUGE, WORKER, idempotency_slots, "Slots whose last write the node remembers.")              \
     X(GAUGE, WORKER, idempotency_result_bytes, "Large results that keys and slots hold.")          \

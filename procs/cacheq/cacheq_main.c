@@ -9,7 +9,6 @@
 #include "procs/worker/worker.h"
 #include "shm/board.h"
 
-#define CACHEQ_RESERVE_BYTES (4u << 20)
 #define CACHEQ_LATE_MS 1000 /* expired data may stay this long, so that much goes at a time */
 #define CACHEQ_SWEEP_PAUSE_MS 5
 #define CACHEQ_WAKE_PAUSE_MS 2
@@ -77,8 +76,6 @@ int main(int argc, char **argv)
     static const struct worker_kind kind = {
         .proc = PROC_CACHEQ,
         .map_kind = MAP_VOLATILE,
-        .folder = offsetof(struct node_paths, volatile_map),
-        .reserve_bytes = CACHEQ_RESERVE_BYTES,
         .is_volatile = true,
         .load = cacheq_load,
         .rewind = cacheq_rewind,

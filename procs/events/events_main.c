@@ -7,7 +7,6 @@
 #include "procs/worker/commit.h"
 #include "procs/worker/run.h"
 
-#define EVENTS_RESERVE_BYTES (4u << 20)
 #define EVENTS_REACHED_NS (250 * NS_PER_MS) /* between two EVENT_REACHED */
 
 static struct events events;
@@ -96,8 +95,6 @@ int main(int argc, char **argv)
     static const struct worker_kind kind = {
         .proc = PROC_EVENTS,
         .map_kind = MAP_EVENTS,
-        .folder = offsetof(struct node_paths, events_map),
-        .reserve_bytes = EVENTS_RESERVE_BYTES,
         .is_volatile = true,
         .load = events_load,
         .rewind = events_rewind,

@@ -479,16 +479,18 @@ static void links_open_one(struct link_host *host, struct process *process, h2o_
     host->watch = links_watch(loop, link_fd(host->link), links_on_ready, host);
 }
 
-static void links_open_reads(struct links *links, enum proc worker, enum map_kind kind,
-                             const char *folder)
+static void links_open_reads(struct links *links, enum proc worker, enum map_kind kind)
 {
     struct request_shared *shared = links->shared;
+    const struct node_paths *paths = &shared->process->paths;
     const struct read_wire wire = {.ask = links_send_question,
                                    .await = links_send_await,
                                    .report_damage = links_send_damage,
                                    .arg = &links->workers[PROC_WORKER_SLOT(worker)],
                                    .timers = shared->timers};
-    shared->reads[PROC_WORKER_SLOT(worker)] = reads_new(shared->board, folder, kind, worker, &wire);
+    shared->reads[PROC_WORKER_SLOT(worker)] =
+        reads_new(shared->board, path_of_map(paths, worker, false),
+                  path_of_map(paths, worker, true), kind, worker, &wire);
 }
 
 static void links_open_writes(struct links *links)
@@ -520,9 +522,9 @@ void links_open(struct links *links, struct request_shared *shared, struct proce
         links_open_one(host, process, loop);
     }
     map_crashes_watch_reads();
-    links_open_reads(links, PROC_STORAGE, MAP_VALUES, process->paths.values);
-    links_open_reads(links, PROC_CACHEQ, MAP_VOLATILE, process->paths.volatile_map);
-    links_open_reads(links, PROC_EVENTS, MAP_EVENTS, process->paths.events_map);
+    links_open_reads(links, PROC_STORAGE, MAP_VALUES);
+    links_open_reads(links, PROC_CACHEQ, MAP_VOLATILE);
+    links_open_reads(links, PROC_EVENTS, MAP_EVENTS);
     links_open_writes(links);
     admin_rpc_init(&shared->raft_rpc, &calls);
     admin_rpc_init(&shared->events_rpc, &calls);

@@ -2,11 +2,9 @@
  * values.mdb. */
 #include <stddef.h>
 
-#include "base/path.h"
 #include "procs/storage/apikeys.h"
 #include "procs/storage/state.h"
 #include "procs/storage/storage.h"
-#include "procs/worker/map_room.h"
 #include "procs/worker/run.h"
 
 #define STORAGE_APIKEYS_PAUSE_MS 5
@@ -51,8 +49,6 @@ int main(int argc, char **argv)
     static const struct worker_kind kind = {
         .proc = PROC_STORAGE,
         .map_kind = MAP_VALUES,
-        .folder = offsetof(struct node_paths, values),
-        .reserve_bytes = MAP_ROOM_LEAST_BYTES, /* of the disk reserve */
         .load = storage_load,
         .rewind = storage_rewind,
         .apply = storage_apply,

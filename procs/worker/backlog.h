@@ -1,8 +1,8 @@
 /* backlog.h - copies of messages of the worker stream, in order: those that wait for the outcome of
- * a shared entry, or those that a rollback would have to redo.
+ * a shared entry or for a move of the map, or those that a rollback would have to redo.
  *
  * Raft sends at most RAFT_WORKER_WINDOW_BYTES beyond what the worker has applied, which bounds the
- * backlog. It is empty while clients send no transactions, and then nothing is copied.
+ * backlog. It is usually empty while clients send no transactions, and then nothing is copied.
  */
 #ifndef INSI_PROCS_WORKER_BACKLOG_H
 #define INSI_PROCS_WORKER_BACKLOG_H

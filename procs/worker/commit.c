@@ -45,7 +45,8 @@ void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_
 void worker_check_pieces(struct worker *worker)
 {
     uint64_t needed_bytes = pieces_needed_bytes(&worker->applier.pieces);
-    bool lacks_large = needed_bytes > 0 && !worker_may_write(worker, needed_bytes);
+    bool lacks_large =
+        needed_bytes > 0 && !worker_may_write(worker, needed_bytes) && !worker->place.is_leaving;
 
     if (lacks_large == worker->lacks_large)
         return;
@@ -111,7 +112,7 @@ static void worker_set_sweep(struct worker *worker)
     uint64_t now_ns = loop_now_ns(worker->loop);
 
     loop_timer_set(worker->loop, &worker->sweep_timer, now_ns + WORKER_SWEEP_NS);
-    if (!worker->kind->is_volatile)
+    if (worker->place.is_on_disk)
         loop_timer_set(worker->loop, &worker->written_timer, now_ns + WORKER_WRITTEN_NS);
 }
 
@@ -132,7 +133,7 @@ static void worker_continue_copy(struct worker *worker)
 static int worker_commit_twice(struct worker *worker)
 {
     struct applier *applier = &worker->applier;
-    bool is_large = worker->kind->is_volatile && applier->bytes >= APPLIER_LARGE_BYTES;
+    bool is_large = !worker->place.is_on_disk && applier->bytes >= APPLIER_LARGE_BYTES;
 
     int error = applier_commit(applier);
     return error != 0 || !is_large ? error : applier_touch(applier);

@@ -6,7 +6,7 @@
  * does not reflect a quota. If a page finds no block, the handler of SIGBUS (store.c) takes one
  * from the disk reserve, and the transaction continues.
  *
- * Only storage has a map on a disk, so there is one per process.
+ * All workers that have a map on the disk share the one disk reserve.
  */
 #ifndef INSI_PROCS_WORKER_MAP_ROOM_H
 #define INSI_PROCS_WORKER_MAP_ROOM_H

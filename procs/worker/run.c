@@ -16,6 +16,7 @@
 #include "procs/worker/commit.h"
 #include "procs/worker/gateways.h"
 #include "procs/worker/map_room.h"
+#include "procs/worker/place.h"
 #include "procs/worker/results.h"
 #include "procs/worker/siblings.h"
 #include "procs/worker/store.h"
@@ -41,21 +42,23 @@ static void worker_settle(struct worker *worker)
 }
 
 /* The next run of the node serves stale reads from a clean map at once. So a map that is still
- * being rebuilt is not marked clean: only this run continues with it. */
+ * being rebuilt is not marked clean: only this run continues with it. Nor is a
+ * displaced one, which insid removes. */
 static void worker_finish(struct worker *worker)
 {
     const enum proc proc = worker->kind->proc;
-    bool is_whole =
+    const bool is_displaced = place_is_displaced(worker);
+    const bool is_whole =
         board_read_applied(worker->board, proc) >= board_read_floor(worker->board, proc);
 
     worker_settle(worker);
-    if (map_sync(worker->map) != 0)
+    if (!is_displaced && map_sync(worker->map) != 0)
         worker_fail(worker, "sync", E_CORRUPT); /* what was not written may be lost */
     /* A copy that is being made reads the map until the process ends. */
     if (!worker->making.is_running)
         map_close(&worker->map);
     store_forget_crashes(worker->folder);
-    if (is_whole && store_mark_clean(worker->folder) != 0)
+    if (is_whole && !is_displaced && store_mark_clean(worker->folder) != 0)
         process_exit(&worker->process, 1);
     LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
     process_exit(&worker->process, 0);
@@ -97,11 +100,11 @@ static void worker_on_sweep_timer(void *arg)
 
     worker_release_readers(worker);
     worker_check_written(worker);
-    if (!worker->kind->is_volatile)
+    if (worker->place.is_on_disk)
         map_room_refill();
     worker_commit(worker);
     worker_settle(worker);
-    if (!worker->kind->is_volatile)
+    if (worker->place.is_on_disk)
         writeback_begin(worker);
     worker_compaction_consider(worker);
 }
@@ -151,7 +154,7 @@ static void worker_check_tmpfs(const struct worker *worker)
 {
     struct statfs status;
 
-    if (worker->kind->is_volatile && statfs(worker->folder, &status) == 0 &&
+    if (!worker->place.is_on_disk && statfs(worker->folder, &status) == 0 &&
         status.f_type != TMPFS_MAGIC)
         LOG_WARN("map_not_on_tmpfs", LOG_STR("folder", worker->folder));
 }
@@ -184,26 +187,40 @@ static uint64_t worker_take_token(struct worker *worker)
     return token;
 }
 
+/* Opens the map that is in its place. A new one is made in the other place if this has no space. */
+static int worker_try_map(struct worker *worker, struct store_options *options)
+{
+    for (unsigned places = worker->kind->is_volatile ? 2 : 1;; places--) {
+        const bool is_on_disk = worker->place.is_on_disk;
+        const bool lacks_memory = worker->place.is_leaving ||
+                                  (!is_on_disk && !place_has_memory(worker, PLACE_RESERVE_BYTES));
+        options->folder = worker->folder;
+        options->room_bytes = lacks_memory ? UINT64_MAX : worker_room_for_map(is_on_disk);
+        int error = store_open(&worker->map, options);
+        if (error != E_STORAGE_FULL || places == 1)
+            return error;
+        place_prepare(worker, !is_on_disk);
+        place_set(worker, !is_on_disk);
+    }
+}
+
 /* To make a map, the worker waits for space. In the meantime it answers only the supervisor. */
 static void worker_open_map(struct worker *worker)
 {
-    struct store_options options = {.folder = worker->folder,
-                                    .kind = worker->kind->map_kind,
+    struct store_options options = {.kind = worker->kind->map_kind,
                                     .token = worker_take_token(worker),
                                     .losing = worker_on_losing,
                                     .replaced = worker_on_replaced,
+                                    .faulted = place_on_fault,
                                     .arg = worker};
     int error;
 
-    for (unsigned tries = 0;; tries++) {
-        options.room_bytes = worker_room_for_map(worker);
-        error = store_open(&worker->map, &options);
-        if (error != E_STORAGE_FULL)
-            break;
+    for (unsigned tries = 0; (error = worker_try_map(worker, &options)) == E_STORAGE_FULL;
+         tries++) {
         board_write_lack(worker->board, worker->kind->proc, BOARD_LACKS_ALL);
         if (tries == 0)
             LOG_ERROR("map_has_no_room", LOG_STR("folder", worker->folder),
-                      LOG_U64("needed_bytes", options.room_bytes));
+                      LOG_U64("needed_bytes", MAP_ROOM_LEAST_BYTES));
         struct pollfd control = {.fd = worker->process.control_fd, .events = POLLIN};
         (void)poll(&control, 1, WORKER_ROOM_WAIT_MS);
         process_drain_signals(&worker->process);
@@ -223,8 +240,7 @@ static void worker_open_state(struct worker *worker)
                   LOG_CAUSE(error, errno));
         process_exit(&worker->process, 1);
     }
-    if (!kind->is_volatile)
-        map_room_open(worker->process.paths.disk_reserve);
+    place_open(worker);
     worker_open_map(worker);
     worker_check_tmpfs(worker);
     FAILPOINT("map_made");
@@ -235,6 +251,7 @@ static void worker_open_state(struct worker *worker)
     if (map_is_fresh(worker->map) &&
         store_accept(worker->folder, board_read_map_token(worker->board, kind->proc)) != 0)
         process_exit(&worker->process, 1);
+    place_settle(worker);
 }
 
 static void worker_open_links(struct worker *worker)
@@ -249,6 +266,7 @@ static void worker_open_links(struct worker *worker)
     loop_timer_set(worker->loop, &worker->lasted_timer, clock_boot_ns() + STORE_CRASH_S * NS_PER_S);
     worker_snapshots_init(worker);
     worker_compaction_init(worker);
+    place_start(worker);
     /* Before the links' own runners, so that results leave in the turn of their commit. */
     CHECK(loop_add_runner(worker->loop, worker_on_turn_end, worker) == 0);
     worker_check_pieces(worker); /* of an earlier life of this process */
@@ -282,7 +300,6 @@ void worker_run(const struct worker_kind *kind, int argc, char **argv)
 
     worker->kind = kind;
     process_start(&worker->process, kind->proc, argc, argv);
-    worker->folder = (const char *)&worker->process.paths + kind->folder;
     process_set_hooks(&worker->process,
                       &(struct process_hooks){.on_reload = worker_configure, .arg = worker});
     worker_configure(worker);

@@ -144,10 +144,16 @@ int store_discard(const char *folder, const char *reason)
     (void)store_remove_mark(folder); /* first, so that the map is not used even if the rest fails */
     if (path_remove_tree(folder) != 0 || path_make_folder(folder) != 0)
         return store_failed("map_discard_failed", folder);
+    path_write_in_place(folder);
     snprintf(parent, sizeof(parent), "%s/..", folder);
     if (path_sync_folder(folder) != 0 || path_sync_folder(parent) != 0)
         return store_failed("map_discard_failed", folder);
     return 0;
+}
+
+int store_remove(const char *folder)
+{
+    return path_remove_tree(folder) == 0 ? 0 : store_failed("map_discard_failed", folder);
 }
 
 /* ---- crashes ----------------------------------------------------------------------------------
@@ -157,6 +163,8 @@ int store_discard(const char *folder, const char *reason)
 static struct {
     int fd; /* of the file "crashes"; -1: faults are not counted */
     uint8_t count;
+    bool (*faulted)(void *arg, int signal_number);
+    void *arg;
 } store_crash = {.fd = -1};
 
 static void store_crash_file(char out[STORE_FILE_BYTES], const char *folder)
@@ -187,6 +195,8 @@ static void store_on_fault(int signal_number)
 {
     int saved = errno;
 
+    if (store_crash.faulted != NULL && store_crash.faulted(store_crash.arg, signal_number))
+        _exit(1);
     if (signal_number == SIGBUS && map_room_give()) {
         errno = saved;
         return;
@@ -198,8 +208,9 @@ static void store_on_fault(int signal_number)
     map_crashes_pass_on(signal_number);
 }
 
-static void store_count_crashes(const char *folder)
+static void store_count_crashes(const struct store_options *options)
 {
+    const char *folder = options->folder;
     char path[STORE_FILE_BYTES];
 
     if (store_crash.fd >= 0)
@@ -207,6 +218,8 @@ static void store_count_crashes(const char *folder)
     store_crash.count = (uint8_t)(store_read_crashes(folder) + 1);
     store_crash_file(path, folder);
     store_crash.fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    store_crash.faulted = options->faulted;
+    store_crash.arg = options->arg;
     map_crashes_catch(store_on_fault);
 }
 
@@ -248,8 +261,7 @@ static void store_staging(char out[STORE_FILE_BYTES], const char *folder)
     CHECK(len > 0 && len < STORE_FILE_BYTES);
 }
 
-/* Removes a staged map that was not put in place. */
-static int store_clear_staging(const char *folder)
+int store_clear_staging(const char *folder)
 {
     char staging[STORE_FILE_BYTES];
 
@@ -295,11 +307,6 @@ int store_place_compact(struct map *compact, const char *folder)
     close(fd);
     FAILPOINT("compact_whole");
     return map_move(compact, folder);
-}
-
-int store_end_compact(const char *folder)
-{
-    return store_clear_staging(folder);
 }
 
 static int store_finish_compact(const struct store_options *options, bool *is_replaced)
@@ -376,7 +383,7 @@ int store_open(struct map **out, const struct store_options *options)
     int error = store_prepare(options);
     if (error != 0)
         return error;
-    store_count_crashes(folder); /* LMDB's own checks of the map may crash */
+    store_count_crashes(options); /* LMDB's own checks of the map may crash */
     error = map_open_writer(out, folder, options->kind);
     if (error == E_CORRUPT || error == E_VERSION || error == E_FOREIGN) { /* rule 3 */
         error = store_give_up(options, error_text(error));

@@ -54,6 +54,9 @@ struct store_options {
     /* Rule 7, after a crash: readers may have another file open than the one in place. May be
      * NULL. */
     void (*replaced)(void *arg);
+    /* Called in the handler of a fault. True: it was a write to a full tmpfs, so the process
+     * exits, and rule 5 does not count it. May be NULL. */
+    bool (*faulted)(void *arg, int signal_number);
     void *arg;
 };
 /* E_IO. E_STORAGE_FULL, not logged: there is no space to make a map. A new map (map_is_fresh) is
@@ -63,6 +66,9 @@ int store_accept(const char *folder, uint64_t token);
 
 /* Removes the map and its mark durably, whether the map is open or not. E_IO. */
 int store_discard(const char *folder, const char *reason);
+
+/* Removes the folder of a map that has moved, or that is left from an earlier run. E_IO. */
+int store_remove(const char *folder);
 
 /* Rule 5. The map has lasted long enough: the count, which store_open has raised, starts again from
  * 0, and crashes of this process are no longer counted. */
@@ -80,9 +86,9 @@ int store_open_compact(struct map **out, const char *folder, enum map_kind kind)
 /* Puts the compact map in place, while this process has the old one open. E_IO: the process has to
  * end, and the next opening repairs this. */
 int store_place_compact(struct map *compact, const char *folder);
-/* Removes what is staged, after readers were told of the new file, or if the compact map is no
+/* Removes what is staged, after readers were told of the new file, or if the staged map is no
  * longer wanted. E_IO. */
-int store_end_compact(const char *folder);
+int store_clear_staging(const char *folder);
 
 /* To be called after map_sync, when nothing more will be written. E_IO. */
 int store_mark_clean(const char *folder);

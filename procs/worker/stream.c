@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/map_room.h"
+#include "procs/worker/place.h"
 #include "procs/worker/siblings.h"
 #include "procs/worker/sweeper.h"
 #include "procs/worker/worker.h"
@@ -86,7 +87,8 @@ static void stream_on_hold_over(void *arg)
 static void stream_hold(struct worker *worker, uint64_t bytes)
 {
     LOG_ERROR("apply_held", LOG_STR("folder", worker->folder),
-              LOG_U64("reserve_bytes", worker->kind->reserve_bytes),
+              LOG_U64("reserve_bytes",
+                      worker->place.is_on_disk ? MAP_ROOM_LEAST_BYTES : PLACE_RESERVE_BYTES),
               LOG_U64("command_bytes", bytes),
               LOG_U64("applied_index", worker->applier.last_index));
     worker->stream = STREAM_HELD;
@@ -95,8 +97,8 @@ static void stream_hold(struct worker *worker, uint64_t bytes)
     loop_timer_set(worker->loop, &worker->hold_timer, loop_now_ns(worker->loop) + STREAM_HOLD_NS);
 }
 
-/* Commits if the entry needs a new transaction. False: there is no space, and the stream is
- * held. */
+/* Commits if the entry needs a new transaction. False: there is no space. Then the map is
+ * leaving memory, or else the stream is held. */
 static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
 {
     const struct applier *applier = &worker->applier;
@@ -107,7 +109,8 @@ static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
         worker_commit(worker);
     if (applier->txn != NULL || worker_may_write(worker, weight))
         return true;
-    stream_hold(worker, weight);
+    if (!worker->place.is_leaving)
+        stream_hold(worker, weight);
     return false;
 }
 
@@ -119,10 +122,13 @@ static bool stream_is_shared(const struct worker *worker, const struct backlog_i
            item->apply.index > worker->applier.last_index;
 }
 
-/* False: the item is a shared entry that has to wait. */
+/* False: the item has to wait, for the outcome of a shared entry or for the move of the map. */
 static bool stream_take(struct worker *worker, const struct backlog_item *item)
 {
     if (item->type == MSG_SNAPSHOT_MAKE) {
+        worker_commit(worker);
+        if (!worker_may_write(worker, 0) && worker->place.is_leaving)
+            return false;
         worker_snapshots_on_make(worker, &item->make);
     } else if (item->type == MSG_SNAPSHOT_DROP) {
         worker_snapshots_on_drop(worker, &item->drop);
@@ -136,7 +142,7 @@ static bool stream_take(struct worker *worker, const struct backlog_item *item)
         if (is_shared && verdicts_will_rehearse(&worker->verdicts, &item->apply))
             worker_commit(worker);
         if (!stream_prepare(worker, &item->apply))
-            return true;
+            return !worker->place.is_leaving;
         if (!is_shared)
             worker_apply(worker, &item->apply, false);
         else if (!siblings_apply(worker, item))
@@ -168,10 +174,9 @@ static void stream_on_item(struct worker *worker, enum msg type, struct unpack *
     if (stream_decode(&item, body) != 0)
         return;
     if (worker->backlog.first != NULL ||
-        (worker->stream == STREAM_FLOWING && stream_is_shared(worker, &item)))
+        (worker->stream == STREAM_FLOWING && stream_is_shared(worker, &item)) ||
+        !stream_take(worker, &item))
         backlog_push(&worker->backlog, &item);
-    else
-        (void)stream_take(worker, &item);
 }
 
 void stream_run_backlog(struct worker *worker)

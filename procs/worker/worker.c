@@ -10,6 +10,7 @@
 #include "procs/worker/applier.h"
 #include "procs/worker/backlog.h"
 #include "procs/worker/map_room.h"
+#include "procs/worker/place.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker_state.h"
 
@@ -74,51 +75,48 @@ void worker_check_written(struct worker *worker)
 
 /* ---- space ----------------------------------------------------------------------------------- */
 
-uint64_t worker_room_for_map(const struct worker *worker)
+uint64_t worker_room_for_map(bool is_on_disk)
 {
-    if (worker->kind->is_volatile)
-        return worker->kind->reserve_bytes;
+    if (!is_on_disk)
+        return PLACE_RESERVE_BYTES;
     return map_room_is_there() ? 0 : MAP_ROOM_LEAST_BYTES;
 }
 
-/* The pages that a rollback has left after the end of the map are used first. So they count for the
- * commands, or an entry would wait for ever for the space that its own rehearsal took. */
-static bool worker_has_room(const struct worker *worker, uint64_t reserve_bytes, uint64_t bytes)
+/* The pages that a rollback has left after the end of the map are used first. So they count for a
+ * large command, or it would lack the space that its own rehearsal took. */
+static uint64_t worker_needed_bytes(const struct worker *worker, uint64_t bytes)
 {
     uint64_t file_bytes, free_bytes;
 
-    if (map_has_room(worker->map, reserve_bytes + bytes))
-        return true;
-    return map_space(worker->map, &file_bytes, &free_bytes) == 0 && free_bytes >= reserve_bytes &&
-           file_bytes + free_bytes >= map_end(worker->map) + reserve_bytes + bytes;
+    if (bytes <= WORKER_SMALL_BYTES || map_space(worker->map, &file_bytes, &free_bytes) != 0)
+        return 2 * bytes;
+    const uint64_t end = map_end(worker->map), wanted_end = end + 2 * bytes;
+    if (file_bytes <= end)
+        return 2 * bytes;
+    return wanted_end > file_bytes ? wanted_end - file_bytes : 0;
 }
 
-bool worker_may_write(const struct worker *worker, uint64_t bytes)
+bool worker_may_write(struct worker *worker, uint64_t bytes)
 {
-    if (worker->kind->is_volatile)
-        return worker_has_room(worker, worker->kind->reserve_bytes, 2 * bytes);
-    return map_room_is_there() &&
-           (bytes <= WORKER_SMALL_BYTES || worker_has_room(worker, 0, 2 * bytes));
+    if (worker->place.is_leaving)
+        return false;
+    const uint64_t needed_bytes = worker_needed_bytes(worker, bytes);
+    if (worker->place.is_on_disk)
+        return map_room_is_there() &&
+               (bytes <= WORKER_SMALL_BYTES || map_has_room(worker->map, needed_bytes));
+    if (place_has_memory(worker, PLACE_RESERVE_BYTES + needed_bytes))
+        return true;
+    place_leave_memory(worker, 2 * bytes, worker->place.reason);
+    return false;
 }
 
 void worker_show_lack(struct worker *worker)
 {
     enum board_lack lack = worker->lacks_large ? BOARD_LACKS_LARGE : BOARD_LACKS_NOTHING;
 
-    if (worker->is_short)
-        lack = BOARD_LACKS_GROWTH;
     if (worker->stream == STREAM_HELD || worker->loading.lacks_room)
         lack = BOARD_LACKS_ALL;
     board_write_lack(worker->board, worker->kind->proc, lack);
-}
-
-bool worker_show_short(struct worker *worker, bool is_short)
-{
-    if (worker->is_short == is_short)
-        return false;
-    worker->is_short = is_short;
-    worker_show_lack(worker);
-    return true;
 }
 
 /* ---- the map --------------------------------------------------------------------------------- */

@@ -25,10 +25,6 @@ void worker_read_end(struct worker *worker);
 void worker_set_retention(struct worker *worker, uint64_t bytes);
 uint64_t worker_retained_bytes(const struct worker *worker);
 
-/* Reports that space is short, so that the leader refuses writes that make this worker's data
- * larger (ipc/growth.h). True: this has changed. */
-bool worker_show_short(struct worker *worker, bool is_short);
-
 /* To be called after a failed call on the map. After E_CORRUPT the map is removed. */
 _Noreturn void worker_fail(struct worker *worker, const char *what, int error);
 
@@ -43,11 +39,11 @@ void worker_resume(struct worker *worker);       /* asks raft for the stream, if
 int worker_propose(struct worker *worker, const struct command *command, bool is_for_all);
 
 /* Whether there is space for a transaction with this many bytes of commands. This decides only when
- * something is applied, never how. */
-bool worker_may_write(const struct worker *worker, uint64_t bytes);
-/* The free space that the file system needs for a new map, or for a map in addition to the map's
- * own bytes. */
-uint64_t worker_room_for_map(const struct worker *worker);
+ * something is applied, never how. If memory is short, the map begins to leave it (place.h). No
+ * transaction may be open. */
+bool worker_may_write(struct worker *worker, uint64_t bytes);
+/* The free space that the file system of this place needs, besides the bytes of a new map. */
+uint64_t worker_room_for_map(bool is_on_disk);
 /* Shows on the board what this worker has no space for. */
 void worker_show_lack(struct worker *worker);
 

@@ -3,6 +3,7 @@
  * The loop's thread copies in steps of a millisecond, and pauses for as long after each one. A
  * helper writes to the disk what the steps have added, one MiB at a time (base/spool.h).
  * The steps of all compactions take at most a tenth of the worker's time, however much is written.
+ * Only a move to the disk makes no pauses, because entries wait for it.
  */
 #include "procs/worker/worker_compaction.h"
 
@@ -13,8 +14,9 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "base/room.h"
 #include "procs/worker/commit.h"
+#include "procs/worker/map_room.h"
+#include "procs/worker/place.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker.h"
 
@@ -22,6 +24,7 @@
 #define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
 #define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
 #define COMPACTION_LOOK_NS NS_PER_S /* between two looks for space, while it waits for a copy */
+#define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* of a move, for helpers that are about to end */
 #define COMPACTION_ROOM_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
 
@@ -34,7 +37,7 @@ struct compaction_bounds {
 
 static struct compaction_bounds compaction_bounds(const struct worker *worker)
 {
-    return worker->kind->is_volatile ? (struct compaction_bounds){16u << 20, 12, 160}
+    return !worker->place.is_on_disk ? (struct compaction_bounds){16u << 20, 12, 160}
                                      : (struct compaction_bounds){64u << 20, 25, 175};
 }
 
@@ -48,57 +51,37 @@ static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
 
 /* ---- space ---- */
 
-/* A compaction must not reduce the limit of cache and queues (base/room.h). If there is too little
- * space for that anyway, only a compaction gives some back. */
-static bool compaction_fits_in_memory(const struct worker *worker, uint64_t bytes)
+static uint64_t compaction_used_bytes(const struct map_usage *usage)
 {
-    struct room_place place = {0};
-    struct room room;
-
-    room_open(&place, worker->process.paths.shm);
-    if (room_look(&place, &room) != 0)
-        return false;
-    uint64_t reserve = 2 * room_reserve_bytes(&room);
-    if (room.free_bytes < reserve)
-        reserve = 2 * worker->kind->reserve_bytes;
-    return room.free_bytes >= reserve + bytes;
+    return usage->page_bytes + usage->changes_bytes;
 }
 
-static bool compaction_fits(const struct worker *worker, uint64_t bytes)
+/* Whether the place of the map has space for a compact copy. */
+static bool compaction_fits(struct worker *worker)
 {
-    if (worker->kind->is_volatile)
-        return compaction_fits_in_memory(worker, bytes);
-    return map_has_room(worker->map, COMPACTION_RESERVE_BYTES + bytes);
+    const struct map_usage *usage = &worker->compaction.before;
+
+    if (!worker->place.is_on_disk)
+        return place_fits_memory(worker, compaction_used_bytes(usage));
+    return map_has_room(worker->map, COMPACTION_RESERVE_BYTES + map_compaction_new_bytes(usage));
 }
 
-/* The new map is hardly larger than this. */
-static uint64_t compaction_new_bytes(const struct worker_compaction *compaction)
-{
-    return (compaction->before.page_bytes + compaction->before.changes_bytes) / 2 * 3;
-}
-
-/* What the steps that follow will add. On tmpfs, nothing else would have space for it. */
-static uint64_t compaction_missing_bytes(const struct worker_compaction *compaction)
-{
-    uint64_t bytes = compaction_new_bytes(compaction), end = map_end(compaction->to);
-    uint64_t reserved_bytes = map_compaction_missing_bytes(compaction->walk);
-
-    return reserved_bytes + (compaction->is_over || end > bytes ? 0 : bytes - end);
-}
-
-/* Whether there is still space for the compaction that is running. While it waits for the end of a
- * copy, which may take minutes, it must not take the space that a command waits for. */
-static bool compaction_has_room(const struct worker *worker)
+/* Whether there is still space for the compaction that is running. */
+static bool compaction_has_room(struct worker *worker)
 {
     const struct worker_compaction *compaction = &worker->compaction;
+    const uint64_t missing_bytes = map_compaction_missing_bytes(compaction->walk);
 
-    if (compaction->is_over && worker->stream == STREAM_HELD)
-        return false;
-    if (!worker->kind->is_volatile)
-        return map_has_room(worker->map, COMPACTION_RESERVE_BYTES +
-                                             map_compaction_missing_bytes(compaction->walk));
-    return map_has_room(worker->map,
-                        2 * worker->kind->reserve_bytes + compaction_missing_bytes(compaction));
+    if (!compaction->is_to_disk)
+        return place_has_memory(worker, 2ull * PLACE_RESERVE_BYTES + missing_bytes);
+    if (worker->place.is_leaving)
+        return map_room_is_there() && map_has_room(compaction->to, missing_bytes);
+    return map_has_room(compaction->to, COMPACTION_RESERVE_BYTES + missing_bytes);
+}
+
+static const char *compaction_folder(const struct worker *worker)
+{
+    return place_folder(worker, worker->compaction.is_to_disk);
 }
 
 /* ---- the helper ---- */
@@ -162,7 +145,7 @@ static void compaction_pause(struct worker *worker)
     loop_timer_set(worker->loop, &compaction->timer, compaction->paused_until_ns);
 }
 
-void worker_compaction_give_up(struct worker *worker)
+static void compaction_abandon(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
 
@@ -173,10 +156,45 @@ void worker_compaction_give_up(struct worker *worker)
     compaction->is_over = false;
     if (compaction->to == NULL)
         return;
-    (void)store_end_compact(worker->folder);
+    (void)store_clear_staging(compaction_folder(worker));
     compaction_leave(worker, compaction->to);
     compaction->to = NULL;
-    LOG_INFO("compaction_given_up", LOG_STR("folder", worker->folder));
+    LOG_INFO("compaction_given_up", LOG_STR("folder", compaction_folder(worker)));
+}
+
+void worker_compaction_give_up(struct worker *worker)
+{
+    compaction_abandon(worker);
+    place_stay(worker);
+}
+
+void worker_compaction_on_placed(struct worker *worker)
+{
+    if (place_is_displaced(worker))
+        loop_timer_set(worker->loop, &worker->compaction.return_timer,
+                       clock_boot_ns() + COMPACTION_LOOK_NS);
+}
+
+/* Nobody reads the other folder until the board names it, so a crash there does no harm. */
+static int compaction_place(struct worker *worker)
+{
+    const struct worker_compaction *compaction = &worker->compaction;
+    const char *folder = compaction_folder(worker);
+    const enum proc proc = worker->kind->proc;
+
+    if (compaction->is_to_disk == worker->place.is_on_disk) {
+        board_withdraw_map(worker->board, proc);
+        return store_place_compact(compaction->to, folder);
+    }
+    int error = store_place(compaction->to, folder);
+    if (error == 0)
+        error = store_accept(folder, board_read_map_token(worker->board, proc));
+    if (error != 0)
+        return error;
+    FAILPOINT("move_whole");
+    board_withdraw_map(worker->board, proc);
+    place_set(worker, compaction->is_to_disk);
+    return 0;
 }
 
 /* Readers have to open the new map. Until they know, they wait, because the applied index was taken
@@ -186,15 +204,16 @@ static void compaction_change_over(struct worker *worker)
     struct worker_compaction *compaction = &worker->compaction;
     const enum proc proc = worker->kind->proc;
 
-    board_withdraw_map(worker->board, proc);
-    if (store_place_compact(compaction->to, worker->folder) != 0)
+    if (compaction_place(worker) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("compact_placed");
     map_exchange(worker->map, compaction->to);
     board_raise_generation(worker->board, proc);
     FAILPOINT("compact_shown");
     worker_publish(worker);
-    (void)store_end_compact(worker->folder);
+    (void)store_clear_staging(worker->folder);
+    place_settle(worker);
+    worker_compaction_on_placed(worker);
 }
 
 static void compaction_finish(struct worker *worker)
@@ -234,11 +253,14 @@ static int compaction_open(struct worker *worker, struct map **to)
 {
     struct worker_compaction *compaction = &worker->compaction;
     char path[STORE_PATH_BYTES];
-    const struct spool_options options = {
-        .path = path, .follows = true, .stays_cached = true, .is_background = true};
+    const struct spool_options options = {.path = path,
+                                          .follows = true,
+                                          .stays_cached = true,
+                                          .is_background = !worker->place.is_leaving};
 
     compaction->spool.fd = -1;
-    int error = store_open_compact(to, worker->folder, worker->kind->map_kind);
+    place_prepare(worker, compaction->is_to_disk);
+    int error = store_open_compact(to, compaction_folder(worker), worker->kind->map_kind);
     if (error != 0)
         return error;
     compaction->end = 0;
@@ -246,36 +268,68 @@ static int compaction_open(struct worker *worker, struct map **to)
     return spool_open(&compaction->spool, &options);
 }
 
-static void compaction_begin(struct worker *worker)
+static void compaction_begin_in(struct worker *worker, bool is_to_disk)
 {
     struct worker_compaction *compaction = &worker->compaction;
     struct map *to;
 
-    if (!compaction_fits(worker, compaction_new_bytes(compaction))) {
-        compaction_look_again(worker, COMPACTION_ROOM_NS);
-        return;
-    }
+    compaction->is_to_disk = is_to_disk;
     int error = compaction_open(worker, &to);
     if (error == 0) {
         compaction_walk(worker, to);
         return;
     }
-    LOG_WARN("compaction_not_begun", LOG_STR("folder", worker->folder),
+    LOG_WARN("compaction_not_begun", LOG_STR("folder", compaction_folder(worker)),
              LOG_STR("error", error_text(error)));
-    (void)store_end_compact(worker->folder);
+    (void)store_clear_staging(compaction_folder(worker));
     spool_close(&compaction->spool);
     map_close(&to);
+    place_stay(worker);
     compaction_look_again(worker, COMPACTION_ROOM_NS);
+}
+
+/* A map in memory may keep its free pages if there is no space for a copy. But if a sibling's map
+ * needs that memory, this one is compacted by way of the disk. */
+static void compaction_begin(struct worker *worker)
+{
+    if (compaction_fits(worker)) {
+        compaction_begin_in(worker, worker->place.is_on_disk);
+        return;
+    }
+    compaction_look_again(worker, COMPACTION_ROOM_NS);
+    if (place_has_displaced_sibling(worker))
+        place_leave_memory(worker, 0, "another map needs the memory of its free pages");
+}
+
+static bool compaction_is_idle(const struct worker *worker)
+{
+    return worker->compaction.walk == NULL && !worker->compaction.is_helped &&
+           !worker->making.is_running && !worker->loading.is_running;
 }
 
 static bool compaction_may_begin(const struct worker *worker)
 {
-    const struct worker_compaction *compaction = &worker->compaction;
+    return compaction_is_idle(worker) && !worker->place.is_leaving &&
+           worker->stream != STREAM_LOADING && worker->stream != STREAM_ENDED &&
+           loop_now_ns(worker->loop) >= worker->compaction.paused_until_ns;
+}
 
-    return compaction->walk == NULL && !compaction->is_helped && !worker->making.is_running &&
-           !worker->loading.is_running && worker->stream != STREAM_LOADING &&
-           worker->stream != STREAM_ENDED &&
-           loop_now_ns(worker->loop) >= compaction->paused_until_ns;
+/* A copy for a snapshot may take minutes, so it is cancelled. Raft asks for another one. */
+static void compaction_begin_move(struct worker *worker)
+{
+    struct worker_compaction *compaction = &worker->compaction;
+
+    compaction_abandon(worker);
+    if (worker->making.is_running)
+        snapshot_copy_cancel(&worker->making.copy);
+    if (!compaction_is_idle(worker)) {
+        loop_timer_set(worker->loop, &compaction->timer, clock_boot_ns() + COMPACTION_WAIT_NS);
+        return;
+    }
+    int error = map_usage(worker->map, &compaction->before);
+    if (error != 0)
+        worker_fail(worker, "usage", error);
+    compaction_begin_in(worker, true);
 }
 
 void worker_compaction_consider(struct worker *worker)
@@ -290,12 +344,16 @@ void worker_compaction_consider(struct worker *worker)
         worker_fail(worker, "usage", error);
     if (error != 0)
         return; /* the file was removed, and the node is about to replace all of them */
-    uint64_t used_bytes = usage.page_bytes + usage.changes_bytes;
+    const uint64_t used_bytes = compaction_used_bytes(&usage);
+    const bool may_return = place_is_displaced(worker) && place_may_return(worker, used_bytes);
     board_write_data(worker->board, worker->kind->proc, usage.page_bytes);
     if (!compaction_may_begin(worker))
         return;
     compaction->before = usage;
-    if (usage.file_bytes > used_bytes + used_bytes / 100 * bounds.free_percent + bounds.spare_bytes)
+    if (may_return)
+        compaction_begin_in(worker, false);
+    else if (usage.file_bytes >
+             used_bytes + used_bytes / 100 * bounds.free_percent + bounds.spare_bytes)
         compaction_begin(worker);
     else if (usage.page_bytes > bounds.spare_bytes && usage.changed > usage.records / 2)
         compaction_walk(worker, NULL);
@@ -321,6 +379,8 @@ void worker_compaction_on_copied(struct worker *worker)
     struct worker_compaction *compaction = &worker->compaction;
 
     worker_commit(worker);
+    if (worker->place.is_leaving)
+        return; /* its timer is set */
     if (!compaction->is_over)
         worker_compaction_consider(worker);
     else if (map_compaction_is_over(compaction->walk))
@@ -373,11 +433,13 @@ static void compaction_step(struct worker *worker)
         compaction_on_walked(worker);
         return;
     }
-    bool is_on_disk = compaction->to != NULL && !worker->kind->is_volatile;
+    bool is_on_disk = compaction->to != NULL && compaction->is_to_disk;
     uint64_t end = is_on_disk ? compaction_written_end(compaction) : 0;
     if (end >= compaction->end + SPOOL_STEP_BYTES) {
         compaction->end = end;
         compaction_help(worker, NULL);
+    } else if (worker->place.is_leaving) {
+        loop_timer_set(worker->loop, &compaction->timer, now_ns);
     } else {
         loop_timer_set(worker->loop, &compaction->timer,
                        now_ns + duty_cycle_pause_ns(now_ns - begun_ns, COMPACTION_STEP_PARTS));
@@ -390,7 +452,9 @@ static void compaction_on_timer(void *arg)
     struct worker_compaction *compaction = &worker->compaction;
 
     worker_commit(worker);
-    if (compaction->walk == NULL) {
+    if (worker->place.is_leaving && (compaction->to == NULL || !compaction->is_to_disk)) {
+        compaction_begin_move(worker);
+    } else if (compaction->walk == NULL) {
         worker_compaction_consider(worker);
     } else if (compaction->to != NULL && !compaction_has_room(worker)) {
         worker_compaction_give_up(worker);
@@ -403,9 +467,18 @@ static void compaction_on_timer(void *arg)
     }
 }
 
+static void compaction_on_return_timer(void *arg)
+{
+    worker_compaction_consider(arg);
+    worker_compaction_on_placed(arg);
+}
+
 void worker_compaction_init(struct worker *worker)
 {
     worker->compaction.worker = worker;
     worker->compaction.job = (struct helper_job){.run = compaction_run, .done = compaction_done};
     worker->compaction.timer = (struct loop_timer){.fire = compaction_on_timer, .arg = worker};
+    worker->compaction.return_timer =
+        (struct loop_timer){.fire = compaction_on_return_timer, .arg = worker};
+    worker_compaction_on_placed(worker);
 }

@@ -1,5 +1,6 @@
 /* worker_compaction.h - replaces a map that has grown far beyond its data by one without free
- * pages, while the worker continues to apply. */
+ * pages, while the worker continues to apply. The same copy moves a map between memory and disk
+ * (place.h). */
 #ifndef INSI_PROCS_WORKER_WORKER_COMPACTION_H
 #define INSI_PROCS_WORKER_WORKER_COMPACTION_H
 
@@ -10,7 +11,9 @@ void worker_compaction_init(struct worker *worker);
 void worker_compaction_consider(struct worker *worker);
 /* A copy of the map was made. */
 void worker_compaction_on_copied(struct worker *worker);
-/* Abandons the compaction, if there is one. */
+/* The map was replaced, perhaps by one in the other place. */
+void worker_compaction_on_placed(struct worker *worker);
+/* Abandons the compaction or move, if there is one. */
 void worker_compaction_give_up(struct worker *worker);
 
 #endif

@@ -32,9 +32,7 @@ struct sweeper_job {
 struct worker_kind {
     enum proc proc;
     enum map_kind map_kind;
-    size_t folder;          /* offset in struct node_paths */
-    uint64_t reserve_bytes; /* free space or disk reserve; applying waits while there is less */
-    bool is_volatile;       /* the map belongs on tmpfs */
+    bool is_volatile; /* the map belongs in memory, as long as it fits (place.h) */
     /* The map is open, and txn reads it. Loads what the worker keeps in memory. May be NULL. */
     int (*load)(void *arg, const struct map *map, MDB_txn *txn);
     /* The map was rolled back to its last commit. Loads again what clients' commands change in

@@ -10,6 +10,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/worker/commit.h"
+#include "procs/worker/place.h"
 #include "procs/worker/results.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker.h"
@@ -58,6 +59,8 @@ static void making_finish(struct worker *worker)
     if (making->index != 0)
         making_answer(worker, making->index, making->copy.error);
     making->index = 0;
+    if (making->copy.error == E_BUSY) /* the next one would fail in the same way */
+        place_leave_memory(worker, 0, "the tmpfs has no space for the work of a snapshot");
     if (worker->loading.is_over)
         loading_finish(worker);
     worker_compaction_on_copied(worker);
@@ -187,6 +190,11 @@ static void loading_run(struct helper_job *job)
     snapshot_load_run(&loading->load);
 }
 
+static const char *loading_folder(const struct worker *worker)
+{
+    return place_folder(worker, worker->loading.is_to_disk);
+}
+
 static int loading_start(struct worker *worker)
 {
     struct worker_loading *loading = &worker->loading;
@@ -196,11 +204,12 @@ static int loading_start(struct worker *worker)
     loading->next.is_due = false;
     loading->index = loading->next.index;
     loading->state_hash = loading->next.state_hash;
-    int error = store_stage(worker->folder, worker->kind->map_kind, path);
+    place_prepare(worker, loading->is_to_disk);
+    int error = store_stage(loading_folder(worker), worker->kind->map_kind, path);
     if (error != 0)
         return error;
     load->bytes = loading->next.bytes;
-    load->reserve_bytes = worker_room_for_map(worker);
+    load->reserve_bytes = worker_room_for_map(loading->is_to_disk);
     memcpy(load->sum, loading->next.sum, sizeof(load->sum));
     snprintf(load->path, sizeof(load->path), "%s", loading->next.path);
     snprintf(load->copy, sizeof(load->copy), "%s", path);
@@ -214,11 +223,25 @@ static int loading_start(struct worker *worker)
     return 0;
 }
 
-static void loading_begin(struct worker *worker)
+static void loading_begin_in(struct worker *worker, bool is_to_disk)
 {
+    worker->loading.is_to_disk = is_to_disk;
     int error = loading_start(worker);
     if (error != 0)
         loading_answer(worker, worker->loading.index, error);
+}
+
+static bool loading_fits_memory(struct worker *worker)
+{
+    return worker->kind->is_volatile &&
+           place_has_memory(worker, worker->loading.next.bytes + 2ull * PLACE_RESERVE_BYTES);
+}
+
+/* The old map takes its space until the new one is complete. */
+static void loading_begin(struct worker *worker)
+{
+    worker->loading.has_tried_other = false;
+    loading_begin_in(worker, worker->place.is_on_disk || !loading_fits_memory(worker));
 }
 
 /* E_CORRUPT: the file matches its checksum, but its map is not valid. */
@@ -249,14 +272,17 @@ static void worker_replace_map(struct worker *worker, struct map *staged)
     worker->map = staged;
     board_withdraw_map(worker->board, proc);
     board_write_data(worker->board, proc, 0); /* not known until the next look */
-    if (store_place(staged, worker->folder) != 0)
+    if (store_place(staged, loading_folder(worker)) != 0)
         process_exit(&worker->process, 1);
+    place_set(worker, worker->loading.is_to_disk);
     FAILPOINT("map_placed");
     worker_open_applier(worker);
     board_raise_generation(worker->board, proc);
     if (store_accept(worker->folder, board_read_map_token(worker->board, proc)) != 0)
         process_exit(&worker->process, 1);
     FAILPOINT("map_accepted");
+    place_settle(worker);
+    worker_compaction_on_placed(worker);
     results_push(worker); /* the stream did not bring these results */
 }
 
@@ -267,7 +293,7 @@ static int loading_take(struct worker *worker)
 
     if (loading->load.error != 0)
         return loading->load.error;
-    int error = store_open_staged(&staged, worker->folder, worker->kind->map_kind);
+    int error = store_open_staged(&staged, loading_folder(worker), worker->kind->map_kind);
     if (error != 0)
         return error == E_IO ? E_IO : E_CORRUPT;
     error = loading_check(loading, staged);
@@ -287,27 +313,18 @@ static void loading_set_lack(struct worker *worker, bool lacks_room)
     worker_show_lack(worker);
 }
 
-/* A small tmpfs may not have space for the old and the new state at the same time. Then the old
- * state is removed first: the process restarts without a map, and raft has it load the snapshot. */
-static bool loading_has_to_replace(const struct worker *worker)
-{
-    const struct snapshot_load *load = &worker->loading.load;
-    uint64_t file_bytes, free_bytes;
-
-    return worker->kind->is_volatile && worker->applier.last_index > 0 &&
-           map_space(worker->map, &file_bytes, &free_bytes) == 0 &&
-           file_bytes + free_bytes >= load->bytes + load->reserve_bytes;
-}
-
-/* There may be space soon. Raft could not help. */
+/* Tries the other place, and then waits. There may be space soon, and raft could not help. */
 static void loading_wait_for_room(struct worker *worker)
 {
     struct worker_loading *loading = &worker->loading;
 
-    if (loading_has_to_replace(worker))
-        worker_restart_empty(worker, "no room for the old state and the snapshot at the same time");
+    if (!loading->has_tried_other && (!loading->is_to_disk || loading_fits_memory(worker))) {
+        loading->has_tried_other = true;
+        loading_begin_in(worker, !loading->is_to_disk);
+        return;
+    }
     if (!loading->lacks_room)
-        LOG_ERROR("map_has_no_room", LOG_STR("folder", worker->folder),
+        LOG_ERROR("map_has_no_room", LOG_STR("folder", loading_folder(worker)),
                   LOG_U64("needed_bytes", loading->load.bytes + loading->load.reserve_bytes));
     loading_set_lack(worker, true);
     loop_timer_set(worker->loop, &loading->room_timer, loop_now_ns(worker->loop) + LOADING_WAIT_NS);
@@ -327,11 +344,14 @@ static void loading_finish(struct worker *worker)
     if (worker->stream == STREAM_ENDED)
         return;
     if (loading->next.is_due) {
+        (void)store_clear_staging(loading_folder(worker));
         loading_begin(worker);
         return;
     }
     bool is_void = atomic_load(&loading->load.is_cancelled);
     int error = is_void ? E_CLOSED : loading_take(worker);
+    if (error != 0)
+        (void)store_clear_staging(loading_folder(worker));
     if (error == E_STORAGE_FULL) {
         loading_wait_for_room(worker);
         return;

@@ -1,8 +1,8 @@
 /* worker_state.h - what the files of a state worker's process share. Only the loop's thread uses
  * it.
  *
- * Each file calls only those before it: worker.c, sweeper.c, results.c, commit.c, then siblings.c,
- * gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c, and run.c.
+ * Each file calls only those before it: place.c, worker.c, sweeper.c, results.c, commit.c, then
+ * siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c, and run.c.
  */
 #ifndef INSI_PROCS_WORKER_WORKER_STATE_H
 #define INSI_PROCS_WORKER_WORKER_STATE_H
@@ -10,6 +10,7 @@
 #include "base/buf.h"
 #include "base/limits.h"
 #include "base/log_limit.h"
+#include "base/room.h"
 #include "base/spool.h"
 #include "ipc/helper.h"
 #include "ipc/link.h"
@@ -28,7 +29,7 @@ enum stream_state {
     STREAM_DOWN,    /* there is no link, or RESUME was not sent on it yet */
     STREAM_ASKED,   /* RESUME was sent */
     STREAM_FLOWING, /* RESUME_OK has arrived: entries are applied */
-    /* There is no space: entries are skipped until the worker asks for the stream again. */
+    /* The disk has no space: entries are skipped until the worker asks for the stream again. */
     STREAM_HELD,
     STREAM_LOADING, /* a snapshot is being loaded, and entries are skipped */
     STREAM_ENDED,   /* stopping */
@@ -46,6 +47,19 @@ struct worker_gateway {
 struct worker_sibling {
     struct worker *worker;
     struct link *link; /* NULL in the worker's own slot */
+};
+
+struct worker_place { /* of the map (place.h) */
+    bool is_on_disk;
+    bool was_on_disk;   /* until place_settle has reported the change */
+    bool is_leaving;    /* the map moves to the disk, and nothing may be written to it */
+    const char *reason; /* why memory was short the last time */
+    struct room_place source;
+    struct room room; /* at measured_ns */
+    uint64_t measured_ns;
+    uint64_t retry_ns;      /* no move to the disk begins earlier */
+    uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */
+    uint64_t return_ns;     /* for this long, before it returns */
 };
 
 struct worker_making { /* the worker's part of a snapshot */
@@ -67,7 +81,9 @@ struct worker_loading {
     bool is_running;
     /* The snapshot is loaded, but the map cannot be closed yet, because it is being copied. */
     bool is_over;
-    bool lacks_room; /* the timer tries again */
+    bool is_to_disk;      /* the place of the new map */
+    bool has_tried_other; /* the other place had no space for it */
+    bool lacks_room;      /* neither has: the timer tries again */
     struct loop_timer room_timer;
     uint64_t index, state_hash;
     struct { /* a request that arrived while another one was running */
@@ -81,15 +97,17 @@ struct worker_loading {
 struct worker_compaction { /* replaces the map by one without free pages */
     struct helper_job job;
     struct worker *worker;
-    struct helper *helper;        /* created when it is first needed */
-    struct loop_timer timer;      /* for the next step, or the next look */
-    uint64_t paused_until_ns;     /* no compaction begins earlier */
-    struct map_compaction *walk;  /* NULL: there is no compaction */
-    struct map *to;               /* NULL: the walk only measures */
-    struct map *left;             /* no longer needed: the helper will close it */
-    bool is_over;                 /* complete, but the old map is being copied */
-    struct map_usage before;      /* of the old map */
-    uint64_t begun_ns, worked_ns; /* worked: in steps, since the last pause */
+    struct helper *helper;          /* created when it is first needed */
+    struct loop_timer timer;        /* for the next step, or the next look */
+    struct loop_timer return_timer; /* runs while the map is displaced */
+    uint64_t paused_until_ns;       /* no compaction begins earlier */
+    struct map_compaction *walk;    /* NULL: there is no compaction */
+    struct map *to;                 /* NULL: the walk only measures */
+    bool is_to_disk;                /* the place of `to` */
+    struct map *left;               /* no longer needed: the helper will close it */
+    bool is_over;                   /* complete, but the old map is being copied */
+    struct map_usage before;        /* of the old map */
+    uint64_t begun_ns, worked_ns;   /* worked: in steps, since the last pause */
 
     bool is_helped;     /* the helper has the fields below */
     struct map *closes; /* NULL: the helper only writes to the disk what the steps have added */
@@ -116,7 +134,8 @@ struct worker_reply { /* a result that is sent after the commit */
 struct worker {
     struct process process;
     const struct worker_kind *kind;
-    const char *folder;
+    const char *folder; /* of the map */
+    struct worker_place place;
     struct loop *loop;
     struct map *map;
     struct board *board;
@@ -138,7 +157,6 @@ struct worker {
     } unreported;
     struct loop_timer report_timer;
     uint64_t held_bytes; /* STREAM_HELD: size of the command that waits for space */
-    bool is_short;       /* reported by the kind of worker */
     bool lacks_large;    /* there is no space for the large commands that have begun */
     struct log_limit large_log_limit;
     struct loop_timer hold_timer;

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -27,6 +28,7 @@
 
 #define MAP_RENEW_TRIES 100
 #define MAP_META_PAGES 2
+#define MAP_LOCK_BYTES (16u << 10) /* of the lock file: the slots of 250 readers */
 
 static const char map_meta_format[] = "format";
 static const char map_meta_kind[] = "kind";
@@ -264,6 +266,20 @@ static int map_prepare(struct map *map, MDB_txn *txn)
     return error == 0 && map->writable ? map_note_leftovers(map, txn) : error;
 }
 
+/* LMDB's lock file is sparse, so a reader's slot in a new page would be a SIGBUS on a full tmpfs.
+ * This precedes the opening, because closing the file would end this process's locks on it. */
+static void map_allocate_lock(const char *path)
+{
+    char lock[MAP_FILE_BYTES + 8];
+
+    snprintf(lock, sizeof(lock), "%s-lock", path);
+    int fd = open(lock, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+    if (fd < 0)
+        return; /* LMDB reports it */
+    (void)fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, MAP_LOCK_BYTES);
+    close(fd);
+}
+
 static int map_open_env(struct map *map)
 {
     char path[MAP_FILE_BYTES];
@@ -274,6 +290,8 @@ static int map_open_env(struct map *map)
     struct stat status;
     if (!map->writable && (stat(path, &status) != 0 || status.st_size == 0))
         return E_NOT_FOUND; /* a reader's open would leave a lock file behind */
+    if (map->writable)
+        map_allocate_lock(path);
     int error = mdb_env_create(&map->env);
     if (error == 0)
         error = mdb_env_set_mapsize(map->env, memory_map_bytes());

@@ -106,6 +106,11 @@ int map_usage(struct map *map, struct map_usage *out)
 
 /* ---- the new map ---- */
 
+uint64_t map_compaction_new_bytes(const struct map_usage *usage)
+{
+    return (usage->page_bytes + usage->changes_bytes) / 2 * 3;
+}
+
 /* A large value gets its room, and the next steps copy it. */
 static int map_compaction_put(struct map_compaction *compaction, MDB_txn *into, unsigned database,
                               MDB_val *key, const MDB_val *data, unsigned flags)

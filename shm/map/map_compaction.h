@@ -26,6 +26,8 @@ struct map_usage {
     uint64_t changed;       /* of these, since the map was opened or the last compaction began */
 };
 int map_usage(struct map *map, struct map_usage *out);
+/* The new map of a compaction is hardly larger than this. */
+uint64_t map_compaction_new_bytes(const struct map_usage *usage);
 
 struct map_compaction;
 

@@ -44,6 +44,9 @@ tests:
       - {series: 'insi_watchers{instance="a"}', values: "5x30"}
       - {series: 'insi_subscribers{instance="b"}', values: "75x30"}
       - {series: 'insi_watchers{instance="b"}', values: "20x30"}
+      - {series: 'insi_map_on_disk{instance="a",worker="storage"}', values: "1x30"}
+      - {series: 'insi_map_on_disk{instance="a",worker="cacheq"}', values: "0x17 1 1 1 1 0x8"}
+      - {series: 'insi_map_on_disk{instance="b",worker="cacheq"}', values: "1x30"}
       - {series: 'insi_subscribers_limit{instance="b"}', values: "100x30"}
       - {series: 'insi_certificate_expiry_timestamp_seconds{instance="a"}', values: "2e6x30"}
       - {series: 'insi_certificate_expiry_timestamp_seconds{instance="b"}', values: "2e6x30"}
@@ -62,6 +65,7 @@ tests:
           - {labels: '{alertname="InsiSlowDisk",instance="b"}', value: 1}
           - {labels: '{alertname="InsiRequestsFail",instance="b"}', value: 1}
           - {labels: '{alertname="InsiDiskFills",instance="b"}', value: 1}
+          - {labels: '{alertname="InsiMapOnDisk",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCacheFills",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSubscribersAtLimit",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCertificateExpires",instance="b"}', value: 1}

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness import binaries, browser, scratch, seeds, timing
+from harness import binaries, browser, disk, scratch, seeds, timing
 from harness.client import Client
 from harness.cluster import Cluster
 from harness.tenants import Tenant
@@ -116,6 +116,28 @@ def make_cluster(request):
 def cluster(make_cluster):
     """One node, started, with the default settings."""
     return make_cluster().start()
+
+
+@pytest.fixture
+def on_tmpfs(make_cluster, request):
+    """Makes a started cluster; each node has a tmpfs of the given MiB. Requests outlast the
+    elections and slow disks that such loads cause."""
+
+    def make(sizes, limits=None, environment=None, **options):
+        limits = {"requestTimeout": "15s"} | (limits or {})
+        cluster = make_cluster(len(sizes), limits=limits, **options)
+        try:
+            disks = disk.small_tmpfs(cluster, sizes)
+        except disk.Unavailable as reason:
+            pytest.skip(f"needs mounts of its own (root): {reason}")
+        for one in disks:
+            request.addfinalizer(one.close)
+        for node in cluster.nodes:
+            request.addfinalizer(node.clean_up)
+        cluster.start(environment=environment).wait_voters()
+        return cluster, disks
+
+    return make
 
 
 @pytest.fixture

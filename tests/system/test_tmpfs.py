@@ -7,33 +7,10 @@ import pytest
 
 from harness.cache_load import KEYS, CacheLoad
 from harness.client import expect
-from harness.disk import Unavailable, small_tmpfs
 from harness.publisher import publish_all
 from harness.wait import until
 
 TMPFS_MIB = 64  # what containers have
-
-
-@pytest.fixture
-def on_tmpfs(make_cluster, request):
-    """Makes a started cluster; each node has a tmpfs of the given MiB. Requests outlast the
-    elections and slow disks that such loads cause."""
-
-    def make(sizes, limits=None, environment=None, **options):
-        limits = {"requestTimeout": "15s"} | (limits or {})
-        cluster = make_cluster(len(sizes), limits=limits, **options)
-        try:
-            disks = small_tmpfs(cluster, sizes)
-        except Unavailable as reason:
-            pytest.skip(f"needs mounts of its own (root): {reason}")
-        for disk in disks:
-            request.addfinalizer(disk.close)
-        for node in cluster.nodes:
-            request.addfinalizer(node.clean_up)
-        cluster.start(environment=environment).wait_voters()
-        return cluster, disks
-
-    return make
 
 
 def check_goes_on(client):
@@ -122,16 +99,14 @@ def test_a_snapshot_replaces_what_leaves_no_room_for_it(on_tmpfs):
 
 
 @pytest.mark.parametrize("sizes", [[150], [500, 150, 500]])
-def test_a_large_value_that_does_not_fit_is_refused(on_tmpfs, sizes):
-    """If the leader accepted it, the worker could apply nothing any more, not even a delete."""
+def test_large_values_are_stored_up_to_the_limit_of_the_cache(on_tmpfs, sizes):
+    """The tmpfs has no space for the pieces of one and for the value itself."""
     cluster, _ = on_tmpfs(sizes, limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")
     expect(client.cache_set("small", "v"), 200)
-    statuses = []
-    for n in range(4):
-        cluster.wait_equal()  # a follower that is behind cannot tell that it lacks room
-        statuses.append(client.cache_set(f"k{n}", "v" * (40 << 20)).status)
-    assert statuses[0] == 200 and set(statuses[1:]) == {507}, statuses
+    cluster.wait_equal()
+    statuses = [client.cache_set(f"k{n}", "v" * (40 << 20)).status for n in (0, 0, 1)]
+    assert statuses == [200, 200, 507], statuses
     expect(client.cache_set("small", "w"), 200)
     expect(client.cache_delete("small"), 200)
     cluster.wait_equal()
@@ -157,8 +132,8 @@ def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
         until(lambda: disks[0].free() < 2 * len(value), "cacheq rehearses")
         node.log.wait_for("failpoint", process="events")
         held.write_text("continue")
-    assert not node.log.find("apply_held")
     expect(answer.result(), 200)
+    assert not node.log.find("map_moved_to_disk")
     expect(client.cache_delete("k"), 200)
     client.close()
 
@@ -180,9 +155,9 @@ def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
 @pytest.mark.parametrize(
     ("mib", "size", "call"), [(32, 1400, "move"), (32, 1400, "nack"), (44, 500_000, "extend")]
 )
-def test_a_full_queue_has_room_to_be_worked_on(on_tmpfs, mib, size, call):
+def test_a_full_queue_can_be_worked_on(on_tmpfs, mib, size, call):
     """Two of the small items share a page until they move. An extend copies the large ones."""
-    cluster, disks = on_tmpfs([mib])
+    cluster, _ = on_tmpfs([mib])
     node, client = cluster.nodes[0], cluster.tenant("tenant")
     publish_all(node, client.token, "t", ["x" * 20_000] * 600)  # events take all of their part
     expect(client.queue_new("dead"), 200)
@@ -201,44 +176,18 @@ def test_a_full_queue_has_room_to_be_worked_on(on_tmpfs, mib, size, call):
         body = {"key": "q", "ids": ids[at : at + 1000]} | ({"lease": 9} if call == "extend" else {})
         assert expect(client.post(f"/queue/{call}", body), 200).json["lost"] == []
     assert client.queue_length("dead").json["length"] == (0 if call == "extend" else count)
-    assert disks[0].free() > 8 << 20, "without its reserve, a node accepts no more items"
     expect(client.queue_purge("q"), 200)
     assert not node.log.find("apply_held")
     client.close()
 
 
-def test_a_large_event_that_does_not_fit_is_refused(on_tmpfs):
+def test_a_large_event_that_does_not_fit_goes_to_the_disk(on_tmpfs):
     cluster, disks = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")
-    event = "v" * (38 << 20)
-    expect(client.publish("t", event), 200)
-    disks[0].fill(30)  # too little, even when the worker has given back the first one's room
-    for _ in range(2):
-        expect(client.publish("t", event), 507, "STORAGE_FULL")
-    expect(client.publish("t", "v"), 200)
-    assert not cluster.nodes[0].log.find("apply_held")
-    client.close()
-
-
-def test_a_tmpfs_that_others_fill_is_told_and_waited_for(on_tmpfs):
-    cluster, disks = on_tmpfs([TMPFS_MIB])
-    cluster.allow("event=apply_held")
-    node, client = cluster.nodes[0], cluster.tenant("tenant")
-    expect(client.cache_set("k", "v", 3000), 200)
-    cluster.set_request_timeout("5s")
-    disks[0].fill(0)
-    # the first one is under way when the worker finds out
-    until(lambda: client.cache_set("k2", "v" * 1000).status == 507, "there is no room")
-    # If the worker had noticed earlier, no set has reached it. A delete does.
-    until(lambda: client.cache_delete("none").status == 507, "the worker is held")
-    until(lambda: client.call("GET", "/readyz").status == 503, "it is not ready")
-    expect(client.cache_delete("k"), 507, "STORAGE_FULL")
-    assert expect(client.cache_get("k"), 200).data == "v"
-    expect(client.set("k", "v"), 200)
-    disks[0].empty()
-    node.wait_ready()
-    until(lambda: client.cache_set("k2", "v" * 1000).status == 200, "there is room again")
-    expect(client.cache_delete("k"), 200)
+    disks[0].fill(30)
+    for event in ("v" * (38 << 20), "v"):
+        expect(client.publish("t", event), 200)
+    assert cluster.nodes[0].log.find("map_moved_to_disk", process="events")
     client.close()
 
 

@@ -515,19 +515,28 @@ static void metrics_print_queues(struct buf *out, const struct request_shared *s
 
 /* ---- sizes ----------------------------------------------------------------------------------- */
 
-static void metrics_print_maps(struct buf *out, const struct node_paths *paths)
+static void metrics_print_maps(struct buf *out, const struct node_paths *paths,
+                               const struct board *board)
 {
-    const struct {
-        const char *folder, *labels;
+    static const struct {
+        const char *labels;
+        enum proc worker;
         enum map_kind kind;
-    } maps[] = {{paths->values, "worker=\"storage\"", MAP_VALUES},
-                {paths->volatile_map, "worker=\"cacheq\"", MAP_VOLATILE},
-                {paths->events_map, "worker=\"events\"", MAP_EVENTS}};
+    } maps[PROC_WORKER_COUNT] = {{"worker=\"storage\"", PROC_STORAGE, MAP_VALUES},
+                                 {"worker=\"cacheq\"", PROC_CACHEQ, MAP_VOLATILE},
+                                 {"worker=\"events\"", PROC_EVENTS, MAP_EVENTS}};
+    bool is_on_disk[PROC_WORKER_COUNT];
     uint64_t file_bytes, free_bytes;
-    metrics_text_family(out, "map_bytes", "gauge",
-                        "Size of a worker's map: on the disk for storage, otherwise on tmpfs.");
-    for (unsigned i = 0; i < sizeof(maps) / sizeof(maps[0]); i++)
-        if (map_space_in(maps[i].folder, maps[i].kind, &file_bytes, &free_bytes) == 0)
+    metrics_text_family(out, "map_on_disk", "gauge",
+                        "1 if a worker's map is on the disk, 0 if it is on tmpfs.");
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        is_on_disk[i] = board_read_place(board, maps[i].worker) == BOARD_PLACE_DISK;
+        metrics_text_line(out, "map_on_disk", maps[i].labels, is_on_disk[i]);
+    }
+    metrics_text_family(out, "map_bytes", "gauge", "Size of a worker's map, wherever it is.");
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
+        if (map_space_in(path_of_map(paths, maps[i].worker, is_on_disk[i]), maps[i].kind,
+                         &file_bytes, &free_bytes) == 0)
             metrics_text_line(out, "map_bytes", maps[i].labels, file_bytes);
 }
 
@@ -566,7 +575,7 @@ static void metrics_print_data(struct buf *out, const struct request_shared *sha
 {
     const struct node_paths *paths = &shared->process->paths;
     struct stat backup;
-    metrics_print_maps(out, paths);
+    metrics_print_maps(out, paths, shared->board);
     metrics_print_space(out, paths);
     metrics_print_quotas(out, shared, false);
     metrics_print_quotas(out, shared, true);

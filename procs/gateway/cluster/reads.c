@@ -28,7 +28,8 @@ struct reads {
     struct read_wire wire;
     enum map_kind kind;
     enum proc worker;
-    char folder[PATH_BYTES];
+    char memory_folder[PATH_BYTES], disk_folder[PATH_BYTES];
+    const char *folder; /* one of them, for this generation */
 
     struct map *map; /* NULL: not open */
     uint64_t generation;
@@ -74,6 +75,9 @@ static bool reads_open_map(struct reads *reads)
     reads->generation = generation;
     if (generation == 0 || board_map_is_withdrawn(reads->board, reads->worker))
         return false;
+    reads->folder = board_read_place(reads->board, reads->worker) == BOARD_PLACE_DISK
+                        ? reads->disk_folder
+                        : reads->memory_folder;
     map_crashes_set_reading(reads->folder);
     int error = map_open_reader(&reads->map, reads->folder, reads->kind);
     map_crashes_set_reading(NULL);
@@ -475,9 +479,7 @@ static const char *reads_full(const struct reads *reads)
 {
     for (enum proc worker = PROC_FIRST_WORKER; worker <= PROC_LAST_WORKER; worker++)
         if (board_read_lack(reads->board, worker) == BOARD_LACKS_ALL)
-            return worker == PROC_STORAGE
-                       ? "this node's disk is full, and its data cannot be updated"
-                       : "this node's tmpfs is full, and its data cannot be updated";
+            return "this node's disk is full, and its data cannot be updated";
     return NULL;
 }
 
@@ -528,8 +530,9 @@ bool reads_leader_is_known(const struct reads *reads)
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-struct reads *reads_new(const struct board *board, const char *folder, enum map_kind kind,
-                        enum proc worker, const struct read_wire *wire)
+struct reads *reads_new(const struct board *board, const char *memory_folder,
+                        const char *disk_folder, enum map_kind kind, enum proc worker,
+                        const struct read_wire *wire)
 {
     struct reads *reads = mem_alloc(sizeof(*reads));
     reads->board = board;
@@ -539,8 +542,8 @@ struct reads *reads_new(const struct board *board, const char *folder, enum map_
     timer_init(&reads->ask_pause, wire->timers, reads_on_pause_over, NULL);
     timer_init(&reads->await_pause, wire->timers, reads_on_pause_over, NULL);
     TAILQ_INIT(&reads->line);
-    int len = snprintf(reads->folder, sizeof(reads->folder), "%s", folder);
-    CHECK(len > 0 && (size_t)len < sizeof(reads->folder));
+    CHECK(snprintf(reads->memory_folder, PATH_BYTES, "%s", memory_folder) < PATH_BYTES);
+    CHECK(snprintf(reads->disk_folder, PATH_BYTES, "%s", disk_folder) < PATH_BYTES);
     return reads;
 }
 

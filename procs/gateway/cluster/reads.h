@@ -114,9 +114,10 @@ struct read_wire {
 
 struct reads;
 
-/* The board is borrowed. folder and kind name the map, and worker is the one that writes it. */
-struct reads *reads_new(const struct board *board, const char *folder, enum map_kind kind,
-                        enum proc worker, const struct read_wire *wire);
+/* The board is borrowed. The worker writes a map of this kind, in one of the two folders. */
+struct reads *reads_new(const struct board *board, const char *memory_folder,
+                        const char *disk_folder, enum map_kind kind, enum proc worker,
+                        const struct read_wire *wire);
 void reads_free(struct reads **reads); /* does not call wake */
 
 /* 0: look was called, and the client may get what it read. E_BUSY: not possible now; use

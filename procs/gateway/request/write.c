@@ -193,9 +193,7 @@ bool write_is_possible(struct request *request, enum proc worker)
                              "; nothing was written");
     else if (board_read_lack(board, worker) == BOARD_LACKS_ALL)
         request_refuse(request, REPLY_STORAGE_FULL,
-                       worker == PROC_STORAGE
-                           ? "this node's disk is full; nothing was written; see its log"
-                           : "this node's tmpfs is full; nothing was written; see its log");
+                       "this node's disk is full; nothing was written; see its log");
     else
         return true;
     return false;

@@ -93,12 +93,6 @@ static uint32_t disk_room_large(const struct disk_room *room)
     return lacks;
 }
 
-static bool disk_room_lacks_cache(const struct disk_room *room)
-{
-    enum board_lack lack = board_read_lack(room->options.board, PROC_CACHEQ);
-    return lack != BOARD_LACKS_NOTHING && lack != BOARD_LACKS_LARGE;
-}
-
 static uint32_t disk_room_own(struct disk_room *room, size_t bytes)
 {
     room->guard.data_bytes = board_read_data(room->options.board, PROC_STORAGE);
@@ -109,7 +103,7 @@ static uint32_t disk_room_own(struct disk_room *room, size_t bytes)
         state = DISK_FULL;
     }
     uint32_t lacks = disk_room_large(room);
-    if (disk_room_lacks_cache(room))
+    if (board_read_lack(room->options.board, PROC_CACHEQ) == BOARD_LACKS_ALL)
         lacks |= ROOM_LACKS_CACHE;
     if (state != DISK_HAS_ROOM)
         lacks |= ROOM_LACKS_GROWTH;

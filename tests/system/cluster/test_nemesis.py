@@ -24,8 +24,8 @@ SECONDS = float(os.environ.get("INSI_TEST_NEMESIS_SECONDS", "20"))
 ROUND = 15.0  # seconds; then the history is judged and another begun
 DISK_MIB = 1024
 ALLOWED = ["event=rebuild_ordered", "event=node_removed"]
-ALLOWED += ["event=(apply_held|map_has_no_room|map_mark_failed)"]  # of a tmpfs that others fill
-ALLOWED += ["event=log_waits_for_room"]  # of a disk that others fill
+ALLOWED += ["event=(apply_held|map_has_no_room|map_mark_failed)"]  # of a disk that others fill
+ALLOWED += ["event=log_waits_for_room"]
 
 
 def settings(chance):

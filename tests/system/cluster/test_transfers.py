@@ -260,7 +260,7 @@ def test_nodes_are_stopped_killed_outrun_and_wiped(make_three):
 
 def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_cluster, request):
     cluster = make_cluster(3, limits=PATIENT)
-    cluster.allow("event=apply_held")
+    cluster.allow("event=(apply_held|map_staging_failed)")
     try:
         tmpfs = disk.small_tmpfs(cluster, [64] * 3)
     except disk.Unavailable as reason:
@@ -274,6 +274,8 @@ def test_a_worker_without_room_holds_the_others_and_another_node_leads(make_clus
     # The leader would refuse the transfer if its workers noticed the lack before.
     stopped = [full.signal_worker(name, signal.SIGSTOP)[0] for name in ("cacheq", "events")]
     tmpfs[cluster.number(full)].fill()
+    for name in ("volatile", "events"):  # the maps cannot move to the disk
+        open(f"{full.data}/{name}", "wb").close()
     committed = cluster.status(full)["node"]["commit_index"]
     with concurrent.futures.ThreadPoolExecutor() as pool:
         answer = pool.submit(bank.transact, others[0], MOVE)

@@ -329,7 +329,8 @@ void feeding_start(enum map_kind kind)
     feeding.config.sessions.max_connections = 100000;
     feeding.config.sessions.send_buffer_bytes = FEEDING_WINDOW;
     feeding.config.sessions.ping_interval_ms = 60000;
-    feeding.reads = reads_new(feeding.board, feeding.folder, kind, feeding.worker, &read_wire);
+    feeding.reads =
+        reads_new(feeding.board, feeding.folder, feeding.folder, kind, feeding.worker, &read_wire);
     timers_init(&feeding.timers, feeding_now);
     feeding.subscribers = subscribers_new(&feeding.config, seats, &feeding.timers, &wire);
     feeding.feed = feed_new(feeding.worker, feeding.reads, feeding.board, &feeding.timers,

@@ -61,7 +61,8 @@ void reading_start(void)
     cr_assert_eq(board_create(reading.board_path), 0);
     cr_assert_eq(board_open(&reading.board, reading.board_path, true), 0);
     fake_time_start();
-    reading.reads = reads_new(reading.board, reading.folder, MAP_VALUES, PROC_STORAGE, &wire);
+    reading.reads =
+        reads_new(reading.board, reading.folder, reading.folder, MAP_VALUES, PROC_STORAGE, &wire);
 }
 
 void reading_stop(void)

@@ -394,8 +394,8 @@ Test(read, damage_that_rebuilds_bring_back_is_an_error_in_the_end)
 /* A subscriber that began earlier would get old events as new ones. */
 Test(read, a_lost_map_of_events_is_waited_for_if_the_node_knows_how_far_it_must_get)
 {
-    struct reads *events = reads_new(reading.board, reading.folder, MAP_EVENTS, PROC_EVENTS,
-                                     &(struct read_wire){.timers = &fake_timers});
+    struct reads *events = reads_new(reading.board, reading.folder, reading.folder, MAP_EVENTS,
+                                     PROC_EVENTS, &(struct read_wire){.timers = &fake_timers});
     board_lose_map(reading.board, PROC_EVENTS);
     board_write_applied(reading.board, PROC_EVENTS, 2);
     cr_assert_not(reads_are_rebuilding(events), "stale subscribers need no leader");

@@ -326,7 +326,7 @@ Test(read_waits, what_was_waited_for_in_vain_can_be_told)
     wait_cancel(&waiter.read.wait);
     expect_obstacle(&waiter, "is behind the leader");
     board_write_lack(reading.board, PROC_CACHEQ, BOARD_LACKS_ALL);
-    expect_obstacle(&waiter, "tmpfs is full");
+    expect_obstacle(&waiter, "disk is full");
     board_write_lack(reading.board, PROC_STORAGE, BOARD_LACKS_ALL);
     expect_obstacle(&waiter, "disk is full");
     cr_assert_not_null(strstr(reads_obstacle(reading.reads), "disk is full"));

@@ -348,7 +348,7 @@ Test(services, a_node_is_ready_only_when_cacheq_is)
 Test(services, a_node_whose_worker_waits_for_room_is_not_ready_and_takes_no_writes_for_it)
 {
     fake_start(&fake, NULL);
-    board_write_lack(fake.board, PROC_CACHEQ, BOARD_LACKS_GROWTH);
+    board_write_lack(fake.board, PROC_CACHEQ, BOARD_LACKS_LARGE);
     expect_get("/readyz", NULL, 200, NULL);
     board_write_lack(fake.board, PROC_CACHEQ, BOARD_LACKS_ALL);
     expect_get("/readyz", NULL, 503, "NO_LEADER");

@@ -212,10 +212,10 @@ Test(leading, a_short_tmpfs_of_a_voter_refuses_what_grows_there)
     FRIEND_WAIT(rig_has(PROC_CACHEQ, sequence));
 }
 
-Test(leading, a_short_tmpfs_here_refuses_what_grows_there)
+Test(leading, a_cache_without_space_here_refuses_what_grows_there)
 {
     leading_start();
-    board_write_lack(rig.board, PROC_CACHEQ, BOARD_LACKS_GROWTH);
+    board_write_lack(rig.board, PROC_CACHEQ, BOARD_LACKS_ALL);
     leading_expect_refused(rig_propose(PROC_CACHEQ, 10));
     board_write_lack(rig.board, PROC_CACHEQ, BOARD_LACKS_NOTHING);
     uint64_t sequence = rig_propose(PROC_CACHEQ, 10);

@@ -306,9 +306,9 @@ Test(board, each_worker_says_what_it_has_no_room_for)
 {
     struct board *board = open_board(true), *reader = open_board(false);
     cr_assert_eq(board_read_lack(reader, PROC_CACHEQ), BOARD_LACKS_NOTHING);
-    board_write_lack(board, PROC_CACHEQ, BOARD_LACKS_GROWTH);
+    board_write_lack(board, PROC_CACHEQ, BOARD_LACKS_LARGE);
     board_write_lack(board, PROC_STORAGE, BOARD_LACKS_ALL);
-    cr_assert_eq(board_read_lack(reader, PROC_CACHEQ), BOARD_LACKS_GROWTH);
+    cr_assert_eq(board_read_lack(reader, PROC_CACHEQ), BOARD_LACKS_LARGE);
     cr_assert_eq(board_read_lack(reader, PROC_STORAGE), BOARD_LACKS_ALL);
     cr_assert_eq(board_read_lack(reader, PROC_EVENTS), BOARD_LACKS_NOTHING);
     board_close(&board);

@@ -92,13 +92,16 @@ static int fill_tmpfs(const char *where, off_t leave)
     } while (0)
 
 /* It answers the supervisor meanwhile, and stops when it is told to. */
-Test(followers, a_start_waits_for_room_on_a_full_tmpfs)
+Test(followers, a_start_waits_for_room_if_tmpfs_and_disk_are_full)
 {
     char where[64];
     snprintf(where, sizeof(where), "/tmp/insi-tmpfs-%d", (int)getpid());
     NEEDS_ROOT(mount_small_tmpfs(where));
     rig_init_on(PROC_CACHEQ, where);
     int filler = fill_tmpfs(where, 1 << 20);
+    const char *disk = path_of_map(&rig.paths, PROC_CACHEQ, true);
+    cr_assert(mkdir(disk, 0700) == 0 && mount("tmpfs", disk, "tmpfs", 0, "size=4k") == 0);
+    cr_assert_eq(mkdir(rig.paths.disk_reserve, 0700), 0); /* as if it were used up */
     rig_spawn();
     rig_say(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 1);
@@ -111,11 +114,12 @@ Test(followers, a_start_waits_for_room_on_a_full_tmpfs)
     cr_assert_eq(ftruncate(filler, 0), 0);
     RIG_WAIT_FOR(rig.is_ready);
     close(filler);
+    umount2(disk, MNT_DETACH);
     umount2(where, MNT_DETACH);
     rmdir(where);
 }
 
-Test(followers, with_a_tmpfs_that_fills_up_applying_waits_until_there_is_room)
+Test(followers, if_tmpfs_and_disk_fill_up_applying_waits_until_there_is_room)
 {
     char where[64];
     snprintf(where, sizeof(where), "/tmp/insi-tmpfs-%d", (int)getpid());
@@ -127,6 +131,7 @@ Test(followers, with_a_tmpfs_that_fills_up_applying_waits_until_there_is_room)
     rig_stream();
     RIG_WAIT_FOR(rig.applied_index == 1);
     int filler = fill_tmpfs(where, 2 << 20);
+    cr_assert_eq(mkdir(rig.paths.disk_reserve, 0700), 0); /* as if it were used up */
     rig_bump("key");
     rig_bump("key");
     rig_append_other();

@@ -76,6 +76,22 @@ groups:
           summary: "The disk of INSI node {{ $labels.instance }} fills up"
           description: "{{ $value | humanize1024 }}B are free. See \"A full disk\" in docs/operations/runbook.md."
 
+      - alert: InsiMapOnDisk
+        expr: insi_map_on_disk{worker!="storage"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} keeps the data of {{ $labels.worker }} on its disk"
+          description: "Its tmpfs or memory is too small. See \"A full tmpfs\" in docs/operations/runbook.md."
+
+      - alert: InsiMapOnDisk
+        expr: insi_map_on_disk{worker!="storage"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} keeps the data of {{ $labels.worker }} on its disk"
+          description: "Its tmpfs or memory is too small. See \"A full tmpfs\" in docs/operations/runbook.md."
+
       - alert: InsiCacheFills
         # Nodes of 0.4.0 and older have no spare bytes.
         expr: >

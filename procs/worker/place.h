@@ -1,0 +1,52 @@
+/* place.h - whether a worker's map is in memory (on tmpfs) or on the disk, and when that changes.
+ *
+ * A map that belongs in memory leaves it when tmpfs or memory is short for its next transaction.
+ * From then on nothing is written to it. Entries wait in the backlog while a compaction copies it
+ * to the data folder (worker_compaction.h). A write that finds no space in spite of that check ends
+ * the process with a SIGBUS, and the next process begins with the move. A new map, or that of a
+ * snapshot, is made on the disk if it does not fit into memory.
+ *
+ * The map returns by another compaction, while the worker applies, when it has fitted with a
+ * quarter to spare for a minute. The board names the place, for gateways and for the worker's next
+ * process. The other folder holds nothing but a map that is being made.
+ */
+#ifndef INSI_PROCS_WORKER_PLACE_H
+#define INSI_PROCS_WORKER_PLACE_H
+
+#include "procs/worker/worker_state.h"
+
+#define PLACE_RESERVE_BYTES (4u << 20) /* of tmpfs and memory, for the pages of a transaction */
+
+/* Finds the place that the board names, and empties the other one. */
+void place_open(struct worker *worker);
+const char *place_folder(const struct worker *worker, bool is_on_disk);
+/* Makes the folder ready for a new map. */
+void place_prepare(struct worker *worker, bool is_on_disk);
+/* The map is now in this place, and the board shows it as withdrawn (shm/board.h). */
+void place_set(struct worker *worker, bool is_on_disk);
+/* After readers were shown the map: reports a change of place, and removes the old map. */
+void place_settle(struct worker *worker);
+
+/* The map belongs in memory, but is on the disk. */
+bool place_is_displaced(const struct worker *worker);
+bool place_has_displaced_sibling(const struct worker *worker);
+
+/* Whether tmpfs and memory have this many bytes free. */
+bool place_has_memory(struct worker *worker, uint64_t bytes);
+/* Whether they have space for a copy of a map with this many bytes in use, and a quarter more. */
+bool place_fits_memory(struct worker *worker, uint64_t map_bytes);
+/* To be called about once a second while the map is displaced. True: it is time to return. */
+bool place_may_return(struct worker *worker, uint64_t map_bytes);
+
+/* Begins the move to the disk, if that has space for the map and this many more bytes. No
+ * transaction may be open. */
+void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason);
+/* Continues what place_open has found necessary, once the loop exists. */
+void place_start(struct worker *worker);
+/* The move was abandoned. The next one begins a second later at the earliest. */
+void place_stay(struct worker *worker);
+
+/* For store_options.faulted. */
+bool place_on_fault(void *worker, int signal_number);
+
+#endif

@@ -1,0 +1,302 @@
+"""A map that does not fit its tmpfs moves to the data folder, and returns when it fits."""
+
+import os
+import random
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+
+from harness import maps, metrics, seeds
+from harness.client import Dropped, expect
+from harness.nemesis import wipe
+from harness.restoring import back_up, restore
+from harness.subscriber import Subscriber
+from harness.wait import until
+
+SOON = {"INSI_TEST_RETURN_MS": "300"}
+FOLDERS = {"cacheq": "volatile", "events": "events"}
+
+
+class Data:
+    """Cache entries, items and events; each write adds one of each."""
+
+    def __init__(self, cluster):
+        self.node, self.token = cluster.nodes[0], cluster.create_key("tenant")
+        self.values, self.indexes = [], []
+        with closing(self.node.client(self.token)) as client:
+            expect(client.queue_new("q"), 200)
+        self.write(5)
+        self.write(1, 400_000)
+
+    def write(self, count=1, size=2000):
+        with closing(self.node.client(self.token)) as client:
+            for _ in range(count):
+                number = len(self.values)
+                self.values.append(f"{number}.".ljust(size, "v"))
+                expect(client.cache_set(f"k{number}", self.values[-1], 3000), 200)
+                expect(client.push("q", self.values[-1]), 200)
+                self.indexes.append(expect(client.publish("t", number), 200).index)
+
+    def check(self, node=None):
+        node = node or self.node
+        with closing(node.client(self.token)) as client:
+            for number, value in enumerate(self.values):
+                assert expect(client.cache_get(f"k{number}"), 200).data == value
+            assert expect(client.queue_length("q"), 200).json["length"] == len(self.values)
+        with Subscriber(node, self.token, "t", after=0) as subscriber:
+            until(lambda: len(subscriber.events) == len(self.values), "all events arrive")
+            assert [event["data"] for event in subscriber.events] == list(range(len(self.values)))
+
+
+def on_disk(node):
+    """The workers whose map is displaced, as metrics and files agree; None while they do not."""
+    with closing(node.root()) as root:
+        shown = metrics.read(root)
+    by_metrics = {name for name in FOLDERS if shown.get("map_on_disk", worker=name)}
+    by_files = {name for name, folder in FOLDERS.items() if os.path.exists(f"{node.data}/{folder}")}
+    return by_metrics if by_metrics == by_files else None
+
+
+def wait_on_disk(node, *workers):
+    until(lambda: on_disk(node) == set(workers), f"the maps on the disk are {workers}", 30, 0.1)
+
+
+def test_maps_leave_a_tmpfs_that_others_fill_and_return(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
+    node, data = cluster.nodes[0], Data(cluster)
+    with Subscriber(node, data.token, "t") as live, open(tmpfs.path("filler"), "wb"):
+        tmpfs.fill(0)
+        data.write(3)
+        wait_on_disk(node, *FOLDERS)
+        data.check()
+        assert not node.log.find("child_exited") and not node.log.find("map_returned")
+
+        tmpfs.fill(0)  # what the maps have given back
+        for name in (*FOLDERS, "gateway"):
+            node.restart_worker(name, signal.SIGTERM if name == "events" else signal.SIGKILL)
+        node.wait_ready()
+        data.write()
+        assert not node.log.find("map_discarded")
+        with open(f"{node.data}/events/mark", encoding="ascii") as mark:
+            assert "clean 0" in mark.read()
+        assert live.indexes[:3] == data.indexes[6:9]
+
+    tmpfs.empty()
+    wait_on_disk(node)
+    data.write()
+    data.check()
+    with closing(node.root()) as root:
+        assert metrics.read(root).get("map_moves_total") == 2
+
+
+def test_a_map_does_not_return_without_a_quarter_to_spare(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
+    node, data = cluster.nodes[0], Data(cluster)
+    data.write(12, 500_000)  # 12 MiB, and the reserve has 8
+    tmpfs.fill(0)
+    data.write()
+    node.log.wait_for("map_moved_to_disk", process="cacheq")
+    until(lambda: tmpfs.free() > 12 << 20, "the gateway has closed the old map")
+    tmpfs.fill(0)
+    data.write()
+    wait_on_disk(node, *FOLDERS)
+    filler = tmpfs.path("filler")
+    os.truncate(filler, os.path.getsize(filler) + tmpfs.free() - (23 << 20))
+    wait_on_disk(node, "cacheq")  # events have returned, so the time is over
+    tmpfs.empty()
+    wait_on_disk(node)
+    data.check()
+
+
+def test_a_node_starts_backs_up_and_rebuilds_on_a_full_tmpfs(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64])
+    node, data = cluster.nodes[0], Data(cluster)
+    node.kill()  # its files stay on the tmpfs
+    tmpfs.fill(0)
+    node.start()
+    data.check()
+    assert not node.log.find("board_on_disk"), "the old maps have made way"
+
+    assert node.stop() == 0
+    assert not {"volatile", "events"} & set(os.listdir(node.data))
+    tmpfs.fill(0)
+    node.start()
+    assert node.log.find("board_on_disk")
+    data.write()
+    wait_on_disk(node, *FOLDERS)
+    backup = back_up(node)
+    position = node.log.size()
+    maps.lose(node, *FOLDERS)
+    for name in FOLDERS:
+        node.wait_worker_ready(name, position)
+    data.check()
+
+    node.kill()
+    tmpfs.empty()
+    node.start()
+    data.check()
+    assert not {"volatile", "events", "pages"} & set(os.listdir(node.data))
+
+    assert node.stop() == 0
+    wipe(node)
+    restore(node, backup)
+    tmpfs.fill(7)  # enough for an empty map, but not for the snapshot
+    position = node.log.size()
+    node.start()
+    data.check()
+    assert node.log.find("snapshot_loaded", position, process="cacheq")
+    wait_on_disk(node, *FOLDERS)
+
+
+def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
+    """An extend copies its items, which its command does not show."""
+    cluster, (tmpfs,) = on_tmpfs([64])
+    node, data = cluster.nodes[0], Data(cluster)
+    with closing(node.client(data.token)) as client:
+        expect(client.queue_new("large"), 200)
+        for _ in range(9):
+            expect(client.push("large", "v" * 900_000), 200)
+        ids = [expect(client.pop("large", lease=60), 200).json["id"] for _ in range(9)]
+        tmpfs.fill(5)
+        answer = client.post("/queue/extend", {"key": "large", "ids": ids, "lease": 600})
+        assert expect(answer, 200).json["lost"] == []
+    (line,) = node.log.find("map_moved_to_disk", process="cacheq")
+    assert "a write found no space" in line.text
+    assert not node.log.find("map_discarded")
+    data.check()
+
+
+@pytest.mark.parametrize("failpoint", ["compact_half", "move_whole", "compact_placed"])
+def test_a_worker_that_is_killed_while_its_map_moves_keeps_it(on_tmpfs, tmp_path, failpoint):
+    mark = tmp_path / "passed"
+    cluster, (tmpfs,) = on_tmpfs(
+        [64], environment=SOON | {"INSI_TEST_FAIL": f"{failpoint}:kill:{mark}"}
+    )
+    node, data = cluster.nodes[0], Data(cluster)
+    tmpfs.fill(0)
+    data.write()
+    wait_on_disk(node, *FOLDERS)
+    assert mark.exists()
+    data.check()
+    assert not node.log.find("map_discarded")
+
+
+def test_a_backup_that_is_under_way_outlasts_the_move(on_tmpfs, tmp_path):
+    held = tmp_path / "held"
+    cluster, (tmpfs,) = on_tmpfs([64], environment={"INSI_TEST_FAIL": f"copy_half:hold:{held}"})
+    node, data = cluster.nodes[0], Data(cluster)
+    with ThreadPoolExecutor() as pool:
+        backup = pool.submit(back_up, node)
+        node.log.wait_for("failpoint")
+        tmpfs.fill(0)
+        before = cluster.status(node)["node"]["commit_index"]
+        written = pool.submit(data.write)
+        until(lambda: written.done() or commit_index(node) > before, "a write waits")
+        held.write_text("continue")
+        written.result()
+        assert backup.result()
+    wait_on_disk(node, *FOLDERS)
+    data.check()
+
+
+def commit_index(node):
+    with closing(node.root()) as root:
+        return metrics.read(root).get("raft_commit_index")
+
+
+class Hostile:
+    """Valid calls that take much more space than their size, or than any limit counts."""
+
+    SIZES = (0, 10, 1400, 2100, 30_000, 700_000)
+
+    def __init__(self, client, chance):
+        self.client, self.chance, self.leases = client, chance, []
+
+    def post(self, path, body):
+        key = f"{self.chance.getrandbits(64):x}" if self.chance.random() < 0.7 else None
+        answer = self.client.post(path, body, key)
+        assert answer.status in (200, 404, 409, 413, 429, 503, 507), (path, answer)
+        return answer
+
+    def many(self, call):
+        size = self.chance.choice(self.SIZES)
+        count = max(1, min(1000, 900_000 // (size + 100)))
+        self.post("/transaction", {"do": [call("v" * size) for _ in range(count)]})
+
+    def name(self):
+        return f"{self.chance.randrange(5000)}".ljust(self.chance.choice([1, 400]), "k")
+
+    def queue(self):
+        return self.chance.choice(["a", "b"])
+
+    def set(self):
+        ttl = self.chance.choice([0.2, 600])
+        self.many(lambda text: {"call": "/cache/set", "key": self.name(), "value": text, "ttl": ttl})
+
+    def push(self):
+        fields = {"call": "/queue/push", "key": self.queue(), "delay": self.chance.choice([0, 0.3])}
+        self.many(lambda text: fields | {"value": text})
+
+    def publish(self):
+        self.many(lambda text: {"call": "/events", "topic": self.name(), "data": text})
+
+    def pop(self):
+        queue, lease = self.queue(), self.chance.choice([0.2, 600])
+        answer = self.post("/queue/pop", {"key": queue, "count": 1000, "lease": lease})
+        if answer.status == 200:
+            self.leases.append((queue, [item["id"] for item in answer.json["items"]]))
+
+    def settle(self):
+        queue, ids = self.leases.pop() if self.leases else ("a", ["1-1-1"] * 1000)
+        call, fields = self.chance.choice(
+            [("ack", {}), ("nack", {"error": "e" * 1000}), ("extend", {"lease": 600})]
+        )
+        self.post(f"/queue/{call}", {"key": queue, "ids": ids} | fields)
+
+    def move(self):
+        self.post("/queue/move", {"key": "dead", "to": self.queue()})
+
+    def step(self):
+        calls = [self.set, self.push, self.push, self.publish, self.pop, self.settle, self.move]
+        self.chance.choice(calls)()
+
+
+@pytest.mark.parametrize(
+    ("mib", "steps"),
+    [(12, 120), *(pytest.param(mib, 3000, marks=pytest.mark.long) for mib in (4, 16, 24, 64))],
+)
+def test_no_sequence_of_calls_stops_a_node(on_tmpfs, mib, steps):
+    cluster, (tmpfs,) = on_tmpfs([mib], environment=SOON, raft={"snapshotLogSize": "8MiB"})
+    node, chance = cluster.nodes[0], random.Random(seeds.draw())
+    client = cluster.tenant("hostile")
+    for queue, fields in ("dead", {}), ("a", {}), ("b", {"max_attempts": 1, "dead": "dead"}):
+        expect(client.queue_new(queue, **fields), 200)
+    hostile = Hostile(client, chance)
+
+    def comes_back():
+        try:
+            calls = (client.cache_delete("none"), client.publish("t", 1), client.queue_length("a"))
+        except Dropped:
+            return False
+        return all(answer.status == 200 for answer in calls) and node.is_ready()
+
+    for step in range(1, steps + 1):
+        hostile.step()
+        if step % 20 != 0:
+            continue
+        event = chance.choice(["fill", "fill", "empty", "worker", "node"])
+        print(step, event)
+        if event == "fill":
+            tmpfs.fill(chance.choice([0, 5]))
+        elif event == "empty" and os.path.exists(tmpfs.path("filler")):
+            tmpfs.empty()
+        elif event == "worker":
+            node.restart_worker(chance.choice(list(FOLDERS)), signal.SIGKILL, 30)
+        elif event == "node":
+            node.kill()
+            node.start()
+        until(comes_back, "the node comes back", 60, 0.05)
+    assert not node.log.find("apply_held") and not node.log.find("map_has_no_room")
+    client.close()
