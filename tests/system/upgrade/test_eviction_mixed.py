@@ -3,6 +3,7 @@
 from contextlib import closing
 
 from harness.client import expect
+from harness.wait import until
 
 STRICT = {"Prefer": "handling=strict"}
 PAGE = {"value": "x" * 4000, "evict": True}
@@ -36,3 +37,18 @@ def test_evict_is_ignored_until_level_4(make_old):
         expect(client.ack("q", second), 200)
         assert expect(client.ack("q", first), 200).index == acked
         upgrade.cluster.wait_equal()
+
+
+def test_delayed_jobs_of_release_0_3_still_fit_when_they_are_due(make_old):
+    upgrade = make_old(count=1, level=2, cache={"maxBytes": "64KiB"})
+    (node,) = upgrade.nodes
+    token = upgrade.cluster.create_key("delays")
+    push = {"call": "/queue/push", "key": "q", "value": "0123456789", "delay": 5}
+    with closing(node.client(token)) as client:
+        expect(client.queue_new("q"), 200)
+        expect(client.post("/transaction", {"do": [push] * 600}), 200)
+    upgrade.install(node)
+    upgrade.wait_level()
+    with closing(node.client(token)) as client:
+        until(lambda: client.queue_length("q").json["length"] == 600, "all are due", pause=0.1)
+        expect(client.cache_set("k", "v"), 200)
