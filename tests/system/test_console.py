@@ -290,6 +290,24 @@ def test_root_creates_limits_and_revokes_keys(console, root, tenant, shared):
     client.close()
 
 
+def test_a_tenant_keeps_its_name_when_a_key_is_replaced(console, root):
+    old = create_key(root, "rotated")
+    for name, fields in (
+        ("a page", {"prefix": "public/"}),
+        ("a reader", {"rights": ["read"]}),
+        ("a guest", {"expires_in": 3600}),
+        ("worker", {}),
+    ):
+        create_key(root, name, scope=old["id"], **fields)
+    console.sign_in(root.token)
+    console.visit("tenants", name="rotated")
+    console.wait_text("rotated, worker", "tbody a")
+    create_key(root, "rotated", scope=old["id"])
+    expect(root.post("/admin/api/revoke", {"id": old["id"]}), 200)
+    console.click("rotated, worker")
+    console.wait_text("rotated, worker has the scope")
+
+
 # ---- links and trees
 
 
@@ -466,6 +484,55 @@ def test_an_edit_of_the_cache_compares_the_value_and_keeps_the_time(console, api
     assert console.wait_row(Key="session", Value="bob")["Expires in"].startswith(("4 h", "5 h"))
 
 
+def test_an_edit_keeps_an_entry_evictable_unless_the_user_says_otherwise(console, api, token):
+    box = "Evictable: it may vanish sooner when the cache is full"
+    console.sign_in(token)
+    console.go("Cache")
+    console.click("New cache entry")
+    console.fill("Key", "page")
+    console.click(box)
+    console.confirm("Create", "Created.")
+    console.go("Cache")
+    assert console.wait_row(Key="page")["Expires in"].startswith("evictable")
+    console.click("page")
+    for value, evict in (("kept", True), ("cleared", None)):
+        console.click("Edit")
+        assert console.facts()["Evictable"] == "yes"
+        console.fill("Value", value)
+        if not evict:
+            console.click(box)
+        console.confirm("Save", "Saved.")
+        console.wait_text(value, "#view pre")
+        assert api.cache_get("page").json.get("evict") is evict
+    assert console.facts()["Evictable"] == "no"
+
+
+def test_broken_json_is_stored_only_after_a_question(console, api, token):
+    console.sign_in(token)
+    for key, before, typed in (("object", '{"a":true}', '{"a":false,,'), ("flag", "true", "flase")):
+        expect(api.set(key, before), 200)
+        console.visit("values", key=key)
+        console.click("Edit")
+        for _ in range(2):  # Typing takes the answer back.
+            console.fill("Value", typed)
+            console.click("Save")
+            console.wait_text("was JSON, and no longer is", "dialog")
+            console.click("Store it although it is not JSON")
+        assert api.get(key).data == before
+        console.confirm("Save", "Saved.")
+        assert api.get(key).data == typed
+
+    expect(api.queue_new("mail"), 200)
+    console.visit("queues", key="mail")
+    console.click("New job")
+    console.fill("Value", '{"to":"ada"')
+    console.click("Add")
+    console.wait_text("looks like JSON, but is not", "dialog")
+    console.fill("Value", "[urgent] ada")
+    console.confirm("Add", "Added.")
+    assert values_in(api, "mail") == ["[urgent] ada"]
+
+
 # ---- counters, locks and blobs
 
 
@@ -616,6 +683,29 @@ def test_jobs_are_shown_by_state_and_a_refresh_keeps_focus_and_choice(console, a
     console.press("Enter")
     console.wait_text("x" * 5000, "pre")
     assert console.facts()["State"] == "ready"
+
+
+def test_jobs_are_found_by_their_text(console, api, token):
+    fail_jobs(api, "mail", ["bob", "eve"])
+    values = [*map(str, range(300)), "to Ada@example.org", "x" * 20000]
+    calls = [{"call": "/queue/push", "key": "mail", "value": value} for value in values]
+    expect(api.post("/transaction", {"do": calls}), 200)
+    console.sign_in(token)
+    console.visit("queues", key="mail")
+    console.fill("Job id", "ada@example.org")
+    console.press("Enter")
+    console.wait_column("Value", ["to Ada@example.org"])
+    console.wait_text("Searched 302 jobs of this tab for “ada@example.org”. 1 value of more than")
+    assert not {"Move all", "Purge"} & set(console.buttons())
+    console.click("Dead letters 2")
+    console.wait_text("No job of this tab has this text")
+    console.fill("Job id", "cannot eve")
+    console.press("Enter")
+    console.wait_column("Value", ["eve"])
+    assert not {"Retry all", "Purge dead letters"} & set(console.buttons())
+    console.fill("Job id", console.column("Job")[0][:-1])
+    console.press("Enter")
+    console.wait_text("No job can have this id.")
 
 
 def test_dead_letters_are_retried_moved_and_removed(console, api, token):

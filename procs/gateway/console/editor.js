@@ -1,9 +1,9 @@
 // editor.js - the field in which a value is typed. Bytes that the user leaves alone stay the same.
 
-import { isPrintable, utf8 } from "./content.js";
+import { decode, isPrintable, utf8 } from "./content.js";
 import { button, html } from "./dom.js";
-import { field, select, VERBATIM } from "./fields.js";
-import { indented } from "./json.js";
+import { checkbox, field, option, select, VERBATIM } from "./fields.js";
+import { indented, jsonFault } from "./json.js";
 
 /** @typedef {import("./content.js").Encoded} Encoded */
 
@@ -25,32 +25,72 @@ function editable({ value, encoding }) {
   return ["base64", btoa(utf8(value))];
 }
 
+/** @param {Encoded} encoded */
+function textIn(encoded) {
+  try {
+    return new TextDecoder().decode(decode(encoded));
+  } catch {
+    return ""; // The server refuses wrong base64, and says why.
+  }
+}
+
+/**
+ * Other texts may begin with a bracket, such as "[info] started".
+ * @param {string} text
+ */
+const resemblesJson = (text) => /^\s*(\{|\[\s*["{[])/.test(text);
+
 export class Editor {
   #text = html("textarea", { rows: "9", ...VERBATIM });
   #indent = button("Indent JSON", () => {
     this.#text.value = indented(this.#text.value) ?? this.#text.value;
   });
   #format;
+  #before;
+  #anyway = checkbox();
+  #question = html("div", { hidden: "" }, option(this.#anyway, "Store it although it is not JSON"));
 
   /** @param {Encoded} encoded */
   constructor(encoded = { value: "" }) {
     const [format, text] = editable(encoded);
+    this.#before = textIn(encoded);
     this.#text.value = text;
     this.#text.setSelectionRange(0, 0);
     this.#format = select(FORMATS, format);
     const offerIndent = () => (this.#indent.hidden = !/^\s*[{[]/.test(this.#text.value));
     this.#text.addEventListener("input", offerIndent);
+    this.#text.addEventListener("input", () => {
+      this.#anyway.checked = false;
+      this.#question.hidden = true;
+    });
     offerIndent();
     this.elements = [
       field("Value", this.#text),
       html("div", { class: "search" }, field("Format", this.#format), this.#indent),
+      this.#question,
     ];
   }
 
-  /** @returns {Encoded} */
+  /**
+   * Throws if the value should be JSON and is not, until the user has confirmed that.
+   * @returns {Encoded}
+   */
   read() {
     const [format, text] = [this.#format.value, this.#text.value];
-    if (format === "base64") return { value: text.replace(/\s/g, ""), encoding: format };
-    return { value: format === "crlf" ? text.replaceAll("\n", "\r\n") : text };
+    const encoded = format === "base64" ? { value: text.replace(/\s/g, ""), encoding: format }
+      : { value: format === "crlf" ? text.replaceAll("\n", "\r\n") : text };
+    if (!this.#anyway.checked) this.#checkJson(textIn(encoded));
+    return encoded;
+  }
+
+  /** @param {string} text */
+  #checkJson(text) {
+    const wasJson = !jsonFault(this.#before);
+    const isMeant = wasJson || (resemblesJson(text) && !resemblesJson(this.#before));
+    const fault = isMeant && jsonFault(text);
+    if (!fault) return;
+    this.#question.hidden = false;
+    const why = wasJson ? "was JSON, and no longer is" : "looks like JSON, but is not";
+    throw new Error(`Nothing was stored: the value ${why}. ${fault}`);
   }
 }

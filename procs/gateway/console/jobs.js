@@ -1,15 +1,17 @@
 // jobs.js - the views of one queue with its jobs, and of one job.
 
+import { hasStatus } from "./client.js";
 import { contentOf, preview, viewer } from "./content.js";
 import {
-  badge, button, buttons, card, code, empty, hint, html, link, tabLink, tiles, update,
+  badge, button, buttons, card, code, empty, hint, html, link, muted, paragraph, tabLink, tiles,
+  update,
 } from "./dom.js";
 import { input, searchForm } from "./fields.js";
 import * as format from "./format.js";
 import { List, PAGE_ROWS } from "./list.js";
 import * as actions from "./queue_actions.js";
 import { address, go } from "./route.js";
-import { FULL_LEVEL, Heading, isUpgrading, Live } from "./view.js";
+import { FULL_LEVEL, Heading, isUpgrading, Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./queue_actions.js").Queue} Queue */
@@ -23,6 +25,10 @@ import { FULL_LEVEL, Heading, isUpgrading, Live } from "./view.js";
 
 const PREVIEWED_BYTES = 4096;
 const ERROR_CHARACTERS = 120;
+const JOB_ID = /^j[0-9a-f]{8,}$/;
+const SEARCHED_BYTES = 16 * 1024; // of one value
+const SEARCH_PAGE_JOBS = 200;
+const SEARCH_PAGES = 25;
 
 /** @type {Record<string, {title: string, count: (queue: Queue) => number, due?: string}>} */
 const TABS = {
@@ -47,12 +53,44 @@ function errorCell({ error }) {
   return html("span", { class: "error" }, code(letters.join("")));
 }
 
-/** @param {Queue} queue @param {string} state the present one */
-function tabLinks(queue, state) {
+/**
+ * No call searches jobs, so this reads pages until it has enough rows, or has read too many.
+ * @param {Context} context @param {import("./client.js").Query} query @param {string} text
+ */
+async function searchJobs({ client, signal }, query, text) {
+  const wanted = text.toLowerCase();
+  /** @param {Job} item */
+  const matches = ({ job, value, encoding, error }) =>
+    [job, encoding ? "" : value, error].some((part) => part?.toLowerCase().includes(wanted));
+  /** @type {Job[]} */
+  const data = [];
+  let { after } = query;
+  let [searched, large] = [0, 0];
+  for (let pages = 0; pages < SEARCH_PAGES && data.length < PAGE_ROWS; pages++) {
+    /** @type {{data: Job[], next?: string}} */
+    const page = await client.json("/queue/items",
+      { query: { ...query, after, limit: SEARCH_PAGE_JOBS, max_bytes: SEARCHED_BYTES }, signal });
+    data.push(...page.data.filter(matches));
+    searched += page.data.length;
+    large += page.data.filter(({ value }) => value === undefined).length;
+    after = page.next;
+    if (!after) break;
+  }
+  const summary = [
+    `Searched ${format.several(searched, "job")} of this tab for “${format.visible(text)}”.`,
+    large > 0 && `${format.several(large, "value")} of more than 16 KiB could not be searched.`,
+    after && "Next searches the following jobs.",
+  ].filter(Boolean).join(" ");
+  return { data, next: after?.toString(), isCostly: true, summary };
+}
+
+/** @param {Queue} queue @param {string} state the present one @param {string} [text] searched */
+function tabLinks(queue, state, text) {
   const tabs = Object.entries(TABS).filter(([name]) => queue.dead || name !== "dead");
   return tabs.map(([name, { title, count }]) => {
     const isAlarming = name === "dead" && count(queue) > 0;
-    return tabLink(address("queues", { key: queue.key, state: name }), name === state, title, " ",
+    const place = address("queues", { key: queue.key, state: name, text });
+    return tabLink(place, name === state, title, " ",
       badge(format.count(count(queue)), isAlarming ? "bad" : "info"));
   });
 }
@@ -87,8 +125,9 @@ function queueButtons(context, latest, state) {
   return [
     button("New job", () => actions.addJob(context, key), "primary"),
     button("Settings", () => actions.editSettings(context, latest())),
-    // Above the dead letters, Purge would seem to mean them.
-    ...(isUpgrading(context) ? [] : state === "dead" ? [pause] : [pause, purge]),
+    // Above the dead letters or a search, Purge would seem to mean those jobs.
+    ...(isUpgrading(context) ? [] : state === "dead" || context.params.text ? [pause]
+      : [pause, purge]),
     button("Delete queue", () => actions.deleteQueue(context, key), "danger"),
   ];
 }
@@ -97,6 +136,7 @@ function queueButtons(context, latest, state) {
 export function queueView(context, key) {
   const state = Object.keys(TABS).find((name) => name === context.params.state) ?? "ready";
   const tab = TABS[state];
+  const { text } = context.params;
   const heading = new Heading(code(key), [link(address("queues"), "Queues")]);
   /** @type {Queue} as it was last seen */
   let queue;
@@ -105,6 +145,7 @@ export function queueView(context, key) {
   const maySteer = () => actions.mayChange(context, queue) && !isUpgrading(context);
   /** @type {string[]} */
   let chosen = [];
+  let summary = ""; // of a search
 
   /** @param {string | undefined} after */
   async function load(after) {
@@ -115,9 +156,14 @@ export function queueView(context, key) {
     }
     queue = found;
     if (state === "dead" && !queue.dead_length) return { data: [] };
-    const query = { after, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES };
-    return context.client.get("/queue/items",
-      { key: holder(), state: state === "dead" ? "ready" : state, ...query });
+    const query = { key: holder(), state: state === "dead" ? "ready" : state, after };
+    if (!text) {
+      return context.client.get("/queue/items",
+        { ...query, limit: PAGE_ROWS, max_bytes: PREVIEWED_BYTES });
+    }
+    const page = await searchJobs(context, query, text);
+    summary = page.summary;
+    return page;
   }
 
   /** @param {typeof actions.retryJobs} action @param {string[]} ids */
@@ -161,7 +207,7 @@ export function queueView(context, key) {
         button("Remove chosen", () => apply(actions.removeJobs, chosen), "danger"),
       ];
     }
-    if (tab.due) return [];
+    if (tab.due || text) return []; // “All” would seem to mean the jobs that were found.
     const purge = () => actions.purgeQueue(context, holder());
     return [
       ...(mayRetry ? [button("Retry all", () => actions.retryJobs(context, all()))] : []),
@@ -170,20 +216,26 @@ export function queueView(context, key) {
     ];
   }
 
-  const id = input("", { required: "" });
-  const find = () => go(address("queues", { key: holder(), job: id.value.trim() }));
+  const sought = input(text, { placeholder: "or text in a job" });
+  function find() {
+    const typed = sought.value.trim();
+    go(address("queues",
+      JOB_ID.test(typed) ? { key: holder(), job: typed } : { key, state, text: typed }));
+  }
   const tabs = html("nav", { class: "tabs", "aria-label": "States" });
-  const finder = searchForm({ "Job id": id }, "Find", find);
+  const finder = searchForm({ "Job id": sought }, "Find", find);
   const bar = html("div", { "class": "bar", "data-key": "tabs" }, tabs, finder);
 
   function above() {
-    heading.offer(...queueButtons(context, () => queue, state));
-    update(tabs, ...tabLinks(queue, state));
+    heading.offer(...queueButtons(context, () => queue, state),
+      ...(text ? [button("Refresh", () => refresh(context))] : []));
+    update(tabs, ...tabLinks(queue, state, text));
     finder.hidden = isUpgrading(context);
-    return [...overview(context, queue), bar];
+    return [...overview(context, queue), bar, ...(summary ? [paragraph(muted(summary))] : [])];
   }
 
-  const nothing = state === "dead" ? "No dead letters." : `No jobs are ${state}.`;
+  const nothing = text ? "No job of this tab has this text in its id, value or error."
+    : state === "dead" ? "No dead letters." : `No jobs are ${state}.`;
   const identify = (/** @type {Job} */ { job }) => job;
   /** @type {List<Job>} */
   const list = new List(context, { load, identify, columns, nothing, above, actions: listButtons });
@@ -202,8 +254,11 @@ export function jobView(context, key, id) {
     const queue = await actions.findQueue(context, key);
     if (!queue) throw new Error("This queue does not exist.");
     /** @type {{data: (Job | undefined)[]}} */
-    const { data: [job] } =
-      await context.client.get("/queue/items", { key, job: id, values: !valueCard });
+    const { data: [job] } = await context.client
+      .get("/queue/items", { key, job: id, values: !valueCard }).catch((error) => {
+        if (!hasStatus(error, 400)) throw error;
+        throw new Error("No job can have this id. Check that you have copied all of it.");
+      });
     if (job?.value !== undefined) {
       valueCard = viewer("Value", id, contentOf({ ...job, value: job.value }), context.signal);
     }

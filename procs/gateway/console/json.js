@@ -6,16 +6,24 @@ const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+
 const DEEPEST = 24;
 
 /**
+ * Returns why a text is not JSON, or "" if it is.
+ * @param {string} text
+ */
+export function jsonFault(text) {
+  try {
+    JSON.parse(text);
+    return "";
+  } catch (error) {
+    return /** @type {SyntaxError} */ (error).message;
+  }
+}
+
+/**
  * Returns an object or array with other white space, or null if the text is neither.
  * @param {string} text
  */
 export function indented(text) {
-  if (!/^\s*[{[]/.test(text)) return null;
-  try {
-    JSON.parse(text);
-  } catch {
-    return null;
-  }
+  if (!/^\s*[{[]/.test(text) || jsonFault(text)) return null;
   let depth = 0;
   const newLine = () => `\n${"  ".repeat(Math.min(depth, DEEPEST))}`;
   return Array.from(text.matchAll(TOKEN), ([token]) => {

@@ -14,7 +14,7 @@ import { address, currentRoute } from "./route.js";
 import { tenantsView } from "./tenants.js";
 import { usageView } from "./usage.js";
 import { cacheView, valuesView } from "./values.js";
-import { FULL_LEVEL, Heading, repeat } from "./view.js";
+import { EVICTION_LEVEL, Heading, repeat } from "./view.js";
 
 /** @typedef {import("./view.js").Session} Session */
 
@@ -78,7 +78,7 @@ function showView(session) {
  * @param {Session} session
  */
 async function learnLevel({ client, cluster }) {
-  if ((cluster.level ?? 0) < FULL_LEVEL) cluster.level = (await client.get("/healthz")).level;
+  if ((cluster.level ?? 0) < EVICTION_LEVEL) cluster.level = (await client.get("/healthz")).level;
 }
 
 /** @param {Session} session */

@@ -15,13 +15,30 @@ import { Heading, Live, refresh } from "./view.js";
 /** @typedef {import("./api_keys.js").ApiKey} ApiKey */
 /** @typedef {import("./usage.js").Usage} Usage */
 
-/**
- * A tenant has no name of its own, so it gets that of its oldest key.
- * @typedef {{scope: string, name: string, keys: ApiKey[]}} Tenant
- */
+/** @typedef {{scope: string, name: string, keys: ApiKey[]}} Tenant */
 
 const PAGE_KEYS = 1000;
 const NEARLY_FULL_PERCENT = 90;
+const SHOWN_NAMES = 3;
+
+/**
+ * Compares keys by what they may do: the prefix counts most, then the rights, then the expiry.
+ * @param {ApiKey} one @param {ApiKey} other
+ */
+const widestFirst = (one, other) => one.prefix.length - other.prefix.length ||
+  other.rights.length - one.rights.length || Number(!other.expires_at) - Number(!one.expires_at);
+
+/**
+ * A tenant has no name of its own, so it gets those of its widest keys. Their age does not count,
+ * because it changes when a key is replaced.
+ * @param {ApiKey[]} keys
+ */
+function nameOf(keys) {
+  const [first] = [...keys].sort(widestFirst);
+  const widest = keys.filter((key) => widestFirst(key, first) === 0);
+  const names = [...new Set(widest.map((key) => key.key_name))].sort();
+  return names.slice(0, SHOWN_NAMES).join(", ") + (names.length > SHOWN_NAMES ? ", …" : "");
+}
 
 /**
  * No call lists the scopes, so this reads all API keys.
@@ -36,14 +53,16 @@ async function allTenants({ client, signal }) {
     const page = await client.json("/admin/api/list",
       { query: { after, limit: PAGE_KEYS }, signal });
     for (const key of page.data) {
-      const { scope, key_name, last_key_name } = key;
-      const name = key_name || last_key_name || scope;
-      const tenant = tenants.get(scope) ?? { scope, name, keys: [] };
+      const { scope, last_key_name } = key;
+      const tenant = tenants.get(scope) ?? { scope, name: last_key_name || scope, keys: [] };
       if (key.id) tenant.keys.push(key);
       tenants.set(scope, tenant);
     }
     after = page.next;
   } while (after);
+  for (const tenant of tenants.values()) {
+    if (tenant.keys.length > 0) tenant.name = nameOf(tenant.keys);
+  }
   return tenants;
 }
 

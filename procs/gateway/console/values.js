@@ -3,14 +3,14 @@
 import { hasStatus, nullIfMissing, Refusal } from "./client.js";
 import { contentOf, preview, viewer } from "./content.js";
 import { ask } from "./dialog.js";
-import { button, code, empty, html, paragraph, tiles } from "./dom.js";
+import { badge, button, code, empty, html, paragraph, tiles } from "./dom.js";
 import { EDITED_BYTES, Editor } from "./editor.js";
 import { checkbox, field, input, option, secondsIn } from "./fields.js";
 import * as format from "./format.js";
 import { newName } from "./list.js";
 import { address, go } from "./route.js";
 import { headingIn, parentAddress, treeView } from "./tree.js";
-import { Live, refresh } from "./view.js";
+import { EVICTION_LEVEL, Live, refresh } from "./view.js";
 
 /** @typedef {import("./view.js").Context} Context */
 /** @typedef {import("./content.js").Encoded} Encoded */
@@ -20,7 +20,7 @@ import { Live, refresh } from "./view.js";
  * @typedef {{title: string, noun: string, plural: string, of: string, base: string}} Kind
  */
 
-/** @typedef {Encoded & {index?: number, ttl?: number}} Entry */
+/** @typedef {Encoded & {index?: number, ttl?: number, evict?: boolean}} Entry */
 /** @typedef {Partial<Entry> & {key: string, bytes: number, readAt: number}} Item of a list */
 /** @typedef {Entry & {size: number, readAt: number, card: Node}} Shown */
 
@@ -39,6 +39,31 @@ const SHORTEST_TTL = 0.001;
 function timeLeft({ ttl = 0, readAt }) {
   const left = ttl - (performance.now() - readAt) / 1000;
   return left > 0 ? format.span(left) : "expired";
+}
+
+/** @param {Item} item */
+const expiryCell = (item) =>
+  html("span", {}, ...(item.evict ? [badge("evictable", "info"), " "] : []), timeLeft(item));
+
+/**
+ * The fields that only cache entries have.
+ * @param {Context} context @param {Kind} kind @param {Entry} [shown]
+ */
+function cacheFields({ cluster }, kind, shown) {
+  const [ttl, evict] = [input(), checkbox(shown?.evict ? { checked: "" } : {})];
+  const otherwise = shown ? "the time left" : "the default";
+  const elements = [field("Time to live", ttl, `Such as 90s, 10m or 2h. Empty: ${otherwise}.`),
+    ...(shown?.evict || (cluster.level ?? 0) >= EVICTION_LEVEL
+      ? [option(evict, "Evictable: it may vanish sooner when the cache is full")] : [])];
+  return {
+    elements: kind === CACHE ? elements : [],
+    /** @param {Entry?} [now] what the user has left alone stays as it is there */
+    read: (now) => ({
+      ttl: secondsIn(ttl) ?? (now?.ttl === undefined ? undefined : Math.max(now.ttl, SHORTEST_TTL)),
+      evict: (now && evict.checked === evict.defaultChecked ? now.evict : evict.checked) ||
+        undefined,
+    }),
+  };
 }
 
 /** @param {Context} context @param {Kind} kind @param {string} key @returns {Promise<Entry?>} */
@@ -68,14 +93,14 @@ async function setIfUnchanged(write, kind, key, seen, entry) {
 
 /** @param {Context} context @param {Kind} kind */
 function create(context, kind) {
-  const [key, editor, ttl] = [input(newName(context), { required: "" }), new Editor(), input()];
-  const ttlField = field("Time to live", ttl, "Such as 90s, 10m or 2h. Empty: the default.");
+  const [key, editor] = [input(newName(context), { required: "" }), new Editor()];
+  const cache = cacheFields(context, kind);
   ask(context, {
     title: `New ${kind.noun}`,
-    body: [field("Key", key), ...editor.elements, ...(kind === CACHE ? [ttlField] : [])],
+    body: [field("Key", key), ...editor.elements, ...cache.elements],
     verb: "Create",
     async run({ write }) {
-      const entry = { ...editor.read(), ttl: secondsIn(ttl) };
+      const entry = { ...editor.read(), ...cache.read() };
       if (await setIfUnchanged(write, kind, key.value, null, entry)) return "Created.";
       throw new Error(`This ${kind.noun} already exists. Choose another key, or edit that one.`);
     },
@@ -84,19 +109,15 @@ function create(context, kind) {
 
 /** @param {Context} context @param {Kind} kind @param {string} key @param {Entry} shown */
 function edit(context, kind, key, shown) {
-  const [editor, ttl] = [new Editor(shown), input()];
-  const ttlField = field("Time to live", ttl, "Such as 90s, 10m or 2h. Empty: the time left.");
+  const [editor, cache] = [new Editor(shown), cacheFields(context, kind, shown)];
   const conflict = html("div", { class: "stack" });
   /** @type {Entry?} */
   let seen = shown;
 
   /** @param {import("./dialog.js").Tools} tools */
   async function run({ write, signal }) {
-    const entry = { ...editor.read(), ttl: secondsIn(ttl) };
-    if (kind === CACHE && entry.ttl === undefined) {
-      const left = (await read(context, kind, key))?.ttl;
-      if (left !== undefined) entry.ttl = Math.max(left, SHORTEST_TTL);
-    }
+    const value = editor.read();
+    const entry = { ...value, ...(kind === CACHE && cache.read(await read(context, kind, key))) };
     if (await setIfUnchanged(write, kind, key, seen, entry)) return "Saved.";
     seen = await read(context, kind, key);
     // The box is required, so that a double click overwrites nothing.
@@ -108,8 +129,7 @@ function edit(context, kind, key, shown) {
     throw new Error(`Not saved: this ${kind.noun} ${what} meanwhile. Your text is still here.`);
   }
 
-  const fields = [...editor.elements, ...(kind === CACHE ? [ttlField] : [])];
-  const body = [paragraph(code(key)), ...fields, conflict];
+  const body = [paragraph(code(key)), ...editor.elements, ...cache.elements, conflict];
   ask(context, { title: "Edit the value", body, verb: "Save", run });
 }
 
@@ -153,7 +173,8 @@ function keyView(context, kind, key) {
     if (!entry) return [empty(`This ${kind.noun} does not exist.`)];
     return [tiles({
       Size: format.several(entry.size, "byte"),
-      ...(kind === CACHE && { "Expires in": timeLeft(entry) }),
+      ...(kind === CACHE &&
+        { "Expires in": timeLeft(entry), "Evictable": entry.evict ? "yes" : "no" }),
       ...(kind === VALUES && { "Written at index": format.count(entry.index) }),
     }), entry.card];
   }
@@ -190,7 +211,7 @@ function keysView(context, kind) {
     ["Value", preview, "wide"],
     ["Size", ({ bytes }) => format.bytes(bytes), "number"],
   ];
-  if (kind === CACHE) columns.push(["Expires in", timeLeft, "number"]);
+  if (kind === CACHE) columns.push(["Expires in", expiryCell, "number"]);
   return treeView(context, {
     title, of, columns, complete,
     noun: plural,

@@ -49,6 +49,9 @@ const REFRESH_MS = 2000;
 /** The cluster's level from which jobs have ids, and keys can be deleted by prefix. */
 export const FULL_LEVEL = 3;
 
+/** The level from which cache entries can be evictable. No view needs a higher one. */
+export const EVICTION_LEVEL = 4;
+
 /** @param {Session} session */
 export const isUpgrading = ({ cluster }) => (cluster.level ?? FULL_LEVEL) < FULL_LEVEL;
 
