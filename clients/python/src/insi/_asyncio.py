@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import contextvars
 import ssl
+import weakref
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, Generic
 
@@ -12,20 +14,33 @@ from yarl import URL
 
 from ._runtime import CONNECT_TIMEOUT, Coro, NetworkError, T
 
-_CONCURRENT_CALLS = 100
 _FAILURES = (aiohttp.ClientError, OSError)
 
 _is_connecting = contextvars.ContextVar("insi_is_connecting", default=False)
 
 
 class _Connector(aiohttp.TCPConnector):
-    """Notes a request that has got no connection. The error of a timeout does not show that."""
+    """Notes a request that has got no connection. The error of a timeout does not show that.
 
-    async def connect(self, *args: Any, **kwargs: Any) -> aiohttp.connector.Connection:
+    aiohttp has no call that closes idle connections, so dropped ones are closed at their next use.
+    """
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__(limit=0, ssl=tls or True)
+        self.drops: Counter[URL] = Counter()
+        self._drops_at_birth: weakref.WeakKeyDictionary[Any, int] = weakref.WeakKeyDictionary()
+
+    async def connect(
+        self, req: aiohttp.ClientRequest, *args: Any, **kwargs: Any
+    ) -> aiohttp.connector.Connection:
         _is_connecting.set(True)
-        connection = await super().connect(*args, **kwargs)
-        _is_connecting.set(False)
-        return connection
+        while True:
+            connection = await super().connect(req, *args, **kwargs)
+            drops = self.drops[req.url.origin()] if self.drops else 0
+            if self._drops_at_birth.setdefault(connection.protocol, drops) == drops:
+                _is_connecting.set(False)
+                return connection
+            connection.close()
 
 
 def _failure(error: BaseException) -> NetworkError:
@@ -115,8 +130,6 @@ class _Task:
 
 class AsyncioRuntime:
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        self.slots: contextlib.AbstractAsyncContextManager[Any]
-        self.slots = asyncio.Semaphore(_CONCURRENT_CALLS)
         self._tls = tls
         self._loop: asyncio.AbstractEventLoop | None = None
         self._http: aiohttp.ClientSession | None = None
@@ -139,7 +152,7 @@ class AsyncioRuntime:
     ) -> _Response:
         loop = self._own_loop()
         self._http = self._http or aiohttp.ClientSession(
-            connector=_Connector(limit=0, ssl=self._tls or True),
+            connector=_Connector(self._tls),
             timeout=aiohttp.ClientTimeout(sock_connect=CONNECT_TIMEOUT),
             cookie_jar=aiohttp.DummyCookieJar(),
         )
@@ -175,8 +188,15 @@ class AsyncioRuntime:
             is_sending = False
         return _Response(response)
 
+    def drop_connections(self, endpoint: str) -> None:
+        if self._http and isinstance(self._http.connector, _Connector):
+            self._http.connector.drops[URL(endpoint, encoded=True).origin()] += 1
+
     def flag(self) -> _Flag:
         return _Flag()
+
+    def semaphore(self, count: int) -> asyncio.Semaphore:
+        return asyncio.Semaphore(count)
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()

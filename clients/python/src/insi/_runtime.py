@@ -74,9 +74,6 @@ class Task(Protocol):
 
 
 class Runtime(Protocol):
-    slots: AbstractAsyncContextManager[Any]
-    """Held during each short call, to bound the number of connections."""
-
     async def request(
         self,
         endpoint: str,
@@ -88,7 +85,12 @@ class Runtime(Protocol):
     ) -> Response:
         """Sends a request exactly once, without proxies or redirects."""
 
+    def drop_connections(self, endpoint: str) -> None:
+        """Makes later requests use new connections. Those under way continue."""
+
     def flag(self) -> Flag: ...
+
+    def semaphore(self, count: int) -> AbstractAsyncContextManager[Any]: ...
 
     def mailbox(self) -> Mailbox[Any]: ...
 

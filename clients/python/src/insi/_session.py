@@ -1,5 +1,6 @@
 """Sends requests to a cluster: chooses the node, repeats what is safe, and decides when to stop."""
 
+import contextlib
 import copy
 import functools
 import json
@@ -7,7 +8,7 @@ import math
 import os
 import random
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeAlias
 from urllib.parse import quote, urlsplit
@@ -23,7 +24,8 @@ BASE_PATH = "/db/api/v1"
 ATTEMPT_TIMEOUT = 6.0  # a node that is alive answers within limits.requestTimeout, 5 s by default
 MAX_TIMEOUT = 300.0  # the cluster remembers an idempotency key for ten minutes
 MAX_JOBS_A_CALL = 1000
-_SLOWEST_BYTES_PER_SECOND = 1e6
+_SLOWEST_BYTES_PER_SECOND = 256 * 1024
+_CONNECTIONS = 100  # for short calls, and as many for uploads
 _ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 # Objects from the parent of a fork. Finalizing them would disturb the parent's connections.
@@ -34,7 +36,7 @@ def dumps(body: Any) -> bytes:
     return _ENCODER.encode(body).encode()
 
 
-def backoff(failures: int, first: float = 0.02, longest: float = 1.0) -> float:
+def backoff(failures: int, first: float = 0.025, longest: float = 1.0) -> float:
     """Seconds to pause after this many failures in a row, with jitter."""
     return min(first * 2.0 ** min(failures - 1, 32), longest) * random.uniform(0.5, 1)
 
@@ -71,6 +73,11 @@ class Request:
     def is_idempotent(self) -> bool:
         return not self.writes or "Idempotency-Key" in self.headers
 
+    @property
+    def takes_slot(self) -> bool:
+        """The cluster remembers pops and waiting acquisitions only by their key."""
+        return "Idempotency-Key" in self.headers and not self.wait and self.path != "/queue/pop"
+
 
 def read_request(path: str, query: Json) -> Request:
     fields = []
@@ -103,6 +110,14 @@ class Resource(Protocol):
     async def close(self) -> None: ...
 
 
+@dataclass(slots=True)
+class _Cluster:
+    """What a session and its siblings know about the cluster."""
+
+    endpoint: str
+    level: int | None = None
+
+
 class Session:
     """The state of one client, which all its objects share."""
 
@@ -122,8 +137,7 @@ class Session:
             "Authorization": f"Bearer {_parse_token(token)}",
             "Accept-Encoding": "identity",  # a proxy that compresses would hold back streams
         }
-        self._current = self.endpoints[:1]  # a list, so that siblings share it
-        self._has_level_3 = False
+        self._cluster = _Cluster(self.endpoints[0])
         tls = ca if isinstance(ca, ssl.SSLContext) else None
         if not tls and any(endpoint.startswith("https:") for endpoint in self.endpoints):
             tls = ssl.create_default_context(cafile=ca)  # type: ignore[arg-type]
@@ -133,6 +147,9 @@ class Session:
     def _begin_process(self) -> None:
         self._runtime = self._make_runtime()
         self._resources: dict[Resource, None] = {}
+        self._slots: list[tuple[str, int]] = []  # the idle ones, with their last numbers
+        self._calls = self._runtime.semaphore(_CONNECTIONS)
+        self._uploads = self._runtime.semaphore(_CONNECTIONS)
         self.closed = self._runtime.flag()
         self._pid = os.getpid()
 
@@ -158,13 +175,17 @@ class Session:
     @property
     def endpoint(self) -> str:
         """The node that calls go to."""
-        return self._current[0]
+        return self._cluster.endpoint
 
     def leave(self, endpoint: str) -> None:
-        """Moves to the next node, unless another call has done so already."""
+        """Moves to the next node, unless another call has done so already.
+
+        Behind a load balancer, only a new connection can reach another node.
+        """
+        self.runtime.drop_connections(endpoint)
         following = self.endpoints[(self.endpoints.index(endpoint) + 1) % len(self.endpoints)]
-        if self._current[0] == endpoint:
-            self._current[0] = following
+        if self._cluster.endpoint == endpoint:
+            self._cluster.endpoint = following
 
     def sibling(self) -> "Session":
         """A session with connections of its own, whose requests can be broken off separately."""
@@ -220,13 +241,26 @@ class Session:
                 break
         return total
 
+    async def _ask_for_level(self) -> Reply:
+        reply = await self.send(read_request("/healthz", {}))
+        self._cluster.level = reply.json.get("level", 0)
+        return reply
+
+    def _has_level(self, level: int) -> bool:
+        return (self._cluster.level or 0) >= level
+
+    async def can_evict(self) -> bool:
+        """Asks a node only once. The responses to writes keep the level current."""
+        if self._cluster.level is None:
+            await self._ask_for_level()
+        return self._has_level(4)
+
     async def need_level_3(self, what: str) -> None:
         """Waits until the cluster has no node before 0.4.0, which would ignore `what`."""
         deadline, failures = now() + self.timeout, 0
-        while not self._has_level_3:
-            reply = await self.send(read_request("/healthz", {}))
-            if reply.json.get("level", 0) >= 3:
-                self._has_level_3 = True
+        while not self._has_level(3):
+            reply = await self._ask_for_level()
+            if self._has_level(3):
                 return
             self.leave(reply.endpoint)  # another node may know better
             failures += 1
@@ -234,13 +268,17 @@ class Session:
                 raise errors.UpgradePending(f"{what} needs release 0.4.0 on all nodes")
             await self.closed.wait(pause)
 
-    async def send(self, request: Request) -> Reply:
-        """Sends an ordinary call."""
+    async def send(self, request: Request, stop: Flag | None = None) -> Reply:
+        """Sends an ordinary call, when a connection is free. One that waits needs its own."""
+        self._notice_fork()
         deadline = now() + self.timeout
-        if request.wait or request.source:
-            return await self.send_until(request, deadline)
-        async with self.runtime.slots:
-            return await self.send_until(request, deadline)
+        if request.wait:
+            return await self.send_until(request, deadline, stop=stop)
+        if request.source:
+            async with self._uploads:  # those ahead may take longer than any timeout
+                return await self.send_until(request, now() + self.timeout, stop=stop)
+        async with self._calls:
+            return await self.send_until(request, deadline, stop=stop)
 
     async def send_until(
         self,
@@ -255,11 +293,36 @@ class Session:
 
         The errors in `final` count as results, although they would be repeated otherwise.
         """
+        self._notice_fork()
+        repeat = functools.partial(self._repeat, request, deadline, attempt_timeout, stop, final)
+        # A write that began without a slot never gets one: the cluster would not find its key.
+        if not (request.takes_slot and self._has_level(4)):
+            return await repeat()
+        # KeyReused means that no attempt has written, and a clone of this machine has the slot.
+        with contextlib.suppress(errors.KeyReused), _lend_slot(self._slots, request):
+            return await repeat()
+        with _lend_slot(self._slots, request):
+            return await repeat()
+
+    def _learn(self, request: Request, response: Response, error: errors.Error | None) -> None:
+        """Follows the cluster's level, which a restore can lower, and notices shared slots."""
+        has_slot = "Idempotency-Slot" in request.headers
+        if (level := response.headers.get("Insi-Level", "")).isdecimal():
+            self._cluster.level = int(level)
+        elif has_slot and isinstance(error, errors.UpgradePending | errors.BadRequest):
+            self._cluster.level = None  # a node of 0.4.0 refuses `evict` as an unknown field
+        if has_slot and isinstance(error, errors.KeyReused):
+            self._slots = []  # a clone of this machine has them all
+
+    async def _repeat(
+        self,
+        request: Request,
+        deadline: float,
+        attempt_timeout: float,
+        stop: Flag | None,
+        final: tuple[type[errors.Error], ...],
+    ) -> Reply:
         runtime = self.runtime
-        if request.is_idempotent:  # leave time for other nodes
-            attempt_timeout = min(attempt_timeout, self.timeout / min(len(self.endpoints), 3))
-        else:
-            attempt_timeout = self.timeout
         extra = request.wait + len(request.body or b"") / _SLOWEST_BYTES_PER_SECOND
         error: errors.Error = errors.Unavailable("the call timed out before it could be sent")
         failures, tried, untrusted = 0, set(), set()
@@ -267,9 +330,12 @@ class Session:
         while not self.closed.is_set() and (began := now()) < deadline:
             tried.add(endpoint := self.endpoint)
             pause = reserve = 0.0
-            timeout = min(attempt_timeout, deadline - began) + extra
+            timeout = deadline - began
+            if request.is_idempotent:  # leave time for other nodes
+                share = 1 if len(tried) == len(self.endpoints) else 0.5
+                timeout = min(attempt_timeout, timeout * share)
             try:
-                outcome = await self._attempt(runtime, request, endpoint, began, timeout)
+                outcome = await self._attempt(runtime, request, endpoint, began, timeout + extra)
             except NetworkError as failure:
                 error = errors.Unavailable(f"{endpoint.removesuffix(BASE_PATH)}: {failure}")
                 error.__cause__ = failure.__cause__
@@ -279,8 +345,10 @@ class Session:
                 self.leave(endpoint)
             else:
                 if isinstance(outcome, Reply):
+                    self._learn(request, outcome.response, None)
                     return outcome
                 error, response = outcome
+                self._learn(request, response, error)
                 if _leaves_outcome_open(error, response):
                     request.may_be_written |= request.writes
                 elif request.writes and not request.may_be_written:
@@ -301,8 +369,9 @@ class Session:
                     raise error
                 else:
                     break
-            failures += 1
-            pause += 0 if isinstance(error, errors.NoSuchCall) else backoff(failures)
+            if self.endpoint in tried:
+                failures += 1
+                pause += backoff(failures)
             if (
                 (request.source and not request.source.can_repeat())
                 or (request.may_be_written and not request.is_idempotent)
@@ -347,6 +416,20 @@ class Session:
         else:
             error = errors.BadResponse(f"{endpoint} is not an INSI server ({response.status})")
         return error, response
+
+
+@contextlib.contextmanager
+def _lend_slot(idle: list[tuple[str, int]], request: Request) -> Iterator[None]:
+    """Gives a write a slot, in which the cluster remembers it instead of under its key."""
+    try:
+        name, number = idle.pop()
+    except IndexError:
+        name, number = os.urandom(16).hex(), 0
+    request.headers["Idempotency-Slot"] = f"{name}:{number + 1}"
+    try:
+        yield
+    finally:  # the next number also shuts out a late copy of a write that was given up
+        idle.append((name, number + 1))
 
 
 def _leaves_outcome_open(error: errors.Error, response: Response) -> bool:

@@ -51,14 +51,32 @@ def _failure(error: BaseException) -> NetworkError:
     return NetworkError(TimeoutError() if timed_out else error)
 
 
+class _Sockets:
+    """All sockets of a runtime. If connections referred to that, it would never be collected."""
+
+    def __init__(self) -> None:
+        self._sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        self._lock = threading.Lock()
+
+    def add(self, sock: socket.socket) -> None:
+        with self._lock:
+            self._sockets.add(sock)
+
+    def interrupt(self) -> None:
+        with self._lock:
+            sockets = list(self._sockets)
+        for sock in sockets:
+            _interrupt(sock)
+
+
 class _Connection(HTTPConnection):
     """Keeps hold of its socket, and reports failures to connect as such."""
 
     socket: socket.socket  # `sock` is cleared by a response with "Connection: close"
 
-    def __init__(self, *args: Any, opened: Callable[[Any], None], **kwargs: Any) -> None:
+    def __init__(self, *args: Any, sockets: _Sockets, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
-        self._opened = opened
+        self._sockets = sockets
 
     def connect(self) -> None:
         timeout = cast(float, self.timeout)
@@ -70,7 +88,7 @@ class _Connection(HTTPConnection):
             raise NetworkError(error.__cause__ or error, sent=False, untrusted=untrusted) from error
         self.timeout, self.socket = timeout, self.sock
         self.socket.settimeout(timeout)
-        self._opened(self.socket)
+        self._sockets.add(self.socket)
 
 
 class _TlsConnection(_Connection, HTTPSConnection):
@@ -126,6 +144,17 @@ class _Flag:
         return self._event.wait(timeout)
 
 
+class _Semaphore:
+    def __init__(self, count: int) -> None:
+        self._semaphore = threading.Semaphore(count)
+
+    async def __aenter__(self) -> None:
+        self._semaphore.acquire()
+
+    async def __aexit__(self, *exception: object) -> None:
+        self._semaphore.release()
+
+
 class _Mailbox(Generic[T]):
     def __init__(self) -> None:
         self._queue: queue.SimpleQueue[T] = queue.SimpleQueue()
@@ -167,24 +196,17 @@ class _Task:
 
 class ThreadRuntime:
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
-        # A thread makes one call at a time, so the threads bound the connections.
-        self.slots: contextlib.AbstractAsyncContextManager[Any] = contextlib.nullcontext()
-        self._sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
-        self._sockets_lock = threading.Lock()
+        self._sockets = _Sockets()
         self._pools = {endpoint: self._pool(endpoint, tls) for endpoint in endpoints}
 
     def _pool(self, endpoint: str, tls: ssl.SSLContext | None) -> tuple[Any, str]:
         url = urlsplit(endpoint)
         options: dict[str, Any] = {"ssl_context": tls} if url.scheme == "https" else {}
         pool: Any = urllib3.connection_from_url(
-            endpoint, maxsize=_IDLE_CONNECTIONS, opened=self._opened, **options
+            endpoint, maxsize=_IDLE_CONNECTIONS, sockets=self._sockets, **options
         )
         pool.ConnectionCls = _TlsConnection if options else _Connection
         return pool, url.path
-
-    def _opened(self, sock: socket.socket) -> None:
-        with self._sockets_lock:
-            self._sockets.add(sock)
 
     async def request(
         self,
@@ -212,8 +234,17 @@ class ThreadRuntime:
             raise _failure(error) from error
         return _Response(response)
 
+    def drop_connections(self, endpoint: str) -> None:
+        if idle := self._pools[endpoint][0].pool:
+            with idle.mutex:
+                for connection in filter(None, idle.queue):
+                    connection.close()  # its next request connects again
+
     def flag(self) -> _Flag:
         return _Flag()
+
+    def semaphore(self, count: int) -> _Semaphore:
+        return _Semaphore(count)
 
     def mailbox(self) -> _Mailbox[Any]:
         return _Mailbox()
@@ -231,9 +262,6 @@ class ThreadRuntime:
         function()
 
     async def close(self) -> None:
-        with self._sockets_lock:
-            sockets = list(self._sockets)
-        for sock in sockets:
-            _interrupt(sock)
+        self._sockets.interrupt()
         for pool, _ in self._pools.values():
             pool.close()
