@@ -18,6 +18,8 @@ def threads(db: insi.Client, other: insi.aio.Client) -> None:
     with db.lock("l") as lock:
         assert_type(lock.lost.wait(1), bool)
         assert_type(db.tx().holds(lock).push(db.queue("q"), "v").commit(), insi.Commit)
+        db.set("k", "v", index=1, lock=lock)
+    db.cache.set("k", "v", index=1)  # type: ignore[call-arg]
     db.set("k", 1)  # type: ignore[arg-type]
     db.cache.set("k", "v", timeout=1)  # type: ignore[call-arg]
     db.tx().push(other.queue("q"), "v")  # type: ignore[arg-type]

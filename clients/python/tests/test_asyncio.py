@@ -4,6 +4,7 @@ import asyncio
 import os
 import signal
 import tracemalloc
+from unittest import mock
 
 import pytest
 
@@ -44,6 +45,59 @@ async def test_a_job_that_comes_after_a_cancellation_keeps_its_attempt(db):
         await asyncio.wait_for(jobs.pop(wait=20), 0.2)
     await jobs.push("x")
     assert (await jobs.pop(wait=20)).attempt == 1
+
+
+@with_client
+async def test_what_is_granted_during_a_cancellation_is_given_back(db):
+    """The cancellation meets a call that does not wait, and then the renewal that confirms it."""
+    jobs = db.queue("q", lease=600)
+    await jobs.push("x")
+
+    async def cancel(*_):
+        asyncio.current_task().cancel()
+        await asyncio.Event().wait()
+
+    for take in (lambda: db.lock("l", ttl=600, wait=0), jobs.pop):
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await take()
+        await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+        with mock.patch("insi._lease.Lease.confirm", cancel):
+            await asyncio.wait([taking := asyncio.ensure_future(take())])
+        assert taking.cancelled()
+    await db.lock("l", wait=20)
+    assert (await jobs.pop(wait=20)).attempt == 1
+
+
+@with_client
+async def test_a_handler_runs_once_and_to_its_end_in_any_form(db):
+    async def work(job):
+        job.tx.append("done", job.value)
+
+    async def forgets_to_await(job):
+        return work(job)
+
+    def plain(job):
+        job.tx.append("done", job.value)
+
+    for name, handler in (("a", plain), ("b", forgets_to_await)):
+        jobs = db.queue(name, max_attempts=1, dead="dead")
+        await jobs.push(name)
+        async with jobs.worker(handler):
+            while (length := await jobs.length()).ready + length.leased:
+                await asyncio.sleep(0.005)
+    assert (await db.get("done")).value == "ab"
+
+
+def test_a_silence_drops_the_idle_connections(balancer):
+    async def main():
+        async with insi.aio.connect(balancer.url) as db:
+            await asyncio.gather(*(db.get("k") for _ in range(50)))
+            lock = await db.lock("l", ttl=600)
+            balancer.lose_power()
+            await lock._lease.renew(4, 20)  # an attempt gets a second
+
+    asyncio.run(main())
 
 
 @with_client
@@ -114,6 +168,7 @@ async def test_close_ends_streams_and_mirrors(db):
 @with_client
 async def test_a_burst_of_calls_needs_few_connections(db):
     await asyncio.gather(*(db.counter("n").add() for _ in range(500)))
+    await asyncio.gather(*(db.blobs.put("b", "x") for _ in range(250)))
     assert len(os.listdir("/proc/self/fd")) < 200
     assert await db.counter("n").get() == 500
 

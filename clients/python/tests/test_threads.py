@@ -1,5 +1,6 @@
 """The interface for threads: arguments, signals, closing, fork and memory."""
 
+import gc
 import http.server
 import inspect
 import io
@@ -13,11 +14,13 @@ import threading
 import time
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 
 import pytest
 from conftest import until
 
 import insi
+from insi._threads import run
 
 
 def waiting(db, key):
@@ -81,9 +84,118 @@ def test_an_error_survives_pickling(db):
     assert (type(copy), copy.call, copy.reason) == (insi.Insufficient, 1, "below_zero")
 
 
-def test_a_pop_takes_the_lease_of_the_queue(db):
-    db.queue("q", lease=500).push("x")
-    assert db.queue("q").pop()._inner._lease.ttl == 500
+def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):
+    monkeypatch.setattr("insi._queue._SETTINGS_AGE", 0)
+    consumer = db.queue("q")
+    for lease in (500, 700):
+        db.queue("q", lease=lease).push("x")
+        assert consumer.pop()._inner._lease.ttl == lease
+
+
+def test_a_timedelta_is_a_duration(db):
+    minute = timedelta(minutes=1)
+    with insi.connect(timeout=minute) as other, other.register("register", "v", ttl=minute):
+        db.cache.set("set", "v", minute)
+        db.cache.create("touch", "v", minute * 9)
+        db.cache.touch("touch", minute)
+        db.cache.add("add", 1, minute)
+        db.rate_limit("rate", 1, minute)
+        db.tx().cache_set("tx", "v", minute * 9).cache_touch("tx", minute).commit()
+        assert [30 < entry.ttl <= 60 for entry in db.cache.list()] == [True] * 6
+    with db.lock("l", ttl=minute, wait=minute) as lock:
+        assert not lock.lost.wait(timedelta(0))
+    jobs = db.queue("q", lease=minute)
+    jobs.push("x", delay=timedelta(milliseconds=1))
+    job = jobs.pop(minute)
+    job.extend(minute)
+    job.nack(minute)
+    assert 30 < next(jobs.items("delayed")).due <= 60
+
+
+def test_a_condition_holds_or_is_refused(db):
+    index = db.set("k", "a", exists=False)
+    with db.lock("l") as lock:
+        db.set("k", b"\xff", index=index, old_value="a", lock=lock)
+        db.cache.set("k", "a", lock="l", fence=lock.fence)
+    for write in (
+        lambda: db.delete("k", index=index),
+        lambda: db.cache.delete("k", old_value=b"\xff"),
+        db.tx().set("k", "b", exists=False).commit,
+        db.tx().delete("k", old_value="a").commit,
+        db.tx().cache_set("k", "b", evict=True, exists=False).commit,
+        db.tx().cache_delete("k", old_value="b").commit,
+    ):
+        with pytest.raises(insi.Conflict):
+            write()
+    with pytest.raises(insi.LockLost):
+        db.delete("k", lock=lock)
+    for name, value in (("ttl", 1), ("if_absent", True), ("index", None)):
+        with pytest.raises(TypeError, match=name):
+            db.set("k", "b", **{name: value})
+    assert (db.get("k").value, db.cache.get("k").value) == (b"\xff", "a")
+
+
+def test_a_stream_has_a_timeout(db):
+    with db.subscribe("t") as events:
+        assert events.next(0.01) is None
+        for number in range(3):
+            db.publish("t", number)
+        until(lambda: events._inner._parser.messages)
+        cursor = events.cursor
+        assert next(events).data == 0
+        assert events.next(timedelta(minutes=1)).data == 1
+        until(lambda: events.next(0))
+    with pytest.raises(insi.Closed):
+        events.next(60)
+    with db.subscribe("t", after=cursor) as again:  # reading ahead has not moved the cursor
+        assert again.next(60).data == 0
+
+
+def test_a_mirror_reports_changes_and_its_connection(db, balancer):
+    reports = []
+    db.tx().cache_set("same", "1").cache_set("gone", "1").commit()
+    with insi.connect(balancer.url) as other:
+        mirror = other.mirror(
+            of="cache", on_change=lambda changes: reports.append(changes) or 1 / 0
+        )
+        assert mirror.connected
+        db.cache.set("same", "1")
+        db.cache.set("new", "1")
+        until(lambda: reports)
+        balancer.go_down()
+        until(lambda: not mirror.connected)
+        db.cache.delete("gone")
+        balancer.is_down = False
+        until(lambda: len(reports) == 2 and mirror.connected)
+    assert [[change.key for change in changes] for changes in reports] == [["new"], ["gone"]]
+    assert not mirror.connected
+
+
+def test_a_client_that_is_dropped_closes_its_connections():
+    gc.collect()
+    before = len(os.listdir("/proc/self/fd"))
+    for _ in range(20):
+        insi.connect().get("k")
+    gc.collect()
+    assert len(os.listdir("/proc/self/fd")) <= before
+
+
+def test_threads_share_a_bounded_number_of_connections(balancer, monkeypatch):
+    monkeypatch.setattr("insi._session._CONNECTIONS", 2)
+    with insi.connect(balancer.url) as db, ThreadPoolExecutor(20) as threads:
+        list(threads.map(lambda _: db.counter("n").add(), range(20)))
+        list(threads.map(lambda _: db.blobs.put("b", "x"), range(20)))
+    assert len(balancer.pairs) <= 2
+
+
+def test_a_silence_drops_the_idle_connections(balancer):
+    with insi.connect(balancer.url, timeout=20) as db:
+        db.blobs.put("b", "x")
+        for download in [db.blobs.get("b") for _ in range(50)]:  # each has its own connection
+            download.read()
+        lock = db.lock("l", ttl=600)
+        balancer.lose_power()
+        run(lock._inner._lease.renew(4, 20))  # an attempt gets a second
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
@@ -141,17 +253,6 @@ def test_a_handler_may_end_the_program(db):
     db.queue("q").push("x")
     with pytest.raises(SystemExit):
         db.queue("q").work(lambda job: sys.exit(3), concurrency=2)
-
-
-def test_an_async_handler_does_not_pass_for_done(db, caplog):
-    async def handle(job):
-        pass
-
-    jobs = db.queue("q", max_attempts=1, dead="dead")
-    jobs.push("x")
-    with jobs.worker(handle):
-        assert db.queue("dead").pop(wait=20).value == "x"
-    assert "insi.aio.connect()" in caplog.text
 
 
 def test_close_ends_what_other_threads_wait_for(db):

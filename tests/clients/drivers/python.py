@@ -11,13 +11,14 @@ import contextlib
 import inspect
 import itertools
 import json
+import os
 import sys
 import threading
 
 import insi
 
 IS_ASYNC = sys.argv[1] == "asyncio"
-objects, stops, answers = {}, {}, {}
+objects, stops, answers, mirror_changes = {}, {}, {}, {}
 ask_numbers = itertools.count(1)
 # With PYTHONUNBUFFERED, sys.stdout drops the rest of a write that a signal interrupts.
 output = open(sys.stdout.fileno(), "w", closefd=False)  # noqa: SIM115 - for the life of the process
@@ -78,6 +79,10 @@ def decode(members):
     return base64.b64decode(members["base64"]) if list(members) == ["base64"] else members
 
 
+def crash(text):
+    raise RuntimeError(text)
+
+
 async def ask(request, job=None, **arguments):
     number = next(ask_numbers)
     answer = answers[number] = concurrent.futures.Future()
@@ -94,6 +99,8 @@ async def ask(request, job=None, **arguments):
         add_calls(job.tx, reply.get("calls", []))
     if "fail" in reply:
         raise RuntimeError(reply["fail"])
+    if "crash" in reply:
+        crash(reply["crash"])
     return reply.get("value")
 
 
@@ -173,6 +180,8 @@ def items_of(item):
             for change in item.changes:
                 is_deleted = isinstance(change, insi.Deleted)
                 state = {"deleted": True} if is_deleted else {"value": change.value}
+                if is_deleted and change.evicted:
+                    state["evicted"] = True
                 yield {"key": change.key} | state
 
 
@@ -214,11 +223,32 @@ async def perform(request, on, op, arguments):
             await last(request, on.every(**arguments, task=callback(lambda: ask(request))))
         case "queue.work":
             handler = callback(lambda job: ask(request, job, value=job.value, attempt=job.attempt))
+            if (delay := arguments.get("retry_delay")) is not None:
+                arguments["retry_delay"] = lambda job: delay * job.attempt
             if not IS_ASYNC:
                 return await last(request, on.worker(handler, **arguments))
             on_stop(request, asyncio.current_task().cancel)
             with contextlib.suppress(asyncio.CancelledError):
                 await on.work(handler, **arguments)
+        case "lock" | "queue.pop" if IS_ASYNC:
+            waiting = asyncio.ensure_future(getattr(on, name)(**arguments))
+            on_stop(request, waiting.cancel)
+            with contextlib.suppress(asyncio.CancelledError):
+                return await waiting
+        case "fork":
+            if not (child := os.fork()):
+                try:
+                    on.counter(arguments["key"]).add(1)
+                finally:
+                    os._exit(0)
+            os.waitpid(child, 0)  # noqa: ASYNC222
+        case "mirror":
+            changes = []
+            mirror = await done(on.mirror(**arguments, on_change=changes.append))
+            mirror_changes[id(mirror)] = changes
+            return mirror
+        case "mirror.state":
+            return {"connected": on.connected, "changes": len(mirror_changes[id(on)])}
         case "job.id":
             return on.id
         case "lock.lost":

@@ -25,7 +25,17 @@ from ._sync import (
     connect,
 )
 from ._tx import Commit
-from ._values import Entry, Holder, Item, LockInfo, QueueInfo, QueueLength, RateLimit, Value
+from ._values import (
+    Duration,
+    Entry,
+    Holder,
+    Item,
+    LockInfo,
+    QueueInfo,
+    QueueLength,
+    RateLimit,
+    Value,
+)
 from .errors import (
     ApiKeyNotFound,
     AuthenticationFailed,
@@ -96,6 +106,7 @@ __all__ = [
     "Counters",
     "Deleted",
     "Download",
+    "Duration",
     "Entry",
     "Error",
     "Event",

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from ._blobs import Download
 from ._session import Request, Session, write_request
-from ._values import Json, present
+from ._values import Duration, Json, present
 
 _BACKUP_WAIT = 35 * 60  # the node answers when it has made a snapshot
 _CLUSTER_WAIT = 10
@@ -36,7 +36,7 @@ class Admin:
         scope: str | None = None,
         rights: Sequence[str] | None = None,
         prefix: str | None = None,
-        expires_in: float | None = None,
+        expires_in: Duration | None = None,
     ) -> ApiKey:
         """Creates an API key; by default with all rights, for a new, empty scope."""
         options = present(scope=scope, rights=rights, prefix=prefix, expires_in=expires_in)

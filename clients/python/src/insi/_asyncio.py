@@ -207,20 +207,21 @@ class AsyncioRuntime:
         task.add_done_callback(self._tasks.discard)
         return _Task(task)
 
-    async def supervise(self, call: Awaitable[object]) -> None:
-        try:
-            await call
-        except asyncio.CancelledError as error:
-            if (task := asyncio.current_task()) and task.cancelling():
-                raise
-            raise RuntimeError("something that it awaited was cancelled") from error
+    async def resolve(self, awaitable: Awaitable[T]) -> T:
+        return await awaitable
+
+    def is_cancellation(self, error: BaseException) -> bool:
+        if isinstance(error, asyncio.CancelledError):
+            return bool((task := asyncio.current_task()) and task.cancelling())
+        return isinstance(error, GeneratorExit)
 
     async def offload(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
 
     def call_from_signal(self, function: Callable[[], None]) -> None:
         assert self._loop
-        self._loop.call_soon_threadsafe(function)
+        if not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(function)
 
     async def close(self) -> None:
         if self._http:

@@ -32,6 +32,8 @@ R = TypeVar("R", bound=Resource)
 _enclosing: contextvars.ContextVar[tuple["Background", ...]]
 _enclosing = contextvars.ContextVar("insi_enclosing", default=())
 
+_workers: set["Background"] = set()  # the running workers and schedules of all clients
+
 
 class Closing:
     """Makes `async with` close the object."""
@@ -88,7 +90,14 @@ class OpeningStream(Opening[R], Generic[R, T]):
 class Background(Closing):
     """A task that runs until it is closed, or its client is."""
 
-    def __init__(self, session: Session, name: str, run: Callable[[Flag], Coro[None]]) -> None:
+    def __init__(
+        self,
+        session: Session,
+        name: str,
+        run: Callable[[Flag], Coro[None]],
+        *,
+        is_worker: bool = False,
+    ) -> None:
         self._session = session
         self._name = name
         self._error: BaseException | None = None
@@ -97,18 +106,30 @@ class Background(Closing):
         if session.closed.is_set():
             raise errors.Closed("the client is closed")
         session.resources[self] = None
-        session.runtime.spawn(self._run(run))
+        if is_worker:
+            _workers.add(self)
+        try:
+            session.runtime.spawn(self._run(run))
+        except RuntimeError:  # no thread or event loop: nobody must wait for its end
+            self._end()
+            raise
 
     async def _run(self, run: Callable[[Flag], Coro[None]]) -> None:
         _enclosing.set((*_enclosing.get(), self))
         try:
             await run(self._stop)
-        except (Exception, SystemExit) as error:  # noqa: BLE001 (wait raises it)
+        except BaseException as error:  # wait raises it
+            if self._session.runtime.is_cancellation(error):
+                raise
             log.error("%s has ended: %r", self._name, error)
             self._error = error
         finally:
-            self._session.resources.pop(self, None)
-            self._ended.set()
+            self._end()
+
+    def _end(self) -> None:
+        self._session.resources.pop(self, None)
+        _workers.discard(self)
+        self._ended.set()
 
     async def wait(self) -> None:
         """Waits for the end of the task, and raises the error that ended it, if any."""
@@ -126,10 +147,20 @@ class Background(Closing):
                 await self._ended.wait()
 
     async def _wait_for_signal(self) -> None:
-        runtime = self._session.runtime
+        """A signal stops all workers and schedules: the program is about to end."""
+        stopped: list[Background] = []
+
+        def stop_all() -> None:
+            stopped.extend(_workers.copy())
+            for task in stopped:
+                task._session.runtime.call_from_signal(task._stop.set)
+
         try:
-            with _on_signal(lambda: runtime.call_from_signal(self._stop.set)):
+            with _on_signal(stop_all):
                 await self.wait()
+            pause = self._session.runtime.flag()  # the others may have another runtime
+            while (_workers & set(stopped)).difference(_enclosing.get()):
+                await pause.wait(0.02)
         except KeyboardInterrupt:
             self._stop.set()  # a second Ctrl-C does not wait for the jobs
             raise
@@ -184,6 +215,7 @@ def _handle_signal(number: int, frame: object) -> None:
 
 def _forget_workers() -> None:
     """The child of a fork has no workers, so signals must end it as usual."""
+    _workers.clear()
     _signal_callbacks.clear()
     _swap_handlers(install=False)
 

@@ -1,6 +1,7 @@
 """The client, which ties all parts together."""
 
 import contextlib
+import math
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Generator
 from typing import Any, Self
@@ -10,14 +11,16 @@ from . import _lock, _streams, errors
 from ._admin import Admin
 from ._background import FATAL, Background, Closing, Opening, OpeningStream, close_session
 from ._blobs import Blobs
+from ._callbacks import EXITS, check_callback, run_callback
 from ._data import Cache, Counter, Counters, Values
 from ._lock import Lock
 from ._queue import Queue
 from ._runtime import Flag, log, now
 from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
-from ._streams import Batch, Event, Gap, Mirror, Stream
+from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
 from ._tx import event_body
 from ._values import (
+    Duration,
     Holder,
     Json,
     Kind,
@@ -28,11 +31,13 @@ from ._values import (
     encode,
     length_fields,
     present,
+    seconds,
 )
 
 # The server ignores an idempotency key here, so the client must not repeat these.
 _WITHOUT_IDEMPOTENCY = ("/admin/", "/alias/", "/blob", "/join")
 _URL_SAFE = "/?&=%+:*,"
+_RUN_TTL = 30  # of the lock that a run of `every` holds
 
 
 class Client(Values, Closing):
@@ -56,7 +61,7 @@ class Client(Values, Closing):
         self,
         name: str,
         *,
-        lease: float | None = None,
+        lease: Duration | None = None,
         max_attempts: int | None = None,
         dead: str | None = None,
     ) -> Queue:
@@ -79,8 +84,8 @@ class Client(Values, Closing):
         self,
         key: str,
         *,
-        ttl: float = 30,
-        wait: float | None = None,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
         owner: str | None = None,
         limit: int | None = None,
     ) -> Opening[Lock]:
@@ -89,7 +94,8 @@ class Client(Values, Closing):
         If this process dies, the lock is free after `ttl` seconds. `owner` is a text for people.
         `limit` allows that many holders at a time.
         """
-        return Opening(lambda: _lock.acquire(self._session, key, ttl, wait, owner, limit))
+        times = seconds(ttl), math.inf if wait is None else seconds(wait)
+        return Opening(lambda: _lock.acquire(self._session, key, *times, owner, limit))
 
     async def locks(self, prefix: str = "") -> AsyncIterator[LockInfo]:
         """The locks whose keys begin with `prefix`, and that somebody holds or waits for."""
@@ -119,26 +125,34 @@ class Client(Values, Closing):
         """The keys that begin with `prefix`, or with `exact` that one key, and their changes."""
         return OpeningStream(lambda: _streams.watch(self._session, prefix, of, after, exact))
 
-    def mirror(self, prefix: str = "", *, of: Kind = "values") -> Opening[Mirror]:
-        """Loads the keys that begin with `prefix` into a mapping that stays current."""
-        return Opening(lambda: _streams.mirror(self._session, prefix, of))
+    def mirror(
+        self, prefix: str = "", *, of: Kind = "values", on_change: OnChange | None = None
+    ) -> Opening[Mirror]:
+        """Loads the keys that begin with `prefix` into a mapping that stays current.
 
-    async def rate_limit(self, key: str, limit: int, per: float) -> RateLimit:
+        From then on, `on_change` gets a list of the keys that have come, gone or got another value.
+        """
+        if on_change is not None:
+            check_callback("on_change", on_change, "changes")
+        return Opening(lambda: _streams.mirror(self._session, prefix, of, on_change))
+
+    async def rate_limit(self, key: str, limit: int, per: Duration) -> RateLimit:
         """Counts a request in the cache entry `key`, and allows `limit` in `per` seconds."""
         window = await self._session.write("/cache/bump", key=key, value=1, ttl=per)
         left = limit - int(window["value"])
         return RateLimit(left >= 0, max(left, 0), 0 if left >= 0 else window["ttl"])
 
-    def register(self, key: str, value: Value, *, ttl: float = 10) -> Opening[Background]:
+    def register(self, key: str, value: Value, *, ttl: Duration = 10) -> Opening[Background]:
         """Sets a cache entry, keeps it alive, and deletes it when it is closed."""
-        session, body = self._session, encode(value=value) | {"key": key, "ttl": ttl}
+        session, life = self._session, seconds(ttl)
+        body = encode(value=value) | {"key": key, "ttl": life}
 
         async def send(request: Request, stop: Flag | None = None) -> None:
-            deadline, attempt = now() + min(ttl, session.timeout), min(ttl / 4, ATTEMPT_TIMEOUT)
+            deadline, attempt = now() + min(life, session.timeout), min(life / 4, ATTEMPT_TIMEOUT)
             await session.send_until(request, deadline, attempt_timeout=attempt, stop=stop)
 
         async def keep(stop: Flag, renewed: float) -> None:
-            while not await stop.wait(max(renewed + ttl / 3 - now(), 0)):
+            while not await stop.wait(max(renewed + life / 3 - now(), 0)):
                 renewed = now()
                 try:
                     await send(write_request("/cache/set", body), stop)
@@ -156,22 +170,27 @@ class Client(Values, Closing):
         return Opening(start)
 
     def every(
-        self, name: str, interval: float, task: Callable[[], Awaitable[object]]
+        self, name: str, interval: Duration, task: Callable[[], Awaitable[object]]
     ) -> Background:
         """Runs `task` in the background, at most once in each interval in the whole cluster.
 
         Intervals are counted from 1970, and the current one counts. The value `name` holds the
-        beginning of the last one that was claimed, in milliseconds.
+        beginning of the last one that was claimed, in milliseconds. A run holds the lock
+        `<name>/running`, so the next one does not begin before it has ended.
         """
-        if (step := round(interval * 1000)) < 1:
+        check_callback("task", task)
+        if (step := round(seconds(interval) * 1000)) < 1:
             raise ValueError(f"interval must be at least a millisecond: {interval}")
 
         async def run(stop: Flag) -> None:
             failures, pause = 0, 0.0
             while not await stop.wait(pause):
-                slot = time.time_ns() // 1_000_000 // step * step
+                start = time.time_ns() // 1_000_000 // step * step
                 try:
-                    is_ours = await self._claim(name, slot)
+                    await self._run_if_due(name, start, task)
+                    failures, longest = 0, math.inf
+                except errors.Conflict:  # the other program may die before it claims this interval
+                    failures, longest = 0, 1
                 except FATAL:
                     raise
                 except errors.Error as error:
@@ -179,28 +198,26 @@ class Client(Values, Closing):
                     failures += 1
                     pause = backoff(failures, first=0.2, longest=5)
                     continue
-                try:
-                    if is_ours:
-                        await self._session.runtime.supervise(task())
-                except Exception:  # noqa: BLE001 (a failed run must not end the schedule)
-                    log.exception("a run of %r failed", name)
-                failures, pause = 0, max((slot + step) / 1000 - time.time(), 0)
+                pause = min(max((start + step) / 1000 - time.time(), 0), longest)
 
-        return Background(self._session, f"the schedule {name!r}", run)
+        return Background(self._session, f"the schedule {name!r}", run, is_worker=True)
 
-    async def _claim(self, name: str, slot: int) -> bool:
-        while True:
-            last = await self.get(name)
+    async def _run_if_due(self, name: str, start: int, task: Callable[[], object]) -> None:
+        """Raises Conflict if another program is running the task, or has just done so."""
+        last, runtime = await self.get(name), self._session.runtime
+        try:
+            if last and int(last.value) >= start:
+                return
+        except ValueError:
+            raise errors.NotANumber(f"key {name!r} does not hold the time of a run") from None
+        async with self.lock(f"{name}/running", ttl=_RUN_TTL, wait=0) as lock:
+            await self._unchanged(name, last).holds(lock).set(name, str(start)).commit()
             try:
-                if last and int(last.value) >= slot:
-                    return False
-            except ValueError:
-                raise errors.NotANumber(f"key {name!r} does not hold the time of a run") from None
-            try:
-                await self._unchanged(name, last).set(name, str(slot)).commit()
-                return True
-            except errors.Conflict:
-                pass
+                await run_callback(runtime, task)
+            except BaseException as error:  # a failed run must not end the schedule
+                if isinstance(error, EXITS) or runtime.is_cancellation(error):
+                    raise
+                log.exception("a run of %r failed", name)
 
     async def call(self, path: str, body: Json | None = None) -> Json:
         """Makes any call of the HTTP API: a POST of `body`, or without one a GET."""

@@ -1,13 +1,26 @@
 """Values, cache entries and counters."""
 
 import builtins
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from typing import Any, Unpack
 
 from . import errors
 from ._queue import Tx
 from ._session import Session, backoff, write_request
-from ._tx import as_insufficient, commit, make_call
-from ._values import Entry, Json, Kind, Value, as_list, encode, kind_name, not_negative, read_entry
+from ._tx import CacheConditions, Conditions, as_insufficient, commit, make_call, with_conditions
+from ._values import (
+    Duration,
+    Entry,
+    Json,
+    Kind,
+    Value,
+    as_list,
+    encode,
+    kind_name,
+    not_negative,
+    read_entry,
+    seconds,
+)
 
 
 class Space:
@@ -59,12 +72,22 @@ class Space:
 class Keys(Space):
     """The calls for one key that values and the cache have in common."""
 
-    async def _write(self, path: str, key: str, body: Json, ttl: float | None = None) -> int:
+    async def _write(
+        self, path: str, key: str, body: Json, ttl: Duration | None = None, evict: bool = False
+    ) -> int:
         body["key"] = key
         if ttl is not None:
-            body["ttl"] = ttl
+            body["ttl"] = seconds(ttl)
+        if evict and await self._session.can_evict():
+            body["evict"] = True
         reply = await self._session.send(write_request(self._base + path, body))
         return int(reply.json["index"])
+
+    async def _body(self, conditions: Mapping[str, Any], **values: Value) -> Json:
+        body = with_conditions(conditions, **values)
+        if conditions:
+            await self._session.need_level_3("a write with conditions")
+        return body
 
     async def get(self, key: str) -> Entry | None:
         """The entry of a key, or None."""
@@ -74,19 +97,19 @@ class Keys(Space):
             return None
         return read_entry(key, found, self._kind)
 
-    async def delete(self, key: str) -> int:
-        """Deletes a key, if it exists."""
-        return await self._write("/delete", key, {})
-
 
 class Values(Keys):
     """Writes return their index in the log."""
 
     _kind, _base = "values", ""
 
-    async def set(self, key: str, value: Value) -> int:
-        """Sets a key."""
-        return await self._write("/set", key, encode(value=value))
+    async def set(self, key: str, value: Value, **conditions: Unpack[Conditions]) -> int:
+        """Sets a key. The conditions are `exists`, `old_value`, `index` and `lock`."""
+        return await self._write("/set", key, await self._body(conditions, value=value))
+
+    async def delete(self, key: str, **conditions: Unpack[Conditions]) -> int:
+        """Deletes a key, if it exists. It takes the conditions of `set`."""
+        return await self._write("/delete", key, await self._body(conditions))
 
     async def create(self, key: str, value: Value) -> int:
         """Sets a key, or raises Conflict if it exists."""
@@ -134,19 +157,36 @@ class Cache(Keys):
 
     _kind, _base = "cache", "/cache"
 
-    async def set(self, key: str, value: Value, ttl: float | None = None) -> int:
-        """Sets an entry."""
-        return await self._write("/set", key, encode(value=value), ttl)
+    async def set(
+        self,
+        key: str,
+        value: Value,
+        ttl: Duration | None = None,
+        *,
+        evict: bool = False,
+        **conditions: Unpack[CacheConditions],
+    ) -> int:
+        """Sets an entry. With `evict`, a full cache may remove it before its time.
 
-    async def create(self, key: str, value: Value, ttl: float | None = None) -> int:
-        """Sets an entry, or raises Conflict if it exists."""
-        return await self._write("/setnx", key, encode(value=value), ttl)
+        The conditions are `exists`, `old_value` and `lock`.
+        """
+        return await self._write("/set", key, await self._body(conditions, value=value), ttl, evict)
 
-    async def cas(self, key: str, old: Value, value: Value, ttl: float | None = None) -> int:
+    async def delete(self, key: str, **conditions: Unpack[CacheConditions]) -> int:
+        """Deletes an entry, if it exists. It takes the conditions of `set`."""
+        return await self._write("/delete", key, await self._body(conditions))
+
+    async def create(
+        self, key: str, value: Value, ttl: Duration | None = None, *, evict: bool = False
+    ) -> int:
+        """Sets an entry as `set` does, or raises Conflict if it exists."""
+        return await self._write("/setnx", key, encode(value=value), ttl, evict)
+
+    async def cas(self, key: str, old: Value, value: Value, ttl: Duration | None = None) -> int:
         """Sets an entry, or raises Conflict unless it holds `old`."""
         return await self._write("/cas", key, encode(old_value=old, new_value=value), ttl)
 
-    async def touch(self, key: str, ttl: float) -> bool:
+    async def touch(self, key: str, ttl: Duration) -> bool:
         """Gives an entry a new time to live. Returns whether it exists."""
         try:
             await self._write("/touch", key, {}, ttl)
@@ -154,7 +194,7 @@ class Cache(Keys):
             return False
         return True
 
-    async def add(self, key: str, amount: int, ttl: float | None = None) -> int:
+    async def add(self, key: str, amount: int, ttl: Duration | None = None) -> int:
         """Adds to the integer in an entry, and returns the sum, which stops at 0.
 
         Only a new entry gets `ttl`.

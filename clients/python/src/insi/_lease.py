@@ -5,7 +5,9 @@ import math
 from . import errors
 from ._runtime import Flag, Task, log, now
 from ._session import ATTEMPT_TIMEOUT, Session, backoff, write_request
-from ._values import Json
+from ._values import Duration, Json, seconds
+
+_SHORTEST_ATTEMPT = 0.25  # otherwise no renewal of a very short lease would ever succeed
 
 _GONE = (
     errors.LockLost,
@@ -34,9 +36,9 @@ class Lost:
 
     __bool__ = is_set
 
-    async def wait(self, timeout: float | None = None) -> bool:
+    async def wait(self, timeout: Duration | None = None) -> bool:
         """Waits for the loss, up to `timeout` seconds. Returns whether it has happened."""
-        deadline = math.inf if timeout is None else now() + timeout
+        deadline = math.inf if timeout is None else now() + seconds(timeout)
         while not self.is_set() and now() < deadline:
             await self._flag.wait(min(self._expiry, deadline) - now())
         return self.is_set()
@@ -45,12 +47,20 @@ class Lost:
 class Lease:
     """Counts its time from when a request was sent, so it ends here before it does in the cluster.
 
-    A renewal sends `body` to `path`, with the seconds in the field `field`.
+    A renewal sends `body` to `path`, with the seconds in the field `field`. `name` is for the log.
     """
 
     def __init__(
-        self, session: Session, path: str, body: Json, field: str, ttl: float, expiry: float
+        self,
+        session: Session,
+        name: str,
+        path: str,
+        body: Json,
+        field: str,
+        ttl: float,
+        expiry: float,
     ) -> None:
+        self.name = name
         self.ttl = ttl
         self.lost = Lost(session, expiry)
         self._session = session
@@ -69,9 +79,10 @@ class Lease:
     async def renew(self, ttl: float, timeout: float, stop: Flag | None = None) -> None:
         request = write_request(self._path, self._body | {self._field: ttl})
         began = now()  # a replayed response stands for the first attempt
+        attempt = min(max(ttl / 4, _SHORTEST_ATTEMPT), ATTEMPT_TIMEOUT)
         try:
             await self._session.send_until(
-                request, began + timeout, attempt_timeout=min(ttl / 4, ATTEMPT_TIMEOUT), stop=stop
+                request, began + timeout, attempt_timeout=attempt, stop=stop
             )
         except _GONE:
             self.lost._flag.set()
@@ -98,7 +109,10 @@ class Lease:
             except errors.Error as error:
                 failures += 1
                 if not self._is_returned:
-                    log.warning("%s of %r failed: %r", self._path, self._body["key"], error)
+                    log.warning("cannot renew %s: %r", self.name, error)
+        if not (failures or self._is_returned):
+            cause = "the process was paused, or code has held the GIL or blocked the event loop"
+            log.warning("the renewal of %s came too late: %s", self.name, cause)
 
     def end(self) -> None:
         """The holder gives it up."""

@@ -1,12 +1,10 @@
 """Locks."""
 
-import math
-
 from . import errors
 from ._background import Held
 from ._lease import Lease
 from ._runtime import log, now
-from ._session import Session, write_request
+from ._session import Reply, Session, write_request
 from ._values import Json, present
 from ._waiting import wait_in_line
 
@@ -42,21 +40,25 @@ class Lock(Held):
 
 
 async def acquire(
-    session: Session, key: str, ttl: float, wait: float | None, owner: str | None, limit: int | None
+    session: Session, key: str, ttl: float, wait: float, owner: str | None, limit: int | None
 ) -> Lock:
     async def give_back(late: Json, taken: Json | None) -> None:
         if not taken or late["fence"] != taken["fence"]:
             await session.write("/lock/release", key=key, fence=late["fence"])
 
+    async def accept(reply: Reply) -> Lock:
+        fence, expiry = reply.json["fence"], reply.sent + min(reply.json["ttl"], ttl)
+        name = {"key": key, "fence": fence}
+        lease = Lease(session, f"lock {key!r}", "/lock/renew", name, "ttl", ttl, expiry)
+        await lease.confirm()
+        return Lock(session, key, fence, lease)
+
     body = present(key=key, ttl=ttl, owner=owner, limit=limit)
-    deadline = math.inf if wait is None else now() + wait
+    deadline = now() + wait
     while True:
         try:
-            reply = await wait_in_line(session, "/lock/acquire", body, deadline - now(), give_back)
-            fence, expiry = reply.json["fence"], reply.sent + min(reply.json["ttl"], ttl)
-            lease = Lease(session, "/lock/renew", {"key": key, "fence": fence}, "ttl", ttl, expiry)
-            await lease.confirm()
-            return Lock(session, key, fence, lease)
+            left = deadline - now()
+            return await wait_in_line(session, "/lock/acquire", body, left, accept, give_back)
         except (errors.LockLost, errors.Unavailable, errors.OutcomeUnknown):
             if now() >= deadline:  # otherwise the lock was ours, but could not be confirmed
                 raise

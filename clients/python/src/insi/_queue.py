@@ -2,18 +2,28 @@
 
 import contextlib
 import functools
-import traceback
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import TypeAlias
 
 from . import errors
 from ._background import FATAL, OUTAGE, Background
-from ._lease import Lease
+from ._callbacks import EXITS, check_callback, describe_error, run_callback
+from ._lease import Lease, Lost
 from ._lock import Lock
 from ._runtime import Flag, Mailbox, log, now
-from ._session import MAX_JOBS_A_CALL, Reply, Session, backoff, write_request
+from ._session import (
+    ATTEMPT_TIMEOUT,
+    MAX_JOBS_A_CALL,
+    Reply,
+    Session,
+    backoff,
+    read_request,
+    write_request,
+)
 from ._tx import Call, Commit, QueueSpec, TxBuilder, commit, make_call
 from ._values import (
+    Duration,
     HasValue,
     Item,
     Json,
@@ -25,6 +35,7 @@ from ._values import (
     encode,
     length_fields,
     read_item,
+    seconds,
 )
 from ._waiting import wait_in_line
 
@@ -32,15 +43,28 @@ DEFAULT_LEASE = 30.0
 
 _WORKER_WAIT = 5.0  # short, because a frozen node is noticed only after the wait
 _LAST_POP_GRACE = 0.5  # a job that is on its way when the pop is broken off waits out its lease
-_MAX_ERROR_BYTES = 1024
+_TAKEOVER_TIME = 10.0  # the pop that has got the job again has answered by then
+_SETTINGS_AGE = 5.0  # after this many seconds, a pop reads the lease of its queue again
 
 Handler: TypeAlias = Callable[["Job"], Awaitable[object]]
+RetryDelay: TypeAlias = Callable[["Job"], Duration] | Duration | None
 
 
 class Tx(TxBuilder["Queue", Lock, "Job"]):
     async def commit(self) -> Commit:
         """Applies all calls, or none. An error names the refused call, and has its place."""
         return await self._commit(self._calls)
+
+
+class _JobCalls(list[Call]):
+    """The calls of `job.tx`. One that comes too late for the ack must not vanish in silence."""
+
+    is_open = True
+
+    def append(self, call: Call) -> None:
+        if not self.is_open:
+            raise RuntimeError(f"job.tx got {call.label} after the job's ack or nack")
+        super().append(call)
 
 
 class Job(HasValue):
@@ -57,11 +81,19 @@ class Job(HasValue):
         self._attempt_id: str = item["id"]
         self._name = {"key": queue, "id": self._attempt_id}
         expiry = sent + min(item["lease"], lease)
-        self._lease = Lease(session, "/queue/extend", self._name, "lease", lease, expiry)
-        self.lost = self._lease.lost
-        """Set once the job is settled, or may belong to somebody else."""
-        self._calls: list[Call] = []
+        self._label = f"job {self.id or self._attempt_id} of queue {queue!r}"
+        self._lease = Lease(
+            session, self._label, "/queue/extend", self._name, "lease", lease, expiry
+        )
+        self._calls = _JobCalls()
         self._is_settled = False
+        self._heeds_loss = False
+
+    @functools.cached_property
+    def lost(self) -> Lost:
+        """Set once the job is settled, or may belong to somebody else."""
+        self._heeds_loss = True
+        return self._lease.lost
 
     @property
     def tx(self) -> Tx:
@@ -73,36 +105,40 @@ class Job(HasValue):
         await self._commit(self._calls)
 
     async def _commit(self, calls: list[Call]) -> Commit:
-        if calls:
-            ack = make_call(f"ack({self.queue!r})", "/queue/ack", self._name)
-            result = await commit(self._session, calls, first=ack)
-        else:
-            result = Commit((await self._session.write("/queue/ack", **self._name))["index"], [])
+        self._calls.is_open = False
+        try:
+            if calls:
+                ack = make_call(f"ack({self.queue!r})", "/queue/ack", self._name)
+                result = await commit(self._session, calls, first=ack)
+            else:
+                acked = await self._session.write("/queue/ack", **self._name)
+                result = Commit(acked["index"], [])
+        finally:
+            self._calls.is_open = not self._is_settled
         self._settle()
         return result
 
     def _settle(self) -> None:
-        self._is_settled = True
+        self._is_settled, self._calls.is_open = True, False
         self._calls.clear()
         self._lease.end()
 
     async def nack(
-        self, delay: float | None = None, *, error: str | Exception | None = None
+        self, delay: Duration | None = None, *, error: str | BaseException | None = None
     ) -> None:
         """Returns the job to the queue as a failed attempt. `tx` is dropped.
 
-        The job keeps the first KiB of `error`, which `items` shows to all who may read the queue.
+        The job keeps a KiB of `error` and its stack, for all who may read the queue.
         """
-        if isinstance(error, Exception):
-            error = "".join(traceback.format_exception_only(error)).strip()
-        error = error and error.encode(errors="replace")[:_MAX_ERROR_BYTES].decode(errors="ignore")
+        error = None if error is None else describe_error(error)
         self._settle()
         await self._lease.join()  # a renewal that came later would take the job back
         await self._session.write("/queue/nack", delay=delay, error=error, **self._name)
 
-    async def extend(self, lease: float | None = None) -> None:
+    async def extend(self, lease: Duration | None = None) -> None:
         """Lets the lease end this many seconds from now. A worker does this by itself."""
-        await self._lease.renew(self._lease.ttl if lease is None else lease, self._session.timeout)
+        ttl = self._lease.ttl if lease is None else seconds(lease)
+        await self._lease.renew(ttl, self._session.timeout)
 
     async def _give_back(self) -> None:
         """Returns a job that was not begun. Before level 3 the attempt counts nevertheless."""
@@ -125,8 +161,9 @@ class Queue:
         self._session = session
         self._spec = QueueSpec(name, settings)
         self._lease: float | None = settings.get("lease")
+        self._lease_due = math.inf if self._lease else 0
 
-    async def push(self, value: Value, *, delay: float | None = None) -> str | None:
+    async def push(self, value: Value, *, delay: Duration | None = None) -> str | None:
         """Adds a job, which can be popped after `delay` seconds.
 
         Returns its id, or None while the cluster has a node before 0.4.0.
@@ -138,28 +175,30 @@ class Queue:
         )
         return pushed.get("job")
 
-    async def pop(self, wait: float = 0) -> Job | None:
+    async def pop(self, wait: Duration = 0) -> Job | None:
         """Leases the next job, or returns None if none comes within `wait` seconds."""
-        session, deadline = self._session, now() + wait
+        session, deadline = self._session, now() + seconds(wait)
         lease = await self._find_lease(session)
 
         async def give_back(late: Json, taken: Json | None) -> None:
             if not taken or late["id"] != taken["id"]:
                 await Job(session, self.name, late, lease, now())._give_back()
 
-        async def send() -> Reply:
-            body = {"key": self.name, "lease": lease}
-            return await wait_in_line(session, "/queue/pop", body, deadline - now(), give_back)
+        async def accept(reply: Reply) -> Job:
+            job = Job(session, self.name, reply.json, lease, reply.sent)
+            await job._lease.confirm()
+            return job
+
+        async def take() -> Job:
+            body, left = {"key": self.name, "lease": lease}, deadline - now()
+            return await wait_in_line(session, "/queue/pop", body, left, accept, give_back)
 
         while True:
             try:
-                reply = await self._spec.use(session, send)
+                with contextlib.suppress(errors.LeaseLost):
+                    return await self._spec.use(session, take)
             except errors.QueueEmpty:
                 return None
-            job = Job(session, self.name, reply.json, lease, reply.sent)
-            with contextlib.suppress(errors.LeaseLost):
-                await job._lease.confirm()
-                return job
 
     async def length(self) -> QueueLength:
         """Counts the jobs. A queue that does not exist has none."""
@@ -225,52 +264,82 @@ class Queue:
         await self._session.write("/queue/delete", key=self.name)
         self._spec.is_applied = False
 
-    async def work(self, handler: Handler, *, concurrency: int = 1) -> None:
+    async def work(
+        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+    ) -> None:
         """Runs `handler` for each job, until the client is closed, or SIGINT or SIGTERM arrives.
 
         When the handler returns, `job.tx` commits with the ack. When it raises, or the transaction
-        is refused, the job returns after a delay that grows with its attempts. At the end, running
-        jobs finish first; so they do if the task of an asyncio worker is cancelled.
+        is refused, the job returns after `retry_delay`: a duration, or a function that gives one
+        for the job. By default it grows with the attempts. At the end, running jobs finish first;
+        so they do if the task of an asyncio worker is cancelled. A signal also stops the other
+        workers and the schedules of the program, and `work` waits for them.
         """
-        await self.worker(handler, concurrency=concurrency)._wait_for_signal()
+        worker = self.worker(handler, concurrency=concurrency, retry_delay=retry_delay)
+        await worker._wait_for_signal()
 
-    def worker(self, handler: Handler, *, concurrency: int = 1) -> Background:
+    def worker(
+        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+    ) -> Background:
         """Does what `work` does, but in the background, until it is closed."""
+        check_callback("handler", handler, "job")
+        if callable(retry_delay):
+            check_callback("retry_delay", retry_delay, "job")
+        elif retry_delay is not None:
+            _delay_in_seconds(retry_delay)
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1: {concurrency}")
         return Background(
             self._session,
             f"the worker of queue {self.name!r}",
-            lambda stop: _Worker(self, handler, stop).run(concurrency),
+            lambda stop: _Worker(self, handler, retry_delay, stop).run(concurrency),
+            is_worker=True,
         )
 
     async def _find_lease(self, session: Session) -> float:
         """Every pop names its lease, because one without may delete the job at once."""
-        if not self._lease:
-            found = (await session.read("/queue/list", prefix=self.name, limit="1"))["data"]
+        if self._lease and now() < self._lease_due:
+            return self._lease
+        request = read_request("/queue/list", {"prefix": self.name, "limit": "1"})
+        timeout = min(session.timeout, ATTEMPT_TIMEOUT) if self._lease else session.timeout
+        try:
+            found = (await session.send_until(request, now() + timeout)).json["data"]
             settings = found[0] if found and found[0]["key"] == self.name else {}
             self._lease = settings.get("lease") or DEFAULT_LEASE
+        except errors.Unavailable:
+            if not self._lease:  # otherwise the pop may outlast the outage
+                raise
+        self._lease_due = now() + _SETTINGS_AGE
         return self._lease
+
+
+def _delay_in_seconds(delay: Duration) -> float:
+    if not isinstance(number := seconds(delay), int | float) or not 0 <= number < math.inf:
+        raise ValueError(f"retry_delay must be a duration of at least 0 seconds: {delay!r}")
+    return round(number, 3)
 
 
 class _Worker:
     """One task pops as many jobs as runners are idle. Another one starts the renewals."""
 
-    def __init__(self, queue: Queue, handler: Handler, stop: Flag) -> None:
+    def __init__(self, queue: Queue, handler: Handler, retry_delay: RetryDelay, stop: Flag) -> None:
         self._queue = queue
         self._session = queue._session
         self._pops = queue._session.sibling()
         self._handler = handler
+        self._retry_delay = retry_delay
         self._stop = stop
         self._jobs: Mailbox[Job | None] = self._session.runtime.mailbox()  # None ends a runner
         self._idle: Mailbox[None] = self._session.runtime.mailbox()
-        self._running: set[Job] = set()
+        self._running: dict[Job, Flag] = {}  # the flag is set at the end
+        # The calls of runs whose ack came too late, by job, and until when they count.
+        self._refused: dict[str | None, tuple[float, list[Call]]] = {}
 
     async def run(self, concurrency: int) -> None:
         runtime = self._session.runtime
         runners = [runtime.spawn(self._run_jobs()) for _ in range(concurrency)]
         finished = runtime.flag()
-        runtime.spawn(self._keep_leases(finished))
+        keeper = runtime.spawn(self._keep_leases(finished))
         popped = runtime.flag()
         breaker = runtime.spawn(self._break_off_last_pop(popped))
         try:
@@ -286,6 +355,7 @@ class _Worker:
                         joins.push_async_callback(task.join)
             finally:
                 finished.set()
+            await keeper.join()
 
     async def _break_off_last_pop(self, popped: Flag) -> None:
         try:
@@ -334,9 +404,12 @@ class _Worker:
 
     async def _keep_leases(self, finished: Flag) -> None:
         """Most jobs end long before their first renewal, and never need a task for it."""
-        while not await finished.wait(min((self._queue._lease or 1) / 6, 1)):
-            for job in self._running.copy():
-                job._lease.keep()
+        try:
+            while not await finished.wait(min((self._queue._lease or 1) / 6, 1)):
+                for job in self._running.copy():
+                    job._lease.keep()
+        finally:  # also if no thread can be started
+            self._stop.set()
 
     async def _run_jobs(self) -> None:
         try:
@@ -345,42 +418,85 @@ class _Worker:
                 try:
                     await self._run(job)
                 except errors.Error as error:
-                    log.warning("cannot settle a job of queue %r: %r", job.queue, error)
+                    log.warning("cannot settle %s: %r", job._label, error)
                 finally:
-                    self._running.discard(job)
-                    job._lease.end()
+                    job._settle()
+                    if ended := self._running.pop(job, None):
+                        ended.set()
                 self._idle.put(None)
         finally:  # also after a handler has called sys.exit()
             self._stop.set()
             self._idle.put(None)
 
     async def _run(self, job: Job) -> None:
+        runtime = self._session.runtime
         await job._lease.confirm()
         if self._stop.is_set():
             await job._give_back()
             return
-        self._running.add(job)
+        self._running[job] = runtime.flag()
         try:
-            await self._session.runtime.supervise(self._handler(job))
+            if not await self._take_over(job):
+                await run_callback(runtime, self._handler, job)
             await self._ack(job)
-        except Exception as error:  # noqa: BLE001 (a failed job must not end the worker)
-            log.exception("attempt %d of a job of queue %r failed", job.attempt, job.queue)
+        except BaseException as error:  # a failed job must not end the worker
+            if runtime.is_cancellation(error):
+                raise
+            log.exception("attempt %d of %s failed", job.attempt, job._label)
+            await self._nack(job, error)
+            if isinstance(error, EXITS):
+                raise
+
+    async def _take_over(self, job: Job) -> bool:
+        """Whether this worker has done the job already, and `job.tx` has the calls of that run.
+
+        If a handler stalls the process for a whole lease, the worker's own pop gets the job again.
+        A second run would stall it again, and so on for ever.
+        """
+        if job.attempt == 1 or not job.id:
+            return False
+        for other, ended in self._running.copy().items():
+            if other.id == job.id and other.attempt < job.attempt:
+                await ended.wait()
+        until, calls = self._refused.pop(job.id, (0, []))
+        if is_done := now() < until:
+            job._calls.extend(calls)
+        return is_done
+
+    def _remember_run(self, job: Job) -> None:
+        for job_id, (until, _) in self._refused.copy().items():
+            if until < now():
+                self._refused.pop(job_id, None)
+        self._refused[job.id] = now() + _TAKEOVER_TIME, job._calls.copy()
+
+    async def _nack(self, job: Job, cause: BaseException) -> None:
+        try:
             if not job._is_settled:
-                delay = round(backoff(job.attempt, first=1, longest=300), 3)
-                with contextlib.suppress(errors.LeaseLost):
-                    await job.nack(delay, error=error)
+                await job.nack(self._delay_after(job), error=cause)
+        except errors.Error as error:
+            log.warning("cannot return %s: %r", job._label, error)
+
+    def _delay_after(self, job: Job) -> float:
+        if (delay := self._retry_delay) is not None:
+            try:
+                return _delay_in_seconds(delay(job) if callable(delay) else delay)
+            except Exception:  # noqa: BLE001 (the job must still get its error)
+                log.exception("retry_delay failed for %s", job._label)
+        return round(backoff(job.attempt, first=1, longest=300), 3)
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
-        if job._is_settled and job._calls:
-            raise RuntimeError("job.tx got calls after the ack or nack; they were not applied")
         while not job._is_settled:
             try:
                 await job.ack()
             except errors.LeaseLost as error:
-                log.warning("a job of queue %r is no longer ours: %r", job.queue, error)
+                if error.call is not None:  # job.tx has the ack of another job
+                    raise
+                log.warning("%s is no longer ours: %r", job._label, error)
+                if not job._heeds_loss:  # otherwise the handler may have stopped early
+                    self._remember_run(job)
                 return
             except OUTAGE as error:
-                log.warning("cannot acknowledge a job of queue %r: %r", job.queue, error)
+                log.warning("cannot acknowledge %s: %r", job._label, error)
                 if await self._stop.wait(backoff(1, first=1)):
                     return

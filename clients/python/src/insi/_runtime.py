@@ -96,8 +96,11 @@ class Runtime(Protocol):
 
     def spawn(self, coroutine: Coro[None]) -> Task: ...
 
-    async def supervise(self, call: Awaitable[object]) -> None:
-        """Awaits the user's code. A cancellation that was not meant for us becomes an Exception."""
+    async def resolve(self, awaitable: Awaitable[T]) -> T:
+        """Awaits what the user's code has returned, or raises TypeError if nothing can run it."""
+
+    def is_cancellation(self, error: BaseException) -> bool:
+        """Whether the error is meant to end the current task, and not just the user's code."""
 
     async def offload(self, function: Callable[[], T]) -> T:
         """Calls a function that may block."""

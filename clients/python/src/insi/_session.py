@@ -15,7 +15,7 @@ from urllib.parse import quote, urlsplit
 
 from . import errors
 from ._runtime import Flag, NetworkError, Response, Runtime, now
-from ._values import Json, present
+from ._values import Duration, Json, present, seconds
 
 Endpoints: TypeAlias = str | Iterable[str] | None
 Authority: TypeAlias = str | os.PathLike[str] | ssl.SSLContext | None
@@ -127,11 +127,11 @@ class Session:
         endpoints: Endpoints,
         token: str | None,
         ca: Authority,
-        timeout: float,
+        timeout: Duration,
     ) -> None:
-        if not 0 < timeout <= MAX_TIMEOUT:
+        self.timeout = seconds(timeout)
+        if not 0 < self.timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT:g} seconds")
-        self.timeout = timeout
         self.endpoints = _parse_endpoints(endpoints)
         self._headers = {
             "Authorization": f"Bearer {_parse_token(token)}",

@@ -6,13 +6,14 @@ from collections import deque
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Self
+from typing import Any, Generic, Self, TypeAlias
 
 from . import errors
 from ._background import FATAL, Closing
-from ._runtime import NetworkError, T, log, now
+from ._callbacks import run_callback
+from ._runtime import Mailbox, NetworkError, Runtime, T, log, now
 from ._session import Reply, Session, backoff, read_request
-from ._values import Entry, Json, Kind, Value, decode, kind_name, read_entry
+from ._values import Duration, Entry, Json, Kind, Value, decode, kind_name, read_entry, seconds
 
 _PING = 2
 _OLD_PING = 30  # nodes before 0.4.0 ignore `ping`, and have this default
@@ -40,6 +41,11 @@ class Gap:
 class Deleted:
     key: str
     expired: bool = False
+    evicted: bool = False
+    """The entry had the mark `evict`, and the cache was full."""
+
+
+OnChange: TypeAlias = Callable[[list[Entry | Deleted]], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +101,7 @@ class Stream(Closing, Generic[T]):
         self._reply: Reply | None = None
         self._parser = _Parser()
         self._failures = 0
+        self._reader: tuple[Runtime, Mailbox[bool | Exception]] | None = None
 
     async def _connect(self) -> None:
         request = read_request(self._path, self._query | {"after": self.cursor, "ping": str(_PING)})
@@ -150,13 +157,49 @@ class Stream(Closing, Generic[T]):
             self.cursor = position.decode() or None
         return data
 
+    async def _has_item(self) -> bool:
+        while await self._has_message():
+            if self._parser.messages[0][1]:
+                return True
+            self._take_message()
+        return False
+
+    async def _has_item_within(self, timeout: float | None) -> bool | None:
+        """None after `timeout`. A task reads on, because a thread cannot resume a broken read."""
+        runtime = self._session.runtime
+        if not self._reader or self._reader[0] is not runtime:  # a fork has left it behind
+            if timeout is None or (self._parser.messages and self._parser.messages[0][1]):
+                return await self._has_item()
+            self._reader = runtime, runtime.mailbox()
+            runtime.spawn(self._read_into(self._reader[1]))
+        if (outcome := await self._reader[1].get(timeout)) is not None:
+            self._reader = None
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome and not self._stop.is_set()
+
+    async def _read_into(self, mailbox: Mailbox[bool | Exception]) -> None:
+        try:
+            mailbox.put(await self._has_item())
+        except Exception as error:  # noqa: BLE001 (the caller raises it)
+            mailbox.put(error)
+
+    def _take_item(self) -> T:
+        return self._convert(json.loads(self._take_message() or b""), self.cursor or "")
+
+    async def next(self, timeout: Duration | None = None) -> T | None:
+        """The next item, or None if none comes within `timeout`. Raises Closed at the end."""
+        found = await self._has_item_within(None if timeout is None else max(seconds(timeout), 0))
+        if found is False:
+            raise errors.Closed("the stream is closed")
+        return self._take_item() if found else None
+
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
-        while await self._has_message():
-            if data := self._take_message():
-                return self._convert(json.loads(data), self.cursor or "")
+        if await self._has_item_within(None):
+            return self._take_item()
         raise StopAsyncIteration
 
     async def close(self) -> None:
@@ -192,7 +235,7 @@ async def watch(
 ) -> Stream[Batch]:
     def convert(frame: Json, cursor: str) -> Batch:
         changes = [
-            Deleted(item["key"], item.get("expired", False))
+            Deleted(item["key"], item.get("expired", False), item.get("evicted", False))
             if item.get("deleted")
             else read_entry(item["key"], item, of)
             for item in frame["changes"]
@@ -208,25 +251,43 @@ async def watch(
 class Replica:
     """The state of a mirror. Readers see only whole transactions, and no half-loaded map."""
 
-    def __init__(self) -> None:
+    def __init__(self, stream: Stream[Batch], of: Kind) -> None:
+        self.stream = stream
         self.lock = threading.Lock()
         self.values: dict[str, Value] = {}
         self.index: int | None = None
         self.error: Exception | None = None
+        self._of = of
         self._loading: dict[str, Value] | None = None
 
-    def apply(self, frame: Batch) -> None:
+    @property
+    def is_connected(self) -> bool:
+        stream = self.stream
+        has_ended = stream._stop.is_set() or stream._session.closed.is_set()
+        return bool(stream._reply) and self._loading is None and not (has_ended or self.error)
+
+    def apply(self, frame: Batch) -> list[Entry | Deleted]:
+        """Returns what has changed for readers."""
         if frame.reset:
             self._loading = {}
+        old, changes = self.values, list[Entry | Deleted]()
+        values = old if self._loading is None else self._loading
         with self.lock:
-            values = self.values if self._loading is None else self._loading
             for change in frame.changes:
                 if isinstance(change, Deleted):
-                    values.pop(change.key, None)
-                else:
+                    if values.pop(change.key, None) is not None:
+                        changes.append(change)
+                elif values.get(change.key) != change.value:
                     values[change.key] = change.value
+                    changes.append(change)
             if frame.index is not None:
                 self.values, self.index, self._loading = values, frame.index, None
+        if values is old:
+            return changes
+        if frame.index is None:
+            return []
+        new = (Entry(key, it, of=self._of) for key, it in values.items() if old.get(key) != it)
+        return [*(Deleted(key) for key in old if key not in values), *new]
 
 
 class MirrorView(Mapping[str, Value]):
@@ -245,6 +306,11 @@ class MirrorView(Mapping[str, Value]):
     def index(self) -> int:
         """The mirror has all changes up to this index."""
         return self._current().index or 0
+
+    @property
+    def connected(self) -> bool:
+        """Whether it follows a node now. It takes five seconds to notice one that is frozen."""
+        return self._replica().is_connected
 
     def snapshot(self) -> dict[str, Value]:
         """A copy of all keys at one moment."""
@@ -278,34 +344,45 @@ class MirrorView(Mapping[str, Value]):
 class Mirror(MirrorView, Closing):
     """A mapping that follows the cluster. During an outage it keeps its last state."""
 
-    def __init__(self, stream: Stream[Batch], replica: Replica) -> None:
-        self._stream = stream
+    def __init__(self, replica: Replica, on_change: OnChange | None) -> None:
+        self._stream = replica.stream
         self._state = replica
-        stream._session.runtime.spawn(self._follow())
+        self._stream._session.runtime.spawn(self._follow(on_change))
 
     def _replica(self) -> Replica:
         return self._state
 
-    async def _follow(self) -> None:
+    async def _follow(self, on_change: OnChange | None) -> None:
         try:
             async for frame in self._stream:
-                self._state.apply(frame)
+                if (changes := self._state.apply(frame)) and on_change is not None:
+                    await self._report(on_change, changes)
         except Exception as error:  # noqa: BLE001 (reads raise it)
             log.error("a mirror has ended: %r", error)
             self._state.error = error
+
+    async def _report(self, on_change: OnChange, changes: list[Entry | Deleted]) -> None:
+        runtime = self._stream._session.runtime
+        try:
+            await run_callback(runtime, on_change, changes)
+        except BaseException as error:  # readers need the mirror to continue
+            if runtime.is_cancellation(error):
+                raise
+            log.exception("on_change of a mirror failed")
 
     async def close(self) -> None:
         """Stops following. The last state stays readable."""
         await self._stream.close()
 
 
-async def mirror(session: Session, prefix: str, of: Kind) -> Mirror:
-    stream, replica = await watch(session, prefix, of, None), Replica()
+async def mirror(session: Session, prefix: str, of: Kind, on_change: OnChange | None) -> Mirror:
+    stream = await watch(session, prefix, of, None)
+    replica = Replica(stream, of)
     try:
         async for frame in stream:
             replica.apply(frame)
             if replica.index is not None:
-                return Mirror(stream, replica)
+                return Mirror(replica, on_change)
         raise errors.Closed("the client is closed")
     except BaseException:
         await stream.close()

@@ -5,19 +5,23 @@ import inspect
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from types import GenericAlias
-from typing import Concatenate, Generic, ParamSpec, Self, TypeVar, get_args
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, get_args
 
 from . import _admin, _background, _blobs, _client, _data, _lease, _lock, _queue, _streams
+from ._callbacks import check_callback
 from ._runtime import Coro, T
 from ._session import Authority, Endpoints, Resource, Session, inherited
-from ._streams import Batch, Event, Gap, MirrorView, Replica
-from ._threads import ThreadRuntime, iterate, run
+from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
+from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
 from ._tx import Commit, TxBuilder
-from ._values import Entry, HasValue, Kind, Value
+from ._values import Duration, Entry, HasValue, Kind, Value
 
 P = ParamSpec("P")
 Inner_co = TypeVar("Inner_co", covariant=True)
 Closable_co = TypeVar("Closable_co", bound=Resource, covariant=True)
+
+Handler: TypeAlias = Callable[["Job"], object]
+RetryDelay: TypeAlias = Callable[["Job"], Duration] | Duration | None
 
 
 class _Wrapper(Generic[Inner_co]):
@@ -79,13 +83,15 @@ def _open(opening: Awaitable[T]) -> T:
     return run(wait())
 
 
-def _as_coroutine(function: Callable[P, object]) -> Callable[P, Coro[None]]:
-    async def call(*args: P.args, **kwargs: P.kwargs) -> None:
-        if inspect.iscoroutine(result := function(*args, **kwargs)):
-            result.close()  # it has not run, so it must not count as done
-            raise TypeError("an async function needs a client of insi.aio.connect()")
+def _check_plain(name: str, function: Callable[..., object], *parameters: str) -> None:
+    if inspect.iscoroutinefunction(function):
+        raise TypeError(f"{name} is an async function: {NEEDS_ASYNCIO}")
+    check_callback(name, function, *parameters)
 
-    return call
+
+def _for_job(name: str, function: Callable[["Job"], Any]) -> Callable[[_queue.Job], Any]:
+    _check_plain(name, function, "job")
+    return lambda job: function(Job(job))
 
 
 @_like(_background.Background)
@@ -124,9 +130,14 @@ class Job(_Wrapper[_queue.Job], HasValue):
     def __init__(self, inner: _queue.Job) -> None:
         super().__init__(inner)
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
-        self.value, self.lost = inner.value, Lost(inner.lost)
+        self.value = inner.value
         self.tx = Tx(inner._calls, inner._commit)
         self._attempt_id = inner._attempt_id
+
+    @functools.cached_property
+    def lost(self) -> Lost:
+        """Set once the job is settled, or may belong to somebody else."""
+        return Lost(self._inner.lost)
 
     ack = _blocking(_queue.Job.ack)
     nack = _blocking(_queue.Job.nack)
@@ -152,18 +163,24 @@ class Queue(_Wrapper[_queue.Queue]):
     delete = _blocking(_queue.Queue.delete)
 
     @_like(_queue.Queue.pop)
-    def pop(self, wait: float = 0) -> Job | None:
+    def pop(self, wait: Duration = 0) -> Job | None:
         job = run(self._inner.pop(wait))
         return Job(job) if job else None
 
     @_like(_queue.Queue.work)
-    def work(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> None:
-        run(self.worker(handler, concurrency=concurrency)._inner._wait_for_signal())
+    def work(
+        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+    ) -> None:
+        worker = self.worker(handler, concurrency=concurrency, retry_delay=retry_delay)
+        run(worker._inner._wait_for_signal())
 
     @_like(_queue.Queue.worker)
-    def worker(self, handler: Callable[[Job], object], *, concurrency: int = 1) -> Background:
-        handle = _as_coroutine(handler)
-        return Background(self._inner.worker(lambda job: handle(Job(job)), concurrency=concurrency))
+    def worker(
+        self, handler: Handler, *, concurrency: int = 1, retry_delay: RetryDelay = None
+    ) -> Background:
+        handle = _for_job("handler", handler)
+        delay = _for_job("retry_delay", retry_delay) if callable(retry_delay) else retry_delay
+        return Background(self._inner.worker(handle, concurrency=concurrency, retry_delay=delay))
 
 
 @_like(_streams.Stream)
@@ -172,6 +189,10 @@ class Stream(_Closing[_streams.Stream[T]]):
     def cursor(self) -> str | None:
         """The position after the last item. It also advances while nothing happens."""
         return self._inner.cursor
+
+    @_like(_streams.Stream.next)
+    def next(self, timeout: Duration | None = None) -> T | None:
+        return run(self._inner.next(timeout))
 
     def __iter__(self) -> Self:
         return self
@@ -331,7 +352,7 @@ class Client(_Closing[_client.Client]):
         self,
         name: str,
         *,
-        lease: float | None = None,
+        lease: Duration | None = None,
         max_attempts: int | None = None,
         dead: str | None = None,
     ) -> Queue:
@@ -342,8 +363,8 @@ class Client(_Closing[_client.Client]):
         self,
         key: str,
         *,
-        ttl: float = 30,
-        wait: float | None = None,
+        ttl: Duration = 30,
+        wait: Duration | None = None,
         owner: str | None = None,
         limit: int | None = None,
     ) -> Lock:
@@ -365,16 +386,21 @@ class Client(_Closing[_client.Client]):
         return Stream(_open(self._inner.watch(prefix, of=of, exact=exact, after=after)))
 
     @_like(_client.Client.mirror)
-    def mirror(self, prefix: str = "", *, of: Kind = "values") -> Mirror:
-        return Mirror(self._inner.mirror(prefix, of=of))
+    def mirror(
+        self, prefix: str = "", *, of: Kind = "values", on_change: OnChange | None = None
+    ) -> Mirror:
+        if on_change is not None:
+            _check_plain("on_change", on_change, "changes")
+        return Mirror(self._inner.mirror(prefix, of=of, on_change=on_change))
 
     @_like(_client.Client.register)
-    def register(self, key: str, value: Value, *, ttl: float = 10) -> Background:
+    def register(self, key: str, value: Value, *, ttl: Duration = 10) -> Background:
         return Background(_open(self._inner.register(key, value, ttl=ttl)))
 
     @_like(_client.Client.every)
-    def every(self, name: str, interval: float, task: Callable[[], object]) -> Background:
-        return Background(self._inner.every(name, interval, _as_coroutine(task)))
+    def every(self, name: str, interval: Duration, task: Callable[[], Any]) -> Background:
+        _check_plain("task", task)
+        return Background(self._inner.every(name, interval, task))
 
     @_like(_client.Client.close)
     def close(self) -> None:
@@ -386,7 +412,7 @@ def connect(
     token: str | None = None,
     *,
     ca: Authority = None,
-    timeout: float = 30,
+    timeout: Duration = 30,
 ) -> Client:
     """Makes a client, without any I/O. Threads may share it, and it survives `fork()`.
 

@@ -8,7 +8,7 @@ import socket
 import ssl
 import threading
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping
 from typing import Any, Generic, cast
 from urllib.parse import urlsplit
 
@@ -16,6 +16,8 @@ import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 
 from ._runtime import CHUNK_BYTES, CONNECT_TIMEOUT, Coro, NetworkError, T
+
+NEEDS_ASYNCIO = "asynchronous code needs a client of insi.aio.connect()"
 
 _IDLE_CONNECTIONS = 100
 _NO_RETRIES = urllib3.Retry(total=False)
@@ -29,7 +31,7 @@ def run(coroutine: Coro[T]) -> T:
     except StopIteration as end:
         return cast(T, end.value)
     coroutine.close()
-    raise RuntimeError("asynchronous code needs insi.aio.connect()")
+    raise RuntimeError(NEEDS_ASYNCIO)
 
 
 def iterate(items: AsyncIterator[T]) -> Iterator[T]:
@@ -252,8 +254,13 @@ class ThreadRuntime:
     def spawn(self, coroutine: Coro[None]) -> _Task:
         return _Task(coroutine)
 
-    async def supervise(self, call: Awaitable[object]) -> None:
-        await call
+    async def resolve(self, awaitable: Awaitable[T]) -> T:
+        if isinstance(awaitable, Coroutine):
+            awaitable.close()
+        raise TypeError(NEEDS_ASYNCIO)
+
+    def is_cancellation(self, error: BaseException) -> bool:
+        return False
 
     async def offload(self, function: Callable[[], T]) -> T:
         return function()

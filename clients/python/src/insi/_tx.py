@@ -1,14 +1,15 @@
 """Transactions."""
 
 import contextlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Generic, Protocol, Self, TypedDict, TypeVar, Unpack
 
 from . import errors
 from ._runtime import Coro, T
 from ._session import Session, dumps, write_request
 from ._values import (
+    Duration,
     Entry,
     Json,
     Value,
@@ -18,6 +19,7 @@ from ._values import (
     not_negative,
     present,
     read_entry,
+    seconds,
 )
 
 
@@ -58,6 +60,8 @@ class Call:
     queue: QueueSpec | None = None
     result: Callable[[Any], Any] = lambda body: body
     takes: bool = False
+    has_conditions: bool = False
+    evict: bool = False
 
 
 def make_call(label: str, path: str, body: Json, **traits: Any) -> Call:
@@ -78,7 +82,11 @@ async def commit(session: Session, calls: Sequence[Call], first: Call | None = N
     """Commits `calls`. `first` precedes them, but has no place in results and errors."""
     everything = [first, *calls] if first else list(calls)
     hidden = len(everything) - len(calls)
-    body = b'{"do":[%b]}' % b",".join(call.data for call in everything)
+    if any(call.has_conditions for call in calls):
+        await session.need_level_3("a write with conditions")
+    mark = b'{"evict":true,' if any(c.evict for c in calls) and await session.can_evict() else b"{"
+    parts = (mark + call.data[1:] if call.evict else call.data for call in everything)
+    body = b'{"do":[%b]}' % b",".join(parts)
     for call in calls:
         if call.queue:
             await call.queue.prepare(session)
@@ -127,6 +135,36 @@ class _Job(Protocol):
     _attempt_id: str
 
 
+class CacheConditions(TypedDict, total=False):
+    """A write happens only if all of these hold. Otherwise it raises Conflict or LockLost."""
+
+    exists: bool
+    old_value: Value
+    lock: _Lock | str
+    """A lock that must still be held; or its key, together with `fence`."""
+    fence: int
+
+
+class Conditions(CacheConditions, total=False):
+    index: int
+    """The index of the key's last write."""
+
+
+def with_conditions(conditions: Mapping[str, Any], **values: Value) -> Json:
+    """The fields of a write with these values."""
+    for name, value in conditions.items():
+        if name not in Conditions.__annotations__:
+            raise TypeError(f"unexpected keyword argument {name!r}")
+        if value is None:  # such as the index of an entry that has none
+            raise TypeError(f"the condition {name} must not be None")
+    body = dict(conditions)
+    if "old_value" in body:
+        values["old_value"] = body["old_value"]
+    if not isinstance(lock := body.get("lock", ""), str):
+        body = {"fence": lock.fence} | body | {"lock": lock.key}
+    return body | encode(**values)
+
+
 QueueT = TypeVar("QueueT", bound=_Queue)
 LockT = TypeVar("LockT", bound=_Lock)
 JobT = TypeVar("JobT", bound=_Job)
@@ -149,8 +187,9 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
             "get", "/get", key, {}, result=lambda it: it and read_entry(key, it, "values")
         )
 
-    def set(self, key: str, value: Value) -> Self:
-        return self._add("set", "/set", key, encode(value=value))
+    def set(self, key: str, value: Value, **conditions: Unpack[Conditions]) -> Self:
+        body = with_conditions(conditions, value=value)
+        return self._add("set", "/set", key, body, has_conditions=bool(conditions))
 
     def create(self, key: str, value: Value) -> Self:
         """Sets a key, or refuses with Conflict if it exists."""
@@ -160,8 +199,9 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         """Sets a key, or refuses with Conflict unless it holds `old`."""
         return self._add("cas", "/cas", key, encode(old_value=old, new_value=value))
 
-    def delete(self, key: str) -> Self:
-        return self._add("delete", "/delete", key, {})
+    def delete(self, key: str, **conditions: Unpack[Conditions]) -> Self:
+        body = with_conditions(conditions)
+        return self._add("delete", "/delete", key, body, has_conditions=bool(conditions))
 
     def delete_prefix(self, prefix: str) -> Self:
         """Deletes all values with this prefix, or refuses with PayloadTooLarge if they are many."""
@@ -185,7 +225,7 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         """Reads a counter into the results."""
         return self._add("counter_get", "/atomic/get", key, {}, result=_number)
 
-    def push(self, queue: QueueT | str, value: Value, *, delay: float | None = None) -> Self:
+    def push(self, queue: QueueT | str, value: Value, *, delay: Duration | None = None) -> Self:
         """Adds a job. The queue is created if it is missing."""
         spec = QueueSpec(queue, {}) if isinstance(queue, str) else queue._spec
         body = encode(value=value) | present(delay=delay)
@@ -215,15 +255,26 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
         self._calls.append(make_call(f"publish({topic!r})", "/events", event_body(topic, data)))
         return self
 
-    def cache_set(self, key: str, value: Value, ttl: float | None = None) -> Self:
-        return self._add("cache_set", "/cache/set", key, encode(value=value) | present(ttl=ttl))
+    def cache_set(
+        self,
+        key: str,
+        value: Value,
+        ttl: Duration | None = None,
+        *,
+        evict: bool = False,
+        **conditions: Unpack[CacheConditions],
+    ) -> Self:
+        body = with_conditions(conditions, value=value) | present(ttl=ttl)
+        traits = {"has_conditions": bool(conditions), "evict": evict}
+        return self._add("cache_set", "/cache/set", key, body, **traits)
 
-    def cache_touch(self, key: str, ttl: float) -> Self:
+    def cache_touch(self, key: str, ttl: Duration) -> Self:
         """Gives an entry a new time to live, or refuses with NotFound."""
-        return self._add("cache_touch", "/cache/touch", key, {"ttl": ttl})
+        return self._add("cache_touch", "/cache/touch", key, {"ttl": seconds(ttl)})
 
-    def cache_delete(self, key: str) -> Self:
-        return self._add("cache_delete", "/cache/delete", key, {})
+    def cache_delete(self, key: str, **conditions: Unpack[CacheConditions]) -> Self:
+        body, traits = with_conditions(conditions), {"has_conditions": bool(conditions)}
+        return self._add("cache_delete", "/cache/delete", key, body, **traits)
 
     def check(self, entry: Entry | str, *, exists: bool | None = None) -> Self:
         """Refuses with Conflict if an entry has changed since it was read.

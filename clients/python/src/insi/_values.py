@@ -4,10 +4,14 @@ import base64
 import builtins
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from datetime import timedelta
 from typing import Any, Literal, TypeAlias
 
 Value: TypeAlias = str | bytes
 """Text or any bytes. A value that is read is a `str` exactly if it is UTF-8."""
+
+Duration: TypeAlias = float | timedelta
+"""A number means seconds."""
 
 Kind: TypeAlias = Literal["values", "cache", "counters"]
 State: TypeAlias = Literal["ready", "leased", "delayed"]
@@ -40,9 +44,13 @@ def decode(item: Json, name: str = "value") -> Any:
     return base64.b64decode(item[name]) if item.get("encoding") == "base64" else item[name]
 
 
+def seconds(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
 def present(**fields: Any) -> Json:
-    """The fields that are set. The server refuses `null` for an option."""
-    return {name: value for name, value in fields.items() if value is not None}
+    """The fields that are set, with durations in seconds. The server refuses `null`."""
+    return {name: seconds(value) for name, value in fields.items() if value is not None}
 
 
 def not_negative(amount: int) -> int:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from . import errors
 from ._background import OUTAGE
-from ._runtime import Coro, Flag, Mailbox, log, now
+from ._runtime import Coro, Flag, Mailbox, T, log, now
 from ._session import Reply, Request, Session, backoff, write_request
 from ._values import Json
 
@@ -26,15 +26,14 @@ async def wait_in_line(
     path: str,
     body: Json,
     wait: float,
+    accept: Callable[[Reply], Coro[T]],
     give_back: Callable[[Json, Json | None], Coro[None]],
-) -> Reply:
-    """Sends `body` to `path` until it succeeds, or `wait` seconds are over.
+) -> T:
+    """Sends `body` to `path` until it succeeds, for `wait` seconds. Returns `accept(reply)`.
 
     A request can succeed when nobody waits for it any more, for example after a cancellation.
-    Then `give_back` gets its response, and the one that was returned to the caller, if any.
+    Then `give_back` gets its response, and the one that was accepted, if any.
     """
-    if wait <= 0:
-        return await session.send(write_request(path, body))
     runtime, deadline = session.runtime, now() + wait
     outcomes: Mailbox[tuple[Flag, Reply | Exception]] = runtime.mailbox()
     pending: set[Flag] = set()  # a request is not repeated once its flag is set
@@ -42,8 +41,7 @@ async def wait_in_line(
 
     async def send(request: Request, replaced: Flag) -> None:
         try:
-            until = now() + session.timeout
-            outcomes.put((replaced, await session.send_until(request, until, stop=replaced)))
+            outcomes.put((replaced, await session.send(request, stop=replaced)))
         except Exception as error:  # noqa: BLE001 (the caller raises it)
             outcomes.put((replaced, error))
 
@@ -56,7 +54,7 @@ async def wait_in_line(
 
     async def line_up() -> Reply:
         turn = round(max(min(deadline - now(), _TURN), 0), 3)
-        request = write_request(path, body | {"wait": turn})
+        request = write_request(path, body | {"wait": turn} if turn else body)
         while True:
             # The last request begins one turn before the deadline, so that it ends on time.
             lead = min(deadline - now() - turn, turn / 2)
@@ -86,13 +84,21 @@ async def wait_in_line(
         while True:
             try:
                 reply = await line_up()
-                taken = reply.json
-                return reply
+                break
             except _AGAIN:
                 if now() >= deadline:
                     raise
                 failures += 1
                 await session.closed.wait(min(backoff(failures), deadline - now()))
+        try:
+            accepted = await accept(reply)
+        except BaseException as error:
+            if not isinstance(error, errors.Error):  # a cancellation
+                pending.add(flag := runtime.flag())
+                outcomes.put((flag, reply))
+            raise
+        taken = reply.json
+        return accepted
     finally:
         if pending:
             runtime.spawn(sweep())

@@ -11,6 +11,7 @@ from ._lock import Lock
 from ._queue import Job, Queue, Tx
 from ._session import Authority, Endpoints, Session
 from ._streams import Mirror, Stream
+from ._values import Duration
 
 __all__ = [
     "Admin",
@@ -39,7 +40,7 @@ def connect(
     token: str | None = None,
     *,
     ca: Authority = None,
-    timeout: float = 30,
+    timeout: Duration = 30,
 ) -> Client:
     """Makes a client, as `insi.connect` does. It belongs to the event loop that first uses it."""
     return Client(Session(AsyncioRuntime, endpoints, token, ca, timeout))

@@ -1,0 +1,178 @@
+"""Workers and schedules with threads: handlers that fail, stall, or have the wrong form."""
+
+import asyncio
+import os
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
+
+import pytest
+from conftest import until
+
+import insi
+
+
+async def coroutine(job):
+    pass
+
+
+def generator(job):
+    yield
+
+
+async def async_generator(job):
+    yield
+
+
+def dead_letter(db, handler):
+    """The job that has failed in this handler."""
+    jobs = db.queue("q", max_attempts=1, dead="dead")
+    job_id = jobs.push("x")
+    with jobs.worker(handler):
+        until(lambda: db.queue("dead").length().ready)
+    return db.queue("dead").item(job_id)
+
+
+@pytest.mark.parametrize(
+    ("handler", "message"),
+    [
+        (coroutine, "insi.aio.connect"),
+        (generator, "generator"),
+        (async_generator, "generator"),
+        (lambda job, done: None, "'done'"),
+        (None, "not a callable"),
+    ],
+)
+def test_a_function_of_the_wrong_form_is_refused(db, handler, message):
+    for start in (db.queue("q").worker, lambda function: db.mirror(on_change=function or 1)):
+        with pytest.raises(TypeError, match=message):
+            start(handler)
+    with pytest.raises(TypeError):
+        db.every("tick", 1, handler)
+
+
+@pytest.mark.parametrize("function", [coroutine, generator, async_generator])
+def test_code_that_has_not_run_does_not_pass_for_done(db, function):
+    assert dead_letter(db, lambda job: function(job)).error.startswith("TypeError")
+
+
+def test_a_job_waits_for_the_future_that_its_handler_returns(db):
+    with ThreadPoolExecutor() as threads:
+        assert "ZeroDivision" in dead_letter(db, lambda job: threads.submit(divmod, 1, 0)).error
+
+
+def test_a_call_that_misses_the_ack_raises(db):
+    done = []
+    db.queue("q").push("x")
+    with db.queue("q").worker(done.append):
+        until(lambda: done)
+    with pytest.raises(RuntimeError, match=r"set\('k'\) after"):
+        done[0].tx.set("k", "v")
+
+
+def test_any_exception_fails_only_its_job(db):
+    def handle(job):
+        raise asyncio.CancelledError
+
+    jobs = db.queue("q", max_attempts=1, dead="dead")
+    db.tx().push(jobs, "a").push(jobs, "b").commit()
+    with jobs.worker(handle):
+        until(lambda: db.queue("dead").length().ready == 2)
+    assert all("CancelledError" in item.error for item in db.queue("dead").items())
+
+
+def test_a_dead_letter_can_be_traced(db, caplog):
+    def descend(depth):
+        return descend(depth - 1) if depth else send_mail()
+
+    def send_mail():
+        return {}["email"]
+
+    item = dead_letter(db, lambda job: descend(50))
+    lines = item.error.splitlines()
+    assert (lines[0], lines[-1].strip()) == ("KeyError: 'email'", 'return {}["email"]')
+    assert lines[-2].endswith("in send_mail")
+    assert 700 < len(item.error) <= 1024
+    assert f"job {item.id} of queue 'q'" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("delay", "least"), [(timedelta(minutes=10), 500), (lambda job: int(job.text), 800)]
+)
+def test_a_failed_job_returns_after_its_retry_delay(db, delay, least):
+    jobs = db.queue("q")
+    job_id = jobs.push("900")
+    with jobs.worker(lambda job: 1 / 0, retry_delay=delay):
+        until(lambda: jobs.length().delayed)
+    assert jobs.item(job_id).due > least
+
+
+def test_a_wrong_retry_delay_loses_no_error(db, caplog):
+    jobs = db.queue("q", lease=600)
+    with pytest.raises(ValueError, match="retry_delay"):
+        jobs.worker(print, retry_delay=-1)
+    job_id = jobs.push("x")
+    with jobs.worker(lambda job: 1 / 0, retry_delay=lambda job: None):
+        until(lambda: jobs.item(job_id).error)
+    assert "retry_delay failed" in caplog.text
+
+
+@pytest.mark.parametrize("heeds_loss", [False, True])
+def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeypatch, heeds_loss):
+    """A handler that reads `lost` may have stopped early, so its run does not count."""
+
+    def handle(job):
+        if job.attempt == 1:
+            until(lambda: jobs.item(job.id).attempts == 2)
+        if heeds_loss:
+            job.lost.is_set()
+        job.tx.append("runs", str(job.attempt))
+
+    def keep_all_but_the_first(lease):  # as if that handler held the GIL
+        first.append(lease)
+        if lease is not first[0]:
+            keep(lease)
+
+    first, keep = [], insi._lease.Lease.keep
+    monkeypatch.setattr("insi._lease.Lease.keep", keep_all_but_the_first)
+    jobs = db.queue("q", lease=1)
+    jobs.push("x")
+    with jobs.worker(handle, concurrency=2):
+        until(lambda: db.get("runs"))
+    assert db.get("runs").value == ("2" if heeds_loss else "1")
+
+
+def test_a_signal_lets_the_jobs_of_all_workers_finish(db):
+    def slow(job):
+        until(lambda: db.get("urgent"))
+        job.tx.set("bulk", "done")
+
+    def signal_the_program(job):
+        until(lambda: signal.getsignal(signal.SIGTERM) != signal.SIG_DFL)
+        os.kill(os.getpid(), signal.SIGTERM)
+        job.tx.set("urgent", "done")
+
+    with insi.connect() as other:
+        running = threading.Event()
+        db.tx().push("bulk", "x").push("urgent", "x").commit()
+        bulk = other.queue("bulk").worker(lambda job: running.set() or slow(job))
+        assert running.wait(30)
+        db.queue("urgent").work(signal_the_program)
+        assert db.get("bulk")
+        bulk.wait()
+
+
+def test_runs_of_a_schedule_never_overlap_and_outlast_any_exception(db):
+    marks = []
+
+    def task():
+        marks.append("begin")
+        time.sleep(0.05)  # longer than the interval
+        marks.append("end")
+        raise asyncio.CancelledError
+
+    with db.every("tick", timedelta(milliseconds=10), task), db.every("tick", 0.01, task):
+        until(lambda: len(marks) >= 8)
+    assert marks == ["begin", "end"] * (len(marks) // 2)
