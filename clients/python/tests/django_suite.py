@@ -5,17 +5,22 @@ PYTHONPATH must have the folder `tests` of Django's source distribution.
 
 import asyncio
 import sys
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from unittest import mock
 
 import django
 from django.conf import settings
+from django.contrib.sessions.backends import cache as cache_engine
+from django.contrib.sessions.backends import cached_db
 from django.core.cache import CacheKeyWarning, cache
 from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
 import insi
+from insi.django import Cache
 
 BACKEND = "insi.django.Cache"
 settings.configure(
@@ -32,7 +37,7 @@ django.setup()
 from cache import tests as cache_tests
 from sessions_tests import tests as session_tests
 
-no_eviction = unittest.skip("INSI evicts nothing")
+no_eviction = unittest.skip("INSI evicts by bytes, and counts no entries")
 
 
 @override_settings(CACHES=cache_tests.caches_setting_for_tests(BACKEND=BACKEND))
@@ -99,6 +104,60 @@ class OwnTests(SimpleTestCase):
         with mock.patch.object(insi.Cache, "get_many", side_effect=insi.NoSuchCall) as get_many:
             self.assertEqual(cache.get_many(["missing", "k"]), {"k": "v"})
         get_many.assert_called_once()
+
+    def test_a_timeout_that_was_too_long_is_tried_again(self):
+        with mock.patch.object(insi.Cache, "set", side_effect=[insi.TtlTooLong, 1, 1, 1]) as write:
+            cache.set("k", "v", 100_000)
+            with mock.patch("insi.django._REFUSAL_AGE", -1):
+                cache.set("k", "v", 100_000)
+        self.assertEqual([call.args[2] for call in write.mock_calls][-2:], [86400, 100_000])
+
+    def test_a_value_that_cannot_be_stored_leaves_no_old_one(self):
+        with self.assertLogs("insi", "WARNING"):
+            for size in (2 << 20, 9 << 20):  # above limits.maxValue, and above limits.maxBody
+                cache.set_many({"a": "old", "b": "old", "c": "old"})
+                cache.set("a", bytes(size))
+                self.assertEqual(cache.set_many({"b": bytes(size), "c": "new"}), ["b"])
+                self.assertEqual(cache.get_many("abc"), {"c": "new"})
+                self.assertEqual(len(cache.get_or_set("a", bytes(size))), size)
+            with mock.patch.object(insi.Cache, "set", side_effect=insi.StorageFull):
+                cache.set("c", "newer")
+        self.assertIsNone(cache.get("c"))
+
+    def test_set_marks_entries_for_eviction_except_sessions(self):
+        def marks(write):
+            with mock.patch("insi._session.Session.can_evict", return_value=False) as can_evict:
+                write()
+            return can_evict.called
+
+        self.assertTrue(marks(lambda: cache.set("k", "v")))
+        self.assertTrue(marks(lambda: cache.set_many({"k": "v"})))
+        self.assertFalse(marks(lambda: cache.add("new", "v")))
+        self.assertFalse(marks(lambda: Cache("", {"OPTIONS": {"evict": False}}).set("k", "v")))
+        for engine in (cache_engine, cached_db):
+            self.assertFalse(marks(partial(cache.set, engine.KEY_PREFIX + "abc", {})))
+        with (
+            mock.patch.object(cache_engine.SessionStore, "cache_key_prefix", "own"),
+            self.settings(SESSION_ENGINE=cache_engine.__name__),
+        ):
+            self.assertFalse(marks(lambda: cache.set("ownabc", {})))
+
+    def test_an_outage_can_count_as_an_empty_cache(self):
+        patient = Cache("", {"OPTIONS": {"IGNORE_EXCEPTIONS": True}})
+        patient.set_many({"set": 1, "deleted": 1, "kept": 1})
+        outage = mock.patch("insi._session.Session.send", side_effect=insi.NoLeader)
+        with outage, self.assertLogs("insi", "WARNING") as logs:
+            self.assertEqual(patient.get("kept", "default"), "default")
+            patient.set("set", 2)
+            self.assertFalse(patient.delete("deleted") or patient.add("new", 1))
+            self.assertEqual((patient.get_many(["kept"]), patient.set_many({"x": 1})), ({}, ["x"]))
+            self.assertRaises(insi.NoLeader, patient.set, cache_engine.KEY_PREFIX + "abc", {})
+            self.assertRaises(insi.NoLeader, cache.get, "kept")
+        self.assertEqual(len(logs.output), 1)  # only the first call has waited
+        deadline = time.monotonic() + 30
+        while not patient.has_key("kept") and time.monotonic() < deadline:
+            time.sleep(0.01)
+        self.assertEqual(patient.get_many(["set", "deleted", "kept"]), {"kept": 1})
 
     def test_clear_leaves_other_entries_alone(self):
         self.db.cache.set("other", "v")
