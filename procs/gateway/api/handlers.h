@@ -76,7 +76,6 @@ void call_jobs_moved(struct request *request, const struct inflight_outcome *out
 void call_jobs_not_moved(struct request *request, const struct inflight_outcome *outcome);
 void call_jobs_remove(struct request *request);
 void call_jobs_removed(struct request *request, const struct inflight_outcome *outcome);
-void call_jobs_purge(struct request *request);
 
 /* events.c */
 void call_events_publish(struct request *request);

@@ -204,20 +204,6 @@ static bool jobs_take_ids(struct request *request, struct slice *out)
     return true;
 }
 
-/* A call that takes all items must not ignore a field that was meant to select some. */
-static bool jobs_check_no_selection(struct request *request, const char *advice)
-{
-    static const char *const names[] = {"job", "jobs", "id", "ids", "state", NULL};
-    for (const char *const *name = names; *name != NULL; name++) {
-        if (body_find(params_object(request), *name) != NULL) {
-            request_refuse_about(request, REPLY_BAD_REQUEST, "this call takes no '",
-                                 slice_text(*name), advice);
-            return false;
-        }
-    }
-    return true;
-}
-
 /* Only the worker knows each item's `from`, so it holds the targets against the prefix. */
 void call_jobs_move(struct request *request)
 {
@@ -229,8 +215,6 @@ void call_jobs_move(struct request *request)
         return;
     }
     const bool names_jobs = body_find(params_object(request), "jobs") != NULL;
-    if (!names_jobs && !jobs_check_no_selection(request, "'; list the items to move in 'jobs'"))
-        return;
     command.prefix = auth_prefix(&request->who);
     request->write.items = LIMIT_BATCH_ITEMS;
     if (!names_jobs || jobs_take_ids(request, &command.jobs))
@@ -267,12 +251,4 @@ void call_jobs_removed(struct request *request, const struct inflight_outcome *o
     json_put_uint(out, "removed", bytes_get_u64(outcome->detail.data));
     json_end(out);
     request_reply(request);
-}
-
-void call_jobs_purge(struct request *request)
-{
-    struct command command;
-    if (write_take(request, &command) &&
-        jobs_check_no_selection(request, "'; it deletes all items, unlike /queue/remove"))
-        write_propose(request, &command);
 }

@@ -236,7 +236,7 @@ const struct route routes_table[] = {
      ALSO("jobs")},
     {"/queue/remove", WRITES, QUEUES, COMMAND(QUEUE_REMOVE, KEY), .handle = call_jobs_remove,
      .applied = call_jobs_removed, ALSO("jobs")},
-    {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY), .handle = call_jobs_purge},
+    {"/queue/purge", WRITES, QUEUES, COMMAND(QUEUE_PURGE, KEY)},
 
     {"/events", PUBLISHES, EVENTS, .command = COMMAND_EVENT_PUBLISH, .handle = call_events_publish,
      ALSO("topic", "data", "encoding"), .raw_field = "data", IF_LOCK},

@@ -59,12 +59,13 @@ struct request {
     struct identity who;
 
     enum request_verdict verdict;
-    unsigned steps;  /* steps of the handler whose results are valid */
-    bool is_stale;   /* consistency=stale */
-    bool is_strict;  /* Prefer: handling=strict */
-    bool has_body;   /* params_body has parsed and checked it */
-    bool is_counted; /* for the rate limit */
-    bool may_wait;   /* for its client, so its time says nothing about the node */
+    unsigned steps;          /* steps of the handler whose results are valid */
+    bool is_stale;           /* consistency=stale */
+    bool is_strict;          /* Prefer: handling=strict */
+    bool has_body;           /* params_body has parsed and checked it */
+    bool is_counted;         /* for the rate limit */
+    bool may_wait;           /* for its client, so its time says nothing about the node */
+    const char *query_fault; /* of a write that has ignored its malformed query; else NULL */
     struct request_read read;
     struct request_write write;
 

@@ -11,6 +11,7 @@
 #include "base/utf8.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/request/answer.h"
+#include "procs/gateway/request/params.h"
 
 #define UNKNOWN_FIELDS_TEXT_BYTES 64
 #define UNKNOWN_FIELDS_NAMES_MAX (WRITE_FIELDS_MAX + 2 * ROUTE_NAMES_MAX)
@@ -166,6 +167,92 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
     return false;
 }
 
+/* ---- selections ---- */
+
+/* If the call takes all keys or items, returns what to advise a client that selects some. */
+static const char *unknown_fields_selection_advice(const struct request *request)
+{
+    switch (request->route->command) {
+    case COMMAND_VALUE_DELETE_PREFIX:
+    case COMMAND_ATOMIC_DELETE_PREFIX:
+    case COMMAND_CACHE_DELETE_PREFIX:
+        return "'; it deletes all keys with the 'prefix' in its body, unlike /batchdelete";
+    case COMMAND_QUEUE_DELETE:
+    case COMMAND_QUEUE_PURGE:
+        return "'; it deletes all items of the queue, unlike /queue/remove";
+    case COMMAND_QUEUE_MOVE:
+        return body_find(params_object(request), "jobs") == NULL
+                   ? "'; list the items to move in the field 'jobs'"
+                   : NULL;
+    default:
+        return NULL;
+    }
+}
+
+/* Compares without regard to letter case, '_' and '-'. So "dryRun" is among {"dryrun"}. */
+static bool unknown_fields_is_spelt_as(struct slice name, const char *const *words)
+{
+    char letters[UNKNOWN_FIELDS_TEXT_BYTES];
+    size_t len = 0;
+    for (size_t i = 0; i < name.len && name.len <= sizeof(letters); i++) {
+        const uint8_t letter = ((const uint8_t *)name.data)[i];
+        if (letter != '_' && letter != '-')
+            letters[len++] = (char)tolower(letter);
+    }
+    return len > 0 && unknown_fields_is_among(slice_of(letters, len), words);
+}
+
+/* Refuses the call if its own or its transaction's request has one of these words, in the body or
+ * in the query. */
+static bool unknown_fields_check_words(struct request *call, const struct request *request,
+                                       const char *const *words)
+{
+    const char *advice = unknown_fields_selection_advice(call);
+    const struct body_value *object = params_object(request);
+    struct unknown_fields_names taken = {0};
+    if (advice == NULL)
+        return true;
+    unknown_fields_list_fields(request, &taken);
+    unknown_fields_add(&taken, UNKNOWN_FIELDS_LIST("of")); /* other calls have only one kind */
+    for (const struct body_value *name = body_first(object); name < body_next(object);
+         name = body_next(body_next(name))) {
+        if (unknown_fields_is_among(name->text, taken.names) ||
+            !unknown_fields_is_spelt_as(name->text, words))
+            continue;
+        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no '", name->text, advice);
+        return false;
+    }
+    if (request->call != NULL || request->http->input.query_at == SIZE_MAX)
+        return true;
+    if (request->query_fault != NULL) { /* it may hide any name */
+        request_refuse(call, REPLY_BAD_REQUEST, request->query_fault);
+        return false;
+    }
+    for (unsigned i = 0; i < request->query.count; i++) {
+        const struct slice name = request->query.parameters[i].name;
+        if (!unknown_fields_is_spelt_as(name, words))
+            continue;
+        request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", name,
+                             advice);
+        return false;
+    }
+    return true;
+}
+
+static bool unknown_fields_check_selection(struct request *request)
+{
+    static const char *const words[] = {"from",   "to",        "after",  "limit",  "offset",
+                                        "count",  "key",       "keys",   "prefix", "job",
+                                        "jobs",   "id",        "ids",    "state",  "priority",
+                                        "unique", "olderthan", "dryrun", "of",     NULL};
+    return unknown_fields_check_words(request, request, words);
+}
+
+bool unknown_fields_check_dry_run(struct request *call, const struct request *transaction)
+{
+    return unknown_fields_check_words(call, transaction, UNKNOWN_FIELDS_LIST("dryrun"));
+}
+
 /* ---- fields and parameters ------------------------------------------------------------------- */
 
 /* The closed list of unknown_fields.h, for a name that is not a field of the row. */
@@ -231,7 +318,8 @@ static bool unknown_fields_check_each(struct request *request, const struct body
 bool unknown_fields_check_body(struct request *request, const struct body_value *object)
 {
     return route_has(request->route, ROUTE_OWN_FIELDS) ||
-           unknown_fields_check_each(request, object, unknown_fields_check_field);
+           (unknown_fields_check_each(request, object, unknown_fields_check_field) &&
+            unknown_fields_check_selection(request));
 }
 
 bool unknown_fields_check_item(struct request *request, const struct body_value *item)

@@ -11,8 +11,9 @@
  * This list is closed: a field of a later call never joins it, and neither does a field that a call
  * got after its release.
  *
- * A write also refuses the conditions that it cannot hold. A strict request (Prefer:
- * handling=strict) refuses every name that its row does not have.
+ * A write also refuses the conditions that it cannot hold, and a call that takes all keys or items
+ * refuses the names that select some in other calls. A strict request (Prefer: handling=strict)
+ * refuses every name that its row does not have.
  */
 #ifndef INSI_GATEWAY_UNKNOWN_FIELDS_H
 #define INSI_GATEWAY_UNKNOWN_FIELDS_H
@@ -31,6 +32,8 @@ bool unknown_fields_check_field(struct request *request,
 bool unknown_fields_check_item(struct request *request,
                                const struct body_value *item); /* of /batchset */
 bool unknown_fields_check_query(struct request *request);
+/* Refuses a call that takes all keys or items, if its transaction asks for a dry run. */
+bool unknown_fields_check_dry_run(struct request *call, const struct request *transaction);
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
