@@ -565,7 +565,8 @@ int link_attach(struct link *link, struct loop *loop)
 #define LINK_FRAME_HEAD_BYTES 5
 #define LINK_FRAME_HEAD 0xc6 /* msgpack bin with a length of four bytes */
 
-_Static_assert(LIMIT_BATCH_BYTES + LIMIT_ENTRY_BYTES + 4096 < LIMIT_MESSAGE_BYTES,
+_Static_assert(LIMIT_BATCH_BYTES + LIMIT_ENTRY_BYTES + 4096 < LIMIT_MESSAGE_BYTES &&
+                   LIMIT_BATCH_BYTES + LIMIT_RESULT_BYTES + 4096 < LIMIT_MESSAGE_BYTES,
                "a batch about to be closed and the largest message are not too large together");
 _Static_assert(LINK_QUEUE_BYTES / LIMIT_BATCH_BYTES + 4 < LINK_READY_BATCHES,
                "every batch of a full queue has a place");
@@ -638,16 +639,20 @@ int link_begin(struct link *link, enum msg type, struct pack **pack)
     }
     link_begin_frame(link);
     link->in_message = true;
+    link->message_type = type;
     pack_array(&link->pack, 1 + (uint32_t)msg_elements((int)type));
     pack_u64(&link->pack, (uint64_t)type);
     *pack = &link->pack;
     return 0;
 }
 
-/* Removes a message that does not fit, and also the head if the batch is empty then. */
+/* Removes a message that does not fit, and also the head if the batch is empty then. Senders keep
+ * within the limits, so this is a bug, and must show whatever they do with the error. */
 static int link_take_back(struct link *link)
 {
     int error = pack_result(&link->pack);
+    LOG_ERROR("message_too_large", LOG_STR("peer", proc_name(link->options.peer)),
+              LOG_STR("type", msg_name((int)link->message_type)));
     link->pack.error = 0;
     link->batch.len = link->frame_start > LINK_BATCH_HEAD_BYTES ? link->frame_start : 0;
     return error;

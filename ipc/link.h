@@ -76,7 +76,8 @@ bool link_is_up(const struct link *link);
 size_t link_queued_bytes(const struct link *link);
 
 /* link_begin starts one message. Write its elements to the pack, then call link_end. link_begin
- * returns E_PEER_DOWN or E_BUSY, link_end E_TOO_LARGE. After an error nothing is queued. */
+ * returns E_PEER_DOWN or E_BUSY, link_end E_TOO_LARGE, which it logs. After an error nothing is
+ * queued. */
 int link_begin(struct link *link, enum msg type, struct pack **pack);
 int link_end(struct link *link);
 

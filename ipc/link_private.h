@@ -39,6 +39,7 @@ struct link {
     struct buf batch; /* being filled */
     struct pack pack;
     size_t frame_start; /* in batch, of the message between begin and end */
+    enum msg message_type;
     bool in_message;
     struct buf ready[LINK_READY_BATCHES]; /* closed batches in order */
     unsigned ready_count;

@@ -17,7 +17,7 @@ FIELDS_HOT msg_result_fields(const struct fields *fields, struct msg_result *msg
     field_u64(fields, &msg->sequence);
     field_u64(fields, &msg->index);
     field_error(fields, &msg->error);
-    field_bytes(fields, &msg->detail, 0, LIMIT_BODY_MAX);
+    field_bytes(fields, &msg->detail, 0, LIMIT_RESULT_BYTES);
 }
 LINK_MESSAGE(result, MSG_RESULT)
 

@@ -122,6 +122,10 @@ static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* ---- pops with leases ------------------------------------------------------------------------ */
 
+#define POPS_HEADS_BYTES 1024 /* more than the last item's head and job, and those of a replay */
+_Static_assert(QUEUE_TAKE_BYTES + LIMIT_BODY_MAX + POPS_HEADS_BYTES <= LIMIT_RESULT_BYTES,
+               "a pop can return all that it takes");
+
 static int pops_take(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
                      struct worker_result *result)
 {

@@ -55,6 +55,12 @@ static void gateway_send_result(struct worker_gateway *gateway, const struct msg
 {
     int error = msg_result_send(gateway->link, msg);
 
+    if (error == E_TOO_LARGE) /* it would never arrive, so its client need not wait */
+        error = msg_result_send(gateway->link, &(struct msg_result){.session = msg->session,
+                                                                    .sequence = msg->sequence,
+                                                                    .index = msg->index,
+                                                                    .error = E_OUTCOME_UNKNOWN});
+    CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
     if (error != E_BUSY || gateway->drops_results)
         return;
     gateway->drops_results = true;

@@ -8,6 +8,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/log.h"
 #include "procs/raft/peers/peers_private.h"
 
 #define SEND_COPY_BYTES 4096 /* smaller frames are copied, and the buffer is kept */
@@ -90,7 +91,8 @@ int peer_end(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     int error = pack_result(&out->pack);
-    if (error) {
+    if (error) { /* a bug, which must show even if the sender can do without its message */
+        LOG_ERROR("message_too_large", LOG_STR("peer", peer->info.name));
         peer_cancel(peer);
         return error;
     }

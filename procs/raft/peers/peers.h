@@ -142,7 +142,7 @@ bool peer_is_cut_off(const struct peer *peer);                  /* by peers_set_
 
 /* Starts a message. Write its elements, and end it with peer_end or drop it with peer_cancel.
  * E_PEER_DOWN (also for NULL, and for a peer that is cut off), E_BUSY: nothing was started. If a
- * field is too long, peer_end drops the message and returns E_TOO_LARGE. */
+ * field is too long, peer_end drops the message, logs that, and returns E_TOO_LARGE. */
 int peer_begin(struct peer *peer, enum peer_message number, struct pack **pack);
 int peer_end(struct peer *peer);
 void peer_cancel(struct peer *peer);

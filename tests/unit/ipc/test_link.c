@@ -288,6 +288,7 @@ Test(link, the_largest_entry_passes_and_its_memory_is_given_back)
         sum = (uint8_t)(sum + bytes[i]);
     struct msg_propose propose = {slice_of(bytes, LIMIT_ENTRY_BYTES + 1)};
     cr_assert_eq(msg_propose_send(gateway.link, &propose), E_TOO_LARGE);
+    cr_assert_eq(ends_logged("message_too_large"), 1);
     /* Behind a batch that is just below its limit, too: the worst case of one batch. */
     propose.entry.len = LIMIT_BATCH_BYTES - 100;
     cr_assert_eq(msg_propose_send(gateway.link, &propose), 0);

@@ -97,23 +97,31 @@ Test(message_values, a_lineage_has_sixteen_bytes)
 
 Test(message_values, what_is_too_large_is_not_sent)
 {
-    uint8_t *bytes = calloc(1, LIMIT_ENTRY_BYTES + 1);
+    uint8_t *bytes = calloc(1, LIMIT_RESULT_BYTES + 1);
     const struct slice large = slice_of(bytes, LIMIT_ENTRY_BYTES + 1);
     cr_assert_eq(send(MSG_PROPOSE, &(union message){.propose = {large}}), E_TOO_LARGE);
     cr_assert_eq(send(MSG_WORKER_PROPOSE, &(union message){.worker_propose = {.command = large}}),
                  E_TOO_LARGE);
     cr_assert_eq(send(MSG_APPLY, &(union message){.apply = {.index = 1, .command = large}}),
                  E_TOO_LARGE);
-    const struct slice detail = slice_of(bytes, LIMIT_BODY_MAX + 1);
+    const struct slice detail = slice_of(bytes, LIMIT_RESULT_BYTES + 1);
     cr_assert_eq(send(MSG_RESULT, &(union message){.result = {.detail = detail}}), E_TOO_LARGE);
     cr_assert_eq(link_.batch.len, 0);
     free(bytes);
 }
 
+Test(message_values, the_result_of_the_largest_pop_is_sent)
+{
+    const struct slice detail = slice_of(calloc(1, LIMIT_RESULT_BYTES), LIMIT_RESULT_BYTES);
+    cr_assert_gt(detail.len, LIMIT_BODY_MAX + (4u << 20));
+    cr_assert_eq(send(MSG_RESULT, &(union message){.result = {.detail = detail}}), 0);
+    free((void *)detail.data);
+}
+
 /* Its first elements were written when it turned out to be too large. */
 Test(message_values, what_is_too_large_leaves_the_batch_as_it_was)
 {
-    const struct slice large = slice_of("", LIMIT_BODY_MAX + 1);
+    const struct slice large = slice_of("", LIMIT_RESULT_BYTES + 1);
     const union message result = {.result = {.session = 1, .detail = large}};
     const struct sample *role = sample_of(MSG_ROLE);
     cr_assert_eq(role->send(&role->message), 0);
@@ -126,7 +134,7 @@ Test(message_values, what_is_too_large_leaves_the_batch_as_it_was)
 
 Test(message_values, what_is_too_large_is_not_believed)
 {
-    uint8_t *bytes = calloc(1, LIMIT_ENTRY_BYTES + 1);
+    uint8_t *bytes = calloc(1, LIMIT_RESULT_BYTES + 1);
     struct buf buf;
     struct pack pack;
     struct unpack body;
@@ -148,7 +156,7 @@ Test(message_values, what_is_too_large_is_not_believed)
     buf_clear(&buf);
     for (unsigned i = 0; i < 4; i++)
         pack_u64(&pack, 1);
-    pack_bytes(&pack, slice_of(bytes, LIMIT_BODY_MAX + 1));
+    pack_bytes(&pack, slice_of(bytes, LIMIT_RESULT_BYTES + 1));
     unpack_init(&body, buf_slice(&buf));
     cr_assert_eq(msg_result_decode(&got.result, &body), E_INVALID);
     buf_fini(&buf);
