@@ -1,5 +1,5 @@
-/* Random transactions on a node whose workers are delayed and killed at random. A model
- * says what must come of each. INSI_TEST_SEEDS sets the number of seeds. */
+/* Random transactions, some with keys or slots, on a node whose workers are delayed and killed at
+ * random. A model says what must come of each. INSI_TEST_SEEDS sets the number of seeds. */
 #include <stdlib.h>
 
 #include "base/rng.h"
@@ -7,11 +7,25 @@
 
 #define ENTRIES 300
 #define CALLS 4
+#define SLOTS 3
+#define SLOT_COPIES 4 /* how many numbers back a copy may be */
 
 struct model {
     int64_t counter;
     uint64_t items, waiters, events;
 };
+
+struct slot_write {
+    struct command calls[CALLS];
+    unsigned count;
+};
+
+static struct slot {
+    struct slot_write writes[SLOT_COPIES]; /* by number % SLOT_COPIES */
+    uint64_t number;                       /* the client's last one */
+    uint64_t applied;                      /* the highest one that was applied */
+    uint64_t refused[PROC_WORKER_COUNT];   /* the highest one that a worker has refused for good */
+} slots[SLOTS];
 
 static struct rng rng;
 static struct model model;
@@ -82,6 +96,56 @@ static void add_transaction(void)
     }
 }
 
+/* A push to a queue that does not exist is refused for good, unlike a pop from an empty one. */
+static void make_slot_write(struct slot_write *write)
+{
+    write->count = 1 + (unsigned)rng_below(&rng, CALLS);
+    for (unsigned i = 0; i < write->count; i++) {
+        write->calls[i] = random_call((unsigned)rng_below(&rng, kinds));
+        if (write->calls[i].operation == COMMAND_QUEUE_PUSH && one_in(8))
+            write->calls[i].key = slice_text("none");
+    }
+}
+
+/* Returns whether a worker lets the write pass, and notes a refusal that it remembers. */
+static bool slot_passes(struct slot *slot, uint64_t number, unsigned worker)
+{
+    const struct slot_write *write = &slot->writes[number % SLOT_COPIES];
+    const struct model before = model;
+    bool passes = true;
+
+    for (unsigned i = 0; i < write->count && passes; i++) {
+        const struct command *call = &write->calls[i];
+        if (trio_worker_of(call) != worker)
+            continue;
+        passes = number > slot->refused[worker] && !slice_equal(call->key, slice_text("none")) &&
+                 model_apply(call, 1);
+        if (!passes && call->operation != COMMAND_QUEUE_TAKE && number > slot->refused[worker])
+            slot->refused[worker] = number;
+    }
+    model = before;
+    return passes;
+}
+
+/* The client goes on with or without an answer, and attempts arrive late, again, or never. So a
+ * later write may have reached only some of the workers of an earlier one. */
+static void add_slot_attempt(void)
+{
+    const uint64_t name = rng_below(&rng, SLOTS);
+    struct slot *slot = &slots[name];
+
+    while (slot->number < SLOT_COPIES || one_in(2))
+        make_slot_write(&slot->writes[++slot->number % SLOT_COPIES]);
+    const uint64_t number = slot->number - (one_in(2) ? 0 : rng_below(&rng, SLOT_COPIES));
+    const struct slot_write *write = &slot->writes[number % SLOT_COPIES];
+    trio_add_slot(trio_transaction(write->calls, write->count), name, number);
+    bool passes = number > slot->applied && number > slot->refused[STORAGE];
+    for (unsigned worker = 0; worker < PROC_WORKER_COUNT; worker++)
+        passes = slot_passes(slot, number, worker) && passes;
+    is_applied[trio.last_index] = passes && model_apply(write->calls, write->count);
+    slot->applied = passes ? number : slot->applied;
+}
+
 static void random_step(void)
 {
     const unsigned worker = (unsigned)rng_below(&rng, PROC_WORKER_COUNT);
@@ -130,11 +194,14 @@ static const char *simulate(uint64_t seed, enum trio_fault planted)
     rng_init(&rng, seed);
     model = (struct model){0};
     memset(is_applied, 0, sizeof(is_applied));
+    memset(slots, 0, sizeof(slots));
     kinds = 2 + (unsigned)rng_below(&rng, 2);
     scarcity = 2 + (unsigned)rng_below(&rng, 4);
     while (trio.last_index < ENTRIES) {
         if (one_in(4))
             add_plain_write();
+        else if (one_in(2))
+            add_slot_attempt();
         else
             add_transaction();
     }

@@ -63,7 +63,7 @@ struct command call_publish(void)
                             .value = slice_text("1")};
 }
 
-static unsigned worker_of(const struct command *command)
+unsigned trio_worker_of(const struct command *command)
 {
     const char initial = command_name((int)command->operation)[0];
 
@@ -77,7 +77,7 @@ static struct slice encode(struct command command)
 
     buf_init(&bytes, LIMIT_ENTRY_BYTES);
     cr_assert_eq(command_encode(&bytes, &command), 0);
-    if (command.operation == COMMAND_IDEMPOTENT)
+    if (command_is_wrapper((int)command.operation))
         cr_assert_eq(buf_append(&bytes, command.inner.data, command.inner.len), 0);
     return buf_slice(&bytes);
 }
@@ -105,7 +105,7 @@ struct trio_entry *trio_write(struct command command)
 {
     struct trio_entry *entry = append();
 
-    entry->parts[worker_of(&command)] = encode(command);
+    entry->parts[trio_worker_of(&command)] = encode(command);
     return entry;
 }
 
@@ -119,7 +119,7 @@ struct trio_entry *trio_transaction(const struct command *calls, unsigned count)
         buf_init(&list, LIMIT_ENTRY_BYTES);
         pack_init(&pack, &list);
         for (unsigned i = 0; i < count; i++) {
-            if (worker_of(&calls[i]) != worker)
+            if (trio_worker_of(&calls[i]) != worker)
                 continue;
             const struct slice call = encode(calls[i]);
             pack_bytes(&pack, call);
@@ -145,20 +145,33 @@ struct trio_entry *trio_repeat(const struct trio_entry *entry)
     return copy;
 }
 
-void trio_add_key(struct trio_entry *entry, uint64_t key)
+static void wrap(struct trio_entry *entry, uint64_t name, struct command wrapper)
 {
     uint8_t hash[IDEMPOTENCY_HASH_BYTES] = {0};
 
-    bytes_put_key_u64(hash, key);
+    bytes_put_key_u64(hash, name);
+    wrapper.idempotency_hash = slice_of(hash, sizeof(hash));
+    wrapper.max_idempotency_keys = TRIO_ENTRIES;
+    wrapper.limit_bytes = TRIO_LIMIT_BYTES;
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
-        const struct slice inner = entry->parts[i];
-        if (inner.len == 0)
+        wrapper.inner = entry->parts[i];
+        if (wrapper.inner.len == 0)
             continue;
-        entry->parts[i] = encode(
-            (struct command){COMMAND_IDEMPOTENT, .idempotency_hash = slice_of(hash, sizeof(hash)),
-                             .inner = inner, .max_idempotency_keys = TRIO_ENTRIES});
-        free((void *)inner.data);
+        entry->parts[i] = encode(wrapper);
+        free((void *)wrapper.inner.data);
     }
+}
+
+void trio_add_key(struct trio_entry *entry, uint64_t key)
+{
+    wrap(entry, key, (struct command){.operation = COMMAND_IDEMPOTENT_KEY});
+}
+
+void trio_add_slot(struct trio_entry *entry, uint64_t name, uint64_t number)
+{
+    if (entry->parts[STORAGE].len == 0)
+        entry->parts[STORAGE] = encode((struct command){.operation = COMMAND_TRANSACTION});
+    wrap(entry, name, (struct command){COMMAND_IDEMPOTENT_SLOT, .slot_number = number});
 }
 
 /* ---- the workers ---- */

@@ -71,6 +71,8 @@ struct trio_entry *trio_transaction(const struct command *calls, unsigned count)
 struct trio_entry *trio_repeat(const struct trio_entry *entry);
 /* Gives all parts of an entry an idempotency key. */
 void trio_add_key(struct trio_entry *entry, uint64_t key);
+/* The same for a slot of a transaction. As at a gateway, storage then always gets a part. */
+void trio_add_slot(struct trio_entry *entry, uint64_t name, uint64_t number);
 
 void trio_stream(unsigned slot, uint64_t entries);
 bool trio_deliver(unsigned from, unsigned to);  /* false: no message is under way */
@@ -84,6 +86,7 @@ struct command call_add(int64_t delta); /* exact, to the counter "n" */
 struct command call_push(void);
 struct command call_take(void);
 struct command call_publish(void);
+unsigned trio_worker_of(const struct command *command);
 
 int64_t trio_counter(void);
 uint64_t trio_records(unsigned slot, enum map_database database);
