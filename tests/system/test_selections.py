@@ -3,11 +3,30 @@
 from contextlib import closing
 
 import pytest
-from test_conditions import both_ways
 
 from harness.client import expect
+from test_conditions import both_ways
 
-NAMES = "from to after limit offset count key keys prefix job jobs id ids state priority unique older_than dry_run".split()
+NAMES = [
+    "from",
+    "to",
+    "after",
+    "limit",
+    "offset",
+    "count",
+    "key",
+    "keys",
+    "prefix",
+    "job",
+    "jobs",
+    "id",
+    "ids",
+    "state",
+    "priority",
+    "unique",
+    "older_than",
+    "dry_run",
+]
 NAMES += ["dryRun", "older-than", "To", "Of"]
 CALLS = [
     ("/delete/prefix", {"prefix": "a"}),
@@ -21,10 +40,20 @@ CALLS = [
 @pytest.fixture
 def kept(api):
     """A client whose data must still exist after the test."""
-    for answer in api.set("a", "1"), api.cache_set("a", "1"), api.queue_new("q"), api.queue_new("r"), api.push("q", "1"):
+    for answer in (
+        api.set("a", "1"),
+        api.cache_set("a", "1"),
+        api.queue_new("q"),
+        api.queue_new("r"),
+        api.push("q", "1"),
+    ):
         expect(answer, 200)
     yield api
-    assert (api.get("a").status, api.cache_get("a").status, api.queue_length("q").json["length"]) == (200, 200, 1)
+    assert (
+        api.get("a").status,
+        api.cache_get("a").status,
+        api.queue_length("q").json["length"],
+    ) == (200, 200, 1)
 
 
 def expect_refusal(answer, name):
@@ -74,6 +103,8 @@ def test_the_largest_pop_returns_its_items(make_cluster):
         for size in sizes:
             expect(client.push("q", "x" * size), 200)
         for replayed in None, "true":
-            answer = expect(client.post("/queue/pop", {"key": "q", "count": 2, "lease": 600}, "k"), 200)
+            answer = expect(
+                client.post("/queue/pop", {"key": "q", "count": 2, "lease": 600}, "k"), 200
+            )
             assert [len(item["value"]) for item in answer.json["items"]] == sizes
             assert answer.headers["Idempotency-Replayed"] == replayed

@@ -3,11 +3,11 @@
 from contextlib import closing
 
 import pytest
-from test_idempotency import REPLAYED, WRITES
 
 from harness import metrics
 from harness.client import Client, expect
 from harness.wait import until
+from test_idempotency import REPLAYED, WRITES
 
 NAME = "0123456789abcdef"
 BUMP = {"key": "n", "value": 1}
@@ -23,7 +23,11 @@ def first_time(answer, status=200):
 
 
 def expect_replay(answer, first):
-    assert (answer.status, answer.headers[REPLAYED], answer.body) == (first.status, "true", first.body)
+    assert (answer.status, answer.headers[REPLAYED], answer.body) == (
+        first.status,
+        "true",
+        first.body,
+    )
 
 
 def calls(*more):
@@ -59,7 +63,16 @@ def test_a_slot_belongs_to_its_path_and_scope(api, shared_cluster, shared):
 
 @pytest.mark.parametrize(
     "slot",
-    ["", NAME, f"{NAME}:", f"{NAME}:0", f"{NAME}:-1", f"{NAME}:1.0", f"{NAME}:1:2", f"{NAME}:{2**53 + 1}"]
+    [
+        "",
+        NAME,
+        f"{NAME}:",
+        f"{NAME}:0",
+        f"{NAME}:-1",
+        f"{NAME}:1.0",
+        f"{NAME}:1:2",
+        f"{NAME}:{2**53 + 1}",
+    ]
     + [f"{NAME}:{2**64 + 1}", f"{NAME[1:]}:1", f"{'a' * 65}:1", f"{NAME}-:1", f"{NAME}\xe9:1"],
 )
 def test_a_malformed_slot_is_refused(api, slot):
@@ -76,7 +89,11 @@ def test_a_slot_needs_a_key(api):
 def test_each_response_to_a_key_shows_the_level(api, shared):
     level = str(api.get_path("/healthz").json["level"])
     with closing(Client(shared.http_port, "unknown")) as stranger:
-        answers = [stranger.post("/bump", BUMP, "k"), api.post("/bump", {}, "k"), api.post("/bump", BUMP, "k")]
+        answers = [
+            stranger.post("/bump", BUMP, "k"),
+            api.post("/bump", {}, "k"),
+            api.post("/bump", BUMP, "k"),
+        ]
     assert [(answer.status, answer.headers["Insi-Level"]) for answer in answers] == [
         (status, level) for status in (401, 400, 200)
     ]
@@ -87,7 +104,10 @@ def test_pops_and_waiting_acquisitions_use_their_key(api):
     expect(api.queue_new("q", lease=60), 200)
     for item in "ab":
         expect(api.push("q", item), 200)
-    for path, body in ("/queue/pop", {"key": "q"}), ("/lock/acquire", {"key": "l", "ttl": 60, "limit": 2, "wait": 5}):
+    for path, body in (
+        ("/queue/pop", {"key": "q"}),
+        ("/lock/acquire", {"key": "l", "ttl": 60, "limit": 2, "wait": 5}),
+    ):
         first_time(send(api, path, body, 2))
         first_time(send(api, path, body, 1))
         assert expect(send(api, path, body, 2), 200).headers[REPLAYED] == "true"
@@ -156,7 +176,10 @@ def test_a_busy_tenant_does_not_stop_a_quiet_one(make_cluster):
             expect(send(client, "/events", {"topic": "t", "data": 1}, 1), status)
         for number in range(2, 20):  # a known slot needs no place
             first_time(send(busy, "/events", {"topic": "t", "data": 1}, number, f"{NAME}0"))
-        until(lambda: metrics.read(root).get("idempotency_slots", worker="events") == 9, "9 slots count")
+        until(
+            lambda: metrics.read(root).get("idempotency_slots", worker="events") == 9,
+            "9 slots count",
+        )
 
         # The results of cache and queues have 1.5 MiB. These two leave less than 1000 bytes.
         reads = calls({"call": "/cache/get", "key": "page"})
@@ -169,7 +192,9 @@ def test_a_busy_tenant_does_not_stop_a_quiet_one(make_cluster):
         expect(send(busy, "/transaction", reads, 1, f"{NAME}0"), 429, "RATE_LIMITED")
         first_time(send(quiet, "/transaction", reads, 1))
         for client in busy, quiet:  # small results free the space
-            first_time(send(client, "/transaction", calls({"call": "/cache/delete", "key": "none"}), 5))
+            first_time(
+                send(client, "/transaction", calls({"call": "/cache/delete", "key": "none"}), 5)
+            )
         first_time(send(busy, "/transaction", reads, 1, f"{NAME}0"))
         assert busy.get("n").data == "7"
         assert metrics.read(root).get("idempotency_result_bytes", worker="cacheq") > 2 * 786000

@@ -2,9 +2,8 @@
 
 from contextlib import closing
 
-from test_slots import BUMP, calls, expect_replay, first_time, send
-
 from harness.client import expect
+from test_slots import BUMP, calls, expect_replay, first_time, send
 
 PLACES = 8
 WRITES = [
@@ -23,7 +22,10 @@ def test_a_retry_across_the_raise_is_answered_again(make_old):
         expect(client.queue_new("q"), 200)
         expect(client.cache_set("page", "x" * 1000), 200)
         for path, body in WRITES:
-            assert expect(send(client, path, body, 1), 503, "UPGRADE_PENDING").headers["Insi-Level"] == "3"
+            assert (
+                expect(send(client, path, body, 1), 503, "UPGRADE_PENDING").headers["Insi-Level"]
+                == "3"
+            )
             for key, sender in ("at the new node", client), ("at the old node", old_client):
                 firsts[path, key] = first_time(sender.post(path, body, key))
         for number in range(PLACES):
