@@ -241,6 +241,33 @@ def test_frames_that_cross_a_refusal_are_ignored(peer):
     peer.expect_unharmed()
 
 
+def test_a_body_far_beyond_the_limit_is_refused_before_its_end(peer):
+    peer.send(peer.head(3, "POST", "/set", 0, length(str(10**12)), token="none"), data(b" ", 0))
+    assert peer.answer(3)["error_type"] == "PAYLOAD_TOO_LARGE"
+    assert peer.reset_code(3) == NO_ERROR
+    peer.expect_unharmed()
+
+
+def test_a_body_without_length_is_not_dropped_for_ever(make_cluster, tmp_path):
+    limits = {"maxBody": "64KiB", "maxValue": "1KiB"}
+    cluster = make_cluster(tls=Authority(tmp_path / "ca").sign(), limits=limits).start()
+    with closing(Peer(cluster.nodes[0], cluster.create_key("tenant"))) as peer:
+        peer.send(peer.head(3, "POST", "/set", 0), *[data(bytes(16384), 0)] * 17)
+        assert peer.answer(3)["error_type"] == "PAYLOAD_TOO_LARGE"
+        assert peer.reset_code(3) == NO_ERROR
+        peer.expect_unharmed()
+
+
+def test_a_client_that_expects_100_gets_that_or_its_refusal(peer):
+    expects = fields(("expect", "100-continue"))
+    peer.send(peer.head(3, "POST", "/set", 0, expects))
+    assert peer.wait(HEADERS, 3)
+    peer.send(data(b'{"key":"k","value":"v"}'))
+    assert "index" in peer.answer(3)
+    peer.send(peer.head(5, "POST", "/set", 0, expects + length(str(17 << 20))))
+    assert peer.answer(5)["error_type"] == "PAYLOAD_TOO_LARGE"
+
+
 def test_padding_trailers_and_cookies_are_accepted(peer, client):
     padded = frame(DATA, 8, 3, b"\xff" + b'{"key":"k","value":"v"}' + bytes(255))
     cookies = fields(*[("cookie", f"c{n}=1") for n in range(150)])

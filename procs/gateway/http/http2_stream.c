@@ -20,6 +20,7 @@
 #define HTTP2_OWN_FIELDS 4             /* :status, server, date and content-length */
 
 #define HTTP2_CONNECTION_PART 4 /* of the memory of all bodies, for those of one connection */
+#define HTTP2_DROP_TIMES 2      /* the largest body: a refused one is dropped up to this length */
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
@@ -382,8 +383,9 @@ uint64_t http2_taken(h2o_req_t *request)
 
 /* An ordinary body is collected here. If it is too large, or does not fit in memory, the rest is
  * dropped and the complete request gets its answer. Clients take an earlier reset for a passing
- * fault, and send the body again. Nobody has seen a token by then, so the bodies of a connection
- * are bounded together.
+ * fault, and send the body again. So the answer comes early only if the body is far too long, or if
+ * the client waits for "100 Continue". Nobody has seen a token by then, so the bodies of a
+ * connection are bounded together.
  *
  * A streamed body (body_stream.h) goes to its handler, which starts after the head. The stream's
  * window is the back pressure, so the other streams of the connection are not held up.
@@ -409,6 +411,19 @@ static void http2_request_widen(struct http2_stream *stream, size_t bytes, size_
     if (more < (int64_t)worth_bytes)
         return;
     CHECK(nghttp2_submit_window_update(framing, 0, stream->id, (int32_t)more) == 0);
+    http2_wake(stream->session);
+}
+
+static bool http2_request_wants_continue(const struct http2_stream *stream)
+{
+    return http_text_is(http_header(&stream->request, "expect"), "100-continue");
+}
+
+static void http2_request_continue(struct http2_stream *stream)
+{
+    static const nghttp2_nv status = {(uint8_t *)":status", (uint8_t *)"100", 7, 3, 0};
+    nghttp2_session *framing = stream->session->framing;
+    CHECK(nghttp2_submit_headers(framing, 0, stream->id, NULL, &status, 1, NULL) == 0);
     http2_wake(stream->session);
 }
 
@@ -457,15 +472,11 @@ bool http2_answer_refused(struct http *http, h2o_req_t *request)
 
 static void http2_request_invite(struct body_stream *body_stream)
 {
-    static const nghttp2_nv status = {(uint8_t *)":status", (uint8_t *)"100", 7, 3, 0};
     struct http2_stream *stream = http2_stream_of(body_stream->request);
-    nghttp2_session *framing = stream->session->framing;
     if (stream->is_closed)
         return;
-    if (body_stream->wants_continue) {
-        CHECK(nghttp2_submit_headers(framing, 0, stream->id, NULL, &status, 1, NULL) == 0);
-        http2_wake(stream->session);
-    }
+    if (body_stream->wants_continue)
+        http2_request_continue(stream);
     body_stream->wants_continue = false;
     http2_request_widen(stream, body_stream_space(body_stream), BODY_STREAM_WINDOW_BYTES / 4);
 }
@@ -483,8 +494,7 @@ static void http2_request_open_body_stream(struct http2_stream *stream)
     h2o_req_t *request = &stream->request;
     uint64_t length = stream->head.has_length ? stream->head.length : BODY_STREAM_UNKNOWN_LENGTH;
     stream->body_stream = body_stream_new(request, &source, sizeof(struct body_stream), length);
-    stream->body_stream->wants_continue =
-        http_text_is(http_header(request, "expect"), "100-continue");
+    stream->body_stream->wants_continue = http2_request_wants_continue(stream);
 }
 
 /* ---- ordinary bodies ------------------------------------------------------------------------- */
@@ -501,10 +511,30 @@ static uint64_t http2_connection_max_bytes(const struct http *http)
     return share > largest ? share : largest;
 }
 
+/* Answers now if the body has more than this many bytes, or will have. */
+static void http2_request_bound_body(struct http2_stream *stream, uint64_t max_bytes)
+{
+    if (stream->arrived <= max_bytes && stream->head.length <= max_bytes)
+        return;
+    http2_request_refuse(stream, REPLY_PAYLOAD_TOO_LARGE, HTTP_BODY_TOO_LARGE);
+    http2_request_start(stream);
+}
+
+static void http2_request_open_body(struct http2_stream *stream, bool is_complete)
+{
+    http2_stream_enter(stream, HTTP2_BODY);
+    if (is_complete || !http2_request_wants_continue(stream))
+        return;
+    http2_request_bound_body(stream, http_body_max(stream->session->http));
+    if (stream->phase == HTTP2_BODY)
+        http2_request_continue(stream);
+}
+
 static void http2_request_collect(struct http2_stream *stream, struct slice bytes)
 {
     struct http2_session *session = stream->session;
     stream->arrived += bytes.len;
+    http2_request_bound_body(stream, HTTP2_DROP_TIMES * http_body_max(session->http));
     if (stream->refusal.message != NULL)
         return;
     if (buf_append(&stream->body, bytes.data, bytes.len) != 0) {
@@ -530,7 +560,7 @@ static void http2_request_on_head(struct http2_stream *stream, bool is_complete)
         http2_request_open_body_stream(stream);
         http2_request_start(stream);
     } else {
-        http2_stream_enter(stream, HTTP2_BODY);
+        http2_request_open_body(stream, is_complete);
     }
 }
 
