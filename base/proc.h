@@ -74,7 +74,8 @@ enum proc_fd {
     "is not empty: start the node without --restore, which never overwrites data. If the data is " \
     "lost or damaged, see 'All lost, with a backup' in the runbook"
 
-/* Control messages: each is one byte in its own packet. Text follows the byte of FAILED. */
+/* Control messages: each is one byte in its own packet. Text follows the byte of FAILED. The
+ * byte of STOP may be followed by the boot time at which the worker gets SIGKILL (8 bytes, ms). */
 #define PROC_REASON_BYTES 1024
 enum proc_control {
     PROC_CONTROL_READY = 'R',     /* worker -> supervisor: serving */

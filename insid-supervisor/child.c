@@ -10,6 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
@@ -108,12 +109,14 @@ static bool child_decode(char byte, enum child_event *out)
 
 int child_tell(struct child *child, enum proc_control what, int fd)
 {
-    char byte = (char)what;
+    uint8_t bytes[1 + sizeof(uint64_t)] = {(uint8_t)what};
+    bytes_put_u64(bytes + 1, child->deadline_ms);
     if (child->control_fd < 0) {
         errno = ENOTCONN;
         return E_IO;
     }
-    return packet_send(child->control_fd, slice_of(&byte, 1), fd);
+    return packet_send(child->control_fd,
+                       slice_of(bytes, what == PROC_CONTROL_STOP ? sizeof(bytes) : 1), fd);
 }
 
 bool child_hear(struct child *child, enum child_event *out)

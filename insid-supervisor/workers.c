@@ -230,6 +230,18 @@ static void supervise_act(struct supervisor *supervisor, struct child *child,
     }
 }
 
+/* 0: none. In a stop of the node, the time that raft took to yield counts for the first round. */
+static uint64_t supervise_deadline_ms(struct supervisor *supervisor, const struct child *child)
+{
+    const uint64_t limit = children_limit_ms(supervisor->options.limits, child->state, child->proc);
+    if (limit == 0)
+        return 0;
+    const uint64_t now = supervise_now_ms(supervisor), until = supervisor->stop_began_ms + limit;
+    if (child->state != CHILD_STATE_STOPPING || children_stop_round(child->proc) != 0)
+        return now + limit;
+    return until > now ? until : now + 1;
+}
+
 static void supervise_apply(struct supervisor *supervisor, struct child *child,
                             enum child_event event, bool clean)
 {
@@ -238,9 +250,8 @@ static void supervise_apply(struct supervisor *supervisor, struct child *child,
               LOG_STR("state", children_state_name(child->state)),
               LOG_STR("input", children_event_name(event)));
     if (rule.next != child->state) {
-        uint64_t limit = children_limit_ms(supervisor->options.limits, rule.next, child->proc);
         child->state = rule.next;
-        child->deadline_ms = limit ? supervise_now_ms(supervisor) + limit : 0;
+        child->deadline_ms = supervise_deadline_ms(supervisor, child);
     }
     supervise_act(supervisor, child, rule.action, clean);
 }
@@ -264,21 +275,14 @@ static struct child *supervise_raft(struct supervisor *supervisor)
     return raft;
 }
 
-/* The time that raft took to yield counts towards the gateways' time limit. */
 static void supervise_begin_rounds(struct supervisor *supervisor)
 {
-    const struct child_limits *limits = supervisor->options.limits;
-    uint64_t now = supervise_now_ms(supervisor);
-    uint64_t until = supervisor->stop_began_ms + limits->stop_gateway_ms;
     supervisor->yield_until_ms = 0;
     supervisor->in_rounds = true;
     for (unsigned i = 0; i < supervisor->child_count; i++) {
         struct child *child = &supervisor->children[i];
-        if (children_stop_round(child->proc) != 0)
-            continue;
-        supervise_event(supervisor, child, CHILD_EVENT_STOP);
-        if (child->state == CHILD_STATE_STOPPING)
-            child->deadline_ms = until > now ? until : now + 1;
+        if (children_stop_round(child->proc) == 0)
+            supervise_event(supervisor, child, CHILD_EVENT_STOP);
     }
 }
 

@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/bytes.h"
 #include "base/check.h"
 #include "base/disk_reserve.h"
 #include "base/error.h"
@@ -347,18 +348,19 @@ static void process_reload(struct process *process, int fd)
 /* One packet. False when there is none. */
 static bool process_receive(struct process *process)
 {
-    char byte = 0;
+    uint8_t bytes[1 + sizeof(uint64_t)] = {0};
     int fd;
-    ssize_t got = packet_receive(process->control_fd, &byte, 1, &fd);
+    ssize_t got = packet_receive(process->control_fd, bytes, sizeof(bytes), &fd);
     if (got < 0 && (errno == EAGAIN || errno == EINTR))
         return errno == EINTR;
     if (got <= 0)
         _exit(1); /* the supervisor has ended */
-    switch (byte) {
+    switch (bytes[0]) {
     case PROC_CONTROL_HEARTBEAT:
         process_send(process, PROC_CONTROL_HEARTBEAT);
         break;
     case PROC_CONTROL_STOP:
+        process->killed_at_ms = bytes_get_u64(bytes + 1);
         process_stop(process);
         break;
     case PROC_CONTROL_RELOAD:
@@ -368,7 +370,7 @@ static bool process_receive(struct process *process)
         process_yield(process);
         break;
     default:
-        LOG_WARN("control_not_understood", LOG_U64("byte", (unsigned char)byte));
+        LOG_WARN("control_not_understood", LOG_U64("byte", bytes[0]));
     }
     if (fd >= 0)
         close(fd);

@@ -50,6 +50,7 @@ struct process {
     const struct config_node *self; /* this node in config */
     struct node_paths paths;
     struct process_hooks hooks;
+    uint64_t killed_at_ms; /* boot time at which the supervisor ends its stop; 0: it does not */
     int control_fd, signal_fd;
     bool stopping, yielding, has_served;
 };

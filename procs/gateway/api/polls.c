@@ -67,7 +67,8 @@ static void poll_on_over(void *arg)
 
 static void poll_begin(struct request *request)
 {
-    static const struct wait_kind kind = {poll_leave, poll_on_over, poll_on_over};
+    static const struct wait_kind kind = {
+        .cancel = poll_leave, .expire = poll_on_over, .interrupt = poll_on_over};
     struct poll *poll = request->own;
     poll->line = &poll->polls->waiting;
     TAILQ_INSERT_TAIL(poll->line, poll, in_line);

@@ -489,7 +489,8 @@ static void waiter_expire(void *arg)
 int blocking_begin(struct blocking *blocking, const struct blocking_params *params,
                    struct wait **out)
 {
-    static const struct wait_kind kind = {waiter_cancel, waiter_expire, waiter_interrupt};
+    static const struct wait_kind kind = {
+        .cancel = waiter_cancel, .expire = waiter_expire, .interrupt = waiter_interrupt};
     const struct command *command = params->command;
     if (blocking->count >= BLOCKING_MAX)
         return E_BUSY;

@@ -38,8 +38,10 @@
 #define HTTP_PIPELINE_TURN 64
 #define HTTP_PIPELINE_NS 1000000ull
 #define HTTP_ONE_WRITE_BYTES (16u << 10) /* of an answer: a socket takes that much at once */
-#define HTTP_STOP_IDLE_MS 100 /* for connections that are idle when the process is to end */
-#define HTTP_STOP_MS 6000     /* for all; the supervisor gives 10 s for the whole node */
+#define HTTP_STOP_IDLE_MS 100   /* for connections that are idle when the process is to end */
+#define HTTP_STOP_MS 6000       /* for all, unless the supervisor allows less */
+#define HTTP_STOP_EXIT_MS 500   /* to exit, before the supervisor would kill the process */
+#define HTTP_STOP_ANSWER_MS 500 /* before that, to answer requests that wait for the cluster */
 
 struct http;
 

@@ -416,13 +416,16 @@ static void http_close_listener(struct http_listener *listener)
 
 void http_stop(struct http *http)
 {
-    uint64_t now_ns = clock_boot_ns();
+    const uint64_t now_ns = clock_boot_ns(), killed_ms = http->process->killed_at_ms;
+    const uint64_t end_ns = killed_ms != 0 ? (killed_ms - HTTP_STOP_EXIT_MS) * NS_PER_MS
+                                           : now_ns + HTTP_STOP_MS * NS_PER_MS;
+    timers_cut_deadlines(http->timers, end_ns - HTTP_STOP_ANSWER_MS * NS_PER_MS);
     http_close_listener(&http->public);
     http_close_listener(&http->admin);
     h2o_context_request_shutdown(&http->context);
     http2_let_go(http);
     timer_set_by(&http->idle_timer, now_ns + HTTP_STOP_IDLE_MS * NS_PER_MS);
-    timer_set_by(&http->stop_timer, http->connections > 0 ? now_ns + HTTP_STOP_MS * NS_PER_MS : 0);
+    timer_set_by(&http->stop_timer, http->connections > 0 ? end_ns : 0);
 }
 
 /* Idle connections had a moment for the request that was on its way; they are let go now. */

@@ -2,11 +2,13 @@
  * them. So a callback may set, clear or free any timer, and a run always ends. */
 #include "procs/gateway/loop/timers.h"
 
+#include <sys/param.h>
+
 #include "base/clock.h"
 
 void timers_init(struct timers *timers, uint64_t (*now_ns)(void))
 {
-    *timers = (struct timers){.now_ns = now_ns};
+    *timers = (struct timers){.now_ns = now_ns, .last_deadline_ns = TIMER_NEVER};
     TAILQ_INIT(&timers->firing);
 }
 
@@ -36,6 +38,19 @@ void timers_run(struct timers *timers)
     }
 }
 
+/* An earlier time moves a timer only towards the front, past those that were visited already. */
+void timers_cut_deadlines(struct timers *timers, uint64_t last_ns)
+{
+    timers->last_deadline_ns = last_ns;
+    for (unsigned i = 0; i < timers->heap.count; i++) {
+        struct timer *timer = timers->heap.entries[i].item;
+        if (timer->is_deadline && timer->due_ns > last_ns) {
+            timer->due_ns = last_ns;
+            heap_set(&timers->heap, timer, &timer->slot, last_ns);
+        }
+    }
+}
+
 void timer_init(struct timer *timer, struct timers *timers, timer_fn *fire, void *arg)
 {
     *timer = (struct timer){.timers = timers, .fire = fire, .arg = arg, .due_ns = TIMER_NEVER};
@@ -53,9 +68,10 @@ void timer_clear(struct timer *timer)
 void timer_set(struct timer *timer, uint64_t due_ns)
 {
     timer_clear(timer);
-    timer->due_ns = due_ns;
-    if (due_ns != TIMER_NEVER)
-        heap_set(&timer->timers->heap, timer, &timer->slot, due_ns);
+    if (due_ns == TIMER_NEVER)
+        return;
+    timer->due_ns = timer->is_deadline ? MIN(due_ns, timer->timers->last_deadline_ns) : due_ns;
+    heap_set(&timer->timers->heap, timer, &timer->slot, timer->due_ns);
 }
 
 void timer_set_by(struct timer *timer, uint64_t due_ns)

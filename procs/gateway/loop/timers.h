@@ -27,11 +27,13 @@ struct timer { /* embedded by its owner, which clears it before it moves or free
     uint64_t due_ns;           /* TIMER_NEVER: it is not set */
     unsigned slot;             /* in the heap; 0: it is not set, or ... */
     TAILQ_ENTRY(timer) firing; /* ... it fires in the run that is under way */
+    bool is_deadline;          /* timers_cut_deadlines concerns it */
 };
 
 struct timers {
     uint64_t (*now_ns)(void);
     struct heap heap;
+    uint64_t last_deadline_ns; /* of timers_cut_deadlines */
     TAILQ_HEAD(, timer) firing;
 };
 
@@ -47,6 +49,9 @@ static inline uint64_t timers_now(const struct timers *timers)
  * run, even if its time has passed. So a module that sets 0 gives the loop a turn. */
 void timers_run(struct timers *timers);
 uint64_t timers_next_ns(const struct timers *timers); /* when to run next, or TIMER_NEVER */
+
+/* From now on, no timer with is_deadline fires later than this, whatever it is set to. */
+void timers_cut_deadlines(struct timers *timers, uint64_t last_ns);
 
 void timer_init(struct timer *timer, struct timers *timers, timer_fn *fire, void *arg);
 

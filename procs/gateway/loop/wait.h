@@ -19,6 +19,9 @@ struct wait_kind { /* each function gets the arg of wait_begin */
     /* Only for a long wait, whose length the client has chosen: call back as soon as possible. Like
      * its `expire`, this may be called more than once, and must not call back at once. */
     void (*interrupt)(void *arg);
+    /* It must last until its deadline. All other waits expire early when the process is about to
+     * end, so that their clients still get an answer. */
+    bool is_pause;
 };
 
 struct wait {                     /* embedded by its module, zeroed before first use */
@@ -36,6 +39,7 @@ static inline void wait_begin(struct wait *wait, const struct wait_kind *kind, v
     wait->kind = kind;
     wait->holder = NULL;
     timer_init(&wait->deadline, timers, kind->expire, arg);
+    wait->deadline.is_deadline = !kind->is_pause;
     timer_set(&wait->deadline, deadline_ns);
 }
 

@@ -166,7 +166,8 @@ static void hold_delay_expire(void *arg)
 
 void request_send_at(struct request *request, uint64_t due_ns)
 {
-    static const struct wait_kind kind = {.cancel = hold_delay_cancel, .expire = hold_delay_expire};
+    static const struct wait_kind kind = {
+        .cancel = hold_delay_cancel, .expire = hold_delay_expire, .is_pause = true};
     struct hold_delay *delay = h2o_mem_alloc_pool(&request->http->pool, sizeof(*delay));
     delay->request = request;
     wait_begin(&delay->wait, &kind, delay, request->shared->timers, due_ns);

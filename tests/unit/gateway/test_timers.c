@@ -132,3 +132,18 @@ Test(timers, a_cancelled_wait_forgets_its_holder_and_keeps_its_deadline)
     cr_assert_eq(expired, 1);
     cr_assert_eq(held, &other);
 }
+
+Test(timers, deadlines_that_are_cut_fire_early_and_other_timers_do_not)
+{
+    const uint64_t now_ns = timers_now(&fake_timers);
+    a.timer.is_deadline = c.timer.is_deadline = true;
+    timer_set(&a.timer, now_ns + 100);
+    timer_set(&b.timer, now_ns + 50);
+    timers_cut_deadlines(&fake_timers, now_ns + 10);
+    timer_set(&c.timer, now_ns + 100);
+    fake_time_pass(9);
+    cr_assert_eq(fired_count, 0);
+    fake_time_pass(1);
+    cr_assert_eq(fired_count, 2);
+    cr_assert(timer_is_set(&b.timer));
+}
