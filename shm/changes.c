@@ -2,6 +2,7 @@
 #include "shm/changes.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -17,6 +18,8 @@
 #define CHANGES_RECORD_BYTES 1984 /* two of these fill a page; one fits into that of "meta" */
 #define CHANGES_MAX_BYTES (CHANGES_TAIL_BYTES + CHANGES_RECORD_BYTES + CHANGE_MOST_BYTES)
 #define CHANGES_SLACK_PART 16 /* of the retention */
+#define CHANGES_ENTRY_PART 8  /* of the retention, for the values of one entry */
+#define CHANGE_SHORT_BYTES 32 /* such a value is stored even beyond that */
 
 #define CHANGE_HEAD_BYTES 9
 #define CHANGE_MOST_BYTES                                                                          \
@@ -347,7 +350,11 @@ static void changes_forget(struct changes *changes, uint64_t index)
 
 int changes_add(struct changes *changes, MDB_txn *txn, const struct change *change)
 {
-    const bool is_long = change->value.len > CHANGE_VALUE_BYTES;
+    const uint64_t earlier_bytes = change->index == changes->last_index ? changes->index_bytes : 0;
+    const bool is_large_entry =
+        earlier_bytes > MAX(changes->retention_bytes / CHANGES_ENTRY_PART, CHANGES_STEP_BYTES);
+    const bool is_long =
+        change->value.len > (is_large_entry ? CHANGE_SHORT_BYTES : CHANGE_VALUE_BYTES);
     const enum change_kind kind = is_long ? CHANGE_VALUE_IN_MAP : change->kind;
     const struct slice value = is_long ? slice_of(NULL, 0) : change->value;
     const size_t bytes = CHANGE_HEAD_BYTES + SCOPE_BYTES + 8 + change->key.len + value.len;
@@ -356,8 +363,7 @@ int changes_add(struct changes *changes, MDB_txn *txn, const struct change *chan
     CHECK(change->key.len <= LIMIT_KEY_BYTES && change->index >= changes->last_index);
     if (change->index <= changes->from)
         return 0;
-    changes->index_bytes =
-        change->index == changes->last_index ? changes->index_bytes + bytes : bytes;
+    changes->index_bytes = earlier_bytes + bytes;
     if (changes->index_bytes > changes->retention_bytes / 2) {
         changes_forget(changes, change->index);
         return 0;

@@ -23,7 +23,9 @@
  * left this as it was. Then `to` is not the applied index, or the number of records is wrong.
  *
  * A value of more than CHANGE_VALUE_BYTES is not stored twice. Its change says CHANGE_VALUE_IN_MAP,
- * and the reader finds the value under its key, unless a later change has replaced it.
+ * and the reader finds the value under its key, unless a later change has replaced it. The same
+ * holds for most values of an entry that has taken an eighth of the retention already. Otherwise
+ * one transaction could push out the changes of all other scopes.
  */
 #ifndef INSI_SHM_CHANGES_H
 #define INSI_SHM_CHANGES_H

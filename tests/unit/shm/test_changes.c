@@ -175,6 +175,19 @@ Test(changes, with_a_large_value_refer_to_the_map)
     cr_assert_eq(seen.list[1].value.len, 0);
 }
 
+Test(changes, of_a_large_entry_refer_to_the_map_and_push_out_no_others)
+{
+    changes.retention_bytes = 2u << 20;
+    begin();
+    add_set(1, "quiet", 1);
+    for (unsigned i = 0; i < 1000; i++)
+        add_set(2, "page", CHANGE_VALUE_BYTES);
+    add_set(3, "page", CHANGE_VALUE_BYTES);
+    commit(3);
+    expect_retained(0, 3);
+    cr_assert_eq(visit(2, 0).list[0].kind, CHANGE_SET);
+}
+
 /* Entries with any number of changes of any size, in transactions of any length. */
 Test(changes, are_found_after_any_index)
 {
