@@ -2,14 +2,17 @@
 #include "procs/storage/blobs_loose.h"
 
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/share.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 #define LOOSE_RECORD_BYTES 32
 #define LOOSE_DUE_KEY_BYTES (8 + BLOB_CONTENT_KEY_BYTES)
+#define LOOSE_SHARE_LEVEL 4
 #define LOOSE_META_KEPT "blob_kept_bytes"
 
 struct loose_keys {
@@ -137,15 +140,43 @@ static int loose_remove_pieces(const struct storage *storage, MDB_txn *txn,
     return error;
 }
 
+/* Adds what the scope has loose to *bytes, until that exceeds most_bytes. A content counts as at
+ * least one piece, so that this reads few records. */
+static int loose_count_scope(const struct storage *storage, MDB_txn *txn, const struct scope *scope,
+                             uint64_t most_bytes, uint64_t *bytes)
+{
+    struct loose loose = {.content.scope = *scope};
+
+    for (; *bytes <= most_bytes; loose.content.id++) {
+        struct loose_keys keys;
+        MDB_val stored;
+        loose_keys_init(&keys, &loose);
+        int error = key_seek(txn, storage->blob_loose, MDB_SET_RANGE, &keys.record, &stored);
+        if (error != 0 || memcmp(keys.record.mv_data, scope->id, SCOPE_BYTES) != 0)
+            return error == E_NOT_FOUND ? 0 : error;
+        loose.content.id = bytes_get_key_u64((const uint8_t *)keys.record.mv_data + SCOPE_BYTES);
+        error = loose_get(storage, txn, &loose);
+        if (error != 0)
+            return error;
+        *bytes += MAX(loose.bytes, BLOB_READ_BYTES);
+    }
+    return 0;
+}
+
 int loose_adopt(struct storage *storage, const struct worker_turn *turn,
                 const struct blob_content *content, uint64_t bytes, bool is_replaced)
 {
     struct loose loose = {.content = *content, .state = LOOSE_GARBAGE, .bytes = bytes};
-    uint64_t kept_bytes;
+    const struct share share = turn->level >= LOOSE_SHARE_LEVEL
+                                   ? share_of(LOOSE_KEPT_BYTES)
+                                   : (struct share){.limit = LOOSE_KEPT_BYTES};
+    const bool is_wanted = is_replaced && bytes > BLOB_READ_BYTES;
+    uint64_t kept_bytes, scope_bytes = bytes;
 
     int error = map_meta_get(storage->map, turn->txn, LOOSE_META_KEPT, &kept_bytes);
-    if (error == 0 && is_replaced && bytes > BLOB_READ_BYTES &&
-        kept_bytes + bytes <= LOOSE_KEPT_BYTES) {
+    if (error == 0 && is_wanted && kept_bytes + bytes > share.limit)
+        error = loose_count_scope(storage, turn->txn, &content->scope, share.little, &scope_bytes);
+    if (error == 0 && is_wanted && share_admits(share, kept_bytes + bytes, scope_bytes)) {
         loose.state = LOOSE_KEPT;
         loose.due_ms = turn->stamp_ms + LOOSE_KEPT_MS;
         error = map_meta_put(storage->map, turn->txn, LOOSE_META_KEPT, kept_bytes + bytes);

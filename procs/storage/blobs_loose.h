@@ -13,7 +13,7 @@
 #include "shm/blobs.h"
 
 /* A replaced content stays for its downloads. No scope is charged for it, so all of them together
- * have a bound. Both numbers are part of the log's format. */
+ * share a bound (base/share.h). Both numbers are part of the log's format. */
 #define LOOSE_KEPT_MS 60000
 #define LOOSE_KEPT_BYTES (2ull << 30)
 
