@@ -37,6 +37,7 @@
  *              session(8) sequence(8)       -> line(8) number(8) scope(16) key
  *   deleted    id(8)                        -> nothing           queues that are being removed
  *                                              or line(8) of their waiters; 0: they have none
+ *              owner(8) id(8)               -> line(8)           the same from level 4 on (sweep.c)
  *
  * Deadlines are in cluster time. The due of an entry is its deadline (48 bits), followed by the
  * last 16 bits of the index of the write that set it. So entries with the same deadline are in the

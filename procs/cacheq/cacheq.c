@@ -77,7 +77,7 @@ static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
 {
     unsigned removed;
 
-    cacheq->sweeps++;
+    cacheq->purges++;
     int error = deleted_scopes_add(&cacheq->deleted_scopes, turn->txn, &command->scope, turn->index,
                                    turn->stamp_ms);
     if (error == 0)
@@ -203,7 +203,7 @@ static int cacheq_expire(struct cacheq *cacheq, const struct worker_turn *turn,
     unsigned entries = 0, waiters = 0;
 
     (void)command;
-    cacheq->sweeps++;
+    cacheq->expiries++;
     int error = entries_expire(cacheq, turn, EXPIRE_STEP_ENTRIES, 0, &entries);
     if (error == 0)
         error = waiters_drop_dead(cacheq, turn, EXPIRE_STEP_WAITERS, &waiters);

@@ -17,18 +17,19 @@ static struct cacheq cacheq;
 static struct room_gauge gauge;
 static struct room_retention retention;
 
-/* Removes what is no longer needed: data of deleted keys, deleted queues, expired entries, waiters
- * whose gateway has died. */
 static uint64_t cacheq_next_sweep(const void *state, struct command *command)
 {
     const struct cacheq *of = state;
 
-    if (deleted_scopes_next_step(&of->deleted_scopes, command) == 0)
-        return 0;
-    if (of->deleted_count > 0) {
-        *command = (struct command){.operation = COMMAND_QUEUE_SWEEP};
-        return 0;
-    }
+    *command = (struct command){.operation = COMMAND_QUEUE_SWEEP};
+    return of->deleted_count > 0 ? 0 : UINT64_MAX;
+}
+
+/* Removes expired entries, and waiters whose gateway has died. */
+static uint64_t cacheq_next_expiry(const void *state, struct command *command)
+{
+    const struct cacheq *of = state;
+
     *command = (struct command){.operation = COMMAND_CACHE_EXPIRE};
     uint64_t lease_end_ms = waiting_lease_end_ms(&of->waiting);
     uint64_t due_ms = lease_end_ms < of->earliest_ms ? lease_end_ms : of->earliest_ms;
@@ -66,7 +67,10 @@ static void cacheq_on_committed(void *arg, struct worker *worker)
 }
 
 static const struct sweeper_job cacheq_sweepers[] = {
+    {deleted_scopes_next_step, &cacheq.deleted_scopes, &cacheq.purges,
+     .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
     {cacheq_next_sweep, &cacheq, &cacheq.sweeps, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
+    {cacheq_next_expiry, &cacheq, &cacheq.expiries, .pause_ms = CACHEQ_SWEEP_PAUSE_MS},
     {cacheq_next_wake, &cacheq, &cacheq.wakings, .pause_ms = CACHEQ_WAKE_PAUSE_MS},
     {.next = NULL},
 };

@@ -138,17 +138,3 @@ int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const st
     queue->leased = queue->delayed = 0;
     return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
 }
-
-int queues_first_deleted(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *id, uint64_t *line)
-{
-    MDB_val key, stored;
-
-    int error = key_seek(txn, cacheq->deleted, MDB_FIRST, &key, &stored);
-    if (error != 0)
-        return error;
-    if (key.mv_size != sizeof(*id) || (stored.mv_size != 0 && stored.mv_size != sizeof(*line)))
-        return E_CORRUPT;
-    *id = bytes_get_key_u64(key.mv_data);
-    *line = stored.mv_size == 0 ? *id : bytes_get_u64(stored.mv_data);
-    return 0;
-}

@@ -27,8 +27,6 @@ int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const st
                  struct queue_view *queue);
 
 #define QUEUES_NO_LINE 0 /* no waiter is in it */
-/* The lowest id that is to be removed, and the line whose waiters have to end. E_NOT_FOUND. */
-int queues_first_deleted(const struct cacheq *cacheq, MDB_txn *txn, uint64_t *id, uint64_t *line);
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue); /* as a part of used_bytes */
 uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue); /* of queue_bytes */

@@ -76,9 +76,8 @@ struct cacheq {
     uint64_t last_queue;   /* the highest id, if an entry created several queues */
     uint64_t wake_ms;      /* no queue has something to do earlier; UINT64_MAX: there is none */
     uint64_t deleted_count;
-    struct waiting waiting; /* pops */
-    uint64_t sweeps;        /* how many commands of the sweeper (cacheq_main.c) were applied */
-    uint64_t wakings;       /* the same for QUEUE_WAKE */
+    struct waiting waiting;                       /* pops */
+    uint64_t purges, sweeps, expiries, wakings;   /* applied commands of each sweeper job */
     uint64_t dead_items, evictions, dropped_acks; /* since the last commit, which counts them */
     uint64_t stored_numbers[CACHEQ_NUMBERS];      /* what "meta" has (cacheq.c) */
 

@@ -1,5 +1,10 @@
 /* sweep.c - deletes and purges queues. Either makes all items vanish at once, because no queue has
- * their id any more. QUEUE_SWEEP removes the records in steps. */
+ * their id any more. QUEUE_SWEEP removes the records in steps.
+ *
+ * From SWEEP_TURNS_LEVEL on, scopes take turns, and a step continues with the next queue. A queue
+ * that its own command could not remove gets a key in "deleted" that begins with its *owner*: the
+ * first bytes of its scope, with the highest bit set. Plain ids, from an earlier level or of deleted
+ * scopes, sort before these, and have one turn together. */
 #include "base/bytes.h"
 #include "base/error.h"
 #include "procs/cacheq/acked.h"
@@ -10,6 +15,89 @@
 #include "procs/cacheq/waiters.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
+
+#define SWEEP_TURNS_LEVEL 4
+#define SWEEP_OWNER_BIT (1ull << 63)
+#define SWEEP_NO_OWNER (SWEEP_OWNER_BIT - 1)
+
+static const char sweep_meta_owner[] = "swept"; /* who had the last turn */
+
+struct sweep_queue { /* a record of "deleted" */
+    uint64_t owner, id, line;
+};
+
+struct sweep_work { /* of one command */
+    unsigned removed;
+    uint64_t bytes;
+};
+
+static bool sweep_is_over(const struct sweep_work *work)
+{
+    return work->removed >= SWEEP_STEP_PARTS || work->bytes >= SWEEP_STEP_BYTES;
+}
+
+/* ---- the line -------------------------------------------------------------------------------- */
+
+static MDB_val sweep_key(uint8_t bytes[2 * sizeof(uint64_t)], const struct sweep_queue *queue)
+{
+    bytes_put_key_u64(bytes, queue->owner);
+    bytes_put_key_u64(bytes + sizeof(uint64_t), queue->id);
+    return queue->owner != SWEEP_NO_OWNER ? (MDB_val){2 * sizeof(uint64_t), bytes}
+                                          : (MDB_val){sizeof(uint64_t), bytes + sizeof(uint64_t)};
+}
+
+/* Finds the first queue of this owner or a later one, or else the first of all. E_NOT_FOUND. */
+static int sweep_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t owner,
+                      struct sweep_queue *out)
+{
+    uint8_t bytes[sizeof(owner)];
+    MDB_val key = {sizeof(bytes), bytes}, stored;
+
+    bytes_put_key_u64(bytes, owner);
+    int error = owner > SWEEP_NO_OWNER
+                    ? key_seek(txn, cacheq->deleted, MDB_SET_RANGE, &key, &stored)
+                    : E_NOT_FOUND;
+    if (error == E_NOT_FOUND)
+        error = key_seek(txn, cacheq->deleted, MDB_FIRST, &key, &stored);
+    if (error != 0)
+        return error;
+    const bool has_owner = key.mv_size == 2 * sizeof(uint64_t);
+    if ((!has_owner && key.mv_size != sizeof(uint64_t)) ||
+        (stored.mv_size != 0 && stored.mv_size != sizeof(out->line)))
+        return E_CORRUPT;
+    out->owner = has_owner ? bytes_get_key_u64(key.mv_data) : SWEEP_NO_OWNER;
+    out->id = bytes_get_key_u64((const uint8_t *)key.mv_data + key.mv_size - sizeof(out->id));
+    out->line = stored.mv_size == 0 ? out->id : bytes_get_u64(stored.mv_data);
+    return 0;
+}
+
+/* Moves a queue that was just abandoned to the others of its scope. */
+static int sweep_give_owner(const struct cacheq *cacheq, MDB_txn *txn, struct sweep_queue queue,
+                            const struct scope *scope)
+{
+    uint8_t key_bytes[2 * sizeof(uint64_t)], line_bytes[sizeof(queue.line)];
+    MDB_val key = sweep_key(key_bytes, &queue), stored = {sizeof(line_bytes), line_bytes};
+
+    int error = map_delete(txn, cacheq->deleted, &key);
+    queue.owner = bytes_get_key_u64(scope->id) | SWEEP_OWNER_BIT;
+    key = sweep_key(key_bytes, &queue);
+    bytes_put_u64(line_bytes, queue.line);
+    return error != 0 ? error : map_put(txn, cacheq->deleted, &key, &stored, 0);
+}
+
+/* Nothing is left of the queue. */
+static int sweep_end(struct cacheq *cacheq, const struct worker_turn *turn,
+                     const struct sweep_queue *queue)
+{
+    uint8_t bytes[2 * sizeof(uint64_t)];
+    MDB_val key = sweep_key(bytes, queue);
+
+    cacheq->deleted_count--;
+    int error = usage_remove_queue(turn, queue->id);
+    return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
+}
+
+/* ---- the records of a queue ------------------------------------------------------------------ */
 
 /* Before a record is removed: does what else that takes. It writes only to other databases. */
 static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, const MDB_val *key,
@@ -39,7 +127,7 @@ static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, c
 
 /* Returns E_NOT_FOUND if the database has nothing of the queue. */
 static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint64_t queue_id,
-                     uint64_t *bytes)
+                     struct sweep_work *work)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(key_bytes, queue_id, 0), stored;
@@ -53,57 +141,62 @@ static int sweep_one(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, uint
         error = E_NOT_FOUND;
     else
         error = map_error_unless_done("cursor", found);
-    if (error == 0) {
-        *bytes += stored.mv_size;
+    if (error == 0 && work != NULL) {
+        work->removed++;
+        work->bytes += stored.mv_size;
         error = sweep_forget(cacheq, txn, database, &key, &stored);
+        error = error != 0 ? error : map_delete_at(cursor);
     }
-    if (error == 0)
-        error = map_delete_at(cursor);
     mdb_cursor_close(cursor);
     return error;
 }
 
-/* Removes the next record with this id. Returns E_NOT_FOUND if none is left. */
-static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t *bytes)
+/* Removes the next record with this id, or only finds it if work is NULL. Returns E_NOT_FOUND if
+ * none is left. */
+static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
+                      struct sweep_work *work)
 {
     const MDB_dbi databases[] = {cacheq->items, cacheq->leased, cacheq->timers, cacheq->acked};
     int error = E_NOT_FOUND;
 
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]) && error == E_NOT_FOUND; i++)
-        error = sweep_one(cacheq, txn, databases[i], queue_id, bytes);
+        error = sweep_one(cacheq, txn, databases[i], queue_id, work);
     return error;
 }
 
-/* Removes the next part of what has this id. It begins with the waiters in `line`, so that they get
- * their result first. */
-static int sweep_part(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t id,
-                      uint64_t line, unsigned *removed)
+/* Removes the next part of a queue. It begins with the waiters, so that they get their result
+ * first. Returns E_NOT_FOUND if nothing is left. */
+static int sweep_part(struct cacheq *cacheq, const struct worker_turn *turn,
+                      const struct sweep_queue *queue, struct sweep_work *work)
 {
-    uint8_t id_bytes[8];
-    MDB_val key = {sizeof(id_bytes), id_bytes};
-    uint64_t bytes = 0;
-
-    int error = waiters_turn_away(cacheq, turn, line, SWEEP_STEP_PARTS, removed);
-    while (error == 0 && *removed < SWEEP_STEP_PARTS && bytes < SWEEP_STEP_BYTES) {
-        error = sweep_next(cacheq, turn->txn, id, &bytes);
-        if (error == 0)
-            ++*removed;
-    }
-    if (error != E_NOT_FOUND)
-        return error;
-    bytes_put_key_u64(id_bytes, id);
-    cacheq->deleted_count--;
-    error = usage_remove_queue(turn, id);
-    return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
+    int error = waiters_turn_away(cacheq, turn, queue->line, SWEEP_STEP_PARTS, &work->removed);
+    while (error == 0 && !sweep_is_over(work))
+        error = sweep_next(cacheq, turn->txn, queue->id, work);
+    return error;
 }
 
-/* A transaction leaves even the first part to QUEUE_SWEEP, because it may have a thousand calls. */
-static int sweep_first_part(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t id,
-                            uint64_t line)
-{
-    unsigned removed = 0;
+/* ---- commands -------------------------------------------------------------------------------- */
 
-    return turn->is_transaction ? 0 : sweep_part(cacheq, turn, id, line, &removed);
+/* A transaction leaves even the first part to QUEUE_SWEEP, because it may have a thousand calls. But
+ * an empty queue counts for no limit, so it must not stay in line. */
+static int sweep_first_part(struct cacheq *cacheq, const struct worker_turn *turn,
+                            const struct scope *scope, uint64_t id, uint64_t line)
+{
+    const struct sweep_queue queue = {SWEEP_NO_OWNER, id, line};
+    const bool has_turns = turn->level >= SWEEP_TURNS_LEVEL;
+    struct waiter waiter;
+    int error = 0;
+
+    if (!turn->is_transaction) {
+        error = sweep_part(cacheq, turn, &queue, &(struct sweep_work){0});
+    } else if (has_turns) {
+        error = waiting_first(&cacheq->waiting, turn->txn, line, &waiter);
+        if (error == E_NOT_FOUND)
+            error = sweep_next(cacheq, turn->txn, id, NULL);
+    }
+    if (error == E_NOT_FOUND)
+        return sweep_end(cacheq, turn, &queue);
+    return error != 0 || !has_turns ? error : sweep_give_owner(cacheq, turn->txn, queue, scope);
 }
 
 static int sweep_delete(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -119,7 +212,8 @@ static int sweep_delete(struct cacheq *cacheq, const struct worker_turn *turn,
         return 0;
     if (error == 0)
         error = queues_mark_deleted(cacheq, turn->txn, &key);
-    return error != 0 ? error : sweep_first_part(cacheq, turn, queue.id, queue.line);
+    return error != 0 ? error
+                      : sweep_first_part(cacheq, turn, &command->scope, queue.id, queue.line);
 }
 
 static int sweep_purge(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -135,21 +229,44 @@ static int sweep_purge(struct cacheq *cacheq, const struct worker_turn *turn,
     error = queues_empty(cacheq, turn, &command->scope, &queue);
     if (error == 0)
         error = queues_save(cacheq, turn, command, &queue);
-    return error != 0 ? error : sweep_first_part(cacheq, turn, old_id, QUEUES_NO_LINE);
+    return error != 0 ? error
+                      : sweep_first_part(cacheq, turn, &command->scope, old_id, QUEUES_NO_LINE);
+}
+
+/* Finds the queue with which this step begins, and notes whose turn that is. E_NOT_FOUND. */
+static int sweep_begin_turn(const struct cacheq *cacheq, const struct worker_turn *turn,
+                            struct sweep_queue *queue)
+{
+    uint64_t last;
+
+    int error = map_meta_get(cacheq->map, turn->txn, sweep_meta_owner, &last);
+    if (error == 0)
+        error = sweep_find(cacheq, turn->txn, last + 1, queue);
+    if (error != 0 || turn->level < SWEEP_TURNS_LEVEL)
+        return error;
+    return map_meta_put(cacheq->map, turn->txn, sweep_meta_owner, queue->owner);
 }
 
 static int sweep_step(struct cacheq *cacheq, const struct worker_turn *turn,
                       struct command *command, struct worker_result *result)
 {
-    unsigned removed = 0;
-    uint64_t id, line;
+    struct sweep_work work = {0};
+    struct sweep_queue queue;
 
     (void)command;
     cacheq->sweeps++;
-    int error = queues_first_deleted(cacheq, turn->txn, &id, &line);
-    if (error == 0)
-        error = sweep_part(cacheq, turn, id, line, &removed);
-    worker_result_add_text(result, (int64_t)removed);
+    int error = sweep_begin_turn(cacheq, turn, &queue);
+    while (error == 0 && !sweep_is_over(&work)) {
+        error = sweep_part(cacheq, turn, &queue, &work);
+        if (error != E_NOT_FOUND)
+            break;
+        error = sweep_end(cacheq, turn, &queue);
+        if (error != 0 || turn->level < SWEEP_TURNS_LEVEL)
+            break;
+        error = sweep_find(cacheq, turn->txn, queue.owner, &queue);
+        work.removed += error == 0; /* so that empty queues end a step, too */
+    }
+    worker_result_add_text(result, (int64_t)work.removed);
     return error == E_NOT_FOUND ? 0 : error;
 }
 

@@ -240,9 +240,9 @@ static int scopes_do_step(struct deleted_scopes *scopes, MDB_txn *txn, const str
         return error;
     *removed = step.removed;
     record->steps++;
-    pending->steps = record->steps;
-    if (record->is_empty)
-        scopes_remove_pending(scopes, pending);
+    scopes_remove_pending(scopes, pending);
+    if (!record->is_empty) /* the other scopes have their turn first */
+        scopes_push(scopes, scope, record->steps);
     return scopes_put(scopes, txn, scope, record);
 }
 

@@ -11,8 +11,8 @@
  *
  *     database "doomed": scope(16) -> index(8) stamp_ms(8) steps(8) is_empty(8)
  *
- * The scopes that are not yet empty are also kept in memory, in the order in which this process saw
- * them deleted. Functions return 0, E_IO or E_CORRUPT unless stated otherwise.
+ * The scopes that are not yet empty are also kept in memory, where they take turns, step by step.
+ * Functions return 0, E_IO or E_CORRUPT unless stated otherwise.
  */
 #ifndef INSI_PROCS_WORKER_DELETED_SCOPES_H
 #define INSI_PROCS_WORKER_DELETED_SCOPES_H

@@ -231,6 +231,17 @@ Test(apikeys, several_deleted_scopes_wait_for_their_turn)
         cr_assert_eq(count_keys(&scopes[i]), 0);
 }
 
+Test(apikeys, a_large_deleted_scope_takes_turns_with_the_next_one)
+{
+    create(hash_one, &scope, "large");
+    create(hash_two, &other_scope, "small");
+    fill(&scope, 2 * SCOPE_PURGE_KEYS, 10);
+    cr_assert(delete_key(hash_one) == 0 && delete_key(hash_two) == 0);
+    purge(&scope, 0);
+    cr_assert_eq(storage.deleted_scopes.pending_count, 2);
+    cr_assert_arr_eq(storage.deleted_scopes.pending[0].scope.id, other_scope.id, SCOPE_BYTES);
+}
+
 Test(apikeys, two_keys_to_one_scope_delete_it_once)
 {
     applier.level = 1; /* from level 2 on, the other key prevents the deletion */
