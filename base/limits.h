@@ -39,7 +39,10 @@
 
 #define LIMIT_MAP_BYTES (1ull << 40) /* address space, and size of the sparse file, of each map */
 
-#define LIMIT_SESSIONS 1024       /* per state worker; the least recently used are dropped */
-#define LIMIT_SESSION_WINDOW 8192 /* open proposals per session; 429 RATE_LIMITED */
+#define LIMIT_SESSIONS 1024             /* per state worker; the least recently used are dropped */
+#define LIMIT_SESSION_WINDOW 8192       /* sequences of a session from its floor on */
+#define LIMIT_SESSION_WIDE_WINDOW 16384 /* the same from level 4 on */
+#define LIMIT_SESSION_WINDOW_AT(level)                                                             \
+    ((level) >= 4 ? LIMIT_SESSION_WIDE_WINDOW : LIMIT_SESSION_WINDOW)
 
 #endif

@@ -12,6 +12,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "base/table.h"
+#include "base/token.h"
+
 #define SHARE_SPARE_PART 8
 #define SHARE_LITTLE_PART 64
 
@@ -34,5 +37,31 @@ static inline bool share_admits(struct share share, uint64_t of_all, uint64_t of
 {
     return of_all <= share.limit + (of_scope <= share.little ? share.spare : 0);
 }
+
+/* ---- a ledger: who holds how much, for what a process has in its own memory ----
+ *
+ * The scope NULL stands for the process itself, which counts as one more scope.
+ */
+
+struct share_ledger { /* zeroed before first use */
+    uint64_t of_all;
+    struct table accounts; /* of the scopes that hold something */
+};
+
+struct share_claim { /* zeroed: it holds nothing */
+    struct share_account *account;
+    uint64_t amount;
+};
+
+/* As share_admits. An empty ledger admits any amount, so that nothing is refused for ever. */
+bool share_ledger_admits(const struct share_ledger *ledger, struct share share,
+                         const struct scope *scope, uint64_t amount);
+uint64_t share_ledger_held(const struct share_ledger *ledger, const struct scope *scope);
+void share_ledger_free(struct share_ledger *ledger); /* and all claims, which must not be used */
+
+/* Books an amount, whether or not the ledger admits it. */
+struct share_claim share_take(struct share_ledger *ledger, const struct scope *scope,
+                              uint64_t amount);
+void share_give_back(struct share_claim *claim); /* may be called if it holds nothing */
 
 #endif

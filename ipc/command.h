@@ -45,8 +45,11 @@
  * After a QUEUE_POP_CANCEL the pop ends with E_QUEUE_EMPTY, even if it comes later in the log. The
  * cancel results in E_NOT_FOUND if the pop has another result, which stands.
  *
- * LOCK_ACQUIRE waits in the same way, with LOCK_CANCEL and LOCK_WAIT_RENEW. A lock that is held
- * results in E_CONFLICT, or in E_QUEUE_EMPTY after a wait.
+ * A QUEUE_WAIT_CARRY takes over the place in line of an earlier command of its session, and gets
+ * the results that this one would have got. It results in E_NOT_FOUND if that one no longer waits.
+ *
+ * LOCK_ACQUIRE waits in the same way, with LOCK_CANCEL, LOCK_WAIT_CARRY and LOCK_WAIT_RENEW. A lock
+ * that is held results in E_CONFLICT, or in E_QUEUE_EMPTY after a wait.
  *
  * A command of more than COMMAND_PIECE_BYTES may be sent in pieces, so that others' entries stand
  * between them in the log (procs/worker/pieces.h): PIECE_PUT for each, in any order, and when all

@@ -127,6 +127,7 @@
         KEY, VALUE, LIMIT_BYTES)                                                                   \
     X(QUEUE_POP,                53, 0, LIVE, ALONE, KEEPS, FREE, YES,  STEP,  KEY, WAIT_MS)        \
     X(QUEUE_POP_CANCEL,         54, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
+    X(QUEUE_WAIT_CARRY,        150, 4, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
     X(QUEUE_WAIT_RENEW,         55, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(QUEUE_SWEEP,              56, 0, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(QUEUE_LENGTH,             57, 2, LIVE, CALL,  KEEPS, FREE, YES,  STEP,  KEY)                 \
@@ -167,6 +168,7 @@
     X(LOCK_RENEW,               91, 1, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY, FENCE, TTL_MS)  \
     X(LOCK_RELEASE,             92, 1, LIVE, CALL,  KEEPS, FREE, NO,   NO,    KEY, FENCE)          \
     X(LOCK_CANCEL,              93, 1, NONE, FINAL, KEEPS, FREE, NO,   NO,    SEQUENCE)            \
+    X(LOCK_WAIT_CARRY,         151, 4, NONE, FINAL, KEEPS, NO,   NO,   NO,    SEQUENCE)            \
     X(LOCK_WAIT_RENEW,          94, 1, NONE, FINAL, KEEPS, NO,   NO,   NO,    NOTHING)             \
     X(LOCK_WAKE,                95, 1, NONE, FINAL, KEEPS, FREE, NO,   NO,    NOTHING)             \
     X(LOCK_ACQUIRE_IDEMPOTENT,  96, 1, LIVE, ALONE, GROWS, ASKS, NO,   NO,                         \

@@ -70,6 +70,11 @@ void metrics_count_request(unsigned route, unsigned status, uint64_t ns)
     metric_time(&row->duration, ns);
 }
 
+void metrics_count_refusal(enum metrics_bound bound)
+{
+    metric_add(&metrics_own_gateway->refusals[bound], 1);
+}
+
 void metrics_count_recent(enum recent_kind kind, uint64_t now_ns, uint64_t took_ns)
 {
     recent_count(&metrics_own_gateway->recent, kind, now_ns, took_ns);

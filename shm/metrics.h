@@ -25,6 +25,7 @@
 #include "base/limits.h"
 #include "base/proc.h"
 #include "base/token.h"
+#include "shm/metrics_bounds.h"
 #include "shm/page.h"
 #include "shm/recent.h"
 
@@ -140,6 +141,7 @@ struct metrics_scope {
 struct metrics_gateway {
     struct metrics common;
     struct recent recent;
+    struct metric_counter refusals[METRICS_BOUND_COUNT];
     struct metrics_route routes[METRICS_ROUTES + 1];
     struct metrics_scope scopes[METRICS_SCOPE_SLOTS];
 };
@@ -202,6 +204,7 @@ void metric_size(struct metric_sizes *histogram, uint64_t amount);
 void metrics_count_request(unsigned route, unsigned status, uint64_t ns);
 void metrics_count_scope(const struct scope *scope, uint64_t request_bytes,
                          uint64_t response_bytes);
+void metrics_count_refusal(enum metrics_bound bound);
 void metrics_count_recent(enum recent_kind kind, uint64_t now_ns, uint64_t took_ns);
 void metrics_count_service(enum recent_service service, uint64_t now_ns);
 

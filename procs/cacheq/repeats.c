@@ -141,24 +141,30 @@ static int repeats_replace(struct cacheq *cacheq, const struct worker_turn *turn
 }
 
 int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
-                 const struct command *command, struct queue_view *queue, uint64_t *number)
+                 const struct take_params *params, struct queue_view *queue, uint64_t *number)
 {
-    uint8_t key_bytes[REPEATS_KEY_BYTES], bytes[REPEATS_WAITER_BYTES];
-    MDB_val key =
-                repeats_key(key_bytes, command->idempotency_hash.data, queue->line, REPEATS_WAITER),
+    uint8_t key_bytes[REPEATS_KEY_BYTES];
+    MDB_val key = repeats_key(key_bytes, params->idempotency_hash, queue->line, REPEATS_WAITER),
             stored;
 
     int found = mdb_get(turn->txn, cacheq->taken, &key, &stored);
     int error = found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
     if (found == 0)
         error = repeats_replace(cacheq, turn, queue, &stored, number);
-    if (error != 0)
-        return error;
+    return error != 0 ? error : repeats_put_waiter(cacheq, turn, queue->line, *number, params);
+}
+
+int repeats_put_waiter(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
+                       uint64_t number, const struct take_params *params)
+{
+    uint8_t key_bytes[REPEATS_KEY_BYTES], bytes[REPEATS_WAITER_BYTES];
+    MDB_val key = repeats_key(key_bytes, params->idempotency_hash, line, REPEATS_WAITER);
+    MDB_val stored = {sizeof(bytes), bytes};
+
     bytes_put_u64(bytes, turn->session);
     bytes_put_u64(bytes + 8, turn->sequence);
-    bytes_put_u64(bytes + 16, *number);
-    bytes_put_u64(bytes + 24, command->body_hash);
-    stored = (MDB_val){sizeof(bytes), bytes};
+    bytes_put_u64(bytes + 16, number);
+    bytes_put_u64(bytes + 24, params->body_hash);
     return map_put(turn->txn, cacheq->taken, &key, &stored, 0);
 }
 

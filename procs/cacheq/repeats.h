@@ -39,7 +39,10 @@ int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
 /* The pop of this turn waits at this place of its queue. If it repeats one that waits, it takes its
  * place, and the first one ends. */
 int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
-                 const struct command *command, struct queue_view *queue, uint64_t *number);
+                 const struct take_params *params, struct queue_view *queue, uint64_t *number);
+/* Notes that the command of this turn waits with this key, at this place. */
+int repeats_put_waiter(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
+                       uint64_t number, const struct take_params *params);
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t line,
                      const struct take_params *params);
 

@@ -42,12 +42,13 @@ static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
 int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
                 const struct command *command, struct queue_view *queue)
 {
+    const struct take_params take = handout_params(command);
     uint8_t params[WAITERS_IDEMPOTENT_BYTES];
     uint64_t number = queue->next_waiter;
     int error = 0;
 
     if (command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT)
-        error = repeats_wait(cacheq, turn, command, queue, &number);
+        error = repeats_wait(cacheq, turn, &take, queue, &number);
     if (error != 0)
         return error;
     queue->waiters++;
@@ -144,15 +145,16 @@ static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
                        const struct waiting_place *place)
 {
     const struct slice key = slice_of(place->key, place->key_len);
-    const struct take_params params = waiters_read_params(place->params, place->params_len);
+    const struct take_params params =
+        waiters_read_params(place->waiter.params, place->waiter.params_len);
     struct queue_view queue;
 
-    (void)worker_turn_finish(turn, place->session, place->sequence, E_QUEUE_EMPTY,
+    (void)worker_turn_finish(turn, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
                              slice_of(NULL, 0));
-    int error = repeats_end_wait(cacheq, turn->txn, place->line, &params);
+    int error = repeats_end_wait(cacheq, turn->txn, place->waiter.line, &params);
     if (error == 0)
         error = queue_get(turn->txn, cacheq->queues, &place->scope, key, &queue);
-    if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.line != place->line))
+    if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.line != place->waiter.line))
         return 0;
     if (error != 0)
         return error;
@@ -170,6 +172,20 @@ static int waiters_cancel(struct cacheq *cacheq, const struct worker_turn *turn,
 
     int error = waiting_cancel(&cacheq->waiting, turn, command, result, &place, &has_left);
     return error != 0 || !has_left ? error : waiters_end(cacheq, turn, &place);
+}
+
+static int waiters_carry(struct cacheq *cacheq, const struct worker_turn *turn,
+                         struct command *command, struct worker_result *result)
+{
+    struct waiter waiter;
+
+    int error = waiting_carry(&cacheq->waiting, turn, command, result, &waiter);
+    if (error != 0 || result->error != E_QUEUE_WAITING)
+        return error;
+    const struct take_params params = waiters_read_params(waiter.params, waiter.params_len);
+    return params.is_idempotent
+               ? repeats_put_waiter(cacheq, turn, waiter.line, waiter.number, &params)
+               : 0;
 }
 
 static int waiters_renew(struct cacheq *cacheq, const struct worker_turn *turn,
@@ -196,6 +212,7 @@ int waiters_drop_dead(struct cacheq *cacheq, const struct worker_turn *turn, uns
 
 const struct cacheq_command waiters_commands[] = {
     {COMMAND_QUEUE_POP_CANCEL, waiters_cancel},
+    {COMMAND_QUEUE_WAIT_CARRY, waiters_carry},
     {COMMAND_QUEUE_WAIT_RENEW, waiters_renew},
     {0, NULL},
 };

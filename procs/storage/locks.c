@@ -201,9 +201,9 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
     struct lock_params params;
     struct lock lock;
 
-    int error = locks_read_params(place->params, place->params_len, &params);
+    int error = locks_read_params(place->waiter.params, place->waiter.params_len, &params);
     if (error == 0)
-        error = locks_forget_idempotency(storage, turn->txn, place->line, &params);
+        error = locks_forget_idempotency(storage, turn->txn, place->waiter.line, &params);
     if (error == 0)
         error =
             locks_open(storage, turn, &place->scope, slice_of(place->key, place->key_len), &lock);
@@ -218,7 +218,8 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
     const struct slice detail = locks_describe(storage, turn, &bytes);
     if (result != NULL)
         worker_result_add(result, detail);
-    (void)worker_turn_finish(turn, place->session, place->sequence, E_QUEUE_EMPTY, detail);
+    (void)worker_turn_finish(turn, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
+                             detail);
     return locks_save(storage, turn, &lock);
 }
 
@@ -407,6 +408,14 @@ static int locks_check(struct storage *storage, const struct worker_turn *turn,
     return error;
 }
 
+static int locks_wait_carry(struct storage *storage, const struct worker_turn *turn,
+                            struct command *command, struct worker_result *result)
+{
+    struct waiter waiter;
+
+    return waiting_carry(&storage->waiting, turn, command, result, &waiter);
+}
+
 static int locks_cancel(struct storage *storage, const struct worker_turn *turn,
                         struct command *command, struct worker_result *result)
 {
@@ -563,13 +572,9 @@ int locks_rewind(struct storage *storage, const struct map *map, MDB_txn *txn)
 }
 
 const struct storage_command locks_commands[] = {
-    {COMMAND_LOCK_ACQUIRE, locks_acquire},
-    {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
-    {COMMAND_LOCK_RENEW, locks_renew},
-    {COMMAND_LOCK_RELEASE, locks_release},
-    {COMMAND_LOCK_CANCEL, locks_cancel},
-    {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew},
-    {COMMAND_LOCK_WAKE, locks_wake},
-    {COMMAND_LOCK_CHECK, locks_check},
-    {0, NULL},
+    {COMMAND_LOCK_ACQUIRE, locks_acquire},       {COMMAND_LOCK_ACQUIRE_IDEMPOTENT, locks_acquire},
+    {COMMAND_LOCK_RENEW, locks_renew},           {COMMAND_LOCK_RELEASE, locks_release},
+    {COMMAND_LOCK_CANCEL, locks_cancel},         {COMMAND_LOCK_WAIT_CARRY, locks_wait_carry},
+    {COMMAND_LOCK_WAIT_RENEW, locks_wait_renew}, {COMMAND_LOCK_WAKE, locks_wake},
+    {COMMAND_LOCK_CHECK, locks_check},           {0, NULL},
 };

@@ -337,7 +337,8 @@ static int applier_perform(struct applier *applier, const struct msg_apply *entr
 static int applier_decide(struct applier *applier, const struct msg_apply *entry,
                           struct session_result *result)
 {
-    const struct session_origin origin = {entry->session, entry->sequence, entry->floor};
+    const struct session_origin origin = {entry->session, entry->sequence, entry->floor,
+                                          applier->level};
     struct command command;
     bool is_new = true;
 

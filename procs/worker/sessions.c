@@ -24,7 +24,8 @@
 #define PENDING_KEEP_BYTES (16u << 10)
 #define GROUPS_FIRST 8
 
-_Static_assert((LIMIT_SESSION_WINDOW & (LIMIT_SESSION_WINDOW - 1)) == 0, "rings are masked");
+_Static_assert((LIMIT_SESSION_WIDE_WINDOW & (LIMIT_SESSION_WIDE_WINDOW - 1)) == 0,
+               "rings are masked");
 
 struct session_group { /* one record of results in the map */
     uint64_t first_index;
@@ -145,7 +146,7 @@ static void session_grow(struct session *session, uint64_t needed)
 
     while (capacity < needed)
         capacity *= 2;
-    CHECK(capacity <= LIMIT_SESSION_WINDOW);
+    CHECK(capacity <= LIMIT_SESSION_WIDE_WINDOW);
     uint64_t *slots = mem_alloc(capacity * sizeof(*slots));
     for (uint64_t i = 0; i < session->capacity; i++) {
         uint64_t sequence = session->floor + i;
@@ -158,7 +159,7 @@ static void session_grow(struct session *session, uint64_t needed)
 
 static bool session_in_window(const struct session *session, uint64_t sequence)
 {
-    return sequence >= session->floor && sequence - session->floor < LIMIT_SESSION_WINDOW;
+    return sequence >= session->floor && sequence - session->floor < LIMIT_SESSION_WIDE_WINDOW;
 }
 
 /* Makes room in the ring for a sequence of the window, and returns its slot. */
@@ -446,7 +447,7 @@ static int session_load_group(struct session *session, uint64_t first_index, con
             group.last_sequence = sequence;
         if (sequence < session->floor)
             continue; /* the floor has passed it */
-        if (sequence - session->floor >= LIMIT_SESSION_WINDOW)
+        if (sequence - session->floor >= LIMIT_SESSION_WIDE_WINDOW)
             return E_CORRUPT;
         *session_slot_for(session, sequence) =
             session_slot(result.index, result.error, result.detail.len > 0);
@@ -642,7 +643,7 @@ int sessions_judge(struct sessions *sessions, MDB_txn *txn, const struct session
         result->error = E_OUTCOME_UNKNOWN; /* rule 3 */
         return 0;
     }
-    if (!session_in_window(session, origin->sequence)) {
+    if (origin->sequence - session->floor >= LIMIT_SESSION_WINDOW_AT(origin->level)) {
         result->error = E_BAD_COMMAND; /* rule 4 */
         return 0;
     }

@@ -11,8 +11,8 @@
  *      sequence with which it was opened. Sequences below the floor have been answered, so their
  *      results are forgotten. If one of them still arrives, it is not applied, and gets
  *      E_OUTCOME_UNKNOWN, for which nobody waits.
- *   4. Sequences at LIMIT_SESSION_WINDOW or more above the floor are refused with E_BAD_COMMAND. A
- *      gateway never has more commands open than that.
+ *   4. Sequences at LIMIT_SESSION_WINDOW_AT or more above the floor are refused with E_BAD_COMMAND.
+ *      A gateway never names such a sequence.
  *   5. There is room for LIMIT_SESSIONS. Opening one more forgets the session whose last entry is
  *      the oldest in the log.
  *   6. Opening a session that exists only counts as its use.
@@ -51,6 +51,7 @@ struct sessions;
 struct session_origin {
     uint64_t session; /* never 0 here */
     uint64_t sequence, floor;
+    uint32_t level; /* of the cluster, at this entry */
 };
 
 struct session_result {

@@ -141,29 +141,41 @@ bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *tu
            worker_turn_waits(turn, waiter->session, waiter->sequence);
 }
 
-int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
-                const struct command *command, uint64_t line, uint64_t number, struct slice params)
+/* Stores the command of this turn as a waiter, with the place, deadline and params of this one. */
+static int waiting_put(struct waiting *waiting, const struct worker_turn *turn,
+                       const struct waiter *waiter, const struct scope *scope, struct slice key)
 {
     uint8_t place[WAITER_KEY_BYTES + KEY_SCOPED_BYTES], by_session_bytes[WAITER_KEY_BYTES];
     uint8_t bytes[WAITER_HEAD_BYTES + WAITING_PARAMS_BYTES];
-    MDB_val where = waiting_key(place, line, number);
+    MDB_val where = waiting_key(place, waiter->line, waiter->number);
     MDB_val by_session = waiting_key(by_session_bytes, turn->session, turn->sequence);
-    MDB_val stored = {WAITER_HEAD_BYTES + params.len, bytes};
+    MDB_val stored = {WAITER_HEAD_BYTES + waiter->params_len, bytes};
 
-    CHECK(params.len <= WAITING_PARAMS_BYTES);
     bytes_put_u64(bytes, turn->session);
     bytes_put_u64(bytes + 8, turn->sequence);
-    bytes_put_u64(bytes + 16, turn->stamp_ms + command->wait_ms);
-    if (params.len > 0)
-        memcpy(bytes + WAITER_HEAD_BYTES, params.data, params.len);
+    bytes_put_u64(bytes + 16, waiter->deadline_ms);
+    memcpy(bytes + WAITER_HEAD_BYTES, waiter->params, waiter->params_len);
     int error = map_put(turn->txn, waiting->waiters, &where, &stored, 0);
     if (error != 0)
         return error;
-    stored.mv_size =
-        WAITER_KEY_BYTES + key_scoped(place + WAITER_KEY_BYTES, &command->scope, command->key);
+    stored.mv_size = WAITER_KEY_BYTES + key_scoped(place + WAITER_KEY_BYTES, scope, key);
     stored.mv_data = place;
     error = map_put(turn->txn, waiting->waiting, &by_session, &stored, 0);
     return error != 0 ? error : waiting_store_renewal(waiting, turn);
+}
+
+int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
+                const struct command *command, uint64_t line, uint64_t number, struct slice params)
+{
+    struct waiter waiter = {.line = line,
+                            .number = number,
+                            .deadline_ms = turn->stamp_ms + command->wait_ms,
+                            .params_len = params.len};
+
+    CHECK(params.len <= WAITING_PARAMS_BYTES);
+    if (params.len > 0)
+        memcpy(waiter.params, params.data, params.len);
+    return waiting_put(waiting, turn, &waiter, &command->scope, command->key);
 }
 
 int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uint64_t number,
@@ -219,20 +231,32 @@ static int waiting_leave(struct waiting *waiting, MDB_txn *txn, const MDB_val *k
     if (key->mv_size != WAITER_KEY_BYTES || stored->mv_size <= head_len ||
         stored->mv_size > head_len + LIMIT_KEY_BYTES)
         return E_CORRUPT;
-    struct waiter waiter;
     int error = waiting_from(waiting, txn, bytes_get_key_u64(record), bytes_get_key_u64(record + 8),
-                             &waiter);
+                             &place->waiter);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    place->session = waiter.session;
-    place->sequence = waiter.sequence;
-    place->line = waiter.line;
     place->key_len = stored->mv_size - head_len;
     memcpy(place->scope.id, record + WAITER_KEY_BYTES, SCOPE_BYTES);
     memcpy(place->key, record + head_len, place->key_len);
-    place->params_len = waiter.params_len;
-    memcpy(place->params, waiter.params, waiter.params_len);
-    return waiting_remove(waiting, txn, &waiter);
+    return waiting_remove(waiting, txn, &place->waiter);
+}
+
+int waiting_carry(struct waiting *waiting, const struct worker_turn *turn,
+                  const struct command *command, struct worker_result *result, struct waiter *out)
+{
+    uint8_t bytes[WAITER_KEY_BYTES];
+    MDB_val key = waiting_key(bytes, turn->session, command->sequence), stored;
+    struct waiting_place place;
+
+    int found = mdb_get(turn->txn, waiting->waiting, &key, &stored);
+    result->error = found == 0 ? E_QUEUE_WAITING : E_NOT_FOUND;
+    if (found != 0)
+        return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
+    int error = waiting_leave(waiting, turn->txn, &key, &stored, &place);
+    if (error != 0)
+        return error;
+    *out = place.waiter;
+    return waiting_put(waiting, turn, out, &place.scope, slice_of(place.key, place.key_len));
 }
 
 /* A command cannot cancel itself, because it cannot set its own result. */

@@ -42,13 +42,10 @@ struct waiter {
 
 /* Where a waiter stood that is no longer in its line. */
 struct waiting_place {
-    uint64_t session, sequence;
-    uint64_t line;
+    struct waiter waiter;
     struct scope scope;
     size_t key_len;
     uint8_t key[LIMIT_KEY_BYTES];
-    size_t params_len;
-    uint8_t params[WAITING_PARAMS_BYTES];
 };
 
 /* The struct is zeroed, or was loaded before. */
@@ -75,6 +72,11 @@ int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *w
 int waiting_cancel(struct waiting *waiting, const struct worker_turn *turn,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left);
+
+/* The command of this turn takes the place of the one with command->sequence, and results in
+ * E_QUEUE_WAITING; *out is the waiter then. It results in E_NOT_FOUND if that one does not wait. */
+int waiting_carry(struct waiting *waiting, const struct worker_turn *turn,
+                  const struct command *command, struct worker_result *result, struct waiter *out);
 
 /* The commands of this turn's session wait on. */
 int waiting_renew(struct waiting *waiting, const struct worker_turn *turn,

@@ -39,6 +39,8 @@ tests:
       - {series: 'insi_cache_used_bytes{instance="b"}', values: "95x30"}
       - {series: 'insi_cache_limit_bytes{instance="b"}', values: "100x30"}
       - {series: 'insi_queue_dead_items_total{job="insi",instance="a"}', values: "0+1x30"}
+      - {series: 'insi_shared_refusals_total{instance="a",bound="writes"}', values: "7x30"}
+      - {series: 'insi_shared_refusals_total{instance="b",bound="writes"}', values: "0x15 1x14"}
       - {series: 'insi_subscribers{instance="a"}', values: "80x30"}
       - {series: 'insi_subscribers_limit{instance="a"}', values: "100x30"}
       - {series: 'insi_watchers{instance="a"}', values: "5x30"}
@@ -67,5 +69,6 @@ tests:
           - {labels: '{alertname="InsiDiskFills",instance="b"}', value: 1}
           - {labels: '{alertname="InsiMapOnDisk",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCacheFills",instance="b"}', value: 1}
+          - {labels: '{alertname="InsiSharedBoundRefuses",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSubscribersAtLimit",instance="b"}', value: 1}
           - {labels: '{alertname="InsiCertificateExpires",instance="b"}', value: 1}

@@ -151,7 +151,8 @@ static bool blob_put_begin(struct request *request, const struct command *blob,
     request->may_wait = true;
     int error = blob_upload_begin(&request->shared->pieces, &params, &put->upload);
     if (error != 0)
-        request_refuse_outcome(request, error);
+        request_refuse_shared(request, METRICS_BOUND_UPLOADS,
+                              "too many uploads are in progress; nothing was written");
     else
         request_await(request, upload_wait(put->upload));
     return error == 0;
@@ -218,7 +219,7 @@ static bool blob_put_check_body(struct request *request)
 {
     const struct body_stream_fault *fault = body_stream_fault(body_stream_of(request->http));
     if (fault != NULL && fault->error == REPLY_RATE_LIMITED)
-        request_refuse_later(request, fault->message, 0);
+        request_refuse_shared(request, METRICS_BOUND_UPLOADS, fault->message);
     else if (fault != NULL)
         request_refuse(request, fault->error, fault->message);
     return fault == NULL;

@@ -186,6 +186,23 @@ static void metrics_text_list(struct buf *out, struct metrics_page *page)
         metrics_text_row(out, &metrics_rows[i], page);
 }
 
+/* Every bound has a line from the start, so that increase() sees its first refusal. */
+static void metrics_print_refusals(struct buf *out, const struct metrics_page *page)
+{
+    static const char *const labels[] = {
+#define X(name, label) "bound=\"" label "\"",
+        METRICS_BOUNDS(X)
+#undef X
+    };
+    uint64_t counts[METRICS_BOUND_COUNT];
+    metrics_sum_gateways(page, offsetof(struct metrics_gateway, refusals), METRICS_BOUND_COUNT,
+                         counts);
+    metrics_text_family(out, "shared_refusals_total", "counter",
+                        "Requests refused by a bound that scopes share.");
+    for (unsigned i = 0; i < METRICS_BOUND_COUNT; i++)
+        metrics_text_line(out, "shared_refusals_total", labels[i], counts[i]);
+}
+
 /* ---- requests -------------------------------------------------------------------------------- */
 
 static void metrics_route_labels(char out[METRICS_LABELS_BYTES], unsigned route)
@@ -690,6 +707,7 @@ void call_metrics(struct request *request)
     metrics_text_list(out, page);
     metrics_print_data(out, shared);
     metrics_print_queues(out, shared);
+    metrics_print_refusals(out, page);
     metrics_print_requests(out, page);
     metrics_print_scopes(out, page, &shared->auth);
     request_reply(request);

@@ -18,13 +18,14 @@ struct poll {         /* in the request's memory, and freed with it */
     bool has_changed;    /* since `after`, or that is not known */
     bool is_over;        /* the client gets what there is */
     const char *cut_off; /* why it is refused; NULL: it is not */
+    struct share_claim place;
     struct poll_line *line;
     TAILQ_ENTRY(poll) in_line;
 };
 
 struct polls {
     TAILQ_HEAD(poll_line, poll) waiting, woken;
-    unsigned count;
+    struct share_ledger places;
     struct timer turn_timer; /* serves the woken ones */
 };
 
@@ -36,7 +37,7 @@ static void poll_leave(void *arg)
     wait_end(&poll->wait);
     feed_poll_end(poll->feed, &poll->change);
     TAILQ_REMOVE(poll->line, poll, in_line);
-    poll->polls->count--;
+    share_give_back(&poll->place);
 }
 
 static void poll_wake(struct poll *poll)
@@ -72,7 +73,7 @@ static void poll_begin(struct request *request)
     struct poll *poll = request->own;
     poll->line = &poll->polls->waiting;
     TAILQ_INSERT_TAIL(poll->line, poll, in_line);
-    poll->polls->count++;
+    poll->place = share_take(&poll->polls->places, &request->who.scope, 1);
     feed_poll_begin(poll->feed, &poll->change);
     wait_begin(&poll->wait, &kind, poll, request->shared->timers, poll->end_ns);
     request_await(request, &poll->wait);
@@ -136,8 +137,9 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
         return false;
     if (request_is_of_outcast(request))
         return true;
-    if (poll->polls->count >= POLLS_MAX) {
-        request_refuse_later(request, "too many requests wait for changes", 0);
+    if (!share_ledger_admits(&poll->polls->places, share_of(POLLS_MAX), &request->who.scope, 1)) {
+        request_refuse_shared(request, METRICS_BOUND_WAITING_GETS,
+                              "too many requests wait for changes");
         return true;
     }
     /* This state has no newer value, so the feed need not look for one up to here. */
@@ -162,7 +164,7 @@ void polls_cut_off(struct polls *polls, bool with_stale, const char *why)
 
 unsigned polls_count(const struct polls *polls)
 {
-    return polls->count;
+    return (unsigned)polls->places.of_all;
 }
 
 static void poll_refuse_cut_off(struct request *request, const char *why)

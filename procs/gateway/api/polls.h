@@ -10,7 +10,7 @@
 #include "procs/gateway/request/request.h"
 #include "procs/gateway/watch/feed.h"
 
-#define POLLS_MAX (1u << 16) /* above that: 429 */
+#define POLLS_MAX (1u << 16) /* scopes share them (base/share.h); above that: 429 */
 #define POLLS_TURN_NS 1000000ull
 
 struct polls *polls_new(struct timers *timers);

@@ -109,6 +109,7 @@ static void subscribing_refuse(struct request *request, int error)
     enum reply_error type;
     switch (error) {
     case E_BUSY:
+        metrics_count_refusal(METRICS_BOUND_SUBSCRIBERS);
         request_refuse(request, REPLY_TOO_MANY_SESSIONS,
                        "this node has reached sessions.maxConnections; try another node");
         break;

@@ -1,9 +1,9 @@
 /* blocking.c - waiters, from their proposal to their last answer, and the sessions that they use.
  *
  * A session serves one waiter after another. It is used up when its oldest waiter still waits and
- * it has BLOCKING_SPAN sequences or BLOCKING_HEAVY_BYTES. Before the last place is used up, one
- * session is emptied: its waiters move to another one. A session is removed when nothing of it is
- * open any more and it is emptied, broken, or not the current one. */
+ * it has BLOCKING_SPAN sequences or BLOCKING_HEAVY_BYTES. Before the last place is used up, the
+ * waiters of one session are carried or moved. A session is removed when nothing of it is open any
+ * more and it is emptied, broken, or not the current one. */
 #include "procs/gateway/cluster/blocking.h"
 
 #include <stdlib.h>
@@ -13,15 +13,17 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/share.h"
 
 #define BLOCKING_COMMAND_BYTES 1024
-#define BLOCKING_SPARE_PLACES 1 /* if no more are left, a session is emptied */
+#define BLOCKING_SPARE_PLACES 1 /* if no more are left, a session is relieved */
 
 enum waiter_state {
     WAITER_PROPOSED,
     WAITER_WAITING,    /* applied; it waits for an item */
     WAITER_CANCELLING, /* its cancel is proposed; the waiter may or may not be in the log */
-    WAITER_SERVED,     /* it could not be cancelled, because it has its deferred result */
+    WAITER_CARRIED,    /* its carry is proposed */
+    WAITER_SERVED,     /* its cancel or carry came after its deferred result */
 };
 
 struct waiter {
@@ -30,9 +32,10 @@ struct waiter {
     struct session *session;
     TAILQ_ENTRY(waiter) in_session;
     enum waiter_state state;
-    uint64_t ticket, cancel_ticket; /* 0: none */
+    struct share_claim place;
+    uint64_t ticket, cancel_ticket; /* 0: none; the second is also that of a carry */
     bool is_over;                   /* its wait has ended or has to end */
-    bool is_moving;                 /* it is cancelled to continue in another session */
+    bool is_moving;                 /* it is cancelled or carried, but continues */
     bool owes_cancel;               /* its cancel was refused, and has to be repeated */
     bool gives_back;
     struct command command; /* its key is the one below */
@@ -52,6 +55,7 @@ struct session {
     uint64_t newest;               /* the sequence of the newest waiter */
     uint64_t kept_since; /* the newest waiter when counting began; until the floor passes it, ... */
     uint64_t kept_bytes; /* ... the worker keeps these bytes of items */
+    uint64_t carries_below; /* waiters with a lower sequence are carried */
     struct timer renewal_timer;
     struct timer review_timer; /* cancels, moves and ends what cannot be done on the spot */
     bool is_renewing;
@@ -65,7 +69,7 @@ struct blocking {
     enum proc worker;
     struct session sessions[BLOCKING_SESSIONS];
     unsigned current; /* the session for the next waiter */
-    unsigned count;
+    struct share_ledger places;
     uint64_t timeout_ms; /* of the newest waiter */
     bool leader_is_known;
 };
@@ -242,33 +246,38 @@ static unsigned blocking_find_place(const struct blocking *blocking, unsigned *u
     return used_place < BLOCKING_SESSIONS ? used_place : free_place;
 }
 
-/* Begins to empty the used-up session with the fewest waiters, unless another one is about to
- * end. */
-static void blocking_empty_one(struct blocking *blocking)
+/* Begins to carry or move the waiters of the used-up session with the fewest, unless another one is
+ * about to end or to take more. */
+static void blocking_relieve_one(struct blocking *blocking)
 {
     struct session *fewest = NULL;
     for (unsigned i = 0; i < BLOCKING_SESSIONS; i++) {
         struct session *session = &blocking->sessions[i];
         if (session->inflight == NULL || session_takes_more(session))
             continue;
-        if (session_is_on_its_way_out(session))
+        if (session_is_on_its_way_out(session) ||
+            inflight_floor(session->inflight) < session->carries_below)
             return;
         if (fewest == NULL || session->count < fewest->count)
             fewest = session;
     }
     if (fewest == NULL)
         return;
-    fewest->is_emptying = true;
+    const uint32_t level = blocking->wire.level(blocking->wire.arg);
+    if (level != INFLIGHT_LEVEL_UNKNOWN && level >= command_level(COMMAND_QUEUE_WAIT_CARRY))
+        fewest->carries_below = fewest->newest + 1;
+    else
+        fewest->is_emptying = true;
     session_review_in(fewest, 0);
 }
 
-/* NULL: all are used up. May decide to empty one. */
+/* NULL: all are used up. May decide to relieve one. */
 static struct session *blocking_choose_session(struct blocking *blocking)
 {
     unsigned usable, place = blocking_find_place(blocking, &usable);
     struct session *before = &blocking->sessions[blocking->current];
     if (usable <= BLOCKING_SPARE_PLACES)
-        blocking_empty_one(blocking);
+        blocking_relieve_one(blocking);
     if (place == BLOCKING_SESSIONS)
         return NULL;
     if (blocking->sessions[place].inflight == NULL)
@@ -315,7 +324,7 @@ static void waiter_finish(struct waiter *waiter, const struct inflight_outcome *
     if (waiter->session != NULL)
         waiter_leave_session(waiter);
     wait_end(&waiter->wait);
-    waiter->blocking->count--;
+    share_give_back(&waiter->place);
     if (waiter->done != NULL)
         waiter->done(waiter->arg, outcome);
     else if (waiter->gives_back && outcome->error == 0)
@@ -404,6 +413,53 @@ static bool waiter_propose_cancel(struct waiter *waiter)
     return true;
 }
 
+/* Unless the waiter had its deferred result before, the carry takes its place, and may have that
+ * result already. */
+static void waiter_on_carried(void *arg, const struct inflight_outcome *outcome)
+{
+    struct waiter *waiter = arg;
+    struct session *session = waiter->session;
+    if (outcome->error == E_NOT_FOUND || outcome->index == 0) {
+        waiter_on_cancelled(waiter, outcome);
+        return;
+    }
+    inflight_drop(session->inflight, waiter->ticket);
+    waiter->ticket = waiter->cancel_ticket;
+    waiter->cancel_ticket = 0;
+    waiter_set_state(waiter, WAITER_PROPOSED);
+    if (outcome->error == E_QUEUE_WAITING)
+        inflight_follow(session->inflight, waiter->ticket, waiter_on_outcome, waiter);
+    waiter_on_outcome(waiter, outcome);
+}
+
+/* False as for waiter_propose_cancel. */
+static bool waiter_propose_carry(struct waiter *waiter)
+{
+    struct session *session = waiter->session;
+    const struct command command = {.operation = waiter->blocking->worker == PROC_STORAGE
+                                                     ? COMMAND_LOCK_WAIT_CARRY
+                                                     : COMMAND_QUEUE_WAIT_CARRY,
+                                    .sequence = waiter->ticket};
+    const struct inflight_write write = {
+        .origin = INFLIGHT_NO_ORIGIN, .may_wait = true, .done = waiter_on_carried, .arg = waiter};
+    if (session_propose(session, &command, write, &waiter->cancel_ticket) != 0) {
+        session_review_in(session, BLOCKING_AGAIN_MS);
+        return false;
+    }
+    session->newest = waiter->cancel_ticket;
+    waiter_set_state(waiter, WAITER_CARRIED);
+    return true;
+}
+
+/* For a waiter in WAITER_WAITING: lets the floor pass it, if its session needs that. */
+static void waiter_free_floor(struct waiter *waiter)
+{
+    if (waiter->session->is_emptying)
+        waiter->is_moving = waiter_propose_cancel(waiter);
+    else if (waiter->ticket < waiter->session->carries_below)
+        waiter->is_moving = waiter_propose_carry(waiter);
+}
+
 static void waiter_end(struct waiter *waiter)
 {
     bool needs_cancel = (waiter->state == WAITER_PROPOSED || waiter->state == WAITER_WAITING) &&
@@ -424,8 +480,8 @@ static void waiter_on_waiting(struct waiter *waiter)
         session_review_in(session, 0);
     else if (waiter->is_over)
         waiter_end(waiter);
-    else if (session->is_emptying)
-        waiter->is_moving = waiter_propose_cancel(waiter);
+    else
+        waiter_free_floor(waiter);
 }
 
 static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome)
@@ -454,8 +510,8 @@ static void session_on_review_timer(void *arg)
             waiter_finish(waiter, &(struct inflight_outcome){.error = E_OUTCOME_UNKNOWN});
         else if (waiter->owes_cancel)
             waiter_end(waiter);
-        else if (session->is_emptying && waiter->state == WAITER_WAITING)
-            waiter->is_moving = waiter_propose_cancel(waiter);
+        else if (waiter->state == WAITER_WAITING)
+            waiter_free_floor(waiter);
     }
     if (session_may_go(session))
         session_go(session);
@@ -492,7 +548,7 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
     static const struct wait_kind kind = {
         .cancel = waiter_cancel, .expire = waiter_expire, .interrupt = waiter_interrupt};
     const struct command *command = params->command;
-    if (blocking->count >= BLOCKING_MAX)
+    if (!share_ledger_admits(&blocking->places, share_of(BLOCKING_MAX), &command->scope, 1))
         return E_BUSY;
     CHECK(command->key.len > 0 && command->key.len <= LIMIT_KEY_BYTES && command->wait_ms > 0);
     struct waiter *waiter = mem_alloc(sizeof(*waiter));
@@ -514,7 +570,7 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
         free(waiter);
         return error;
     }
-    blocking->count++;
+    waiter->place = share_take(&blocking->places, &command->scope, 1);
     wait_begin(&waiter->wait, &kind, waiter, blocking->wire.timers, waiter->end_ns);
     *out = &waiter->wait;
     return 0;
@@ -581,7 +637,7 @@ unsigned blocking_sessions(const struct blocking *blocking, uint64_t out[BLOCKIN
 
 unsigned blocking_count(const struct blocking *blocking)
 {
-    return blocking->count;
+    return (unsigned)blocking->places.of_all;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -610,6 +666,7 @@ void blocking_free(struct blocking **blocking)
         }
         session_close(session);
     }
+    share_ledger_free(&(*blocking)->places);
     free(*blocking);
     *blocking = NULL;
 }

@@ -12,8 +12,10 @@
  *   up when later waiters have taken BLOCKING_HEAVY_BYTES of items, which the worker keeps until
  *   the floor has passed them. New waiters then use another session.
  *
- *   Moving. Before the last session is used up, the gateway empties one. It cancels the waiters
- *   there and repeats them in another session, where they queue after the others.
+ *   Carrying. Before the last session is used up, the gateway gives the waiters of one session new
+ *   sequences (QUEUE_WAIT_CARRY). They keep their places in line, and the floor rises. Below the
+ *   level of that command it empties the session instead: it cancels the waiters there and repeats
+ *   them in another session, where they queue after the others.
  *
  *   Renewal. Every BLOCKING_RENEW_MS the gateway renews each session with waiters
  *   (QUEUE_WAIT_RENEW). So after a gateway or node has died, its waiters take items for
@@ -35,10 +37,10 @@
  *   E_OUTCOME_UNKNOWN. The gateway never renews that session again, so the worker ends whatever is
  *   left of them.
  *
- * Limits: BLOCKING_MAX waiters at a time, and BLOCKING_SESSIONS sessions that are not used up;
- * above that E_BUSY. So the worker keeps for a gateway at most BLOCKING_SESSIONS times
- * BLOCKING_HEAVY_BYTES, and the items of the waiters that are under way. Only the loop's thread
- * uses this module. It knows neither HTTP nor links.
+ * Limits: BLOCKING_MAX waiters at a time, which scopes share (base/share.h), and BLOCKING_SESSIONS
+ * sessions that are not used up; above that E_BUSY. So the worker keeps for a gateway at most
+ * BLOCKING_SESSIONS times BLOCKING_HEAVY_BYTES, and the items of the waiters that are under way.
+ * Only the loop's thread uses this module. It knows neither HTTP nor links.
  */
 #ifndef INSI_GATEWAY_BLOCKING_H
 #define INSI_GATEWAY_BLOCKING_H

@@ -1,4 +1,5 @@
 /* inflight.c - the open proposals of one session, in a ring of slots by sequence: [floor, next).
+ * If the slot of a sequence still has an older proposal, that sequence is skipped.
  *
  * A slot counts the copies of its entry that may still be applied. `alive` copies were sent over
  * the current connection to raft and not refused. `is_lost` means that an earlier connection was
@@ -16,7 +17,9 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/share.h"
 
+#define INFLIGHT_SLOTS (INFLIGHT_MAX + INFLIGHT_MAX / SHARE_SPARE_PART)
 #define INFLIGHT_ORIGINS 4096
 #define INFLIGHT_FIRST_SEQUENCE 2 /* 1 opens the session */
 #define INFLIGHT_EVERY_WORKER ((1u << PROC_WORKER_COUNT) - 1)
@@ -26,6 +29,8 @@
 struct slot {
     struct wait wait; /* open as long as the proposal is, even if its client has left */
     struct inflight *inflight;
+    uint64_t sequence;
+    struct share_claim place, bytes;
     uint8_t *entry;
     size_t len;
     uint64_t sent_ns;       /* when it was last sent; of a waiter: last recalled */
@@ -47,12 +52,13 @@ struct slot {
 
 struct inflight {
     struct inflight_wire wire;
-    uint64_t next, floor; /* sequences; equal: nothing open */
+    uint64_t next, floor;               /* sequences; equal: nothing open */
+    uint64_t floors[PROC_WORKER_COUNT]; /* no earlier open proposal concerns that worker */
     struct slot *slots;
     uint16_t origins[INFLIGHT_ORIGINS + 1]; /* the last one is for INFLIGHT_NO_ORIGIN */
     struct buf scratch;
-    size_t bytes;
-    unsigned open_count, parked_count, alive_count;
+    struct share_ledger places, bytes;
+    unsigned parked_count, alive_count;
     bool leader_is_known;
     struct timer retry_timer;  /* sends parked proposals */
     struct timer recall_timer; /* asks for results that are overdue */
@@ -77,7 +83,7 @@ static unsigned inflight_worker_bit(enum proc worker)
 
 static struct slot *inflight_slot(const struct inflight *inflight, uint64_t sequence)
 {
-    return &inflight->slots[sequence % LIMIT_SESSION_WINDOW];
+    return &inflight->slots[sequence % INFLIGHT_SLOTS];
 }
 
 /* Returns NULL if it is not open. */
@@ -86,7 +92,7 @@ static struct slot *inflight_find(const struct inflight *inflight, uint64_t sequ
     if (sequence < inflight->floor || sequence >= inflight->next)
         return NULL;
     struct slot *slot = inflight_slot(inflight, sequence);
-    return wait_is_open(&slot->wait) ? slot : NULL;
+    return wait_is_open(&slot->wait) && slot->sequence == sequence ? slot : NULL;
 }
 
 static uint64_t inflight_now(const struct inflight *inflight)
@@ -179,12 +185,12 @@ static void slot_finish(struct inflight *inflight, struct slot *slot, int error,
     const struct slot ended = *slot;
     const struct inflight_outcome outcome = {error, ended.index, detail,
                                              ended.waiting == 0 ? ended.parts : NULL};
-    inflight->open_count--;
-    inflight->bytes -= ended.len;
+    share_give_back(&slot->place);
+    share_give_back(&slot->bytes);
     inflight->origins[ended.origin]--;
     while (inflight->floor < inflight->next && inflight_find(inflight, inflight->floor) == NULL)
         inflight->floor++;
-    if (inflight->open_count == 0)
+    if (inflight->places.of_all == 0)
         timer_clear(&inflight->recall_timer);
 
     if (ended.done != NULL)
@@ -455,12 +461,10 @@ static void inflight_on_renewal_timer(void *arg)
         }
         struct entry entry;
         uint8_t *old = slot->entry;
-        size_t old_len = slot->len;
-        CHECK(entry_decode(&entry, slice_of(old, old_len)) == 0);
+        CHECK(entry_decode(&entry, slice_of(old, slot->len)) == 0);
         entry.session = session;
         slot_forget_results(slot); /* the other workers have aborted their parts */
         CHECK(inflight_encode(inflight, &entry, slot) == 0);
-        inflight->bytes += slot->len - old_len;
         slot_park(inflight, slot, true);
         free(old);
     }
@@ -480,13 +484,43 @@ static uint16_t inflight_origin(uint64_t origin)
     return origin == INFLIGHT_NO_ORIGIN ? INFLIGHT_ORIGINS : (uint16_t)(origin % INFLIGHT_ORIGINS);
 }
 
+/* Returns the oldest open sequence that concerns one of these workers, or the next new one. */
+static uint64_t inflight_floor_of(struct inflight *inflight, unsigned workers)
+{
+    uint64_t lowest = inflight->next;
+    for (unsigned i = 0; i < PROC_WORKER_COUNT; i++) {
+        if ((workers & 1u << i) == 0)
+            continue;
+        uint64_t at = MAX(inflight->floors[i], inflight->floor);
+        for (; at < inflight->next; at++) {
+            const struct slot *slot = inflight_find(inflight, at);
+            if (slot != NULL && (slot->workers & 1u << i) != 0)
+                break;
+        }
+        inflight->floors[i] = at;
+        lowest = MIN(lowest, at);
+    }
+    return lowest;
+}
+
+/* Gives the entry its sequence and floor. False: the window of one of its workers is used up. */
+static bool inflight_number(struct inflight *inflight, unsigned workers, struct entry *entry)
+{
+    while (wait_is_open(&inflight_slot(inflight, inflight->next)->wait))
+        inflight->next++;
+    entry->sequence = inflight->next;
+    entry->floor = inflight_floor_of(inflight, workers);
+    const uint64_t span = entry->sequence - entry->floor;
+    if (span < LIMIT_SESSION_WINDOW)
+        return true;
+    const uint32_t level = inflight->wire.level(inflight->wire.arg);
+    return level != INFLIGHT_LEVEL_UNKNOWN && span < LIMIT_SESSION_WINDOW_AT(level);
+}
+
 static int inflight_take(struct inflight *inflight, const struct inflight_write *write,
                          struct slot **out)
 {
-    struct entry entry = {.session = inflight->session,
-                          .sequence = inflight->next,
-                          .floor = inflight->floor,
-                          .part_count = write->part_count};
+    struct entry entry = {.session = inflight->session, .part_count = write->part_count};
     struct slot fresh = {.inflight = inflight,
                          .done = write->done,
                          .arg = write->arg,
@@ -496,7 +530,7 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
                          .gives_back = write->gives_back};
 
     CHECK(write->part_count > 0 && write->part_count <= LIMIT_ENTRY_PARTS);
-    if (inflight->next - inflight->floor >= LIMIT_SESSION_WINDOW)
+    if (!share_ledger_admits(&inflight->places, share_of(INFLIGHT_MAX), write->scope, 1))
         return E_BUSY;
     for (uint32_t i = 0; i < write->part_count; i++) {
         uint32_t level = command_level_of(write->parts[i].command);
@@ -504,20 +538,23 @@ static int inflight_take(struct inflight *inflight, const struct inflight_write 
         entry.parts[i] = write->parts[i];
         fresh.workers |= (uint8_t)inflight_worker_bit(write->parts[i].worker);
     }
+    if (!inflight_number(inflight, fresh.workers, &entry))
+        return E_BUSY;
+    fresh.sequence = entry.sequence;
     fresh.waiting = fresh.workers;
     int error = inflight_encode(inflight, &entry, &fresh);
     if (error != 0)
         return error;
-    if (inflight->bytes > 0 && inflight->bytes + fresh.len > INFLIGHT_BYTES) {
+    if (!share_ledger_admits(&inflight->bytes, share_of(INFLIGHT_BYTES), write->scope, fresh.len)) {
         free(fresh.entry);
         return E_BUSY;
     }
+    fresh.place = share_take(&inflight->places, write->scope, 1);
+    fresh.bytes = share_take(&inflight->bytes, write->scope, fresh.len);
     *out = inflight_slot(inflight, inflight->next++);
     **out = fresh;
     wait_begin(&(*out)->wait, &slot_wait_kind, *out, inflight->wire.timers, write->deadline_ns);
-    inflight->bytes += fresh.len;
     inflight->origins[fresh.origin]++;
-    inflight->open_count++;
     return 0;
 }
 
@@ -588,7 +625,7 @@ uint64_t inflight_floor(const struct inflight *inflight)
 
 unsigned inflight_open_count(const struct inflight *inflight)
 {
-    return inflight->open_count;
+    return (unsigned)inflight->places.of_all;
 }
 
 /* ---- what raft and the workers report -------------------------------------------------------- */
@@ -668,7 +705,7 @@ static void slot_begin_to_wait(struct inflight *inflight, struct slot *slot,
         slot->sent_ns = inflight_now(inflight) + INFLIGHT_RECALL_WAITING_MS * NS_PER_MS;
         slot_set_alive(inflight, slot, 0);
         slot_park(inflight, slot, false);
-        inflight->bytes -= slot->len;
+        share_give_back(&slot->bytes);
         slot->len = 0;
         free(slot->entry);
         slot->entry = NULL;
@@ -719,7 +756,7 @@ struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire
     timer_init(&inflight->recall_timer, wire->timers, inflight_on_recall_timer, inflight);
     timer_init(&inflight->opening_timer, wire->timers, inflight_on_opening_timer, inflight);
     timer_init(&inflight->renewal_timer, wire->timers, inflight_on_renewal_timer, inflight);
-    inflight->slots = mem_alloc(LIMIT_SESSION_WINDOW * sizeof(struct slot));
+    inflight->slots = mem_alloc(INFLIGHT_SLOTS * sizeof(struct slot));
     buf_init(&inflight->scratch, LIMIT_ENTRY_BYTES);
     return inflight;
 }
@@ -742,6 +779,8 @@ void inflight_free(struct inflight **inflight_pointer)
     timer_clear(&inflight->recall_timer);
     timer_clear(&inflight->opening_timer);
     timer_clear(&inflight->renewal_timer);
+    share_ledger_free(&inflight->places);
+    share_ledger_free(&inflight->bytes);
     free(inflight->slots);
     buf_fini(&inflight->scratch);
     free(inflight);

@@ -41,17 +41,20 @@
  *
  * Abandoned sequences. Once a client got E_OUTCOME_UNKNOWN, the floor of later entries is above its
  * sequence, and a worker applies nothing below the floor. So a copy that is still under way has no
- * effect after the next write of this session.
+ * effect after the next write of this session to the same worker.
  *
  * Waiters. E_QUEUE_WAITING is a first result of a pop or an acquisition. It was applied, and gets
  * its deferred result when it is served or cancelled (blocking.h). Until then it holds its
  * sequence, and with it the floor. So it does not belong in the session of other writes.
  *
- * Limits: LIMIT_SESSION_WINDOW sequences, INFLIGHT_BYTES of entries, and INFLIGHT_PER_ORIGIN
- * proposals of one connection, because clients that reset their requests leave proposals here. The
- * gateway's own proposals belong to no connection and are not limited in this way. Above a limit:
- * E_BUSY. Only the loop's thread uses this module. It knows neither HTTP nor links, and tests pass
- * in their own wire and time.
+ * Floors. Each worker keeps a floor of its own. So an entry names the oldest open sequence that
+ * concerns one of its workers, and a worker that pauses uses up only its own window.
+ *
+ * Limits: INFLIGHT_MAX proposals and INFLIGHT_BYTES of entries, which scopes share (base/share.h);
+ * the window of each worker; and INFLIGHT_PER_ORIGIN proposals of one connection, because clients
+ * that reset their requests leave proposals here. The gateway's own proposals belong to no
+ * connection. Above a limit: E_BUSY. Only the loop's thread uses this module. It knows neither HTTP
+ * nor links, and tests pass in their own wire and time.
  */
 #ifndef INSI_GATEWAY_INFLIGHT_H
 #define INSI_GATEWAY_INFLIGHT_H
@@ -63,6 +66,7 @@
 #include "ipc/entry.h"
 #include "procs/gateway/loop/wait.h"
 
+#define INFLIGHT_MAX 8192
 #define INFLIGHT_BYTES (64u << 20)
 #define INFLIGHT_PER_ORIGIN 256
 #define INFLIGHT_NO_ORIGIN UINT64_MAX
@@ -109,6 +113,7 @@ struct inflight_write {
     uint32_t part_count;
     uint32_t level;  /* that it needs, if that is more than its commands show; otherwise 0 */
     uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
+    const struct scope *scope; /* for whose share it counts; NULL: the gateway's own */
     uint64_t deadline_ns;
     bool may_wait;   /* E_QUEUE_WAITING is not final, and removes the deadline */
     bool gives_back; /* its one command takes an item or a lock, which must not stay unclaimed */
@@ -141,7 +146,7 @@ void inflight_drop(struct inflight *inflight, uint64_t ticket);
  * proposal a deadline again. */
 void inflight_await_final(struct inflight *inflight, uint64_t ticket, uint64_t deadline_ns);
 
-/* How much of LIMIT_SESSION_WINDOW is in use: the sequences from the oldest open proposal on. */
+/* The number of sequences from the oldest open proposal on. */
 uint64_t inflight_span(const struct inflight *inflight);
 /* The oldest open sequence, or the next new one. */
 uint64_t inflight_floor(const struct inflight *inflight);

@@ -32,6 +32,7 @@ struct upload { /* the first member of its source's struct */
     const struct upload_source *source;
     struct upload_owner owner;
     uint32_t level; /* that the cluster needs, if the entries do not show it */
+    struct share_claim claim;
     /* of the sender */
     struct wait wait;
     TAILQ_ENTRY(upload) line;
@@ -75,7 +76,7 @@ static void upload_leave(void *arg)
     upload_wake(upload);
 }
 
-/* Puts an upload in line. Its first four members are set, and the others are zero. */
+/* Puts an upload in line. Its first five members are set, and the others are zero. */
 static void upload_begin(struct upload *upload)
 {
     static const struct wait_kind kind = {.cancel = upload_leave};
@@ -102,6 +103,7 @@ static void upload_release(struct upload *upload)
 {
     TAILQ_REMOVE(&upload->sender->line, upload, line);
     upload->sender->count--;
+    share_give_back(&upload->claim);
     upload->source->release(upload);
 }
 
@@ -272,6 +274,8 @@ void piece_sender_fini(struct piece_sender *sender)
     while (!TAILQ_EMPTY(&sender->line))
         upload_release(TAILQ_FIRST(&sender->line));
     timer_clear(&sender->timer);
+    share_ledger_free(&sender->command_bytes);
+    share_ledger_free(&sender->blobs);
     buf_fini(&sender->scratch);
 }
 
@@ -422,17 +426,6 @@ static const struct upload_source command_upload_source = {.slack_ns = COMMAND_U
                                                            .on_outcome = command_upload_on_outcome,
                                                            .release = command_upload_release};
 
-static uint64_t command_uploads_bytes(const struct piece_sender *sender)
-{
-    const struct upload *upload;
-    uint64_t bytes = 0;
-    TAILQ_FOREACH (upload, &sender->line, line) {
-        if (upload->source == &command_upload_source)
-            bytes += ((const struct command_upload *)upload)->len;
-    }
-    return bytes;
-}
-
 int command_upload_begin(struct piece_sender *sender, const struct command_upload_params *params,
                          struct upload **out)
 {
@@ -441,7 +434,8 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
     for (unsigned i = 0; i < params->count; i++)
         len += gather_buf_len(params->commands[i].bytes);
     CHECK(params->count <= PROC_WORKER_COUNT && len > 0 && len <= LIMIT_COMMAND_BYTES);
-    if (command_uploads_bytes(sender) + len > COMMAND_UPLOADS_BYTES)
+    if (!share_ledger_admits(&sender->command_bytes, share_of(COMMAND_UPLOADS_BYTES), params->scope,
+                             len))
         return E_BUSY;
     struct command_upload *upload = mem_alloc(sizeof(*upload));
     *upload = (struct command_upload){.super = {.sender = sender,
@@ -458,6 +452,7 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
                                                  .len = is_cut ? gather_buf_len(bytes) : 0};
         gather_buf_init(bytes, bytes->own.max);
     }
+    upload->super.claim = share_take(&sender->command_bytes, params->scope, len);
     while (upload->id == 0)
         token_random(&upload->id, sizeof(upload->id));
     upload_begin(&upload->super);
@@ -568,24 +563,17 @@ int blob_upload_begin(struct piece_sender *sender, const struct blob_upload_para
                       struct upload **out)
 {
     const struct scope *scope = &params->blob.scope;
-    unsigned count = 0, scope_count = 0;
-    struct upload *other;
-    TAILQ_FOREACH (other, &sender->line, line) {
-        if (other->source != &blob_upload_source)
-            continue;
-        count++;
-        scope_count += memcmp(&blob_upload_of(other)->blob.scope, scope, sizeof(*scope)) == 0;
-    }
-    const bool has_few = scope_count < BLOB_UPLOADS_FEW;
+    const struct share share = share_of(BLOB_UPLOADS_MAX);
     *out = NULL;
-    if (count >= BLOB_UPLOADS_MAX + (has_few ? BLOB_UPLOADS_SPARE : 0))
+    if (!share_ledger_admits(&sender->blobs, share, scope, 1))
         return E_BUSY;
     struct blob_upload *upload = mem_alloc(sizeof(*upload));
     *upload = (struct blob_upload){
         .super = {.sender = sender, .source = &blob_upload_source, .owner = params->owner},
         .blob = params->blob,
         .ready = params->ready,
-        .is_one_of_few = has_few};
+        .is_one_of_few = share_ledger_held(&sender->blobs, scope) < share.little};
+    upload->super.claim = share_take(&sender->blobs, scope, 1);
     buf_init(&upload->piece, BLOB_UPLOAD_PIECE_BYTES);
     upload_begin(&upload->super);
     *out = &upload->super;

@@ -20,6 +20,7 @@
 
 #include <sys/queue.h>
 
+#include "base/share.h"
 #include "base/window.h"
 #include "ipc/command.h"
 #include "ipc/gather_buf.h"
@@ -40,6 +41,7 @@ struct piece_sender {
     struct timer timer;        /* for the next turns */
     TAILQ_HEAD(, upload) line; /* in the order of their turns */
     unsigned count;
+    struct share_ledger command_bytes, blobs;
     struct window window;
     uint64_t next_piece_ns; /* what count_bulk has returned */
     struct buf scratch;
@@ -76,7 +78,7 @@ struct wait *upload_wait(struct upload *upload);
  */
 
 #define COMMAND_UPLOAD_FROM_BYTES (1u << 20) /* a smaller command is one entry of the log */
-#define COMMAND_UPLOADS_BYTES (320ull << 20) /* of all that a gateway has */
+#define COMMAND_UPLOADS_BYTES (320ull << 20) /* of a gateway; scopes share them */
 
 struct upload_command {
     enum proc worker;
@@ -88,6 +90,7 @@ struct command_upload_params {
     const struct upload_command *commands; /* of one entry; if several, not all are small */
     unsigned count;
     uint32_t level; /* that the commands need */
+    const struct scope *scope;
     struct upload_owner owner;
 };
 
@@ -104,13 +107,10 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
  * While its client sends too little, an upload renews itself with an empty piece. If the gateway
  * dies, storage removes the upload after BLOB_UPLOAD_TTL_TIMES the timeout.
  *
- * A gateway takes BLOB_UPLOADS_MAX of them. So that one tenant cannot shut out the others, it takes
- * BLOB_UPLOADS_SPARE more of scopes that have fewer than BLOB_UPLOADS_FEW.
+ * Scopes share the BLOB_UPLOADS_MAX places of a gateway (base/share.h).
  */
 
 #define BLOB_UPLOADS_MAX 256
-#define BLOB_UPLOADS_SPARE 32
-#define BLOB_UPLOADS_FEW 4
 #define BLOB_UPLOAD_PIECE_BYTES ((64u << 10) - 16) /* with LMDB's header, it fills whole pages */
 #define BLOB_UPLOAD_TTL_TIMES 4
 
@@ -130,7 +130,7 @@ int blob_upload_begin(struct piece_sender *sender, const struct blob_upload_para
 /* Whether the cluster checks conditions and limits before any content is needed. Then the owner
  * should wait for `ready` before it lets its client send. */
 bool blob_upload_asks_first(struct upload *upload);
-/* Whether its scope had fewer than BLOB_UPLOADS_FEW others when it began. */
+/* Whether its scope held little of BLOB_UPLOADS_MAX when it began. */
 bool blob_upload_is_one_of_few(struct upload *upload);
 /* Replaces the key and type of the params, before the upload is finished. They are borrowed. */
 void blob_upload_name(struct upload *upload, struct slice key, struct slice content_type);

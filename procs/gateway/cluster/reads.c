@@ -38,6 +38,7 @@ struct reads {
 
     TAILQ_HEAD(read_line, read_wait) line; /* in order of arrival */
     unsigned counts[READ_STATE_COUNT];
+    struct share_ledger places;
 
     /* raft */
     bool raft_is_up, leader_is_known;
@@ -193,6 +194,7 @@ static void read_wait_end(void *arg)
     struct read_wait *read = arg;
     wait_end(&read->wait);
     read->reads->counts[read->state]--;
+    share_give_back(&read->place);
     TAILQ_REMOVE(&read->reads->line, read, line);
 }
 
@@ -213,13 +215,14 @@ int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode 
 {
     static const struct wait_kind kind = {.cancel = read_wait_end, .expire = read_wait_expire};
     CHECK(!wait_is_open(&read->wait));
-    if (reads_waiting(reads) >= READ_WAITS_MAX)
+    if (!share_ledger_admits(&reads->places, share_of(READ_WAITS_MAX), &read->owner, 1))
         return E_BUSY;
     uint64_t floor = mode == READ_STALE ? reads_floor(reads) : 0;
     if (floor > index && floor != BOARD_INDEX_UNKNOWN)
         index = floor;
     wait_begin(&read->wait, &kind, read, reads->wire.timers, read->deadline_ns);
     read->reads = reads;
+    read->place = share_take(&reads->places, &read->owner, 1);
     read->mode = mode;
     read->state = (uint8_t)read_first_state(mode);
     read->index = index;
@@ -554,6 +557,7 @@ void reads_free(struct reads **reads)
     timer_clear(&(*reads)->ask_pause);
     timer_clear(&(*reads)->await_pause);
     map_close(&(*reads)->map);
+    share_ledger_free(&(*reads)->places);
     free(*reads);
     *reads = NULL;
 }

@@ -66,12 +66,13 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
+#include "base/share.h"
 #include "procs/gateway/loop/wait.h"
 #include "shm/board.h"
 #include "shm/map/map.h"
 
-#define READ_WAITS_MAX 16384
-#define READ_RETRY_MS 25 /* after a refused question, or if the map could not be opened */
+#define READ_WAITS_MAX 16384 /* their owners share them (base/share.h) */
+#define READ_RETRY_MS 25     /* after a refused question, or if the map could not be opened */
 
 enum read_mode {
     READ_STALE,
@@ -92,11 +93,13 @@ struct read_wait { /* embedded by its owner, zeroed before first use */
     read_wake_fn *wake;
     void *arg;
     uint64_t deadline_ns;
-    bool needs_time;  /* cluster time must be known */
-    bool needs_level; /* the cluster's level must be known */
+    struct scope owner; /* zeros: the gateway itself */
+    bool needs_time;    /* cluster time must be known */
+    bool needs_level;   /* the cluster's level must be known */
     /* of reads.c */
     struct wait wait;
     struct reads *reads;
+    struct share_claim place;
     TAILQ_ENTRY(read_wait) line;
     enum read_mode mode;
     uint8_t state;
@@ -125,7 +128,7 @@ void reads_free(struct reads **reads); /* does not call wake */
 int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look_fn *look,
              void *arg);
 
-/* The caller sets wake, arg, deadline_ns and the needs. mode: READ_STALE waits for the map to
+/* The caller sets the members up to the needs. mode: READ_STALE waits for the map to
  * exist and to reach index. READ_AT_INDEX is for a read that already has its index from the reads
  * of another worker. READ_LINEARIZABLE ignores index. E_BUSY: too many reads wait. */
 int read_wait_begin(struct reads *reads, struct read_wait *read, enum read_mode mode,

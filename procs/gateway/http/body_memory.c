@@ -9,10 +9,12 @@
 #include "base/duty_cycle.h"
 #include "base/failpoint.h"
 #include "base/log.h"
+#include "base/share.h"
 #include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http2.h"
 #include "procs/gateway/http/http_request.h"
 #include "procs/gateway/http/reply.h"
+#include "shm/metrics.h"
 
 #define BODY_MEMORY_MS 10 /* between two checks, at least */
 /* The longest pause of the duty cycle. A check also takes long when the process is preempted. */
@@ -39,6 +41,7 @@ static void body_memory_refuse(struct http *http, h2o_req_t *request)
     h2o_socket_t *socket = http_socket_of(request);
     struct buf *answer = http->answer;
     char text[sizeof(head) + 20];
+    metrics_count_refusal(METRICS_BOUND_BODIES);
     buf_clear(answer);
     reply_error_body(answer, REPLY_RATE_LIMITED, HTTP_TOO_MANY_BODIES, slice_of(NULL, 0), "");
     int len = snprintf(text, sizeof(text), head, answer->len);
@@ -59,10 +62,11 @@ struct body_memory_sum {
 static bool body_memory_admits(struct body_memory_sum *sum, const h2o_req_t *request,
                                uint64_t bytes)
 {
-    uint64_t allowed = sum->max_bytes + (bytes < BODY_MEMORY_SMALL_BYTES ? sum->max_bytes / 8 : 0);
+    struct share share = share_of(sum->max_bytes);
+    share.little = BODY_MEMORY_SMALL_BYTES - 1; /* of one body, because its scope is not known */
     bool is_arriving = request->processed_at.at.tv_sec == 0 && bytes > 0;
     sum->bytes += bytes;
-    if (!is_arriving || sum->bytes <= allowed)
+    if (!is_arriving || share_admits(share, sum->bytes, bytes))
         return true;
     sum->bytes -= bytes;
     sum->refused++;

@@ -462,6 +462,8 @@ bool http2_answer_refused(struct http *http, h2o_req_t *request)
     reply_error_body(http->answer, refusal->error, refusal->message, slice_of(NULL, 0), "");
     reply_seal(&reply, request, reply_error_status(refusal->error), http->answer);
     metrics_count_request(METRICS_NO_ROUTE, reply.status, 0);
+    if (refusal->error == REPLY_RATE_LIMITED)
+        metrics_count_refusal(METRICS_BOUND_BODIES);
     reply.retry_after_s = refusal->error == REPLY_RATE_LIMITED ? 1 : 0;
     reply.origin = cors_origin(&http->process->config, request, false);
     reply_send(&reply, request);

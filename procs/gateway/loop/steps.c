@@ -11,7 +11,7 @@ void step_end(struct steps *steps, struct step *step)
         return;
     wait_end(&step->wait);
     TAILQ_REMOVE(&steps->line, step, line);
-    steps->count--;
+    share_give_back(&step->place);
 }
 
 static void step_cancel(void *arg)
@@ -24,12 +24,13 @@ int step_begin(struct steps *steps, struct step *step)
 {
     static const struct wait_kind kind = {.cancel = step_cancel};
     CHECK(!wait_is_open(&step->wait));
-    if (steps->count == STEPS_MAX)
+    if (step != steps->running &&
+        !share_ledger_admits(&steps->places, share_of(STEPS_MAX), step->scope, 1))
         return E_BUSY;
     wait_begin(&step->wait, &kind, step, steps->timer.timers, TIMER_NEVER);
     step->steps = steps;
     TAILQ_INSERT_TAIL(&steps->line, step, line);
-    steps->count++;
+    step->place = share_take(&steps->places, step->scope, 1);
     timer_set_by(&steps->timer, 0);
     return 0;
 }
@@ -44,7 +45,9 @@ static void steps_run(void *arg)
     while (!TAILQ_EMPTY(&steps->line)) {
         struct step *step = TAILQ_FIRST(&steps->line);
         step_end(steps, step);
+        steps->running = step;
         step->run(step->arg);
+        steps->running = NULL;
         now_ns = timers_now(steps->timer.timers);
         if (now_ns - begun_ns + STEP_NS > allowed_ns)
             break;

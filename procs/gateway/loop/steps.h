@@ -17,33 +17,37 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
+#include "base/share.h"
 #include "procs/gateway/loop/wait.h"
 
 #define STEP_NS 250000ull /* how long a step may take; the step itself checks the clock */
 #define STEPS_TURN_NS 1000000ull
-#define STEPS_MAX 1024 /* in line; above that: E_BUSY */
+#define STEPS_MAX 1024 /* in line; scopes share them (base/share.h) */
 
 typedef void step_fn(void *arg);
 
 struct step {     /* embedded by its owner, zeroed before first use */
     step_fn *run; /* does one step; to do another one it calls step_begin again */
     void *arg;
-    struct wait wait; /* open while it is in line */
+    const struct scope *scope; /* NULL: the gateway's own work */
+    struct wait wait;          /* open while it is in line */
     /* of steps.c */
     TAILQ_ENTRY(step) line;
     struct steps *steps;
+    struct share_claim place;
 };
 
 struct steps {
     TAILQ_HEAD(, step) line;
-    unsigned count;
+    struct share_ledger places;
+    const struct step *running;
     struct timer timer;
     uint64_t paused_ns; /* when the last steps ended */
 };
 
 void steps_init(struct steps *steps, struct timers *timers);
 
-/* Puts the step at the end of the line. E_BUSY, but never when called from within a step. */
+/* Puts the step at the end of the line. E_BUSY, but never for the step that is running. */
 int step_begin(struct steps *steps, struct step *step);
 void step_end(struct steps *steps, struct step *step); /* may be called if it does not wait */
 

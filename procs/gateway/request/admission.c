@@ -96,12 +96,14 @@ bool admission_pass_limiter(struct request *request, enum rate_class class, unsi
     if (limit.per_second == 0 ||
         rate_allow(request->shared->rate, class, &limit, count, clock_boot_ns(), &wait_ns))
         return true;
-    if (count > 1 && count > limit.burst) /* waiting would not help */
+    if (count > 1 && count > limit.burst) { /* waiting would not help */
         request_refuse(
             request, REPLY_BATCH_TOO_LARGE,
             "the request has more calls or keys of one kind than the burst of its rate limit");
-    else
-        request_refuse_later(request, "rate limit reached for this kind of request", wait_ns);
+        return false;
+    }
+    metrics_count_refusal(METRICS_BOUND_RATE_LIMITERS);
+    request_refuse_later(request, "rate limit reached for this kind of request", wait_ns);
     return false;
 }
 
@@ -163,8 +165,7 @@ void admission_decide(struct request *request)
 #define COPYING_BYTES (512ull << 20) /* of a node, in equal parts for its gateways */
 
 struct copying {
-    struct request_shared *shared;
-    uint64_t bytes;
+    struct share_claim bytes;
 };
 
 struct copying_look {
@@ -229,10 +230,8 @@ uint64_t copying_estimate(const struct request *request, enum command_operation 
 
 void copying_end(struct copying *copying)
 {
-    if (copying == NULL)
-        return;
-    copying->shared->copying_bytes -= copying->bytes;
-    copying->bytes = 0;
+    if (copying != NULL)
+        share_give_back(&copying->bytes);
 }
 
 static void copying_on_gone(void *memory)
@@ -248,12 +247,11 @@ bool copying_begin(struct request *request, uint64_t bytes, const char *message,
     if (bytes < COPYING_FROM_BYTES)
         return true;
     uint64_t most_bytes = COPYING_BYTES / config_gateway_count(&shared->process->config);
-    if (shared->copying_bytes > 0 && shared->copying_bytes + bytes > most_bytes) {
-        request_refuse_later(request, message, 0);
+    if (!share_ledger_admits(&shared->copying, share_of(most_bytes), &request->who.scope, bytes)) {
+        request_refuse_shared(request, METRICS_BOUND_COPIES, message);
         return false;
     }
     *out = h2o_mem_alloc_shared(&request->http->pool, sizeof(**out), copying_on_gone);
-    **out = (struct copying){shared, bytes};
-    shared->copying_bytes += bytes;
+    (*out)->bytes = share_take(&shared->copying, &request->who.scope, bytes);
     return true;
 }

@@ -105,6 +105,12 @@ void request_refuse_later(struct request *request, const char *message, uint64_t
     request->reply.retry_after_s = wait_ns / NS_PER_S + 1;
 }
 
+void request_refuse_shared(struct request *request, enum metrics_bound bound, const char *message)
+{
+    metrics_count_refusal(bound);
+    request_refuse_later(request, message, 0);
+}
+
 void request_refuse_token(struct request *request)
 {
     request_refuse(request, REPLY_AUTHENTICATION_FAILED, "the token is missing or unknown");
@@ -143,8 +149,11 @@ void request_refuse_outcome(struct request *request, int error)
     if (type == REPLY_INTERNAL)
         LOG_ERROR("write_refused", LOG_STR("path", request->route->path),
                   LOG_STR("error", error_name(error)));
+    if (error == E_STORAGE_FULL)
+        metrics_count_refusal(METRICS_BOUND_CACHE);
     if (type == REPLY_RATE_LIMITED)
-        request_refuse_later(request, message, 0);
+        request_refuse_shared(
+            request, error == E_BUSY ? METRICS_BOUND_WRITES : METRICS_BOUND_IDEMPOTENCY, message);
     else if (error == E_NO_LEADER)
         request_refuse_no_leader(request,
                                  reads_obstacle(request_reads(request->shared, PROC_STORAGE)),

@@ -7,6 +7,7 @@
 #define INSI_GATEWAY_ANSWER_H
 
 #include "procs/gateway/request/request.h"
+#include "shm/metrics_bounds.h"
 
 /* An empty buffer to build an answer in, one at a time. Then call request_reply. */
 struct buf *request_answer(struct request *request);
@@ -27,6 +28,8 @@ void request_refuse_about(struct request *request, enum reply_error error, const
                           struct slice about, const char *after);
 void request_refuse_absent(struct request *request, struct slice key);                     /* 404 */
 void request_refuse_later(struct request *request, const char *message, uint64_t wait_ns); /* 429 */
+/* 429, counted for a bound that scopes share. */
+void request_refuse_shared(struct request *request, enum metrics_bound bound, const char *message);
 void request_refuse_token(struct request *request);              /* 401: it is missing or unknown */
 void request_refuse_outcome(struct request *request, int error); /* of a write (base/error.h) */
 /* 503. It names the nodes that are missing, if they are known, and otherwise `why`. */

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "base/error.h"
 #include "ipc/popped.h"
 #include "procs/gateway/http/await.h"
 #include "procs/gateway/request/answer.h"
@@ -13,6 +14,29 @@
 #include "procs/gateway/request/write.h"
 
 /* ---- taking ---------------------------------------------------------------------------------- */
+
+static void delivery_on_outcome_without_place(struct request *request,
+                                              const struct inflight_outcome *outcome)
+{
+    if (outcome->error == E_QUEUE_EMPTY || outcome->error == E_CONFLICT) {
+        request_refuse_shared(request, METRICS_BOUND_WAITERS,
+                              "too many pops or acquisitions wait at this node; nothing was taken");
+        return;
+    }
+    struct inflight_outcome first;
+    const bool is_replay = idempotency_key_take_replay(outcome, &first, &request->write.age_ms);
+    write_show_outcome(request, &first);
+    request->reply.is_replay = is_replay;
+}
+
+/* There is no place to wait. The request is still served if it does not have to. */
+static void delivery_take_without_place(struct request *request, struct command command)
+{
+    const struct upload_command packed = {request->route->worker, &request->shared->command};
+    command.wait_ms = 0;
+    CHECK(command_pack(write_pack(request), &command) == 0);
+    write_submit_all(request, &packed, 1, delivery_on_outcome_without_place);
+}
 
 static void delivery_block(struct request *request, const struct command *command)
 {
@@ -30,6 +54,8 @@ static void delivery_block(struct request *request, const struct command *comman
     int error = blocking_begin(request->shared->blocking[PROC_WORKER_SLOT(worker)], &params, &wait);
     if (error == 0)
         request_await(request, wait);
+    else if (error == E_BUSY)
+        delivery_take_without_place(request, *command);
     else
         request_refuse_outcome(request, error);
 }

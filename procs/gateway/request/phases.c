@@ -458,6 +458,8 @@ static void phase_wait_to_read(struct request *request)
                            .deadline_ns = request->deadline_ns,
                            .needs_time = read->needs_time || request->who.expires || needs_level,
                            .needs_level = needs_level};
+    /* The token stands for its scope, which only the read will find. */
+    memcpy(wait->owner.id, request->token_hash, SCOPE_BYTES);
     /* If the worker has yet to show its part of a transaction, a read index cannot help. */
     const bool lacks_part =
         read->obstacle == read->worker &&
@@ -468,7 +470,8 @@ static void phase_wait_to_read(struct request *request)
         request_await(request, &wait->wait);
         return;
     }
-    request_refuse_later(request, "too many requests are waiting for a leader", 0);
+    request_refuse_shared(request, METRICS_BOUND_READS,
+                          "too many requests are waiting for a leader");
     request_send(request);
 }
 
@@ -496,13 +499,14 @@ static void request_on_step(void *arg)
 static void phase_wait_for_step(struct request *request)
 {
     struct step *step = &request_retry(request)->step;
-    *step = (struct step){.run = request_on_step, .arg = request};
+    *step = (struct step){.run = request_on_step, .arg = request, .scope = &request->who.scope};
     request->steps++;
     if (step_begin(&request->shared->steps, step) == 0) {
         request_await(request, &step->wait);
         return;
     }
-    request_refuse_later(request, "too many long requests are in progress", 0);
+    request_refuse_shared(request, METRICS_BOUND_LONG_REQUESTS,
+                          "too many long requests are in progress");
     request_send(request);
 }
 

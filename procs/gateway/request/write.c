@@ -206,6 +206,7 @@ static int write_submit_pieces(struct request *request, const struct upload_comm
         commands,
         count,
         request->write.level,
+        &request->who.scope,
         {request_timeout_ms(request), write_on_outcome, request}};
     struct upload *upload;
     int error = command_upload_begin(&request->shared->pieces, &params, &upload);
@@ -226,6 +227,7 @@ static int write_submit_entry(struct request *request, const struct upload_comma
                                          .part_count = count,
                                          .level = request->write.level,
                                          .origin = request->http->conn->id,
+                                         .scope = &request->who.scope,
                                          .deadline_ns = request->deadline_ns,
                                          .gives_back = request->write.gives_back,
                                          .done = write_on_outcome,

@@ -4,15 +4,18 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/share.h"
 #include "shm/metrics.h"
 
 #define SUBSCRIBERS_FIRST_CAPACITY 16
 #define SUBSCRIBER_SLOW_TELL_S 60
+#define SUBSCRIBER_SHARE_BASE 4096 /* a higher limit has no more spare places than this one */
 
 static struct subscriber_list *subscriber_list_of(struct subscriber *subscriber)
 {
@@ -323,14 +326,27 @@ static struct subscriber *subscriber_new(struct subscribers *subscribers,
     return subscriber;
 }
 
+/* Scopes share the node's places. The spare ones are bounded, because they take their descriptors
+ * from HTTP_REQUEST_FDS. */
+static bool subscriber_take_seat(const struct subscribers *subscribers,
+                                 const struct subscriber_params *params)
+{
+    const uint64_t limit = subscribers->config->sessions.max_connections;
+    const struct share share = share_of(MIN(limit, SUBSCRIBER_SHARE_BASE));
+    if (subscriber_count_take(subscribers->node_count, limit))
+        return true;
+    return params->traffic != NULL &&
+           traffic_subscribers(params->traffic, &params->scope) < share.little &&
+           subscriber_count_take(subscribers->node_count, limit + share.spare);
+}
+
 int subscriber_begin(struct subscribers *subscribers, const struct subscriber_params *params,
                      struct subscriber **out)
 {
     *out = NULL;
     if (subscribers->is_stopping)
         return E_CLOSED;
-    if (!subscriber_count_take(subscribers->node_count,
-                               subscribers->config->sessions.max_connections))
+    if (!subscriber_take_seat(subscribers, params))
         return E_BUSY;
     struct traffic_count *scope_count = NULL;
     if (params->traffic != NULL && !traffic_add_subscriber(params->traffic, &params->scope,

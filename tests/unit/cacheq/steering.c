@@ -101,7 +101,7 @@ int apply_together(const struct command *calls, unsigned count)
     }
     caching_commit();
     int error = apply(&(struct command){.operation = COMMAND_TRANSACTION,
-                                        .scope = scope,
+                                        .scope = calls[0].scope,
                                         .limit_bytes = TRANSACTION_TOUCHED_BYTES,
                                         .calls = buf_slice(&list)});
     buf_fini(&list);

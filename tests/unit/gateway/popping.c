@@ -35,7 +35,7 @@ static int on_recall(void *arg, enum proc worker, uint64_t session, uint64_t seq
 static uint32_t on_level(void *arg)
 {
     (void)arg;
-    return INSI_LEVEL;
+    return rig.level;
 }
 
 /* Notes the sessions that are new. */
@@ -82,6 +82,7 @@ void popping_start(void)
                                        .unclaimed = on_unclaimed,
                                        .timers = &fake_timers};
     fake_time_start();
+    rig.level = INSI_LEVEL;
     rig.blocking = blocking_new(PROC_CACHEQ, &wire);
     blocking_on_leader(rig.blocking, true);
 }
@@ -129,8 +130,10 @@ unsigned count_of(enum command_operation operation)
 
 int begin_from(struct client *client, uint64_t wait_ms, uint64_t origin)
 {
-    const struct command command = {
-        .operation = COMMAND_QUEUE_POP, .key = slice_text("jobs"), .wait_ms = wait_ms};
+    const struct command command = {.operation = COMMAND_QUEUE_POP,
+                                    .scope = rig.scope,
+                                    .key = slice_text("jobs"),
+                                    .wait_ms = wait_ms};
     const struct blocking_params params = {.command = &command,
                                            .timeout_ms = TIMEOUT_MS,
                                            .origin = origin,

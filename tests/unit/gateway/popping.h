@@ -30,7 +30,9 @@ struct popping {
     uint64_t sessions[SESSIONS_MAX]; /* that were begun */
     unsigned session_count;
     uint64_t index;
-    unsigned served; /* of sent: looked at for openings */
+    uint32_t level;
+    struct scope scope; /* of the next pops */
+    unsigned served;    /* of sent: looked at for openings */
 };
 
 extern struct popping rig;

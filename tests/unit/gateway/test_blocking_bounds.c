@@ -68,6 +68,12 @@ Test(blocking_bounds, so_many_wait_and_no_more)
         cr_assert_eq(begin(&clients[i], 60000), 0);
     cr_assert_eq(begin(&clients[BLOCKING_MAX], 60000), E_BUSY);
     cr_assert_eq(blocking_count(rig.blocking), BLOCKING_MAX);
+
+    static struct client quiet[BLOCKING_MAX / 64];
+    rig.scope.id[0] = 1;
+    for (unsigned i = 0; i < BLOCKING_MAX / 64; i++)
+        cr_assert_eq(begin(&quiet[i], 60000), 0);
+    cr_assert_eq(begin(&clients[BLOCKING_MAX], 60000), E_BUSY);
 }
 
 /* ---- what the worker keeps, as it would count ---- */
@@ -118,12 +124,12 @@ static void feed_large(const struct sent *sent)
 
 static unsigned answered; /* of what was sent */
 
-/* The worker lets pops wait, cancels and renews. */
+/* The worker lets pops wait, carries, cancels and renews. */
 static void answer_all(void)
 {
     for (; answered < rig.sent_count; answered++) {
         const struct sent sent = rig.sent[answered];
-        if (sent.operation == COMMAND_QUEUE_POP)
+        if (sent.operation == COMMAND_QUEUE_POP || sent.operation == COMMAND_QUEUE_WAIT_CARRY)
             result(&sent, E_QUEUE_WAITING, "");
         else if (sent.operation != COMMAND_SESSION_OPEN)
             result(&sent, 0, "");
@@ -156,9 +162,79 @@ static unsigned pop_large(struct client patient[BLOCKING_SESSIONS], unsigned ite
     return refused;
 }
 
-Test(blocking_bounds, before_the_last_session_is_used_up_those_that_wait_in_one_go_on_in_another)
+Test(blocking_bounds, before_the_last_session_is_used_up_the_waiters_of_one_are_carried)
 {
     struct client patient[BLOCKING_SESSIONS] = {0};
+    cr_assert_eq(pop_large(patient, 400, true), 0);
+    cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
+    cr_assert_lt(count_of(COMMAND_QUEUE_WAIT_CARRY), 100);
+    result(find_last(COMMAND_QUEUE_WAIT_CARRY), 0, "mine");
+    unsigned told = 0;
+    for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
+        told += patient[i].told;
+    cr_assert_eq(told, 1);
+}
+
+/* Uses up sessions until the carry of a waiter is under way. Returns that waiter, and its pop. */
+static struct client *begin_carry(struct sent *pop, struct sent *carry)
+{
+    static struct client patient[BLOCKING_SESSIONS];
+    struct sent pops[BLOCKING_SESSIONS];
+    unsigned count = 0;
+    while (count_of(COMMAND_QUEUE_WAIT_CARRY) == 0) {
+        cr_assert_lt(count, BLOCKING_SESSIONS);
+        pops[count] = begin_waiting(&patient[count], 60000);
+        count++;
+        for (unsigned i = 0; i < BLOCKING_HEAVY_BYTES >> 20; i++) {
+            struct client other;
+            cr_assert_eq(begin(&other, 1000), 0);
+            feed_large(find_last(COMMAND_QUEUE_POP));
+        }
+        pass_ms(0);
+    }
+    *carry = *find_last(COMMAND_QUEUE_WAIT_CARRY);
+    while (pops[--count].session != carry->session)
+        cr_assert_gt(count, 0);
+    *pop = pops[count];
+    cr_assert_eq(carry->cancelled, pop->sequence);
+    return &patient[count];
+}
+
+Test(blocking_bounds, a_carry_that_comes_too_late_leaves_the_item_to_the_pop)
+{
+    struct sent pop, carry;
+    const struct client *client = begin_carry(&pop, &carry);
+    result(&carry, E_NOT_FOUND, "");
+    cr_assert_eq(client->told, 0);
+    result(&pop, 0, "mine");
+    expect(client, 0);
+}
+
+Test(blocking_bounds, a_carry_whose_first_result_was_lost_brings_the_item)
+{
+    struct sent pop, carry;
+    const struct client *client = begin_carry(&pop, &carry);
+    result(&carry, 0, "mine");
+    expect(client, 0);
+    cr_assert_str_eq(client->item, "mine");
+}
+
+Test(blocking_bounds, a_wait_that_ends_during_its_carry_cancels_the_carry)
+{
+    struct sent pop, carry;
+    const struct client *client = begin_carry(&pop, &carry);
+    wait_interrupt(client->wait);
+    cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
+    result(&carry, E_QUEUE_WAITING, "");
+    cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, carry.sequence);
+    result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
+    expect(client, E_QUEUE_EMPTY);
+}
+
+Test(blocking_bounds, below_level_4_the_waiters_of_one_session_go_on_in_another)
+{
+    struct client patient[BLOCKING_SESSIONS] = {0};
+    rig.level = 3;
     cr_assert_eq(pop_large(patient, 400, true), 0);
     for (unsigned i = 0; i < BLOCKING_SESSIONS; i++)
         cr_assert_eq(patient[i].told, 0);

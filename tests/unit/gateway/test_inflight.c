@@ -303,6 +303,53 @@ Test(inflight, the_window_is_bounded)
     cr_assert_eq(writes_add_from(origin, &told, &ticket), 0);
 }
 
+static unsigned add_until_refused(const struct scope *scope)
+{
+    static struct told told;
+    uint64_t ticket;
+    unsigned taken = 0;
+    writes.scope = scope;
+    while (writes_add_from(taken, &told, &ticket) == 0)
+        taken++;
+    return taken;
+}
+
+Test(inflight, from_level_4_on_a_scope_with_few_writes_gets_spare_places)
+{
+    writes.level = 3;
+    writes_serve();
+    cr_assert_eq(add_until_refused(&(struct scope){{1}}), INFLIGHT_MAX);
+    cr_assert_eq(add_until_refused(&(struct scope){{2}}), 0);
+    writes.level = 4;
+    cr_assert_eq(add_until_refused(&(struct scope){{1}}), 0);
+    for (uint8_t id = 2; id < 10; id++)
+        cr_assert_eq(add_until_refused(&(struct scope){{id}}), INFLIGHT_MAX / 64);
+    cr_assert_eq(add_until_refused(&(struct scope){{10}}), 0);
+}
+
+Test(inflight, a_write_that_stays_open_holds_only_the_floor_of_its_worker)
+{
+    struct told publisher, other;
+    uint64_t ticket;
+    writes.level = 3;
+    writes_serve();
+    writes.is_for_events = true;
+    const uint64_t open = writes_add(&publisher);
+    writes.is_for_events = false;
+    for (unsigned i = 0; i < 2 * LIMIT_SESSION_WINDOW; i++) {
+        ticket = writes_add(&other);
+        cr_assert_eq(writes_last()->floor, ticket);
+        writes_result(PROC_STORAGE, ticket, 1, 0);
+        writes_expect_told(&other, 0);
+    }
+    writes.is_for_events = true;
+    cr_assert_eq(writes_add_from(0, &other, &ticket), E_BUSY);
+    writes_result(PROC_EVENTS, open, 2, 0);
+    writes_expect_told(&publisher, 0);
+    ticket = writes_add(&other);
+    cr_assert_eq(writes_last()->floor, ticket);
+}
+
 Test(inflight, one_connection_cannot_fill_the_window)
 {
     static struct told told;

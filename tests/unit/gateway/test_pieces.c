@@ -292,7 +292,7 @@ static int begin(struct buf bytes, struct told *told, struct upload **upload)
     gather_buf_lend(&command, slice_of(bytes.data + half, bytes.len - half));
     const struct upload_command part = {PROC_STORAGE, &command};
     const struct command_upload_params params = {
-        &part, 1, fake.needed_level, {TIMEOUT_MS, on_done, told}};
+        &part, 1, fake.needed_level, NULL, {TIMEOUT_MS, on_done, told}};
     *told = (struct told){.body = bytes};
     int error = command_upload_begin(&fake.sender, &params, upload);
     cr_assert_eq(gather_buf_len(&command), error == 0 ? 0 : bytes.len);

@@ -89,10 +89,12 @@ static int writes_add_command(const struct command *command, uint64_t origin, st
     struct buf bytes;
     buf_init(&bytes, 4096);
     cr_assert_eq(command_encode(&bytes, command), 0);
-    const struct entry_part part = {PROC_STORAGE, buf_slice(&bytes)};
+    const struct entry_part part = {writes.is_for_events ? PROC_EVENTS : PROC_STORAGE,
+                                    buf_slice(&bytes)};
     const struct inflight_write write = {.parts = &part,
                                          .part_count = 1,
                                          .origin = origin,
+                                         .scope = writes.scope,
                                          .gives_back = writes.gives_back,
                                          .deadline_ns = fake_now_ns + TIMEOUT_NS,
                                          .done = writes_on_done,

@@ -32,10 +32,12 @@ extern struct writes {
     unsigned sent_count, recall_count;
     uint64_t recalled[SENT_MAX];
     unsigned renewals, unclaimed;
-    uint64_t session; /* of the results */
-    int wire_error;   /* what the wire answers */
-    bool gives_back;  /* of the next writes */
-    uint32_t level;   /* of the cluster */
+    uint64_t session;          /* of the results */
+    int wire_error;            /* what the wire answers */
+    bool gives_back;           /* of the next writes */
+    const struct scope *scope; /* of the next writes */
+    bool is_for_events;        /* the next writes go there instead of to storage */
+    uint32_t level;            /* of the cluster */
 } writes;
 
 void writes_start(void);

@@ -163,6 +163,20 @@ groups:
           summary: "INSI node {{ $labels.instance }} has room for few more subscribers"
           description: "Add nodes, or raise sessions.maxConnections."
 
+      - alert: InsiSharedBoundRefuses
+        expr: increase(insi_shared_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
+          description: "See \"A shared bound refuses requests\" in docs/operations/runbook.md."
+
+      - alert: InsiSharedBoundRefuses
+        expr: increase(insi_shared_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
+          description: "See \"A shared bound refuses requests\" in docs/operations/runbook.md."
+
       # A cluster that never made a backup has no time of one. It gets two days for its first.
       - alert: InsiBackupOld
         expr: >-
