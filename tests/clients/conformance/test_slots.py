@@ -44,7 +44,10 @@ def write_as_clone(api, proxy):
     """Takes the number that the client will use next, with the same body and another key."""
     last = proxy.seen(is_add)[-1]
     name, number = slot_of(last)
-    headers = {"idempotency-key": f"clone of {last.key}", "idempotency-slot": f"{name}:{number + 1}"}
+    headers = {
+        "idempotency-key": f"clone of {last.key}",
+        "idempotency-slot": f"{name}:{number + 1}",
+    }
     expect(send_copy(api, proxy, last, **headers), 200)
     return name
 
