@@ -213,3 +213,14 @@ def test_a_page_of_another_origin(make_cluster, origin, chromium):
         "stranger": "AuthenticationFailed",
     }
     assert not chromium.faults
+
+    options["token"] = cluster.settings.root_token()
+    page.run(
+        f"import('./page.js').then((page) => page.resent({json.dumps(options)}))"
+        ".catch((error) => error.stack).then((seen) => { window.resent = seen }); 0"
+    )
+    assert page.wait("window.resent", "the writes have ended", 60) == {
+        **dict.fromkeys(["createKey", "put", "add"], "OutcomeUnknown"),
+        "refused": "PreconditionFailed",
+        "keys": ["once", "page", "pair", "pair"],
+    }

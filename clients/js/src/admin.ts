@@ -1,4 +1,6 @@
+import { guard } from "./arguments.js";
 import { download } from "./blobs.js";
+import { OutcomeUnknown } from "./errors.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
 
 export type Right = "read" | "write" | "publish" | "subscribe";
@@ -68,6 +70,7 @@ function camelCase(json: unknown): unknown {
 /** The calls of the root token. Its writes are not repeated after an unknown outcome. */
 export class Admin {
   readonly #transport: Transport;
+  #lastCreation: Promise<unknown> = Promise.resolve();
 
   /** @internal */
   constructor(transport: Transport) {
@@ -79,9 +82,27 @@ export class Admin {
     // The server refuses an unknown option. To drop it could give the key more than was meant.
     const { signal, expiresIn, ...others } = options ?? {};
     const fields = { ...others, key_name: name, expires_in: expiresIn };
-    const created = await this.#write("/admin/api/create", fields, { signal });
-    const { id, key } = created as { id: string; key: string };
-    return { id, key };
+    const create = async () => {
+      const created = await this.#write("/admin/api/create", fields, { signal });
+      const { id, key } = created as { id: string; key: string };
+      return { id, key };
+    };
+    if (!this.#transport.resends) return create();
+
+    // A browser may send the request twice. The key that is known here can safely be taken back.
+    const createOnce = async () => {
+      const before = await this.#idsOf(name, signal);
+      const created = await create();
+      try {
+        const after = await this.#idsOf(name, signal);
+        if (after.every((id) => id === created.id || before.includes(id))) return created;
+        await (others.scope ? this.revokeKey(created.id) : this.deleteKey(created.id));
+      } catch (cause) {
+        throw new OutcomeUnknown(`the key '${name}' may have been created twice`, { cause });
+      }
+      throw new OutcomeUnknown(`a key '${name}' was created, but its response may be lost`);
+    };
+    return (this.#lastCreation = this.#lastCreation.then(createOnce, createOnce));
   }
 
   async *listKeys(options?: CallOptions): AsyncGenerator<ApiKey, void> {
@@ -140,9 +161,34 @@ export class Admin {
     return (await download(this.#transport, "/admin/backup", policy)).body;
   }
 
+  async #idsOf(name: string, signal: AbortSignal | undefined): Promise<ApiKey["id"][]> {
+    const ids = [];
+    for await (const key of this.listKeys({ signal })) if (key.keyName === name) ids.push(key.id);
+    return ids;
+  }
+
   async #write(path: string, fields: object, options: CallOptions | undefined): Promise<unknown> {
+    // JSON would turn NaN into null, which means no limit.
+    const [broken] = Object.entries(fields).find(([, value]) => Number.isNaN(value)) ?? [];
+    if (broken) throw new RangeError(`${broken} cannot be NaN`);
     const patience = Math.min(CHANGE_PATIENCE, this.#transport.timeout);
     const policy = { effect: "once", signal: options?.signal, patience } as const;
     return (await this.#transport.send(post(path, fields, { keyed: false }), policy)).body;
+  }
+
+  static {
+    guard(this, [
+      "async createKey(name, options)",
+      "listKeys({ signal })",
+      "async revokeKey(id, { signal })",
+      "async deleteKey(id, { data, signal })",
+      "async limits(scope, { signal })",
+      "async setLimits(scope, limits, { signal })",
+      "async cluster({ signal })",
+      "async join(id, raftAddress, { signal })",
+      "async remove(id, { signal })",
+      "async transfer(id, { signal })",
+      "async backup({ signal })",
+    ]);
   }
 }

@@ -1,6 +1,14 @@
-import { BadResponse, OutcomeUnknown, Unavailable } from "./errors.js";
+import { guard } from "./arguments.js";
+import {
+  BadResponse,
+  Forbidden,
+  OutcomeUnknown,
+  PreconditionFailed,
+  Unavailable,
+} from "./errors.js";
 import { Exchange } from "./exchange.js";
 import { ifMissing, isTransient } from "./failures.js";
+import type { HttpResponse } from "./stack.js";
 import { withQuery, type CallOptions, type Policy, type Transport } from "./transport.js";
 import { base64, bytesOf, isBytes, type Value } from "./value.js";
 
@@ -59,7 +67,7 @@ const SLOWEST_UPLOAD = 64 * 1024;
 
 function pathOf(key: string): string {
   // URLs lose such parts, even if they are encoded. Encoded slashes keep them inside a longer key.
-  if (/^\.{0,2}$/.test(key)) throw new RangeError(`fetch cannot name the blob '${key}'`);
+  if (/^\.{0,2}$/.test(key)) throw new RangeError(`a URL cannot name the blob '${key}'`);
   return `/blobs/${encodeURIComponent(key)}`;
 }
 
@@ -78,7 +86,7 @@ function headersOf(options: PutOptions): Record<string, string> {
     "if-none-match": ifAbsent ? "*" : undefined,
   })) {
     if (text === undefined) continue;
-    // fetch would report this as a broken connection.
+    // The HTTP stack would report this as a broken connection.
     if (/[^ -~]/.test(text)) throw new TypeError(`${name} must be printable ASCII`);
     headers[name] = text;
   }
@@ -91,7 +99,7 @@ function infoOf(body: BlobBody): BlobInfo {
   return { key, size, contentType, contentDisposition, cacheControl, index };
 }
 
-/** A stream that is being uploaded. It reads its source only when fetch asks for more. */
+/** A stream that is being uploaded. It reads its source only when the HTTP stack asks for more. */
 class Upload {
   state: "unread" | "begun" | "ended" = "unread";
   readonly #source: Pick<AsyncIterator<Uint8Array, unknown>, "next" | "return">;
@@ -156,7 +164,10 @@ export class Blobs {
       if ([options.contentDisposition, options.cacheControl, options.sha256].some(Boolean)) {
         await transport.needLevel3("a blob with a digest or stored headers", options);
       }
-      return await transport.retry({ effect: "once", signal, mayRepeat }, async (node) => {
+      await this.#checkAhead(key, options);
+      // A stream's source sets the pace, and may depend on another upload.
+      const lane = upload ? "none" : "uploads";
+      return await transport.retry({ effect: "once", signal, mayRepeat, lane }, async (node) => {
         const exchange = new Exchange(node, transport.closed, signal);
         // A node slows uploads down while it serves others, so silence means less here.
         const patience = transport.timeout + size / SLOWEST_UPLOAD;
@@ -218,6 +229,7 @@ export class Blobs {
   /** Deletes a blob, which need not exist. */
   async delete(key: string, options: BlobConditions = {}): Promise<void> {
     const request = { method: "DELETE", path: pathOf(key), headers: headersOf(options) };
+    await this.#checkAhead(key, options);
     await this.#transport.send(request, { effect: "once", signal: options.signal });
   }
 
@@ -225,6 +237,31 @@ export class Blobs {
     for await (const body of this.#transport.pages<BlobBody>("/blobs", { prefix }, options)) {
       yield infoOf(body);
     }
+  }
+
+  /** In a browser, a write may be refused for its own success. So only a read can be sure. */
+  async #checkAhead(key: string, { ifAbsent, ifIndex, signal }: PutOptions): Promise<void> {
+    if (!this.#transport.resends || (!ifAbsent && ifIndex === undefined)) return;
+    try {
+      const blob = await this.stat(key, { signal });
+      if (ifAbsent ? !blob : blob?.index === ifIndex) return;
+    } catch (error) {
+      if (error instanceof Forbidden) return;
+      throw error;
+    }
+    throw new PreconditionFailed(`the blob '${key}' does not meet the condition`, { status: 412 });
+  }
+
+  static {
+    guard(this, [
+      "async put(key, source, { contentType, contentDisposition, cacheControl, sha256, " +
+        "ifAbsent, ifIndex, signal })",
+      "async get(key, { offset, length, signal })",
+      "url(key, token)",
+      "async stat(key, { signal })",
+      "async delete(key, { ifIndex, signal })",
+      "list(prefix, { signal })",
+    ]);
   }
 }
 
@@ -235,10 +272,13 @@ export async function download(
   { signal, patience = transport.patience }: Pick<Policy, "signal" | "patience">,
   offset = 0,
   length?: number,
-): Promise<{ headers: Headers; body: ReadableStream<Uint8Array> }> {
+): Promise<{ headers: HttpResponse["headers"]; body: ReadableStream<Uint8Array> }> {
   let exchange: Exchange;
   const cancelled = new AbortController();
-  async function open(skipped: number, headers: Record<string, string> = {}): Promise<Response> {
+  async function open(
+    skipped: number,
+    headers: Record<string, string> = {},
+  ): Promise<HttpResponse> {
     const [first, last] = [offset + skipped, length && offset + length - 1];
     if (first > 0 || length) headers.range = `bytes=${first}-${last ?? ""}`;
     const response = await transport.retry({ effect: "none", signal }, (node) => {

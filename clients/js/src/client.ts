@@ -1,5 +1,7 @@
 import { Admin } from "./admin.js";
+import { guard } from "./arguments.js";
 import { Blobs } from "./blobs.js";
+import { CONDITIONS } from "./conditions.js";
 import { Context } from "./context.js";
 import { Conflict } from "./errors.js";
 import { subscribe, type Gap, type TopicEvent } from "./events.js";
@@ -114,7 +116,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   /** A map of the keys with a prefix, which stays current. The signal cancels only its loading. */
   mirror(prefix: string, options: MirrorOptions = {}): Promise<Mirror> {
-    return Mirror.load(this.#transport, prefix, options, this.#context.report);
+    const report = (error: unknown) => this.#context.report(error, `mirror '${prefix}'`);
+    return Mirror.load(this.#transport, prefix, options, report);
   }
 
   /** Counts a call in a fixed window, which is the cache entry `key`. */
@@ -129,7 +132,8 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   /**
    * Runs a task every `interval` seconds, at most once among all programs that use this name.
-   * The value `name` records the last run. Resolves after `signal` or `close()`.
+   * The value `name` records the last run, and runs never overlap. Resolves after `signal` or
+   * `close()`.
    */
   every(name: string, interval: number, task: () => unknown, options?: CallOptions): Promise<void> {
     return every(this.#context, this, name, interval, task, options?.signal);
@@ -154,6 +158,7 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
       effect,
       signal: options?.signal,
       patience,
+      lane: hold ? "none" : "calls",
     });
     return (await reply).body;
   }
@@ -168,5 +173,31 @@ export class Client extends Keys<CallOptions> implements AsyncDisposable {
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  static {
+    guard(this, [
+      "async get(key, { signal })",
+      `async set(key, value, { ${CONDITIONS}, signal })`,
+      "async create(key, value, { signal })",
+      "async cas(key, old, value, { signal })",
+      `async delete(key, { ${CONDITIONS}, signal })`,
+      "async append(key, value, { signal })",
+      "async update(key, change, { signal })",
+      "counter(key)",
+      "queue(name, { lease, maxAttempts, dead })",
+      "queues(prefix, { signal })",
+      "async lock(key, { ttl, wait, owner, limit, signal })",
+      "locks(prefix, { signal })",
+      "tx()",
+      "async publish(topic, data, { signal })",
+      "subscribe(topic, { after, signal })",
+      "watch(prefix, { of, exact, after, signal })",
+      "async mirror(prefix, { of, onChange, signal })",
+      "async rateLimit(key, { limit, per, signal })",
+      "async register(key, value, { ttl, signal })",
+      "async every(name, interval, task, { signal })",
+      "async call(path, body, { signal })",
+    ]);
   }
 }

@@ -1,7 +1,10 @@
 import { Closed } from "./errors.js";
 import type { Settings } from "./settings.js";
-import { Scope } from "./time.js";
+import { Scope, sleep } from "./time.js";
 import { Transport } from "./transport.js";
+
+/** The seconds for which an ending client or worker waits for a grant that may be on its way. */
+const GRACE = 1;
 
 /** What the parts of one client share: its transport, and the order in which they end. */
 export class Context {
@@ -10,8 +13,10 @@ export class Context {
   readonly held = new Set<() => Promise<void>>();
   readonly #settings: Settings;
   readonly #tasks = new Set<Promise<void>>();
+  readonly #graces = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
   readonly #releasing = new AbortController();
+  readonly #leaving = new AbortController();
   readonly #closed = new AbortController();
   #done: Promise<void> | undefined;
 
@@ -20,19 +25,46 @@ export class Context {
     this.transport = new Transport(settings, this.#closed.signal);
   }
 
-  /** Ends the waits for locks, which must not be granted what `close` releases. */
+  /** Cancels the waits for locks and jobs. */
   get releasing(): AbortSignal {
     return this.#releasing.signal;
   }
 
+  /** Ends their requests, which must not be granted what `close` releases. */
+  get leaving(): AbortSignal {
+    return this.#leaving.signal;
+  }
+
   /** Passes on an error that no caller waits for. A faulty handler must not end the work. */
-  readonly report = (error: unknown, onError = this.#settings.onError): void => {
-    try {
-      onError(error);
-    } catch (fault) {
-      console.error("insi: onError failed:", fault);
-    }
-  };
+  report(
+    error: unknown,
+    source: string,
+    onError: (error: unknown, source: string) => unknown = this.#settings.onError,
+  ): void {
+    new Promise((resolve) => resolve(onError(error, source))).catch((fault: unknown) => {
+      console.error("insi: %s:", source, error, "\nonError failed:", fault);
+    });
+  }
+
+  /** Gives back a lock or jobs that nobody waits for any more, if they are granted. */
+  abandon<Grant>(source: string, grant: Promise<Grant>, giveBack: (grant: Grant) => unknown): void {
+    const settled = new AbortController();
+    let giving: Promise<unknown> | undefined;
+    const onGrant = (granted: Grant) => {
+      giving = Promise.resolve(giveBack(granted)).catch((error: unknown) => {
+        this.report(error, source);
+      });
+    };
+    void grant.then(onGrant, () => undefined).then(() => settled.abort());
+    const grace = sleep(GRACE, settled.signal).then(() => giving);
+    this.#graces.add(grace);
+    void grace.then(() => this.#graces.delete(grace));
+  }
+
+  /** Resolves when the grants that were on their way at `abandon` have been given back. */
+  async givenBack(): Promise<void> {
+    await Promise.all(this.#graces);
+  }
 
   /** Runs a task that is told to stop by the signal or by `close`, which then waits for it. */
   async run(signal: AbortSignal | undefined, task: (stop: AbortSignal) => Promise<void>) {
@@ -58,8 +90,10 @@ export class Context {
     // Running jobs may still need their locks, their mirrors and the transport.
     await Promise.allSettled(this.#tasks);
     this.#releasing.abort(reason);
-    await Promise.all([...this.held].map((release) => release().catch(this.report)));
+    await this.givenBack();
+    this.#leaving.abort(reason);
+    const report = (error: unknown) => this.report(error, "close");
+    await Promise.all([...this.held].map((release) => release().catch(report)));
     this.#closed.abort(reason);
-    await this.#settings.disconnect?.();
   }
 }

@@ -1,21 +1,7 @@
 import { Closed, OutcomeUnknown } from "./errors.js";
 import { breakdownOf, refusalOf } from "./failures.js";
+import type { HttpRequest, HttpResponse, Stack } from "./stack.js";
 import { now, onAbort } from "./time.js";
-
-export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
-
-export interface HttpRequest {
-  method: string;
-  /** The path below the base path, with its query. */
-  path: string;
-  headers?: Record<string, string>;
-  /** A node before 0.4.0 ignores its bounds, so only the answer to a strict request counts. */
-  isRange?: boolean;
-  body?: string | Uint8Array | Blob | ReadableStream<Uint8Array> | undefined;
-}
-
-/** Browsers must neither keep responses nor queue equal requests. Node's fetch has no cache. */
-const CACHE = "location" in globalThis ? "no-store" : undefined;
 
 /** A timer of more seconds would fire at once. */
 const LONGEST_TIMER = 2 ** 31 / 1000 - 1;
@@ -28,10 +14,11 @@ export class Exchange {
   readonly #controller = new AbortController();
   readonly #links: (() => void)[] = [];
   #failure: { error: unknown } | undefined;
-  #response!: Response;
+  #url = "";
+  #response: HttpResponse | undefined;
   #isClosed = false;
   #isUploading = false;
-  #reader: ReadableStreamDefaultReader<Uint8Array> | undefined;
+  #isReading = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -47,11 +34,14 @@ export class Exchange {
     return this.#isClosed;
   }
 
+  /** The cluster's level, if the response names it. It is 0 otherwise. */
+  get level(): number {
+    return Number(this.#response?.headers.get("insi-level")) || 0;
+  }
+
   fail(error: unknown): void {
     this.#failure ??= { error };
     this.#controller.abort(error);
-    // Node's fetch holds the signal weakly, and may miss an abort once it has returned.
-    this.#reader?.cancel().catch(() => undefined);
     this.#detach();
   }
 
@@ -65,22 +55,18 @@ export class Exchange {
   }
 
   /** Resolves when the head of a successful response has arrived. Throws all others as errors. */
-  async send(fetch: Fetch, request: HttpRequest, patience: number): Promise<Response> {
-    const { signal } = this.#controller;
-    const { method, headers, body } = request;
-    // Where fetch may follow a redirect, it keeps a copy of the whole upload.
-    const init = { method, headers, body, signal, redirect: "error", cache: CACHE };
-    this.#isUploading = body instanceof ReadableStream;
-    if (this.#isUploading) Object.assign(init, { duplex: "half" });
+  async send(stack: Stack, request: HttpRequest, patience: number): Promise<HttpResponse> {
+    this.#url = this.node + request.path;
+    this.#isUploading = typeof request.body === "object";
     this.expect(patience);
     try {
-      this.#response = await fetch(this.node + request.path, init as RequestInit);
+      this.#response = await stack.send(this.node, request, this.#controller.signal);
     } catch (error) {
       throw this.#failure ? this.#failure.error : breakdownOf(this.node, error);
     }
-    this.#reader = this.#response.body?.getReader();
-    if (this.#response.ok) return this.#response;
-    throw refusalOf(this.node, this.#response, await this.#text(patience));
+    this.#isReading = true;
+    if (this.#response.status >= 200 && this.#response.status < 300) return this.#response;
+    throw refusalOf(this.#url, this.#response, await this.#text(patience));
   }
 
   /** The next piece of the body, or undefined at its end. */
@@ -88,13 +74,13 @@ export class Exchange {
     let piece: Uint8Array | undefined;
     this.expect(patience);
     try {
-      if (!this.#failure) piece = (await this.#reader?.read())?.value;
+      if (!this.#failure) piece = await this.#response?.read();
     } catch (error) {
       this.#failure ??= { error: breakdownOf(this.node, error) };
     }
     this.expect(Infinity);
     if (this.#failure) throw this.#failure.error;
-    if (!piece) this.#reader = undefined;
+    if (!piece) this.#isReading = false;
     return piece;
   }
 
@@ -103,7 +89,7 @@ export class Exchange {
     try {
       return JSON.parse(text) as Body;
     } catch {
-      throw refusalOf(this.node, this.#response, text);
+      throw refusalOf(this.#url, this.#response as HttpResponse, text);
     }
   }
 
@@ -111,7 +97,7 @@ export class Exchange {
     this.expect(Infinity);
     this.#isClosed = true;
     // An abort is costly, and needed only while something is under way.
-    if (this.#reader || this.#isUploading) this.fail(new Closed("the request was closed"));
+    if (this.#isReading || this.#isUploading) this.fail(new Closed("the request was closed"));
     else this.#detach();
   }
 

@@ -1,6 +1,7 @@
 // Turns whatever went wrong with a request into an error, and says what follows from it.
 
 import * as errors from "./errors.js";
+import type { HttpResponse } from "./stack.js";
 
 /** The class of an `error_type`: KEY_TOO_LONG is KeyTooLong. */
 function classOf(type: string): typeof errors.InsiError | undefined {
@@ -29,8 +30,9 @@ interface SystemError extends Error {
 }
 
 /** The error that a response stands for. */
-export function refusalOf(node: string, response: Response, text: string): errors.InsiError {
+export function refusalOf(url: string, response: HttpResponse, text: string): errors.InsiError {
   const { status } = response;
+  const [address = ""] = url.split("?");
   const retryAfter = Number(response.headers.get("retry-after")) || undefined;
   let body: ErrorBody | null = null;
   try {
@@ -42,21 +44,20 @@ export function refusalOf(node: string, response: Response, text: string): error
     const { error_type: type, message = type, reason, call } = body;
     // Nodes before 0.4.0 give no reason.
     if (reason === "path" || message === "no such path") {
-      const [url = ""] = response.url.split("?");
-      return new errors.NoSuchCall(`no such path: ${url || node}`, { status, reason });
+      return new errors.NoSuchCall(`no such path: ${address}`, { status, reason });
     }
     const known = reason === "below_zero" ? errors.Insufficient : classOf(type);
     const Class = known ?? (status === 503 ? errors.Unavailable : errors.InsiError);
     return new Class(message, { status, reason, call, retryAfter });
   }
-  const message = `a response of ${node} (status ${status}) did not come from an INSI server`;
+  const message = `a response of ${address} (status ${status}) did not come from an INSI server`;
   if (status === 429) return new errors.RateLimited(message, { status, retryAfter });
   // A proxy also answers like this when it has lost the node's response.
   if (status >= 500) return new errors.OutcomeUnknown(message, { status });
   return new errors.BadResponse(message, { status });
 }
 
-/** The error for a failure of fetch. Browsers do not tell whether the request was sent. */
+/** The error for a failure of the HTTP stack. Browsers do not tell whether the request was sent. */
 export function breakdownOf(node: string, cause: unknown): errors.InsiError {
   let root = (cause instanceof Error ? cause : new Error(String(cause))) as SystemError;
   while (root.cause instanceof Error) root = root.cause;
@@ -90,6 +91,13 @@ export function isVerdict(error: unknown): boolean {
   if (error instanceof errors.BadResponse || error instanceof errors.NoSuchCall) return false;
   if (error instanceof errors.NotFound) return error.reason === "key";
   return error instanceof errors.InsiError && [400, 404, 409, 413].includes(error.status ?? 0);
+}
+
+/** Whether a write may get this refusal although a copy, which a browser sent before, succeeded. */
+export function mayHideSuccess(error: unknown, hasKey: boolean): error is errors.InsiError {
+  if (error instanceof errors.Unavailable || error instanceof errors.StorageFull) return true;
+  if (!(error instanceof errors.InsiError) || error instanceof errors.NoSuchCall) return false;
+  return (hasKey ? [422] : [404, 409, 412]).includes(error.status ?? 0);
 }
 
 /** Turns the failure of a read into undefined if its key does not exist. */

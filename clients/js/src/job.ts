@@ -1,3 +1,4 @@
+import { guard } from "./arguments.js";
 import { LeaseLost, UpgradePending } from "./errors.js";
 import { Lease } from "./lease.js";
 import { Tx } from "./transaction.js";
@@ -17,24 +18,30 @@ export interface JobBody {
 export interface NackOptions extends CallOptions {
   /** The seconds until the job can be popped again. */
   delay?: number | undefined;
-  /** Why the attempt has failed. The job keeps the first KiB of its text, which `items` shows. */
+  /** Why the attempt has failed. The job keeps 1 KiB of its text and stack, which `items` shows. */
   error?: unknown;
 }
 
 const LONGEST_ERROR = 1024;
 
-/** The text of anything that can be thrown, cut at a character. */
+/** The text of anything that can be thrown, cut at a character, and the frames that still fit. */
 function describe(error: unknown): string {
   let text = "an error without a text";
+  let frames: string[] = [];
   try {
     text = String(error);
     if (text === "[object Object]") text = JSON.stringify(error);
+    // Only V8 begins a stack with the error's text. All put the innermost frame first.
+    const { stack = "" } = error as Error;
+    frames = stack.split("\n").filter((line) => /^\s+at |@.*:\d+$/.test(line));
   } catch {
     // This must not prevent the nack.
   }
+  const whole = [text, ...frames].join("\n");
   const bytes = new Uint8Array(LONGEST_ERROR);
-  const { written } = new TextEncoder().encodeInto(text, bytes);
-  return new TextDecoder().decode(bytes.subarray(0, written));
+  const { read, written } = new TextEncoder().encodeInto(whole, bytes);
+  const kept = new TextDecoder().decode(bytes.subarray(0, written));
+  return read > text.length && read < whole.length ? kept.slice(0, kept.lastIndexOf("\n")) : kept;
 }
 
 /** One attempt at an item of a queue. The item returns to the queue unless it is acknowledged. */
@@ -51,6 +58,7 @@ export class Job extends Payload {
   readonly #lease: Lease;
   #isSettled = false;
   #wasReturned = false;
+  #heedsLoss = false;
 
   /** @internal */
   constructor(
@@ -67,13 +75,15 @@ export class Job extends Payload {
     this.tx = new Tx(transport).ack(this);
     this.#transport = transport;
     const fields = { key: queue, id: body.id, lease: ttl };
-    const expired = () => new LeaseLost(`the lease of a job of '${queue}' is over`);
+    const expired = () =>
+      new LeaseLost(`the lease of a job of '${queue}' ended before it was renewed`);
     const terms = { path: "/queue/extend", fields, ttl, expired };
     this.#lease = new Lease(transport, terms, sentAt + Math.min(body.lease, ttl));
   }
 
   /** Aborts when the lease is lost, so that somebody else may get the job. */
   get lost(): AbortSignal {
+    this.#heedsLoss = true;
     return this.#lease.lost;
   }
 
@@ -106,6 +116,14 @@ export class Job extends Payload {
   /** @internal */
   get lease(): Lease {
     return this.#lease;
+  }
+
+  /**
+   * Whether the handler has used `lost`, and so may have returned without doing its work.
+   * @internal
+   */
+  get heedsLoss(): boolean {
+    return this.#heedsLoss;
   }
 
   /** @internal */
@@ -147,5 +165,13 @@ export class Job extends Payload {
       if (error instanceof LeaseLost) this.#lease.lose(error);
       throw error;
     }
+  }
+
+  static {
+    guard(this, [
+      "async ack({ signal })",
+      "async nack({ delay, error, signal })",
+      "async extend(lease, { signal })",
+    ]);
   }
 }

@@ -1,15 +1,23 @@
 // Values, the cache and counters.
 
+import { guard } from "./arguments.js";
+import { CACHE_CONDITIONS, conditional, hasConditions } from "./conditions.js";
+import type { CacheConditions, Conditions } from "./conditions.js";
 import { Conflict, Insufficient, NotFound } from "./errors.js";
 import { ifMissing } from "./failures.js";
 import { Tx, takeFields } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
-import { digits, encode, entryOf, kindName } from "./value.js";
+import { digits, entryOf, kindName } from "./value.js";
 import type { Amount, Entry, EntryBody, Kind, Value } from "./value.js";
 
 export interface CacheOptions extends CallOptions {
   /** The seconds until the entry expires. Default: the cluster's `cache.defaultTTL`. */
   ttl?: number | undefined;
+}
+
+export interface EvictOptions {
+  /** The entry may vanish before its time when the cache is full. This needs 0.5.0 on all nodes. */
+  evict?: boolean | undefined;
 }
 
 export interface ListOptions extends CallOptions {
@@ -63,10 +71,22 @@ export class Space {
     const fields = { prefix, of: kindName(this.#of), all: options?.all };
     return this.#transport.writeInSteps("/delete/prefix", "deleted", fields, options);
   }
+
+  static {
+    guard(this, [
+      "async getMany(keys, { signal })",
+      "list(prefix, { start, end, reverse, limit, signal })",
+      "async deletePrefix(prefix, { all, signal })",
+    ]);
+  }
 }
 
 /** The calls that values and the cache have in common. A write resolves to its index in the log. */
-export abstract class Keys<WriteOptions extends CallOptions> extends Space {
+export abstract class Keys<
+  WriteOptions extends CallOptions,
+  If extends Conditions = Conditions,
+  NewOptions extends object = object,
+> extends Space {
   readonly #transport: Transport;
   readonly #of: Kind;
   readonly #base: string;
@@ -86,12 +106,12 @@ export abstract class Keys<WriteOptions extends CallOptions> extends Space {
     return body && entryOf(this.#of, key, body);
   }
 
-  set(key: string, value: Value, options?: WriteOptions): Promise<number> {
+  set(key: string, value: Value, options?: WriteOptions & NewOptions & If): Promise<number> {
     return this.#store("/set", key, { value }, options);
   }
 
   /** Sets a key that does not exist, or throws Conflict. */
-  create(key: string, value: Value, options?: WriteOptions): Promise<number> {
+  create(key: string, value: Value, options?: WriteOptions & NewOptions): Promise<number> {
     return this.#store("/setnx", key, { value }, options);
   }
 
@@ -101,19 +121,26 @@ export abstract class Keys<WriteOptions extends CallOptions> extends Space {
   }
 
   /** Deletes a key, which need not exist. */
-  async delete(key: string, options?: CallOptions): Promise<number> {
-    return (await this.#transport.write(`${this.#base}/delete`, { key }, options)).index;
+  delete(key: string, options?: CallOptions & If): Promise<number> {
+    return this.#store("/delete", key, {}, options);
   }
 
-  async #store(path: string, key: string, values: Record<string, Value>, options?: CacheOptions) {
-    // The server refuses a ttl for a value, which is better than to drop it here.
-    const fields = { key, ...encode(values), ttl: options?.ttl };
-    return (await this.#transport.write(this.#base + path, fields, options)).index;
+  async #store(
+    path: string,
+    key: string,
+    values: Record<string, Value>,
+    given: (CacheOptions & EvictOptions & Conditions) | undefined,
+  ): Promise<number> {
+    const [transport, options] = [this.#transport, given ?? {}];
+    const fields = { key, ...conditional(values, options), ttl: options.ttl };
+    if (hasConditions(options)) await transport.needLevel3("a write with conditions", options);
+    const evict = options.evict && (await transport.canEvict(options)) ? true : undefined;
+    return (await transport.write(this.#base + path, { ...fields, evict }, options)).index;
   }
 }
 
 /** Values that expire. They have their own keys. */
-export class Cache extends Keys<CacheOptions> {
+export class Cache extends Keys<CacheOptions, CacheConditions, EvictOptions> {
   readonly #transport: Transport;
 
   /** @internal */
@@ -138,6 +165,18 @@ export class Cache extends Keys<CacheOptions> {
     const fields = { key, value: digits(amount), ttl: options?.ttl };
     const sum = await this.#transport.write<{ value: string }>("/cache/bump", fields, options);
     return BigInt(sum.value);
+  }
+
+  static {
+    guard(this, [
+      "async get(key, { signal })",
+      `async set(key, value, { ttl, evict, ${CACHE_CONDITIONS}, signal })`,
+      "async create(key, value, { ttl, evict, signal })",
+      "async cas(key, old, value, { ttl, signal })",
+      `async delete(key, { ${CACHE_CONDITIONS}, signal })`,
+      "async touch(key, ttl, { signal })",
+      "async add(key, amount, { ttl, signal })",
+    ]);
   }
 }
 
@@ -190,5 +229,15 @@ export class Counter {
   async #change(fields: object, options: CallOptions | undefined): Promise<bigint> {
     const body = await this.#transport.write<{ text: string }>("/atomic/add", fields, options);
     return BigInt(body.text);
+  }
+
+  static {
+    guard(this, [
+      "async get({ signal })",
+      "async add(amount, { signal })",
+      "async take(amount, { signal })",
+      "async set(amount, { signal })",
+      "async delete({ signal })",
+    ]);
   }
 }

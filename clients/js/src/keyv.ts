@@ -1,7 +1,10 @@
 // A store for Keyv 5, on the cache of INSI: new Keyv({ store: new KeyvInsi() })
 
+import { checkOptions } from "./arguments.js";
+import { isTransient } from "./failures.js";
 import { BatchTooLarge, Conflict, connect, NoSuchCall, PayloadTooLarge } from "./index.js";
-import type { Client, ConnectOptions } from "./index.js";
+import type { Client, ConnectOptions, Entry } from "./index.js";
+import { base64 } from "./value.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
   /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
@@ -10,7 +13,17 @@ export interface KeyvInsiOptions extends ConnectOptions {
   prefix?: string | undefined;
   /** The most seconds that an entry lives, up to the cluster's `cache.maxTTL`. Default: a day. */
   maxTtl?: number | undefined;
+  /** Whether a full cache may remove the store's entries before their time. Default: true. */
+  evict?: boolean | undefined;
 }
+
+/** The server's limit, in bytes. */
+const LONGEST_KEY = 480;
+
+/** A key that the server would refuse is stored as this and its digest, beside the value. */
+const HASHED = "#sha256:";
+
+const UTF8 = new TextEncoder();
 
 export class KeyvInsi {
   /** Keyv sets this, so each Keyv needs its own store. */
@@ -21,23 +34,29 @@ export class KeyvInsi {
   readonly #ownsClient: boolean;
   readonly #prefix: string;
   readonly #maxTtl: number;
+  readonly #evict: boolean;
 
-  constructor({ client, prefix = "keyv/", maxTtl = 86_400, ...options }: KeyvInsiOptions = {}) {
-    this.client = client ?? connect(options);
+  constructor(options: KeyvInsiOptions = {}) {
+    const { client, prefix = "keyv/", maxTtl = 86_400, evict = true, ...others } = options;
+    if (client) checkOptions("a KeyvInsi with a client", others, []);
+    this.client = client ?? connect(others);
     this.#ownsClient = !client;
     this.#prefix = prefix;
     this.#maxTtl = maxTtl;
+    this.#evict = evict;
   }
 
   async get(key: string): Promise<string | undefined> {
-    return (await this.client.cache.get(this.#base + key))?.text;
+    const entry = await this.client.cache.get(await this.#nameOf(key));
+    return entry && this.#unpack(entry)[1];
   }
 
   /** Reads in as few calls as the server's limits allow. */
   async getMany(keys: string[]): Promise<(string | undefined)[]> {
     try {
-      const entries = await this.client.cache.getMany(keys.map((key) => this.#base + key));
-      return entries.map((entry) => entry?.text);
+      const names = await Promise.all(keys.map((key) => this.#nameOf(key)));
+      const entries = await this.client.cache.getMany(names);
+      return entries.map((entry) => entry && this.#unpack(entry)[1]);
     } catch (error) {
       // A node before 0.4.0 does not know the call.
       if (error instanceof NoSuchCall) return Promise.all(keys.map((key) => this.get(key)));
@@ -51,13 +70,21 @@ export class KeyvInsi {
   /** Keyv counts `ttl` in milliseconds. */
   async set(key: string, value: string, ttl?: number): Promise<void> {
     const seconds = ttl ? Math.min(Math.ceil(ttl) / 1000, this.#maxTtl) : this.#maxTtl;
-    if (seconds > 0) await this.client.cache.set(this.#base + key, value, { ttl: seconds });
-    else await this.client.cache.delete(this.#base + key);
+    const [{ cache }, name] = [this.client, await this.#nameOf(key)];
+    const stored = name === this.#base + key ? value : JSON.stringify([key, value]);
+    try {
+      if (seconds > 0) await cache.set(name, stored, { ttl: seconds, evict: this.#evict });
+      else await cache.delete(name);
+    } catch (error) {
+      // The old value is outdated now. During an outage, deleting it would only fail as slowly.
+      if (!isTransient(error)) await cache.delete(name);
+      throw error;
+    }
   }
 
   /** Resolves to whether the entry existed. */
   async delete(key: string): Promise<boolean> {
-    const exists = { key: this.#base + key, of: "cache", exists: true };
+    const exists = { key: await this.#nameOf(key), of: "cache", exists: true };
     try {
       await this.client.tx().call("/check", exists).cacheDelete(exists.key).commit();
       return true;
@@ -72,10 +99,7 @@ export class KeyvInsi {
   }
 
   async *iterator(): AsyncGenerator<[key: string, value: string], void> {
-    const base = this.#base;
-    for await (const entry of this.client.cache.list(base)) {
-      yield [entry.key.slice(base.length), entry.text];
-    }
+    for await (const entry of this.client.cache.list(this.#base)) yield this.#unpack(entry);
   }
 
   async disconnect(): Promise<void> {
@@ -85,6 +109,23 @@ export class KeyvInsi {
   /** Keyv listens for errors here. The store has none but those that its calls throw. */
   on(): this {
     return this;
+  }
+
+  /** The key in the cache. */
+  async #nameOf(key: string): Promise<string> {
+    const name = this.#base + key;
+    const isValid = UTF8.encode(name).length <= LONGEST_KEY && !/[\0\p{Surrogate}]/u.test(name);
+    if (isValid && !name.startsWith(this.#base + HASHED)) return name;
+    // JSON keeps lone surrogates apart.
+    const digest = await crypto.subtle.digest("SHA-256", UTF8.encode(JSON.stringify(key)));
+    return this.#base + HASHED + base64(new Uint8Array(digest));
+  }
+
+  #unpack(entry: Entry): [key: string, value: string] {
+    const key = entry.key.slice(this.#base.length);
+    return key.startsWith(HASHED)
+      ? (JSON.parse(entry.text) as [string, string])
+      : [key, entry.text];
   }
 
   /** No namespace begins with another one here, and `clear` works without Keyv's key prefix. */

@@ -111,7 +111,7 @@ export class Lease {
   #renew(signal: AbortSignal | undefined): Promise<void> {
     const { path, fields, ttl } = this.#terms;
     const patience = Math.min(ttl / 4, this.#transport.patience);
-    const policy = { effect: "keyed", signal, patience } as const;
+    const policy = { effect: "keyed", signal, patience, lane: "renewals" } as const;
     return this.#moveEnd(ttl, () => this.#transport.send(post(path, fields), policy));
   }
 

@@ -1,8 +1,9 @@
 // Waiting in line for a lock or a job, for any length of time.
 
+import type { Context } from "./context.js";
 import { Conflict, QueueEmpty } from "./errors.js";
-import { backoff, now, Scope, sleep } from "./time.js";
-import { post, type Reply, type Transport } from "./transport.js";
+import { backoff, now, onAbort, Scope, sleep } from "./time.js";
+import { post, type CallOptions, type Reply, type Transport } from "./transport.js";
 
 /** The longest wait of one request. The server allows 60 s, but a frozen node costs all of it. */
 export const HOLD = 10;
@@ -13,59 +14,97 @@ const LATE = 1;
 /** Waits that end this close to each other count as the same. */
 const SLACK = 0.05;
 
+/** Each wait has a connection. Beyond this many, a wait begins with a request that needs none. */
+const MANY_WAITS = 100;
+
+let waits = 0;
+
+export interface Wait extends CallOptions {
+  /** The seconds after which the server's refusal is thrown. */
+  wait: number;
+  /** Ends a request that outlives its cancellation. Default: only `close` does. */
+  cut?: AbortSignal | undefined;
+}
+
 const isTurnedAway = (error: unknown) => error instanceof Conflict || error instanceof QueueEmpty;
 
 /**
- * Sends a request that waits for up to `wait` seconds, and throws the server's refusal if its turn
- * has not come by then. What a cancelled request may have got returns when its time is over.
+ * Sends a request that waits for its turn. After a cancellation the request runs to its end, since
+ * only its response shows whether it was granted; `giveBack` gets that response.
  */
 export async function waitInLine<Body>(
+  context: Context,
+  path: string,
+  fields: { key: string } & Record<string, unknown>,
+  { wait, signal, cut }: Wait,
+  giveBack: (reply: Reply<Body>) => Promise<unknown>,
+): Promise<Reply<Body>> {
+  if (!(wait >= 0)) throw new RangeError("wait must be a number of seconds, 0 or more");
+  for (const stop of [signal, context.releasing]) stop?.throwIfAborted();
+  const [waiting, sending] = [
+    new Scope(signal, context.releasing),
+    new Scope(cut, context.leaving),
+  ];
+  const turn = lineUp<Body>(context.transport, path, fields, wait, waiting.signal, sending.signal);
+  return new Promise((resolve, reject) => {
+    onAbort(waiting.signal, () => {
+      context.abandon(`giving back '${fields.key}'`, turn, giveBack);
+      reject(waiting.signal.reason as Error);
+    });
+    const end = () => [waiting, sending].forEach((scope) => scope.detach());
+    void turn.then(end, end);
+    void turn.then(resolve, reject);
+  });
+}
+
+async function lineUp<Body>(
   transport: Transport,
   path: string,
   fields: object,
   wait: number,
-  signal: AbortSignal | undefined,
+  signal: AbortSignal,
+  cut: AbortSignal,
 ): Promise<Reply<Body>> {
-  if (!(wait >= 0)) throw new RangeError("wait must be a number of seconds, 0 or more");
   const end = now() + wait;
-  const scope = new Scope(transport.closed, signal);
-  try {
-    for (let rounds = 1; ; rounds++) {
-      const left = rounds === 1 ? wait : Math.max(end - now(), 0);
-      const hold = Math.round(Math.min(left, HOLD) * 1000) / 1000;
-      const request = post(path, { ...fields, wait: hold || undefined });
-      const patience = Math.max(hold + LATE, transport.patience);
-      const timeout = Math.max(left, transport.timeout);
-      try {
-        return await transport.retry({ effect: "keyed", signal, timeout }, (node) =>
-          keepPlace(hold, end, scope.signal, (signal) =>
-            transport.ask<Body>(node, request, { signal, patience }),
-          ),
-        );
-      } catch (error) {
-        scope.signal.throwIfAborted();
-        // A node that stops, or whose line is full, ends a wait early.
-        if (!isTurnedAway(error) || now() + SLACK >= end) throw error;
-      }
-      await sleep(Math.min(backoff(rounds), end - now()), scope.signal);
+  for (let rounds = 1; ; rounds++) {
+    const left = rounds === 1 ? wait : Math.max(end - now(), 0);
+    const isProbe = rounds === 1 && waits >= MANY_WAITS;
+    const hold = isProbe ? 0 : Math.round(Math.min(left, HOLD) * 1000) / 1000;
+    const request = post(path, { ...fields, wait: hold || undefined });
+    const patience = Math.max(hold + LATE, transport.patience);
+    const timeout = Math.max(left, transport.timeout);
+    const policy = { effect: "keyed", signal, timeout } as const;
+    if (hold) waits++;
+    try {
+      if (!hold) return await transport.send<Body>(request, { ...policy, cut });
+      return await transport.retry({ ...policy, lane: "none" }, (node) =>
+        keepPlace(hold, end, signal, cut, (signal) =>
+          transport.ask<Body>(node, request, { signal, patience }),
+        ),
+      );
+    } catch (error) {
+      // A node that stops, or whose line is full, ends a wait early.
+      if (!isTurnedAway(error) || now() + SLACK >= end) throw error;
+    } finally {
+      if (hold) waits--;
     }
-  } finally {
-    scope.detach();
+    await sleep(Math.min(backoff(rounds), end - now()), signal);
   }
 }
 
 /**
  * Repeats a request before its wait of `hold` seconds is over. The repetition takes over the place
- * in line, and the last one is timed to wait until `end`.
+ * in line, and the last one is timed to wait until `end`. None follows after `signal`.
  */
 async function keepPlace<Result extends object>(
   hold: number,
   end: number,
   signal: AbortSignal,
+  cut: AbortSignal,
   ask: (signal: AbortSignal) => Promise<Result>,
 ): Promise<Result> {
-  if (now() + hold + SLACK >= end) return ask(signal);
-  const scope = new Scope(signal);
+  if (now() + hold + SLACK >= end) return ask(cut);
+  const scope = new Scope(cut);
   try {
     let replaced: Promise<Result>[] = [];
     for (;;) {
@@ -75,7 +114,7 @@ async function keepPlace<Result extends object>(
       const isDue = sleep(Math.min(hold / 2, uncovered), scope.signal);
       const result = await Promise.race([request, ...replaced, isDue]);
       if (typeof result !== "boolean") return result;
-      scope.signal.throwIfAborted();
+      if (signal.aborted || cut.aborted) return await Promise.race([request, ...replaced]);
       // A request that is replaced is turned away. Any other failure is one of the node.
       const outcome = request.catch((error: unknown) => {
         if (isTurnedAway(error)) return new Promise<never>(() => undefined);

@@ -1,3 +1,4 @@
+import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LockLost } from "./errors.js";
 import { isTransient } from "./failures.js";
@@ -40,9 +41,9 @@ export class Lock implements AsyncDisposable {
   ) {
     this.#context = context;
     this.#lease = lease;
-    const release = () => this.release();
-    context.held.add(release);
-    lease.lost.addEventListener("abort", () => context.held.delete(release));
+    const end = () => this.release();
+    context.held.add(end);
+    lease.lost.addEventListener("abort", () => context.held.delete(end));
     lease.watch({ renew: true });
   }
 
@@ -66,11 +67,19 @@ export class Lock implements AsyncDisposable {
     this.#lease.lose(new LockLost(`the lock '${key}' was released`));
     // What is left of a lost lock ends by itself, and the cluster may be out of reach.
     if (wasLost) return;
-    try {
-      await this.#context.transport.write("/lock/release", { key, fence }, options);
-    } catch (error) {
-      if (!(error instanceof LockLost)) throw error;
-    }
+    await release(this.#context, key, fence, options);
+  }
+
+  static {
+    guard(this, ["async release({ signal })"]);
+  }
+}
+
+async function release(context: Context, key: string, fence: number, options?: CallOptions) {
+  try {
+    await context.transport.write("/lock/release", { key, fence }, options);
+  } catch (error) {
+    if (!(error instanceof LockLost)) throw error;
   }
 }
 
@@ -88,24 +97,30 @@ async function waitForLock(context: Context, key: string, options: LockOptions):
   checkDuration("ttl", ttl);
   const end = now() + wait;
   const expired = () => new LockLost(`the lock '${key}' was not renewed in time`);
+  const giveBack = (fence: number) => release(context, key, fence);
   for (let left = wait; ; left = Math.max(end - now(), 0)) {
-    let lease: Lease | undefined;
+    let fence: number | undefined;
     try {
       const { body, sentAt } = await waitInLine<{ fence: number; ttl: number }>(
-        context.transport,
+        context,
         "/lock/acquire",
         { key, ttl, owner, limit },
-        left,
-        signal,
+        { wait: left, signal },
+        ({ body }) => giveBack(body.fence),
       );
-      const terms = { path: "/lock/renew", fields: { key, fence: body.fence, ttl }, ttl, expired };
-      lease = new Lease(context.transport, terms, sentAt + Math.min(body.ttl, ttl));
+      fence = body.fence;
+      const terms = { path: "/lock/renew", fields: { key, fence, ttl }, ttl, expired };
+      const lease = new Lease(context.transport, terms, sentAt + Math.min(body.ttl, ttl));
       if (lease.isStale) await lease.refresh(signal);
       lease.lost.throwIfAborted();
-      return new Lock(context, lease, key, body.fence);
+      return new Lock(context, lease, key, fence);
     } catch (error) {
+      if (fence !== undefined && signal?.aborted) {
+        context.abandon(`giving back '${key}'`, Promise.resolve(fence), giveBack);
+        throw signal.reason;
+      }
       // A lock that was granted, but is over or cannot be renewed, does not end the wait.
-      const hasSlipped = error instanceof LockLost || (lease !== undefined && isTransient(error));
+      const hasSlipped = error instanceof LockLost || (fence !== undefined && isTransient(error));
       if (!hasSlipped || now() >= end) throw error;
     }
   }

@@ -1,9 +1,10 @@
+import { guard } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LeaseLost, QueueEmpty, QueueNotFound } from "./errors.js";
 import { Job, type JobBody } from "./job.js";
-import { waitInLine } from "./line.js";
+import { waitInLine, type Wait } from "./line.js";
 import { checkDuration, now } from "./time.js";
-import type { CallOptions, Transport } from "./transport.js";
+import type { CallOptions, Reply, Transport } from "./transport.js";
 import { decode, encode, Payload, type Value } from "./value.js";
 import { work, type Handler, type WorkOptions } from "./worker.js";
 
@@ -95,6 +96,9 @@ type QueueBody = Omit<QueueInfo, "paused"> & {
 
 const DEFAULT_LEASE = 30;
 
+/** The seconds after which a consumer reads the lease of its queue again. */
+const LEASE_AGE = 5;
+
 function checkIds(ids: readonly string[]): readonly string[] {
   if (!Array.isArray(ids)) throw new TypeError("ids must be an array");
   return ids as readonly string[];
@@ -118,7 +122,7 @@ export async function* listQueues(transport: Transport, prefix: string, options?
 export class Queue {
   readonly #context: Context;
   readonly #settings: object;
-  #lease: number | undefined;
+  #lease: { seconds: number; validUntil: number } | undefined;
   #isPrepared: boolean;
 
   /** @internal */
@@ -129,7 +133,7 @@ export class Queue {
   ) {
     this.#context = context;
     if (lease !== undefined) checkDuration("lease", lease);
-    this.#lease = lease;
+    this.#lease = lease ? { seconds: lease, validUntil: Infinity } : undefined;
     this.#settings = { lease, max_attempts: maxAttempts, dead };
     this.#isPrepared = (lease ?? maxAttempts ?? dead) === undefined;
   }
@@ -146,12 +150,17 @@ export class Queue {
   async pop({ wait = 0, signal }: PopOptions = {}): Promise<Job | undefined> {
     const end = now() + wait;
     for (let left = wait; ; left = Math.max(end - now(), 0)) {
-      const [job] = await this.#take(1, left, signal);
+      const [job] = await this.#take(1, { wait: left, signal });
       try {
         if (job?.lease.isStale) await job.lease.refresh(signal);
         job?.lease.watch({ renew: false });
         return job;
       } catch (error) {
+        if (job && signal?.aborted) {
+          const source = `giving back '${this.name}'`;
+          this.#context.abandon(source, Promise.resolve(job), () => job.giveBack());
+          throw signal.reason;
+        }
         // Somebody else has got the job while the response was on its way.
         if (!(error instanceof LeaseLost)) throw error;
       }
@@ -232,7 +241,7 @@ export class Queue {
    * outage, and rejects only if the cluster refuses the worker, as for a revoked API key.
    */
   work(handler: Handler, options: WorkOptions = {}): Promise<void> {
-    return work(this.#context, (...request) => this.#take(...request), handler, options);
+    return work(this.#context, this.name, (...request) => this.#take(...request), handler, options);
   }
 
   /**
@@ -262,18 +271,20 @@ export class Queue {
     await transport.write("/queue/new", { key: this.name, paused, create: false }, options);
   }
 
-  async #take(count: number, wait: number, signal: AbortSignal | undefined): Promise<Job[]> {
-    const { transport } = this.#context;
-    const lease = (this.#lease ??= await this.#readLease(signal));
+  async #take(count: number, wait: Wait): Promise<Job[]> {
+    const [context, { signal }] = [this.#context, wait];
+    const lease = await this.#readLease(signal);
     const fields = { key: this.name, lease, count };
-    type Body = JobBody & { items?: JobBody[] };
-    try {
-      const { body, sentAt } = await this.#use({ signal }, () =>
-        waitInLine<Body>(transport, "/queue/pop", fields, wait, signal),
+    type Popped = Reply<JobBody & { items?: JobBody[] }>;
+    // Nodes before 0.4.0 send no `items` for a count of 1.
+    const jobsOf = ({ body, sentAt }: Popped) =>
+      (body.items ?? [body]).map(
+        (one) => new Job(context.transport, this.name, one, lease, sentAt),
       );
-      // Nodes before 0.4.0 send no `items` for a count of 1.
-      const items = body.items ?? [body];
-      return items.map((item) => new Job(transport, this.name, item, lease, sentAt));
+    const giveBack = (late: Popped) => Promise.all(jobsOf(late).map((job) => job.giveBack()));
+    try {
+      const pop = () => waitInLine(context, "/queue/pop", fields, wait, giveBack);
+      return jobsOf(await this.#use({ signal }, pop));
     } catch (error) {
       if (error instanceof QueueEmpty) return [];
       throw error;
@@ -282,10 +293,13 @@ export class Queue {
 
   /** Every pop names its lease, because one without may delete the job at once. */
   async #readLease(signal: AbortSignal | undefined): Promise<number> {
+    if (this.#lease && now() < this.#lease.validUntil) return this.#lease.seconds;
     type Page = { data: { key: string; lease?: number }[] };
     const query = { prefix: this.name, limit: 1 };
     const { data } = await this.#context.transport.read<Page>("/queue/list", query, { signal });
-    return data.find(({ key }) => key === this.name)?.lease ?? DEFAULT_LEASE;
+    const seconds = data.find(({ key }) => key === this.name)?.lease ?? DEFAULT_LEASE;
+    this.#lease = { seconds, validUntil: now() + LEASE_AGE };
+    return seconds;
   }
 
   async #use<Result>(options: CallOptions | undefined, call: () => Promise<Result>) {
@@ -298,5 +312,23 @@ export class Queue {
       }
       await this.create(options);
     }
+  }
+
+  static {
+    guard(this, [
+      "async push(value, { delay, signal })",
+      "async pop({ wait, signal })",
+      "async length({ signal })",
+      "items(state, { values, signal })",
+      "async item(id, { signal })",
+      "async retry(ids, { signal })",
+      "async move(name, ids, { signal })",
+      "async remove(ids, { signal })",
+      "async purge({ signal })",
+      "async pause({ signal })",
+      "async resume({ signal })",
+      "async delete({ signal })",
+      "async work(handler, { concurrency, retryDelay, onError, signal })",
+    ]);
   }
 }

@@ -1,9 +1,11 @@
 // Conventions on plain keys. The libraries of all languages share them.
 
+import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
-import { Conflict, NotANumber } from "./errors.js";
+import { Conflict, LockLost, NotANumber } from "./errors.js";
 import { isOutage } from "./failures.js";
 import type { Keys } from "./keys.js";
+import { acquire } from "./lock.js";
 import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
@@ -72,8 +74,8 @@ export async function register(
     while (await sleep(sentAt + period - now(), scope.signal)) {
       sentAt = now();
       await transport
-        .send(post("/cache/set", fields), { effect: "keyed", patience, timeout })
-        .catch(context.report);
+        .send(post("/cache/set", fields), { effect: "keyed", patience, timeout, lane: "renewals" })
+        .catch((error: unknown) => context.report(error, `registration '${key}'`));
     }
   })();
 
@@ -100,26 +102,29 @@ export function every(
   task: () => unknown,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  /** Raises the value to the slot. Resolves to false if somebody else has done that. */
-  async function claim(slot: number, signal: AbortSignal): Promise<boolean> {
-    for (;;) {
-      const entry = await values.get(name, { signal });
-      if (entry && !(typeof entry.value === "string" && /^-?\d+$/.test(entry.value))) {
-        throw new NotANumber(`every: the value '${name}' is not an integer; choose another name`);
-      }
-      if (entry && Number(entry.value) >= slot) return false;
-      try {
-        const tx = new Tx(context.transport).check(name, entry);
-        // Without the signal: a claim that is cut short may lose its slot for everybody.
-        await tx.set(name, String(slot)).commit();
-        return true;
-      } catch (error) {
-        if (!(error instanceof Conflict)) throw error;
-      }
+  const report = (error: unknown) => context.report(error, `every '${name}'`);
+
+  /** Runs the task, unless the slot was claimed. Throws Conflict if another program interferes. */
+  async function run(slot: number, signal: AbortSignal): Promise<void> {
+    const entry = await values.get(name, { signal });
+    if (entry && !(typeof entry.value === "string" && /^-?\d+$/.test(entry.value))) {
+      throw new NotANumber(`every: the value '${name}' is not an integer; choose another name`);
+    }
+    if (entry && Number(entry.value) >= slot) return;
+    const lock = await acquire(context, `${name}/running`, { wait: 0, signal });
+    try {
+      const tx = new Tx(context.transport).check(name, entry);
+      // Without the signal: a claim that is cut short may lose its slot for everybody.
+      await tx.set(name, String(slot)).commit();
+      await finished(Promise.resolve().then(task)).catch(report);
+      if (lock.lost.aborted) report(lock.lost.reason);
+    } finally {
+      await lock.release().catch(report);
     }
   }
 
   return context.run(signal, async (stop) => {
+    checkFunction("the task", task, Infinity);
     checkDuration("interval", interval);
     const length = Math.round(interval * 1000);
     const isStopped = () => stop.aborted;
@@ -131,12 +136,12 @@ export function every(
         continue;
       }
       try {
-        if (await claim(slot, stop)) await Promise.resolve().then(task).catch(context.report);
+        await run(slot, stop);
         [failures, done] = [0, slot];
       } catch (error) {
         if (isStopped()) break;
-        if (!isOutage(error)) throw error;
-        context.report(error);
+        if (isOutage(error)) report(error);
+        else if (!(error instanceof Conflict || error instanceof LockLost)) throw error;
         await sleep(error.retryAfter ?? backoff(++failures), stop);
       }
     }

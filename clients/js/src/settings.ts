@@ -1,4 +1,5 @@
-import type { Fetch } from "./exchange.js";
+import { checkOptions } from "./arguments.js";
+import { fetchStack, type Fetch, type Stack } from "./stack.js";
 
 export interface ConnectOptions {
   /** The nodes' URLs, as an array or separated by commas. Default: `INSI_ENDPOINT`. */
@@ -9,10 +10,10 @@ export interface ConnectOptions {
   timeout?: number | undefined;
   /** The certificates to trust instead of the system's, in PEM. Browsers cannot use this. */
   ca?: string | Uint8Array | undefined;
-  /** Replaces the global fetch, for example to use a proxy or a client certificate. */
+  /** Sends the requests, for example through a proxy. It must not repeat any by itself. */
   fetch?: Fetch | undefined;
-  /** Receives the errors of work in the background. Default: `console.error`. */
-  onError?: ((error: unknown) => void) | undefined;
+  /** Receives the errors of work in the background, and its name. Default: `console.error`. */
+  onError?: ((error: unknown, source: string) => void) | undefined;
 }
 
 export interface Settings {
@@ -20,11 +21,13 @@ export interface Settings {
   nodes: readonly string[];
   token: string;
   timeout: number;
-  fetch: Fetch;
-  onError: (error: unknown) => void;
-  /** Closes the connections that only this client uses. */
-  disconnect?: () => Promise<void>;
+  stack: Stack;
+  /** A browser sends a request again, unseen, if a connection ends before the response. */
+  resends: boolean;
+  onError: (error: unknown, source: string) => void;
 }
+
+const OPTIONS = ["endpoints", "token", "timeout", "ca", "fetch", "onError"];
 
 const BASE_PATH = "/db/api/v1";
 
@@ -36,6 +39,8 @@ const { process } = globalThis as {
   process?: { env?: Partial<Record<string, string>>; versions?: { node?: string } };
 };
 
+const IS_NODE = process?.versions?.node !== undefined;
+
 function nodeOf(endpoint: string): string {
   const url = URL.canParse(endpoint) ? new URL(endpoint) : undefined;
   // The message leaves out the endpoint, which may hold a password or a misplaced token.
@@ -46,46 +51,41 @@ function nodeOf(endpoint: string): string {
   return base.endsWith(BASE_PATH) ? base : base + BASE_PATH;
 }
 
-/** The global fetch takes no CA. The library behind it does, and is loaded only for this. */
-function trusting(ca: string | Uint8Array): Pick<Settings, "fetch" | "disconnect"> {
-  if (!process?.versions?.node) throw new TypeError("ca works only in Node.js");
-  const pem = typeof ca === "string" ? ca : new TextDecoder().decode(ca);
-  if (!pem.includes("CERTIFICATE-----")) {
+function stackOf({ ca, fetch }: ConnectOptions): Stack {
+  if (ca !== undefined && fetch) throw new TypeError("pass either ca or fetch, not both");
+  if (ca !== undefined && !IS_NODE) throw new TypeError("ca works only in Node.js");
+  if (fetch || !IS_NODE) return fetchStack(fetch ?? ((url, init) => globalThis.fetch(url, init)));
+  const pem = typeof ca === "object" ? new TextDecoder().decode(ca) : ca;
+  if (pem?.includes("CERTIFICATE-----") === false) {
     throw new TypeError("ca must be the content of a PEM file, not its name");
   }
-  const loaded = import("undici").then(({ Agent, fetch }) => ({
-    dispatcher: new Agent({ connect: { ca: pem } }),
-    fetch: fetch as unknown as Fetch,
-  }));
+  let loaded: typeof import("./node.js") | undefined;
   return {
-    async fetch(url, init) {
-      const { fetch, dispatcher } = await loaded;
-      return fetch(url, { ...init, dispatcher } as RequestInit);
-    },
-    disconnect: async () => (await loaded).dispatcher.destroy(),
+    send: async (...request) => (loaded ??= await import("./node.js")).send(...request, pem),
+    disconnect: (node) => loaded?.disconnect(node),
   };
 }
 
 /** Checks the options, and fills in the defaults. */
 export function settingsOf(options: ConnectOptions): Settings {
-  const { endpoints = process?.env?.INSI_ENDPOINT ?? "", timeout = 30, ca } = options;
+  checkOptions(`connect({ ${OPTIONS.join(", ")} })`, options, OPTIONS);
+  const { endpoints = process?.env?.INSI_ENDPOINT ?? "", timeout = 30 } = options;
   const urls = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   const nodes = urls.filter((url) => url.trim()).map(nodeOf);
   const token = (options.token ?? process?.env?.INSI_API_KEY ?? "").trim();
   if (nodes.length === 0) throw new TypeError("no endpoint: pass endpoints, or set INSI_ENDPOINT");
   if (!token) throw new TypeError("no token: pass token, or set INSI_API_KEY");
-  // fetch would refuse it, too, but quote it in its message.
+  // The HTTP stack would refuse it, too, but might quote it in its message.
   if (/[^ -~]/.test(token)) throw new TypeError("the token has characters that no token has");
   if (!(timeout > 0 && timeout <= LONGEST_TIMEOUT)) {
     throw new RangeError(`timeout must be above 0 and at most ${LONGEST_TIMEOUT} seconds`);
   }
-  if (ca !== undefined && options.fetch) throw new TypeError("pass either ca or fetch, not both");
   return {
     nodes,
     token,
     timeout,
-    fetch: options.fetch ?? ((url, init) => fetch(url, init)),
-    onError: options.onError ?? ((error) => console.error("insi:", error)),
-    ...(ca !== undefined && trusting(ca)),
+    stack: stackOf(options),
+    resends: !IS_NODE,
+    onError: options.onError ?? ((error, source) => console.error("insi: %s:", source, error)),
   };
 }

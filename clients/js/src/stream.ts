@@ -55,6 +55,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
   readonly #items: AsyncGenerator<Item | undefined, void>;
   #opened: Promise<unknown> | undefined;
   #cursor: string | undefined;
+  #isConnected = false;
 
   /** @internal */
   constructor(
@@ -71,6 +72,11 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
   /** Where to resume after the items so far. It also advances while the stream is quiet. */
   get cursor(): string | undefined {
     return this.#cursor;
+  }
+
+  /** @internal */
+  get isConnected(): boolean {
+    return this.#isConnected;
   }
 
   /** Resolves when a node has accepted the stream. It misses nothing that happens afterwards. */
@@ -119,6 +125,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
           const target = withQuery(path, { ...query, ping: PING, after: this.#cursor });
           let count = 0;
           for await (const { id, data } of connect(transport, exchange, target)) {
+            this.#isConnected = true;
             // The first block proves little, since a node may end each stream right after it.
             if (++count > 1) failures = 1;
             const cursor = id === undefined ? this.#cursor : id || undefined;
@@ -132,6 +139,7 @@ export class Stream<Item> implements AsyncIterableIterator<Item>, AsyncDisposabl
             if (data !== undefined) yield parse(JSON.parse(data) as never, cursor);
           }
         } catch (error) {
+          this.#isConnected = false;
           if (isOver()) return;
           if (!isOutage(error)) throw error;
           transport.leave(exchange.node);

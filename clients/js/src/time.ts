@@ -71,7 +71,7 @@ export function sleep(seconds: number, signal: AbortSignal): Promise<boolean> {
 }
 
 /** A pause that doubles with each failure from `first` up to `longest`, less up to a half. */
-export function backoff(failures: number, first = 0.05, longest = 2): number {
+export function backoff(failures: number, first = 0.025, longest = 1): number {
   return Math.min(first * 2 ** (failures - 1), longest) * (1 - Math.random() / 2);
 }
 

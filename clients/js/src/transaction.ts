@@ -1,5 +1,9 @@
+import { guard } from "./arguments.js";
+import { CACHE_CONDITIONS, conditional, CONDITIONS, hasConditions } from "./conditions.js";
+import type { CacheConditions, Conditions } from "./conditions.js";
 import { Conflict, InsiError, Insufficient, QueueNotFound } from "./errors.js";
 import type { Job } from "./job.js";
+import type { EvictOptions } from "./keys.js";
 import type { Lock } from "./lock.js";
 import type { Queue } from "./queue.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -16,6 +20,8 @@ export interface Commit {
   results: unknown[];
 }
 
+type CacheSetOptions = { ttl?: number | undefined } & EvictOptions & CacheConditions;
+
 interface Step {
   /** The method and its subject, for messages. */
   label: string;
@@ -23,6 +29,8 @@ interface Step {
   result?: (body: never) => unknown;
   queue?: Queue | string;
   job?: Job;
+  isConditional?: boolean;
+  evict?: boolean | undefined;
 }
 
 const sum = (body: { text: string } | null) => BigInt(body?.text ?? 0);
@@ -65,13 +73,21 @@ export class Tx {
     this.#isSealed = true;
   }
 
+  /**
+   * Takes over the calls that follow the ack in the transaction of an earlier attempt.
+   * @internal
+   */
+  adopt(earlier: Tx): void {
+    this.#steps.push(...earlier.#steps.slice(1));
+  }
+
   get(key: string): this {
     const result = (body: EntryBody | null) => (body ? entryOf("values", key, body) : undefined);
     return this.#add("get", key, "/get", { key }, { result });
   }
 
-  set(key: string, value: Value): this {
-    return this.#add("set", key, "/set", { key, ...encode({ value }) });
+  set(key: string, value: Value, conditions?: Conditions): this {
+    return this.#write("set", key, "/set", { value }, conditions);
   }
 
   /** Refuses the transaction with Conflict if the key exists. */
@@ -84,8 +100,8 @@ export class Tx {
     return this.#add("cas", key, "/cas", { key, ...encode({ old_value: old, new_value: value }) });
   }
 
-  delete(key: string): this {
-    return this.#add("delete", key, "/delete", { key });
+  delete(key: string, conditions?: Conditions): this {
+    return this.#write("delete", key, "/delete", {}, conditions);
   }
 
   /** Deletes all values with this prefix, or refuses with PayloadTooLarge if they are many. */
@@ -143,9 +159,8 @@ export class Tx {
     return this.#add("publish", topic, "/events", fields);
   }
 
-  cacheSet(key: string, value: Value, options?: { ttl?: number | undefined }): this {
-    const fields = { key, ...encode({ value }), ttl: options?.ttl };
-    return this.#add("cacheSet", key, "/cache/set", fields);
+  cacheSet(key: string, value: Value, options?: CacheSetOptions): this {
+    return this.#write("cacheSet", key, "/cache/set", { value }, options);
   }
 
   /** Gives an entry a new time to live, or refuses the transaction with NotFound. */
@@ -153,8 +168,8 @@ export class Tx {
     return this.#add("cacheTouch", key, "/cache/touch", { key, ttl });
   }
 
-  cacheDelete(key: string): this {
-    return this.#add("cacheDelete", key, "/cache/delete", { key });
+  cacheDelete(key: string, conditions?: CacheConditions): this {
+    return this.#write("cacheDelete", key, "/cache/delete", {}, conditions);
   }
 
   /**
@@ -203,7 +218,13 @@ export class Tx {
    */
   async send(options: CallOptions | undefined): Promise<Commit> {
     const steps = this.#steps;
-    const fields = { do: steps.map((step) => step.body) };
+    if (steps.some((step) => step.isConditional)) {
+      await this.#transport.needLevel3("a write with conditions", options);
+    }
+    const marks = steps.some((step) => step.evict) && (await this.#transport.canEvict(options));
+    const fields = {
+      do: steps.map(({ body, evict }) => (marks && evict ? { ...body, evict } : body)),
+    };
     for (const { queue } of steps) if (typeof queue === "object") await queue.prepare(options);
     const created = new Set<Step>();
     for (;;) {
@@ -236,12 +257,54 @@ export class Tx {
     return this;
   }
 
+  #write(
+    method: string,
+    key: string,
+    call: string,
+    values: Record<string, Value>,
+    given: (CacheSetOptions & Conditions) | undefined,
+  ): this {
+    const options = given ?? {};
+    const fields = { key, ...conditional(values, options), ttl: options.ttl };
+    const more = { isConditional: hasConditions(options), evict: options.evict };
+    return this.#add(method, key, call, fields, more);
+  }
+
   #steer(method: string, call: string, queue: Queue | string, fields: object): this {
     return this.#add(method, nameOf(queue), call, { key: nameOf(queue), ...fields });
   }
 
   #checkOpen(): void {
     if (this.#isSealed) throw new TypeError("this transaction is over; begin a new one");
+  }
+
+  static {
+    guard(this, [
+      "get(key)",
+      `set(key, value, { ${CONDITIONS} })`,
+      "create(key, value)",
+      "cas(key, old, value)",
+      `delete(key, { ${CONDITIONS} })`,
+      "deletePrefix(prefix)",
+      "append(key, value)",
+      "add(key, amount)",
+      "take(key, amount)",
+      "counterGet(key)",
+      "push(queue, value, { delay })",
+      "retry(queue, ids)",
+      "move(queue, name, ids)",
+      "remove(queue, ids)",
+      "purge(queue)",
+      "publish(topic, data)",
+      `cacheSet(key, value, { ttl, evict, ${CACHE_CONDITIONS} })`,
+      "cacheTouch(key, ttl)",
+      `cacheDelete(key, { ${CACHE_CONDITIONS} })`,
+      "check(keyOrEntry, entry)",
+      "holds(lock)",
+      "ack(job)",
+      "call(path, body)",
+      "async commit({ signal })",
+    ]);
   }
 }
 

@@ -1,10 +1,12 @@
 // Sends calls to a cluster: chooses the node, and repeats what is safe to repeat.
 
-import { InsiError, NoSuchCall, OutcomeUnknown, RateLimited } from "./errors.js";
-import { Unavailable, UpgradePending } from "./errors.js";
-import { Exchange, type HttpRequest } from "./exchange.js";
-import { isTransient, isVerdict, Untrusted } from "./failures.js";
+import { InsiError, KeyReused, NoSuchCall, OutcomeUnknown, RateLimited } from "./errors.js";
+import { BadResponse, Unavailable, UpgradePending } from "./errors.js";
+import { Exchange } from "./exchange.js";
+import { isTransient, isVerdict, mayHideSuccess, Untrusted } from "./failures.js";
+import { Lane } from "./lane.js";
 import type { Settings } from "./settings.js";
+import type { HttpRequest, HttpResponse } from "./stack.js";
 import { backoff, now, Scope, sleep } from "./time.js";
 
 export interface CallOptions {
@@ -20,6 +22,10 @@ export interface Policy extends CallOptions {
   timeout?: number | undefined;
   /** How long a node may be silent before it counts as frozen. */
   patience?: number | undefined;
+  /** The bound on connections that the call counts for. Default: `calls`. */
+  lane?: "calls" | "renewals" | "uploads" | "none";
+  /** Ends the request that is under way. If present, `signal` only prevents further ones. */
+  cut?: AbortSignal;
   /** Can forbid another attempt. */
   mayRepeat?: (error: InsiError) => boolean;
 }
@@ -32,6 +38,12 @@ export interface Reply<Body> {
   sentAt: number;
 }
 
+/** Carries one write at a time, and the cluster remembers only its last one. */
+interface Slot {
+  name: string;
+  number: number;
+}
+
 /** Longer than `limits.requestTimeout`, after which a node without a leader answers by itself. */
 const PATIENCE = 6;
 
@@ -40,6 +52,15 @@ const SLOW_LINK = 256 * 1024;
 
 /** The server's limit for `jobs`. */
 const MOST_JOBS = 1000;
+
+/** The level of 0.5.0, which has slots and `evict`. */
+const LEVEL_4 = 4;
+
+/** Pages that came over plain HTTP have no crypto.randomUUID. */
+function randomName(): string {
+  const numbers = crypto.getRandomValues(new Uint32Array(4));
+  return Array.from(numbers, (number) => number.toString(16).padStart(8, "0")).join("");
+}
 
 export function withQuery(path: string, query: Query): string {
   let separator = "?";
@@ -56,8 +77,7 @@ export function withQuery(path: string, query: Query): string {
 export function post(path: string, fields: unknown, { keyed = true, strict = true } = {}) {
   const headers: Record<string, string> = { "content-type": "application/json" };
   if (strict) headers.prefer = "handling=strict";
-  // Pages that came over plain HTTP have no crypto.randomUUID.
-  if (keyed) headers["idempotency-key"] = crypto.getRandomValues(new Uint32Array(4)).join("-");
+  if (keyed) headers["idempotency-key"] = randomName();
   return { method: "POST", path, headers, body: JSON.stringify(fields) } satisfies HttpRequest;
 }
 
@@ -65,9 +85,15 @@ export class Transport {
   readonly timeout: number;
   readonly patience: number;
   readonly nodeCount: number;
+  readonly resends: boolean;
   readonly #settings: Settings;
+  /** Calls that hang, and long uploads, must not hold up a renewal or each other. */
+  readonly #lanes = { calls: new Lane(100), renewals: new Lane(32), uploads: new Lane(32) };
+  /** The slots that carry no write now. */
+  #slots: Slot[] = [];
   #current = 0;
-  #hasLevel3 = false;
+  /** The highest level that a node has named, or 0 if one was asked in vain. */
+  #level: number | undefined;
 
   constructor(
     settings: Settings,
@@ -76,6 +102,7 @@ export class Transport {
   ) {
     this.#settings = settings;
     this.timeout = settings.timeout;
+    this.resends = settings.resends;
     this.nodeCount = settings.nodes.length;
     // One frozen node must not use up the time of a call.
     this.patience = Math.min(PATIENCE, this.timeout / Math.min(this.nodeCount, 2));
@@ -157,32 +184,84 @@ export class Transport {
 
   /** Waits until the cluster has no node before 0.4.0, which would ignore `what`. */
   async needLevel3(what: string, { signal }: CallOptions = {}): Promise<void> {
-    if (this.#hasLevel3) return;
-    const request = { method: "GET", path: "/healthz" };
+    if ((this.#level ?? 0) >= 3) return;
     await this.retry({ effect: "none", signal }, async (node) => {
-      const { level = 0 } = (await this.ask<{ level?: number }>(node, request, { signal })).body;
-      if (level < 3) throw new UpgradePending(`${what} needs release 0.4.0 on all nodes`);
+      if ((await this.#askLevel(node, signal)) >= 3) return;
+      throw new UpgradePending(`${what} needs release 0.4.0 on all nodes`);
     });
-    this.#hasLevel3 = true;
+  }
+
+  /** Whether the cluster takes `evict`. This asks once; responses to writes show a later raise. */
+  async canEvict({ signal }: CallOptions = {}): Promise<boolean> {
+    if (this.#level === undefined) {
+      try {
+        await this.retry({ effect: "none", signal }, async (node) => {
+          if (this.#level === undefined) await this.#askLevel(node, signal);
+        });
+      } catch (error) {
+        // A proxy may hide /healthz.
+        if (!(error instanceof BadResponse)) throw error;
+        this.#noteLevel(0);
+      }
+    }
+    return (this.#level ?? 0) >= LEVEL_4;
+  }
+
+  async #askLevel(node: string, signal: AbortSignal | undefined): Promise<number> {
+    const request = { method: "GET", path: "/healthz" };
+    const { body } = await this.ask<{ level?: number }>(node, request, { signal });
+    return this.#noteLevel(body.level ?? 0);
+  }
+
+  #noteLevel(level: number): number {
+    return (this.#level = Math.max(this.#level ?? 0, level));
   }
 
   /** Makes a call whose response is JSON. */
-  send<Body>(request: HttpRequest, policy: Policy): Promise<Reply<Body>> {
-    return this.retry(policy, (node) => this.ask<Body>(node, request, policy));
+  async send<Body>(request: HttpRequest, policy: Policy, isRepeat = false): Promise<Reply<Body>> {
+    const slots = this.#slots;
+    let slot: Slot | undefined;
+    let chosen = policy.effect === "keyed" ? undefined : request;
+    try {
+      return await this.retry(policy, async (node) => {
+        // Only the first attempt chooses: the cluster would not find a key's write in a slot.
+        if (!chosen && (this.#level ?? 0) >= LEVEL_4) {
+          slot = this.#slots.pop() ?? { name: randomName(), number: 0 };
+          const header = { "idempotency-slot": `${slot.name}:${++slot.number}` };
+          chosen = { ...request, headers: { ...request.headers, ...header } };
+        }
+        try {
+          return await this.ask<Body>(node, (chosen ??= request), policy);
+        } catch (error) {
+          // A restore has lowered the level.
+          if (slot && error instanceof UpgradePending) this.#level = undefined;
+          // A clone of this machine has the slot, and so all others that exist now.
+          if (slot && error instanceof KeyReused) this.#slots = [];
+          throw error;
+        }
+      });
+    } catch (error) {
+      // After an attempt that may have written, the error is OutcomeUnknown instead.
+      if (slot && error instanceof KeyReused && !isRepeat)
+        return await this.send(request, policy, true);
+      throw error;
+    } finally {
+      if (slot) slots.push(slot);
+    }
   }
 
   /** One attempt of such a call. */
   async ask<Body>(
     node: string,
     request: HttpRequest,
-    { signal, patience = this.patience }: Pick<Policy, "signal" | "patience">,
+    { signal, cut, patience = this.patience }: Pick<Policy, "signal" | "cut" | "patience">,
   ): Promise<Reply<Body>> {
-    const exchange = new Exchange(node, this.closed, signal);
+    const exchange = new Exchange(node, this.closed, cut ?? signal);
     const travel = typeof request.body === "string" ? request.body.length / SLOW_LINK : 0;
     try {
       const { headers } = await this.start(exchange, request, patience + travel);
       const body = await exchange.json<Body>(patience);
-      if (request.isRange && !headers.has("preference-applied")) {
+      if (request.isRange && !headers.get("preference-applied")) {
         const message = `a list with start, end or reverse needs release 0.4.0 at ${node}`;
         throw new UpgradePending(message);
       }
@@ -193,40 +272,55 @@ export class Transport {
   }
 
   /** Sends the request of an exchange with the token. The exchange is closed if that fails. */
-  async start(exchange: Exchange, request: HttpRequest, patience: number): Promise<Response> {
-    const { fetch, token } = this.#settings;
+  async start(exchange: Exchange, request: HttpRequest, patience: number): Promise<HttpResponse> {
+    const { stack, token } = this.#settings;
     const headers = { ...request.headers, authorization: `Bearer ${token}` };
     try {
-      return await exchange.send(fetch, { ...request, headers }, patience);
+      return await exchange.send(stack, { ...request, headers }, patience);
     } catch (error) {
       exchange.close();
       throw error;
+    } finally {
+      if (exchange.level) this.#noteLevel(exchange.level);
     }
   }
 
   /** Runs `attempt` with the current node, and again as far as the policy allows. */
   async retry<Result>(policy: Policy, attempt: (node: string) => Promise<Result>): Promise<Result> {
     const { effect, signal, timeout = this.timeout } = policy;
-    const deadline = now() + timeout;
+    const lane = policy.lane === "none" ? undefined : this.#lanes[policy.lane ?? "calls"];
+    let deadline = now() + timeout;
     let doubt: Error | undefined; // why an attempt may have written
+    let suspect: InsiError | undefined; // the last refusal that may have answered a browser's copy
     let untrusted = 0;
     const untried = new Set(this.#settings.nodes);
     for (let failures = 1; ; failures++) {
-      const { node } = this;
-      let isUnderWay = false;
+      let node: string | undefined; // once the attempt is under way
       try {
         this.closed.throwIfAborted();
         signal?.throwIfAborted();
-        isUnderWay = true;
-        return await attempt(node);
+        const hasToWait = lane?.tryEnter() === false;
+        if (hasToWait) await this.#unlessStopped(signal, (stop) => lane.wait(stop));
+        try {
+          // The uploads before this one may rightly take any time.
+          if (policy.lane === "uploads" && failures === 1) deadline = now() + timeout;
+          if (hasToWait && now() > deadline)
+            throw new Unavailable("no connection was free in time");
+          return await attempt((node = this.node));
+        } finally {
+          lane?.leave();
+        }
       } catch (error) {
         const stopped = [this.closed, signal].find((s) => s?.aborted && s.reason === error);
-        if (effect !== "none" && (stopped ? isUnderWay : error instanceof OutcomeUnknown)) {
+        if (effect !== "none" && (stopped ? node : error instanceof OutcomeUnknown)) {
           doubt = error instanceof Error ? error : new Error(String(error));
         }
-        untried.delete(node);
+        if (node) untried.delete(node);
+        const wasWrite = node && effect !== "none";
+        if (this.resends && wasWrite && mayHideSuccess(error, effect === "keyed")) suspect = error;
         // Another node may have a later release.
-        if (!stopped && (isTransient(error) || (error instanceof NoSuchCall && untried.size))) {
+        const mayPass = isTransient(error) || (error instanceof NoSuchCall && untried.size > 0);
+        if (node && !stopped && mayPass) {
           if (!(error instanceof RateLimited)) this.leave(node);
           untrusted = error instanceof Untrusted ? untrusted + 1 : 0;
           const pause = this.pause(error, failures, policy.patience);
@@ -236,20 +330,27 @@ export class Transport {
             now() + pause < deadline &&
             (policy.mayRepeat?.(error) ?? true);
           if (mayRepeat) {
-            const scope = new Scope(this.closed, signal);
-            await sleep(pause, scope.signal);
-            scope.detach();
+            await this.#unlessStopped(signal, (stop) => sleep(pause, stop));
             continue;
           }
         }
-        if (doubt && !isVerdict(error)) {
-          throw new OutcomeUnknown(`the write may have happened: ${doubt.message}`, {
-            cause: error,
-          });
+        doubt ??= suspect;
+        if (doubt && (error === suspect || !isVerdict(error))) {
+          const details = { cause: error, retryAfter: suspect?.retryAfter };
+          throw new OutcomeUnknown(`the write may have happened: ${doubt.message}`, details);
         }
         const isLostRead = !stopped && error instanceof OutcomeUnknown;
         throw isLostRead ? new Unavailable(error.message, { cause: error }) : error;
       }
+    }
+  }
+
+  async #unlessStopped(signal: AbortSignal | undefined, wait: (stop: AbortSignal) => unknown) {
+    const scope = new Scope(this.closed, signal);
+    try {
+      await wait(scope.signal);
+    } finally {
+      scope.detach();
     }
   }
 
@@ -263,6 +364,8 @@ export class Transport {
 
   /** Moves on to the next node, unless another call has already left this one. */
   leave(node: string): void {
+    // Its other connections may be as dead, and a load balancer leads a new one to a sound node.
+    this.#settings.stack.disconnect?.(node);
     if (this.node === node) this.#current = (this.#current + 1) % this.nodeCount;
   }
 }

@@ -17,6 +17,8 @@ export interface Change {
   value: Value | undefined;
   /** The seconds that a cache entry has left. */
   ttl: number | undefined;
+  /** A full cache has removed the entry before its time. */
+  evicted: boolean;
 }
 
 /** Changes that happened together, or a part of the state that follows a reset. */
@@ -31,21 +33,35 @@ export interface Batch {
 }
 
 export interface MirrorOptions extends Pick<WatchOptions, "of">, CallOptions {
-  /** Is called after each change of the mirror, but not for its first state. */
-  onChange?: ((mirror: Mirror) => void) | undefined;
+  /** Is called when keys or values have changed, but not for the first state. */
+  onChange?: ((mirror: Mirror, changes: Change[]) => unknown) | undefined;
 }
 
 interface Frame {
   reset?: boolean;
   index?: number;
-  changes: { key: string; value?: string; text?: string; encoding?: string; ttl?: number }[];
+  changes: {
+    key: string;
+    value?: string;
+    text?: string;
+    encoding?: string;
+    ttl?: number;
+    evicted?: boolean;
+  }[];
 }
 
 function parse(frame: Frame, cursor: string | undefined): Batch {
-  const changes = frame.changes.map(({ key, value, text = value, encoding, ttl }) => {
-    return { key, value: text === undefined ? undefined : decode(text, encoding), ttl };
-  });
+  const changes = frame.changes.map(
+    ({ key, value, text = value, encoding, ttl, evicted = false }) => {
+      return { key, value: text === undefined ? undefined : decode(text, encoding), ttl, evicted };
+    },
+  );
   return { reset: !!frame.reset, changes, index: frame.index, cursor };
+}
+
+function isSame(a: Value | undefined, b: Value | undefined): boolean {
+  if (typeof a !== "object" || typeof b !== "object") return a === b;
+  return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 
 export function watch(transport: Transport, prefix: string, options: WatchOptions) {
@@ -59,7 +75,9 @@ export function watch(transport: Transport, prefix: string, options: WatchOption
  */
 export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
   readonly #batches: Stream<Batch>;
-  #shown = new Map<string, Value>();
+  /** The state that is arriving after a reset. */
+  #loading: Map<string, Change> | undefined;
+  readonly #shown = new Map<string, Value>();
   #index = 0;
   #failure: Error | undefined;
 
@@ -79,11 +97,9 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
     const unlink = signal && onAbort(signal, () => void mirror.close());
     return new Promise<Mirror>((resolve, reject) => {
       let isLoaded = false;
-      const announce = () => {
-        try {
-          if (isLoaded) onChange?.(mirror);
-        } catch (error) {
-          report(error);
+      const announce = (changes: Change[]) => {
+        if (isLoaded && changes.length > 0) {
+          new Promise((resolve) => resolve(onChange?.(mirror, changes))).catch(report);
         }
         isLoaded = true;
         resolve(mirror);
@@ -99,6 +115,11 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
         },
       );
     }).finally(unlink);
+  }
+
+  /** Whether the mirror follows the cluster now. If not, it shows its last state. */
+  get connected(): boolean {
+    return this.#batches.isConnected && !this.#loading && !this.#failure;
   }
 
   /** The index of the last change. It reaches that of a write when the mirror shows the write. */
@@ -152,19 +173,25 @@ export class Mirror implements ReadonlyMap<string, Value>, AsyncDisposable {
     return this.#shown;
   }
 
-  async #follow(announce: () => void): Promise<void> {
-    let loading: Map<string, Value> | undefined;
+  async #follow(announce: (changes: Change[]) => void): Promise<void> {
     for await (const { reset, changes, index } of this.#batches) {
-      if (reset) loading = new Map();
-      const map = loading ?? this.#shown;
-      for (const { key, value } of changes) {
-        if (value === undefined) map.delete(key);
-        else map.set(key, value);
+      if (reset) {
+        // A key that the new state does not name was deleted.
+        const gone = { value: undefined, ttl: undefined, evicted: false };
+        this.#loading = new Map([...this.#shown.keys()].map((key) => [key, { key, ...gone }]));
       }
-      if (loading && index === undefined) continue;
-      const hasChanged = loading !== undefined || changes.length > 0;
-      [this.#shown, this.#index, loading] = [map, index ?? this.#index, undefined];
-      if (hasChanged) announce();
+      const latest = this.#loading ?? new Map<string, Change>();
+      for (const change of changes) latest.set(change.key, change);
+      if (this.#loading && index === undefined) continue;
+      const news = [...latest.values()].filter(
+        (one) => !isSame(one.value, this.#shown.get(one.key)),
+      );
+      for (const { key, value } of news) {
+        if (value === undefined) this.#shown.delete(key);
+        else this.#shown.set(key, value);
+      }
+      [this.#index, this.#loading] = [index ?? this.#index, undefined];
+      announce(news);
     }
   }
 }

@@ -1,9 +1,11 @@
+import { checkFunction, finished } from "./arguments.js";
 import type { Context } from "./context.js";
 import { LeaseLost, QueueNotFound } from "./errors.js";
 import { isOutage, isTransient } from "./failures.js";
 import type { Job } from "./job.js";
-import { HOLD } from "./line.js";
-import { backoff, onAbort, sleep } from "./time.js";
+import { HOLD, type Wait } from "./line.js";
+import { backoff, sleep } from "./time.js";
+import type { Tx } from "./transaction.js";
 
 export type Handler = (job: Job) => unknown;
 
@@ -18,20 +20,33 @@ export interface WorkOptions {
   onError?: ((error: unknown, job?: Job) => void) | undefined;
 }
 
-type Take = (count: number, wait: number, signal: AbortSignal) => Promise<Job[]>;
+type Take = (count: number, wait: Wait) => Promise<Job[]>;
 
 /** The server's limit for `count`. */
 const LARGEST_POP = 1000;
 
-/** A worker that stops waits this long for its pop, whose response may be on its way with jobs. */
-const LAST_POP_SECONDS = 1;
+/** A job that the worker has begun. */
+interface Run {
+  job: Job;
+  /** Resolves to the calls of a handler that has succeeded, if their ack came too late. */
+  undone: Promise<Tx | undefined>;
+}
 
-export function work(context: Context, take: Take, handler: Handler, options: WorkOptions) {
+export function work(
+  context: Context,
+  queue: string,
+  take: Take,
+  handler: Handler,
+  options: WorkOptions,
+): Promise<void> {
   const { concurrency = 1, onError } = options;
   const retryDelay = options.retryDelay ?? ((job: Job) => backoff(job.attempt, 1, 300));
+  const recent = new Map<string, Run>(); // by the job's id and attempt
+  const nameOf = (job: Job, attempt: number) => `${job.id ?? job.attemptId} ${attempt}`;
 
   function report(error: unknown, job?: Job): void {
-    context.report(error, onError && ((error) => onError(error, job)));
+    const which = job ? `, job ${job.id ?? job.attemptId}, attempt ${job.attempt}` : "";
+    context.report(error, `queue '${queue}'${which}`, onError && (() => onError(error, job)));
   }
 
   /** Outlasts an outage while the lease does. That is safe, because only one ack can succeed. */
@@ -42,70 +57,91 @@ export function work(context: Context, take: Take, handler: Handler, options: Wo
       } catch (error) {
         if (!isTransient(error)) throw error;
         report(error, job);
-        if (job.lost.aborted || !(await sleep(backoff(failures, 1), stop))) return;
+        if (job.lease.lost.aborted || !(await sleep(backoff(failures, 1), stop))) return;
       }
     }
   }
 
-  async function perform(job: Job, stop: AbortSignal): Promise<void> {
+  /**
+   * A handler that blocks the event loop loses its lease, often to this worker's own waiting pop.
+   * Another run would end in the same way, so the new attempt commits the work of the earlier one.
+   */
+  async function perform(job: Job, earlier: Run | undefined, stop: AbortSignal): Run["undone"] {
     try {
       if (!stop.aborted && job.lease.isStale) await job.lease.refresh(undefined);
-      if (stop.aborted) {
-        await job.giveBack();
-        return;
-      }
       job.lease.watch({ renew: true });
-      try {
-        await handler(job);
-        await complete(job, stop);
-      } catch (error) {
-        report(error, job);
-        if (!job.isSettled) await job.nack({ delay: retryDelay(job), error }).catch(unlessGone);
-      }
+      const undone = earlier && (await earlier.undone);
+      if (undone) job.tx.adopt(undone);
+      if (undone || !stop.aborted) return await handle(job, undone !== undefined, stop);
+      await job.giveBack();
     } catch (error) {
       report(error, job);
+      if (error instanceof LeaseLost) return await earlier?.undone;
     } finally {
       job.settle();
     }
+    return undefined;
+  }
+
+  async function handle(job: Job, hasWorked: boolean, stop: AbortSignal): Run["undone"] {
+    try {
+      if (!hasWorked) await finished(handler(job));
+      hasWorked = true;
+      await complete(job, stop);
+    } catch (error) {
+      const isLate = hasWorked && error instanceof LeaseLost;
+      report(isLate ? (job.lease.lost.reason ?? error) : error, job);
+      if (isLate) return job.heedsLoss ? undefined : job.tx;
+      if (job.isSettled) return undefined;
+      await job.nack({ delay: retryDelay(job), error: error ?? String(error) }).catch(unlessGone);
+    }
+    return undefined;
   }
 
   return context.run(options.signal, async (stop) => {
+    checkFunction("the handler", handler, 1);
+    checkFunction("retryDelay", retryDelay, Infinity);
     if (!Number.isInteger(concurrency) || concurrency < 1) {
       throw new RangeError("concurrency must be an integer, 1 or more");
     }
-    const running = new Set<Promise<void>>();
+    const runs = new Set<Promise<unknown>>();
     const popping = new AbortController();
-    const unlink = onAbort(stop, () => {
-      void sleep(LAST_POP_SECONDS, popping.signal).then(() => popping.abort());
-    });
     let wake: (() => void) | undefined;
+    function begin(job: Job): void {
+      const name = nameOf(job, job.attempt);
+      const earlier = recent.get(nameOf(job, job.attempt - 1));
+      const undone = perform(job, earlier?.job.heedsLoss ? undefined : earlier, stop);
+      recent.set(name, { job, undone });
+      runs.add(undone);
+      void undone.then(async (calls) => {
+        runs.delete(undone);
+        wake?.();
+        if (calls) await sleep(HOLD, popping.signal); // The next pop may bring the job back.
+        recent.delete(name);
+      });
+    }
+    const isStopped = () => stop.aborted;
     try {
-      for (let failures = 0; !stop.aborted;) {
-        const free = Math.min(concurrency - running.size, LARGEST_POP);
+      for (let failures = 0; !isStopped();) {
+        const free = Math.min(concurrency - runs.size, LARGEST_POP);
         if (free === 0) {
           await new Promise<void>((resolve) => (wake = resolve));
           continue;
         }
         try {
-          for (const job of await take(free, HOLD, popping.signal)) {
-            const done = perform(job, stop).then(() => {
-              running.delete(done);
-              wake?.();
-            });
-            running.add(done);
-          }
+          (await take(free, { wait: HOLD, signal: stop, cut: popping.signal })).forEach(begin);
           failures = 0;
         } catch (error) {
-          if (popping.signal.aborted) break;
+          if (isStopped()) break;
           if (!isOutage(error)) throw error;
           report(error);
           await sleep(error.retryAfter ?? backoff(++failures), stop);
         }
       }
     } finally {
-      unlink();
+      await context.givenBack();
       popping.abort();
-      await Promise.all(running);
+      await Promise.all(runs);
     }
   });
 }

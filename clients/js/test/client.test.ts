@@ -1,9 +1,11 @@
 // What only this language has. tests/clients/conformance has what all libraries share.
 import { getEventListeners } from "node:events";
+import type { ServerResponse } from "node:http";
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 
-import { Closed, connect, LeaseLost, OutcomeUnknown, type Job, type Value } from "insi";
+import { Closed, Conflict, connect, LeaseLost, LockLost, OutcomeUnknown } from "insi";
+import type { Change, Handler, Job, Value } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, serve } from "./helpers.js";
@@ -15,6 +17,8 @@ describe("arguments", () => {
     [{ endpoints: "https://ada:secret@localhost" }, "without user"],
     [{ token: "" }, "INSI_API_KEY"],
     [{ token: "a\nsecret" }, "characters"],
+    [{ url: "http://localhost" }, "no option 'url'"],
+    ["http://localhost" as never, "an object of options"],
     [{ timeout: 30_000 }, "seconds"],
     [{ ca: "/etc/insi/ca.crt" }, "not its name"],
   ])("connect refuses %j", (options, words) => {
@@ -39,6 +43,69 @@ describe("arguments", () => {
     await expect(db.blobs.put("..", "x")).rejects.toThrow(RangeError);
     await expect(db.queue("q").work(vi.fn(), { concurrency: 0 })).rejects.toThrow(RangeError);
     await expect(db.every("e", NaN, vi.fn())).rejects.toThrow(RangeError);
+  });
+
+  test("options and arguments that a call does not know are refused", async () => {
+    const fetch = vi.fn();
+    const db = client({ fetch });
+    const [queue, tx] = [db.queue("q"), db.tx()];
+    const call = (target: object, name: string, ...args: unknown[]): unknown =>
+      Reflect.apply(Reflect.get(target, name) as () => unknown, target, args);
+    for (const rejected of [
+      () => call(db, "set", "k", "1", { ifAbsent: true }),
+      () => call(db, "set", "k", "1", { index: null }),
+      () => call(db, "set", "k", "1", { lock: Promise.resolve() }),
+      () => call(db, "delete", "a", "b"),
+      () => call(db, "deletePrefix", "a", { end: "b" }),
+      () => call(db, "get", "k", new AbortController().signal),
+      () => call(db, "get", ["a", "b"]),
+      () => call(db.cache, "set", "k", "1", 30),
+      () => call(db.cache, "set", "k", "1", { ttl: NaN }),
+      () => call(db.cache, "cas", "k", "1", "2", { evict: true }),
+      () => call(queue, "delete", "an id"),
+      () => call(queue, "purge", new Set(["an id"])),
+      () => call(queue, "push", "x", {}, { priority: 1 }),
+    ]) {
+      await expect(rejected(), String(rejected)).rejects.toThrow(/takes|no option|cannot|must/);
+    }
+    expect(() => call(tx, "purge", queue, ["an id"])).toThrow("no further argument");
+    expect(() => call(db, "queue", "q", { attempts: 3 })).toThrow("no option 'attempts'");
+    expect(() => call(db, "watch", "k", vi.fn())).toThrow("an object of options");
+    expect(fetch).not.toHaveBeenCalled();
+  });
+
+  test("every public method with arguments has a signature", () => {
+    const db = client();
+    const unguarded = new Set<string>();
+    const objects = [db, db.cache, db.counters, db.blobs, db.admin, db.counter("n"), db.tx()];
+    for (const object of [...objects, db.queue("q")]) {
+      for (
+        let at = object as object;
+        (at = Object.getPrototypeOf(at) as object) !== Object.prototype;
+      ) {
+        for (const name of Object.getOwnPropertyNames(at)) {
+          const method: unknown = Reflect.get(object, name);
+          if (typeof method === "function" && method.name === name) unguarded.add(name);
+        }
+      }
+    }
+    const internal = ["adopt", "create", "prepare", "seal", "send"];
+    expect(unguarded).toEqual(new Set(["close", ...internal]));
+  });
+
+  test("set and delete happen only if their conditions hold", async () => {
+    const db = client();
+    const index = await db.set("if", "a", { exists: false });
+    const lock = await db.lock("if");
+    await expect(db.set("if", "b", { exists: false })).rejects.toThrow(Conflict);
+    await expect(db.delete("if", { index: index + 1 })).rejects.toThrow(Conflict);
+    await expect(db.tx().delete("if", { oldValue: "b" }).commit()).rejects.toThrow(Conflict);
+    await expect(db.cache.set("if", "b", { exists: true })).rejects.toThrow(Conflict);
+    await db.set("if", new Uint8Array([255]), { oldValue: "a", index, lock });
+    await lock.release();
+    await expect(db.delete("if", { lock: "if", fence: lock.fence })).rejects.toThrow(LockLost);
+    await db.delete("if", { oldValue: new Uint8Array([255]) });
+    expect(await db.get("if")).toBeUndefined();
   });
 
   test("bytes may be a part of a buffer, or of another realm", async () => {
@@ -109,6 +176,24 @@ describe("signals", () => {
   });
 });
 
+test("a lock or a job that is granted after a cancellation is given back", async () => {
+  let stop = new AbortController();
+  const db = client({
+    async fetch(url, init) {
+      const response = await fetch(url, init);
+      if (/acquire|pop/.test(url)) stop.abort("enough");
+      return response;
+    },
+  });
+  await db.queue("crossed", { lease: 600 }).push("x");
+  await expect(db.lock("crossed", { ttl: 600, signal: stop.signal })).rejects.toBe("enough");
+  stop = new AbortController();
+  await expect(db.queue("crossed").pop(stop)).rejects.toBe("enough");
+  const other = client();
+  await other.lock("crossed", { wait: 60 });
+  expect((await other.queue("crossed").pop({ wait: 60 }))?.attempt).toBe(1);
+});
+
 describe("a lock whose grant took long", () => {
   /** The calls of a lock of 60 s that is granted after this time, while no renewal is answered. */
   async function callsAfter(seconds: number): Promise<string[]> {
@@ -176,6 +261,32 @@ describe("streams", () => {
     await mirror[Symbol.asyncDispose]();
     expect(() => mirror.size).toThrow(Closed);
   });
+
+  test("a mirror reports only what differs, and shows whether it is connected", async () => {
+    const frame = (reset: boolean, ...changes: object[]) =>
+      `id: 1\ndata: ${JSON.stringify({ reset, index: 1, changes })}\n\n`;
+    const [text, bytes] = [
+      { key: "a", value: "1" },
+      { key: "b", value: "/w==", encoding: "base64" },
+    ];
+    const streams: ServerResponse[] = [];
+    const endpoints = await serve((_, response) => {
+      response.setHeader("content-type", "text/event-stream");
+      if (streams.push(response) === 1)
+        response.write(frame(true, text, bytes, { ...text, key: "c" }));
+    });
+    const seen: Change[][] = [];
+    const mirror = await client({ endpoints }).mirror("", {
+      onChange: (_, news) => seen.push(news),
+    });
+    expect(mirror.connected).toBe(true);
+    streams[0]?.end(frame(false, text, bytes) + frame(false, { key: "c", evicted: true }));
+    await vi.waitUntil(() => streams.length > 1, 60_000);
+    expect([mirror.connected, mirror.size]).toEqual([false, 2]);
+    streams.at(-1)?.write(frame(true, bytes));
+    await vi.waitUntil(() => mirror.connected, 60_000);
+    expect(seen).toEqual([[{ key: "c", evicted: true }], [{ key: "a", evicted: false }]]);
+  });
 });
 
 describe("workers", () => {
@@ -197,6 +308,92 @@ describe("workers", () => {
     expect(await db.counter("effects").get()).toBe(3n);
     expect(onError).not.toHaveBeenCalled();
     expect(() => last?.tx.set("too", "late")).toThrow("is over");
+  });
+
+  test("a handler that would return before its work is done gets no job", async () => {
+    const withCallback = (_: Job, done: () => void) => done();
+    function* generator() {
+      yield;
+    }
+    for (const handler of [withCallback, generator, undefined]) {
+      await expect(
+        client()
+          .queue("forms")
+          .work(handler as Handler),
+      ).rejects.toThrow("async");
+    }
+  });
+
+  test.each([
+    [
+      "a generator",
+      function* () {
+        yield;
+      },
+      /generator/,
+    ],
+    ["promises", () => [Promise.reject(new Error("late"))], /^Error: late\n/],
+    [
+      "a stack",
+      function sendMail() {
+        throw new Error("refused");
+      },
+      /^Error: refused\n +at sendMail/,
+    ],
+  ])(
+    "a job that fails with %s keeps the cause, and the log names it",
+    async (name, fail, cause) => {
+      const [stop, onError] = [new AbortController(), vi.fn()];
+      const queue = client({ onError }).queue(name);
+      const id = (await queue.push("x")) ?? "";
+      await queue.work(() => (stop.abort(), fail()), stop);
+      expect((await queue.item(id))?.error).toMatch(cause);
+      expect(onError).toHaveBeenCalledWith(
+        expect.any(Error),
+        `queue '${name}', job ${id}, attempt 1`,
+      );
+    },
+  );
+
+  test("a handler that has lost its job to its own worker does not run again", async () => {
+    let pops = 0;
+    const db = client({
+      onError: vi.fn(),
+      async fetch(url, init) {
+        const response = await fetch(url, init);
+        const body = await response.text();
+        if (url.endsWith("/queue/pop") && response.ok) pops++;
+        return new Response(body, response);
+      },
+    });
+    const queue = db.queue("own", { lease: 600 });
+    const stop = new AbortController();
+    const id = (await queue.push("x")) ?? "";
+    let runs = 0;
+    const handler = async (job: Job) => {
+      runs++;
+      job.tx.add("own", 1);
+      await db.call("/queue/extend", { key: "own", id: job.attemptId, lease: 0.001 });
+      await vi.waitUntil(() => pops > 1, 60_000);
+    };
+    const working = queue.work(handler, { concurrency: 2, signal: stop.signal });
+    await vi.waitUntil(async () => !(await queue.item(id)), 60_000);
+    stop.abort();
+    await working;
+    expect([runs, await db.counter("own").get()]).toEqual([1, 1n]);
+  });
+
+  test("a consumer notices a new lease of its queue", async () => {
+    const db = client();
+    const queue = db.queue("relaxed");
+    await db.queue("relaxed", { lease: 100 }).push("a");
+    await (await queue.pop())?.ack();
+    const id = (await db.queue("relaxed", { lease: 900 }).push("b")) ?? "";
+    const clock = performance.now.bind(performance);
+    const later = vi.spyOn(performance, "now").mockImplementation(() => clock() + 10_000);
+    onTestFinished(() => later.mockRestore());
+    await queue.pop();
+    expect((await queue.item(id))?.due).toBeGreaterThan(100);
   });
 
   test("extensions of a lease reach the cluster one after the other", async () => {

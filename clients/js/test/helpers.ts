@@ -1,6 +1,6 @@
 // tests/clients/test_js.py runs these tests, and names a node in INSI_ENDPOINT and INSI_API_KEY.
 import { once } from "node:events";
-import { createServer, type RequestListener } from "node:http";
+import { createServer, type RequestListener, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 
 import { connect, type Client, type ConnectOptions } from "insi";
@@ -19,6 +19,10 @@ export async function serve(listener: RequestListener): Promise<string> {
   onTestFinished(() => server.close().closeAllConnections());
   await once(server, "listening");
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+export function refuse(response: ServerResponse, status: number, type: string): void {
+  response.writeHead(status).end(JSON.stringify({ error_type: type }));
 }
 
 /** A promise, and the function that resolves it. */

@@ -64,6 +64,32 @@ test("getMany reads more keys than one call takes, and works with nodes of 0.3.0
   await Promise.all([current.disconnect(), old.disconnect()]);
 });
 
+test("keys of any length work, also in getMany and the iterator", async () => {
+  const keyv = new Keyv({ store: store(), namespace: "long" });
+  const keys = ["short", "q".repeat(600), "é".repeat(300), "a\0", "\ud800", "\ud801"];
+  for (const [at, key] of keys.entries()) expect(await keyv.set(key, at)).toBe(true);
+  expect(await keyv.getMany(keys)).toEqual([...keys.keys()]);
+  const listed = new Set<unknown>();
+  for await (const [key] of (keyv.iterator?.(undefined) ?? []) as AsyncIterable<[string]>)
+    listed.add(key);
+  expect(listed).toEqual(new Set(keys));
+  for (const key of keys) expect(await keyv.delete(key)).toBe(true);
+});
+
+test("a value that cannot be stored takes the old one away", async () => {
+  const keyv = new Keyv({ store: store(), namespace: "large" });
+  await keyv.set("k", "old");
+  expect(await keyv.set("k", "x".repeat(1_200_000))).toBe(false);
+  expect(await keyv.get("k")).toBeUndefined();
+});
+
+test.each([undefined, false])("entries are marked unless evict is false: %s", async (evict) => {
+  const set = vitest.vi.spyOn(client.cache, "set");
+  await new KeyvInsi({ client, evict }).set("marked", "1");
+  expect(set.mock.lastCall?.[2]?.evict).toBe(evict ?? true);
+  set.mockRestore();
+});
+
 test("disconnect closes only a client of the store's own", async () => {
   const [own, shared] = [new KeyvInsi(), store()];
   await Promise.all([own.disconnect(), shared.disconnect()]);

@@ -54,3 +54,31 @@ export async function tour({ endpoints, token }) {
   seen.stranger = await nameOf(connect({ endpoints, token: "insi_unknown" }).get("k"));
   return seen;
 }
+
+/** Plays a browser that loses the response to a write, and sends that again by itself. */
+export async function resent({ endpoints, token }) {
+  const db = connect({ endpoints, token, timeout: 60 });
+  const limited = { status: 429, headers: { "retry-after": "3600" } };
+  let isArmed;
+  const twice = async (url, init) => {
+    if (init.method !== "GET" && isArmed) {
+      isArmed = false;
+      await (await fetch(url, init)).text();
+      if (url.endsWith("/add")) return Response.json({ error_type: "RATE_LIMITED" }, limited);
+    }
+    return fetch(url, init);
+  };
+  const unlucky = connect({ endpoints, token, timeout: 60, fetch: twice });
+  const lose = (write) => ((isArmed = true), nameOf(write()));
+  const seen = {
+    createKey: await lose(() => unlucky.admin.createKey("once")),
+    put: await lose(() => unlucky.blobs.put("mine", "x", { ifAbsent: true })),
+    add: await lose(() => unlucky.counter("twice").add(1)),
+    refused: await nameOf(db.blobs.put("mine", "x", { ifAbsent: true })),
+    keys: [],
+  };
+  await Promise.all([db.admin.createKey("pair"), db.admin.createKey("pair")]);
+  for await (const { keyName } of db.admin.listKeys()) seen.keys.push(keyName);
+  seen.keys.sort();
+  return seen;
+}

@@ -1,5 +1,8 @@
 // The bench program of the TypeScript library. tests/clients/README.md describes its arguments.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { request } from "node:http";
+import { json } from "node:stream/consumers";
 
 import { connect } from "insi";
 
@@ -8,10 +11,10 @@ const api = `${process.env.INSI_ENDPOINT}/db/api/v1`;
 const authorization = `Bearer ${process.env.INSI_API_KEY}`;
 const value = "x".repeat(100);
 
-async function bare(path, init) {
-  const response = await fetch(api + path, init);
-  if (!response.ok) throw new Error(`${path}: status ${response.status}`);
-  return response.json();
+async function bare(path, { body, ...options }) {
+  const [response] = await once(request(api + path, options).end(body), "response");
+  if (response.statusCode !== 200) throw new Error(`${path}: status ${response.statusCode}`);
+  return json(response);
 }
 
 const CALLS = {

@@ -7,6 +7,7 @@ import { BadRequest, Conflict, connect, NotFound, Unavailable } from "insi";
 const objects = new Map(); // by the id of the request that returned them
 const stoppers = new Map(); // by the id of a call that lasts
 const answerers = new Map(); // by the number of a question
+const reports = new Map(); // how often each mirror has reported a change
 let questions = 0;
 
 const write = (message) => process.stdout.write(`${JSON.stringify(message)}\n`);
@@ -21,6 +22,17 @@ const itemOut = (item) => item && { ...item, value: item.value && valueOut(item.
 const snakeCase = (name) => name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
 const recordOut = (record) =>
   record && Object.fromEntries(Object.entries(record).map(([k, v]) => [snakeCase(k), v]));
+
+const pick = (args, ...names) => Object.fromEntries(names.map((name) => [name, args[name]]));
+const writeOptions = (a) => ({
+  ...pick(a, "ttl", "evict", "exists", "index"),
+  oldValue: a.old_value === undefined ? undefined : valueIn(a.old_value),
+  lock: objects.get(a.lock),
+});
+
+function crash(text) {
+  throw new Error(text);
+}
 
 async function collect(items, convert) {
   const all = [];
@@ -51,21 +63,22 @@ async function ask(id, question, job) {
   answerers.delete(number);
   if (job) addCalls(job.tx, answer.calls ?? []);
   if (answer.fail !== undefined) throw new Error(answer.fail);
+  if (answer.crash !== undefined) crash(answer.crash);
   return answer;
 }
 
 const TX_CALLS = {
   get: (tx, a) => tx.get(a.key),
-  set: (tx, a) => tx.set(a.key, valueIn(a.value)),
+  set: (tx, a) => tx.set(a.key, valueIn(a.value), writeOptions(a)),
   create: (tx, a) => tx.create(a.key, valueIn(a.value)),
   cas: (tx, a) => tx.cas(a.key, valueIn(a.old), valueIn(a.value)),
-  delete: (tx, a) => tx.delete(a.key),
+  delete: (tx, a) => tx.delete(a.key, writeOptions(a)),
   append: (tx, a) => tx.append(a.key, valueIn(a.value)),
   publish: (tx, a) => tx.publish(a.topic, eventIn(a)),
   add: (tx, a) => tx.add(a.key, BigInt(a.amount)),
   take: (tx, a) => tx.take(a.key, BigInt(a.amount)),
-  cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), { ttl: a.ttl }),
-  cache_delete: (tx, a) => tx.cacheDelete(a.key),
+  cache_set: (tx, a) => tx.cacheSet(a.key, valueIn(a.value), writeOptions(a)),
+  cache_delete: (tx, a) => tx.cacheDelete(a.key, writeOptions(a)),
   push: (tx, a) => tx.push(objects.get(a.queue), valueIn(a.value), { delay: a.delay }),
   cache_touch: (tx, a) => tx.cacheTouch(a.key, a.ttl),
   counter_get: (tx, a) => tx.counterGet(a.key),
@@ -92,13 +105,13 @@ function keyOperations(prefix, keysOf) {
       const entry = await keys.get(a.key);
       return keep(id, entry, entryOut(entry));
     },
-    set: (keys, a) => keys.set(a.key, valueIn(a.value), { ttl: a.ttl }),
-    create: (keys, a) => keys.create(a.key, valueIn(a.value), { ttl: a.ttl }),
+    set: (keys, a) => keys.set(a.key, valueIn(a.value), writeOptions(a)),
+    create: (keys, a) => keys.create(a.key, valueIn(a.value), writeOptions(a)),
     cas: (keys, a) => keys.cas(a.key, valueIn(a.old), valueIn(a.value), { ttl: a.ttl }),
-    delete: (keys, a) => keys.delete(a.key),
+    delete: (keys, a) => keys.delete(a.key, writeOptions(a)),
     get_many: async (keys, a) => (await keys.getMany(a.keys)).map(entryOut),
-    list: (keys, a) => collect(keys.list(a.prefix, a), entryOut),
-    delete_prefix: (keys, a) => keys.deletePrefix(a.prefix, a),
+    list: (keys, { prefix, ...options }) => collect(keys.list(prefix, options), entryOut),
+    delete_prefix: (keys, a) => keys.deletePrefix(a.prefix, { all: a.all }),
   };
   return Object.fromEntries(
     Object.entries(operations).map(([name, operation]) => [
@@ -137,14 +150,15 @@ const OPERATIONS = {
     return { index, reads: of("get").map(entryOut), ids: of("push"), numbers };
   },
 
-  queue: (db, a, id) => keep(id, db.queue(a.name, { ...a, maxAttempts: a.max_attempts })),
+  queue: (db, a, id) =>
+    keep(id, db.queue(a.name, { ...pick(a, "lease", "dead"), maxAttempts: a.max_attempts })),
   "queue.push": (queue, a) => queue.push(valueIn(a.value), { delay: a.delay }),
   async "queue.pop"(queue, a, id) {
-    const job = await queue.pop(a);
+    const job = await queue.pop({ ...a, signal: signalOf(id) });
     return keep(id, job, jobOut(job));
   },
   "queue.length": (queue) => queue.length(),
-  "queue.items": (queue, a) => collect(queue.items(a.state, a), itemOut),
+  "queue.items": (queue, a) => collect(queue.items(a.state, { values: a.values }), itemOut),
   "queue.item": async (queue, a) => itemOut(await queue.item(a.id)),
   "queue.retry": (queue, a) => queue.retry(a.ids),
   "queue.move": (queue, a) => queue.move(a.to, a.ids),
@@ -155,14 +169,18 @@ const OPERATIONS = {
   queues: (db, a) => collect(db.queues(a.prefix), recordOut),
   "queue.delete": (queue) => queue.delete(),
   "queue.work": (queue, a, id) =>
-    queue.work((job) => ask(id, jobOut(job), job), { ...a, signal: signalOf(id) }),
+    queue.work((job) => ask(id, jobOut(job), job), {
+      concurrency: a.concurrency,
+      retryDelay: a.retry_delay === undefined ? undefined : (job) => a.retry_delay * job.attempt,
+      signal: signalOf(id),
+    }),
   "job.id": (job) => job.id,
   "job.ack": (job) => job.ack(),
   "job.nack": (job, a) => job.nack(a),
   "job.extend": (job, a) => job.extend(a.lease),
 
-  async lock(db, a, id) {
-    const lock = await db.lock(a.key, a);
+  async lock(db, { key, ...options }, id) {
+    const lock = await db.lock(key, { ...options, signal: signalOf(id) });
     return keep(id, lock, { fence: lock.fence });
   },
   locks: (db, a) => collect(db.locks(a.prefix), recordOut),
@@ -180,24 +198,29 @@ const OPERATIONS = {
       });
     }
   },
-  async watch(db, a, id) {
-    for await (const { reset, changes } of db.watch(a.prefix, { ...a, signal: signalOf(id) })) {
+  async watch(db, { prefix, ...a }, id) {
+    for await (const { reset, changes } of db.watch(prefix, { ...a, signal: signalOf(id) })) {
       if (reset) write({ id, item: { reset } });
-      for (const { key, value } of changes) {
+      for (const { key, value, evicted } of changes) {
         const change = value === undefined ? { deleted: true } : { value: valueOut(value) };
-        write({ id, item: { key, ...change } });
+        write({ id, item: { key, ...change, ...(evicted && { evicted }) } });
       }
     }
   },
-  mirror: async (db, a, id) => keep(id, await db.mirror(a.prefix, { of: a.of })),
+  async mirror(db, a, id) {
+    const onChange = (mirror) => reports.set(mirror, (reports.get(mirror) ?? 0) + 1);
+    return keep(id, await db.mirror(a.prefix, { of: a.of, onChange }));
+  },
+  "mirror.state": (mirror) => ({ connected: mirror.connected, changes: reports.get(mirror) ?? 0 }),
   "mirror.read": (mirror) => Object.fromEntries([...mirror].map(([k, v]) => [k, valueOut(v)])),
   "mirror.close": (mirror) => mirror.close(),
 
   async rate_limit(db, a) {
-    const { allowed, remaining, retryAfter } = await db.rateLimit(a.key, a);
+    const { allowed, remaining, retryAfter } = await db.rateLimit(a.key, pick(a, "limit", "per"));
     return { allowed, remaining, retry_after: retryAfter };
   },
-  register: async (db, a, id) => keep(id, await db.register(a.key, valueIn(a.value), a)),
+  register: async (db, a, id) =>
+    keep(id, await db.register(a.key, valueIn(a.value), { ttl: a.ttl })),
   "registration.close": (registration) => registration.close(),
   every: (db, a, id) => db.every(a.name, a.interval, () => ask(id, {}), { signal: signalOf(id) }),
 
@@ -210,7 +233,7 @@ const OPERATIONS = {
       ifAbsent: a.if_absent,
     }),
   async "blobs.get"(db, a) {
-    const blob = await db.blobs.get(a.key, a);
+    const blob = await db.blobs.get(a.key, pick(a, "offset", "length"));
     if (blob) await pipeline(blob.body, createWriteStream(a.file));
     return recordOut(blob);
   },

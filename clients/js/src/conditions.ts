@@ -1,0 +1,41 @@
+import type { Lock } from "./lock.js";
+import { encode, type Value } from "./value.js";
+
+/** The write happens only if all of these hold. Otherwise it throws Conflict, or LockLost. */
+export interface Conditions {
+  /** The key exists; with `false`, it does not. */
+  exists?: boolean | undefined;
+  /** The key has this value. */
+  oldValue?: Value | undefined;
+  /** The key was last written at this index. */
+  index?: number | undefined;
+  /** This lock is still held. With the lock's key, also pass its `fence`. */
+  lock?: Pick<Lock, "key" | "fence"> | string | undefined;
+  fence?: number | undefined;
+}
+
+/** A cache entry has no index. */
+export type CacheConditions = Omit<Conditions, "index">;
+
+/** The names of both, for signatures. */
+export const CACHE_CONDITIONS = "exists, oldValue, lock, fence";
+export const CONDITIONS = `index, ${CACHE_CONDITIONS}`;
+
+/** A node before 0.4.0 would ignore conditions, and write. */
+export function hasConditions({ exists, oldValue, index, lock, fence }: Conditions): boolean {
+  return [exists, oldValue, index, lock, fence].some((condition) => condition !== undefined);
+}
+
+/** The fields for values and conditions. `oldValue` shares the encoding of the values. */
+export function conditional(values: Record<string, Value>, conditions: Conditions): object {
+  const { exists, oldValue, index, lock, fence } = conditions;
+  // The server takes null for no condition, but here it is rather the result of a failed lookup.
+  if (([exists, index, lock, fence] as unknown[]).includes(null)) {
+    throw new TypeError("a condition cannot be null");
+  }
+  const held =
+    typeof lock === "object" ? { lock: lock.key, fence: fence ?? lock.fence } : { lock, fence };
+  if (typeof lock === "object" && !held.lock) throw new TypeError("lock must be a lock or its key");
+  const encoded = encode(oldValue === undefined ? values : { ...values, old_value: oldValue });
+  return { ...encoded, exists, index, ...held };
+}

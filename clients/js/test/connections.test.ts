@@ -1,0 +1,170 @@
+// The HTTP stack under Node.js, the bound on connections, and slots.
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
+import { setImmediate } from "node:timers/promises";
+
+import { connect, KeyReused, OutcomeUnknown, PreconditionFailed, Unavailable } from "insi";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+
+import { client, refuse, serve } from "./helpers.js";
+
+const ANSWER = JSON.stringify({ index: 1, fence: 1, ttl: 30, data: "" });
+const times = <Result>(length: number, call: (at: number) => Promise<Result>) =>
+  Promise.all(Array.from({ length }, (_, at) => call(at)));
+
+describe("connections", () => {
+  test("a burst of calls, locks or uploads needs a bounded number of them", async () => {
+    let [underWay, most] = [0, 0];
+    const slots = new Set<string | undefined>();
+    const db = client({
+      timeout: 170,
+      async fetch(_, { headers }) {
+        most = Math.max(most, ++underWay);
+        slots.add(new Headers(headers).get("idempotency-slot")?.split(":")[0]);
+        await setImmediate();
+        underWay--;
+        return new Response(ANSWER, { headers: { "insi-level": "4" } });
+      },
+    });
+    await times(50, (at) => db.blobs.put(`k${at}`, "x"));
+    expect(most).toBe(32);
+    await times(150, (at) => db.set(`k${at}`, "x"));
+    expect([most, slots.size]).toEqual([100, 1 + 100]);
+    await times(250, (at) => db.lock(`k${at}`, { ttl: 600 }));
+    expect(most).toBe(200);
+  });
+
+  test("clients that are never closed share theirs", async () => {
+    const sockets = new Set<Socket>();
+    const endpoints = await serve(({ socket }, response) => {
+      sockets.add(socket);
+      response.end(ANSWER);
+    });
+    for (let count = 0; count < 20; count++) await connect({ endpoints }).get("k");
+    expect(sockets.size).toBeLessThan(10);
+  });
+
+  test("calls that hang hold up no renewal, and a call in line has written nothing", async () => {
+    const calls: string[] = [];
+    const db = client({
+      fetch(url, { signal }) {
+        calls.push(url.replace(/.*\//, ""));
+        if (url.includes("/lock/")) return Promise.resolve(new Response(ANSWER));
+        return new Promise((_, reject) => signal?.addEventListener("abort", reject));
+      },
+    });
+    await db.lock("l", { ttl: 3 });
+    const stop = new AbortController();
+    const writes = times(101, () => db.set("k", "1", stop).catch((error: unknown) => error));
+    await vi.waitUntil(() => calls.includes("renew"), 60_000);
+    stop.abort("enough");
+    expect((await writes).slice(99)).toEqual([expect.any(OutcomeUnknown), "enough"]);
+  });
+
+  test("the time in line counts for the timeout", async () => {
+    const fetch = vi.fn(() => Promise.resolve(new Response(ANSWER)));
+    const db = client({ fetch });
+    const results = times(101, () => db.set("k", "1").catch((error: unknown) => error));
+    const later = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 31_000);
+    onTestFinished(() => later.mockRestore());
+    expect((await results).slice(99)).toEqual([1, expect.any(Unavailable)]);
+    expect(fetch).toHaveBeenCalledTimes(100);
+  });
+
+  test.each(["silent", "leaderless"])("after a node was %s, a new one is used", async (fault) => {
+    let old: Set<Socket> | undefined = undefined;
+    const sockets = new Set<Socket>();
+    let inVain = 0;
+    const endpoints = await serve(({ socket }, response) => {
+      sockets.add(socket);
+      if (!old?.has(socket)) return response.end(ANSWER);
+      inVain++;
+      if (fault === "leaderless") refuse(response, 503, "NO_LEADER");
+    });
+    const db = client({ endpoints });
+    await times(8, () => db.get("k"));
+    old = new Set(sockets);
+    const impatient = client({ endpoints, timeout: 0.5 });
+    if (fault === "silent") await impatient.get("k").catch(() => undefined);
+    await db.set("k", "1");
+    expect(inVain).toBeLessThan(2);
+  });
+
+  test("a large upload that is refused early gets its error, and harms no other call", async () => {
+    const db = client();
+    const large = new Uint8Array(20e6);
+    await db.blobs.put("taken", "first");
+    for (const source of [large, new Blob([large]), new Blob([large]).stream()]) {
+      const put = db.blobs.put("taken", source, { ifAbsent: true });
+      await expect(put).rejects.toThrow(PreconditionFailed);
+      expect(await db.blobs.stat("taken")).toMatchObject({ size: 5 });
+    }
+  });
+});
+
+describe("slots", () => {
+  /** A client of a node that has `level`, and gives the next requests to `faults`. */
+  async function played(level: number) {
+    const node = {
+      level,
+      faults: [] as ((response: ServerResponse, request: IncomingMessage) => void)[],
+      slots: [] as (string | undefined)[],
+      marks: [] as boolean[],
+      asked: 0,
+    };
+    const endpoints = await serve((request, response) => {
+      if (request.method === "GET") {
+        node.asked++;
+        return response.end(JSON.stringify({ level: node.level }));
+      }
+      request.on("data", (body) => node.marks.push(String(body).includes('"evict":true')));
+      node.slots.push(request.headers["idempotency-slot"]?.toString());
+      if (node.level >= 4) response.setHeader("insi-level", node.level);
+      const fault = node.faults.shift();
+      request.on("end", () => (fault ? fault(response, request) : response.end('{"results":[]}')));
+    });
+    return { node, db: client({ endpoints }) };
+  }
+  const reused = (response: ServerResponse) => refuse(response, 422, "KEY_REUSED");
+
+  test("a call keeps its choice across the raise of the level, and across a restore", async () => {
+    const { node, db } = await played(4);
+    node.faults = [(response) => refuse(response, 503, "OUTCOME_UNKNOWN")];
+    await db.set("k", "1");
+    await db.set("k", "2");
+    node.level = 3;
+    node.faults = [(response) => refuse(response, 503, "UPGRADE_PENDING")];
+    await db.set("k", "3");
+    await db.set("k", "4");
+    const name = /^[a-z0-9]{32}/.exec(node.slots[2] ?? "")?.[0] ?? "a name";
+    const [first, second] = [`${name}:1`, `${name}:2`];
+    expect(node.slots).toEqual([undefined, undefined, first, second, second, undefined]);
+  });
+
+  test("one that a clone has used is dropped, and a write in doubt is not repeated", async () => {
+    const { node, db } = await played(4);
+    await db.set("k", "1");
+    node.faults = [reused];
+    await db.set("k", "2");
+    node.faults = [(_, request) => request.socket.destroy(), reused];
+    await expect(db.set("k", "3")).rejects.toThrow(OutcomeUnknown);
+    node.faults = [reused, reused];
+    await expect(db.set("k", "4")).rejects.toThrow(KeyReused);
+    expect(node.slots.slice(1).map((slot) => slot?.slice(-1))).toEqual(Array.from("112211"));
+  });
+
+  test("evict is sent from the first write on, but only at level 4", async () => {
+    const { node, db } = await played(3);
+    await db.cache.set("k", "1", { evict: true });
+    node.level = 4;
+    await db.cache.set("k", "1", { evict: true });
+    await db.cache.create("k", "1", { evict: true });
+    await db.tx().cacheSet("k", "1", { evict: true }).commit();
+    await db.cache.set("k", "1");
+    expect([node.asked, node.marks]).toEqual([1, [false, false, true, true, false]]);
+
+    const fresh = await played(4);
+    await fresh.db.cache.set("k", "1", { evict: true });
+    expect(fresh.node.marks).toEqual([true]);
+  });
+});
