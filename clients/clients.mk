@@ -132,6 +132,15 @@ lint-clients-js: $(JS_DIST)
 test-clients-js: all $(JS_DIST)
 	$(Q)$(SUITE) pytest $@ $(call PARALLEL,2) tests/clients/test_js.py $(PYTEST_ARGS)
 
+## make test-newest-node  the TypeScript library's own tests with Node.js 26 (needs micromamba)
+.PHONY: test-newest-node
+NEWEST_NODE := 26
+$(CLIENTS)/node%/bin/node:
+	$(Q)micromamba create --yes --quiet --prefix $(CLIENTS)/node$* --channel conda-forge nodejs=$*
+test-newest-node: all $(JS_DIST) $(CLIENTS)/node$(NEWEST_NODE)/bin/node
+	$(Q)PATH=$(CLIENTS)/node$(NEWEST_NODE)/bin:"$$PATH" $(SUITE) pytest $@ $(call PARALLEL,2) \
+	    tests/clients/test_js.py $(PYTEST_ARGS)
+
 # ---- Go ---------------------------------------------------------------------------------------
 
 GO_VERSION          := 1.26.8
