@@ -5,13 +5,13 @@ PYTHONPATH must have the folder `tests` of Django's source distribution.
 
 import asyncio
 import sys
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from unittest import mock
 
 import django
+from conftest import until
 from django.conf import settings
 from django.contrib.sessions.backends import cache as cache_engine
 from django.contrib.sessions.backends import cached_db
@@ -154,10 +154,16 @@ class OwnTests(SimpleTestCase):
             self.assertRaises(insi.NoLeader, patient.set, cache_engine.KEY_PREFIX + "abc", {})
             self.assertRaises(insi.NoLeader, cache.get, "kept")
         self.assertEqual(len(logs.output), 1)  # only the first call has waited
-        deadline = time.monotonic() + 30
-        while not patient.has_key("kept") and time.monotonic() < deadline:
-            time.sleep(0.01)
+        until(lambda: patient.has_key("kept"))
         self.assertEqual(patient.get_many(["set", "deleted", "kept"]), {"kept": 1})
+
+    def test_a_session_that_changes_in_an_outage_does_not_revert(self):
+        key = cached_db.KEY_PREFIX + "abc"
+        cache.set(key, "old")
+        with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
+            self.assertRaises(insi.NoLeader, cache.set, key, "new")
+        until(lambda: not cache._cluster.is_down)
+        self.assertIsNone(cache.get(key))
 
     def test_clear_leaves_other_entries_alone(self):
         self.db.cache.set("other", "v")

@@ -153,7 +153,7 @@ class Conditions(CacheConditions, total=False):
 def with_conditions(conditions: Mapping[str, Any], **values: Value) -> Json:
     """The fields of a write with these values."""
     for name, value in conditions.items():
-        if name not in Conditions.__annotations__:
+        if name not in Conditions.__optional_keys__:
             raise TypeError(f"unexpected keyword argument {name!r}")
         if value is None:  # such as the index of an entry that has none
             raise TypeError(f"the condition {name} must not be None")

@@ -177,16 +177,18 @@ class Cache(BaseCache):
     ) -> T:
         """Makes a call that changes these keys. With `ignore_exceptions`, it may skip it.
 
-        A session of the engine `cache` has no other copy, so its calls are never skipped.
+        A session of the engine `cache` has no other copy, so it is neither skipped nor deleted.
         """
-        if not self._ignores_outages or (
-            _is_session(key) and not str(key).startswith(_CACHED_DB_SESSION)
-        ):
-            return call()
-        if not self._cluster.is_down:
+        is_cached_db = str(key).startswith(_CACHED_DB_SESSION)
+        may_skip = self._ignores_outages and (is_cached_db or not _is_session(key))
+        if not (may_skip and self._cluster.is_down):
             try:
                 return call()
             except OUTAGE as error:
+                if not may_skip:
+                    if is_cached_db:  # Django only logs the error, and would read the old session
+                        self._cluster.delete_after_outage(changes)
+                    raise
                 log.warning("the cache counts as empty until the cluster answers: %r", error)
                 changes = [*changes, f"{self._prefix}#"]  # so that there is something to try
         self._cluster.delete_after_outage(changes)
