@@ -112,6 +112,13 @@ def test_a_timedelta_is_a_duration(db):
     assert 30 < next(jobs.items("delayed")).due <= 60
 
 
+def test_a_lease_below_a_millisecond_is_refused(db):
+    with pytest.raises(ValueError, match="lease must be at least a millisecond"):
+        db.queue("q", lease=timedelta(microseconds=30))
+    with pytest.raises(ValueError, match="ttl must be at least a millisecond"):
+        db.lock("l", ttl=0.0001)
+
+
 def test_a_condition_holds_or_is_refused(db):
     index = db.set("k", "a", exists=False)
     with db.lock("l") as lock:

@@ -31,6 +31,7 @@ from ._values import (
     encode,
     length_fields,
     present,
+    renewable,
     seconds,
 )
 
@@ -70,6 +71,7 @@ class Client(Values, Closing):
         A job is ours for `lease` seconds; by default the queue's own setting, or else 30. After
         `max_attempts` failures it moves to the queue `dead`.
         """
+        lease = None if lease is None else renewable("lease", lease)
         return Queue(
             self._session, name, present(lease=lease, max_attempts=max_attempts, dead=dead)
         )
@@ -94,7 +96,7 @@ class Client(Values, Closing):
         If this process dies, the lock is free after `ttl` seconds. `owner` is a text for people.
         `limit` allows that many holders at a time.
         """
-        times = seconds(ttl), math.inf if wait is None else seconds(wait)
+        times = renewable("ttl", ttl), math.inf if wait is None else seconds(wait)
         return Opening(lambda: _lock.acquire(self._session, key, *times, owner, limit))
 
     async def locks(self, prefix: str = "") -> AsyncIterator[LockInfo]:
@@ -144,7 +146,7 @@ class Client(Values, Closing):
 
     def register(self, key: str, value: Value, *, ttl: Duration = 10) -> Opening[Background]:
         """Sets a cache entry, keeps it alive, and deletes it when it is closed."""
-        session, life = self._session, seconds(ttl)
+        session, life = self._session, renewable("ttl", ttl)
         body = encode(value=value) | {"key": key, "ttl": life}
 
         async def send(request: Request, stop: Flag | None = None) -> None:

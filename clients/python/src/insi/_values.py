@@ -48,6 +48,13 @@ def seconds(duration: Duration) -> float:
     return duration.total_seconds() if isinstance(duration, timedelta) else duration
 
 
+def renewable(name: str, duration: Duration) -> float:
+    """The seconds of something that is renewed. The server would round a tiny one up."""
+    if isinstance(number := seconds(duration), float) and 0 < number < 0.001:
+        raise ValueError(f"{name} must be at least a millisecond: {number:g} seconds")
+    return number
+
+
 def present(**fields: Any) -> Json:
     """The fields that are set, with durations in seconds. The server refuses `null`."""
     return {name: seconds(value) for name, value in fields.items() if value is not None}
