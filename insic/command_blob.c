@@ -203,7 +203,10 @@ static int blob_print_stat(const struct client *client, const char *key, json_t 
     json_object_foreach(blob, name, value)
     {
         printf("%s: ", name);
-        print_json_value(stdout, value);
+        if (json_is_string(value))
+            print_printable(stdout, slice_text(json_string_value(value)));
+        else
+            print_json_value(stdout, value);
         putchar('\n');
     }
     return 0;

@@ -10,6 +10,7 @@
 #include "base/error.h"
 #include "insic/command.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 
 /* Peers reach the node at its binding, or at clientDomain if it listens on all addresses. */
 json_t *command_join_body(const struct config_node *node)
@@ -191,7 +192,7 @@ static int cluster_print_load(const json_t *answer, bool is_first)
     if (!json_is_array(list))
         return client_refuse_answer();
     if (isatty(STDOUT_FILENO)) {
-        fputs(CLUSTER_CLEAR, stdout);
+        (void)terminal_write_raw(STDOUT_FILENO, slice_text(CLUSTER_CLEAR));
         cluster_print_table(list, cluster_load + 1, true);
         return 0;
     }

@@ -3,12 +3,10 @@
 
 #include <errno.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
-#include "base/file.h"
 #include "insic/output.h"
 #include "insic/print.h"
 
@@ -30,12 +28,12 @@ static int download_on_bytes(void *arg, struct slice bytes)
     if (!download->has_begun)
         download->error = output_open(output, params->file, params->mode);
     download->has_begun = true;
-    if (!download->error && file_write(output->fd, bytes) != 0)
-        download->error = print_file_error("write", output->name);
+    if (!download->error)
+        download->error = output_write(output, bytes);
     if (!download->error && params->check_bytes)
         download->error = params->check_bytes(params->arg, download->attempt->target, bytes);
     download->bytes += bytes.len;
-    if (output->is_pending || !isatty(output->fd))
+    if (!output->terminal)
         print_progress_bytes(download->bytes, download->attempt->answer.length);
     return download->error;
 }

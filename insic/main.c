@@ -9,6 +9,7 @@
 #include "base/version.h"
 #include "insic/command.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 
 /* With stdin, stdout or stderr closed a socket or file would take its number, and results would be
  * written into it. A read-only stand-in makes writing to it fail instead. */
@@ -32,6 +33,7 @@ int main(int argc, char **argv)
 {
     struct options options;
     main_hold_descriptors();
+    terminal_guard();
     CHECK(signal(SIGPIPE, SIG_IGN) != SIG_ERR);
     int error = insic_options_parse(&options, argc, argv);
     if (!error && options.version)

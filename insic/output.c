@@ -17,6 +17,7 @@
 #include "base/file.h"
 #include "base/path.h"
 #include "insic/print.h"
+#include "insic/terminal.h"
 
 #define OUTPUT_LINKS_MAX 40 /* as in Linux */
 #define OUTPUT_COPY_BYTES (1u << 30)
@@ -101,7 +102,7 @@ static int output_open_part(struct output *output, mode_t mode)
                                : print_file_error("create", output->name);
 }
 
-int output_open(struct output *output, const char *file, mode_t mode)
+static int output_open_file(struct output *output, const char *file, mode_t mode)
 {
     struct stat old;
     *output = (struct output){.fd = STDOUT_FILENO, .name = "stdout", .old_fd = -1};
@@ -119,6 +120,22 @@ int output_open(struct output *output, const char *file, mode_t mode)
     if (!output_resolve(output, file))
         return print_file_error("create", file);
     return output_open_part(output, output->old_fd >= 0 ? 0600 : mode);
+}
+
+int output_open(struct output *output, const char *file, mode_t mode)
+{
+    int error = output_open_file(output, file, mode);
+    if (!error && isatty(output->fd))
+        output->terminal = terminal_open(output->fd);
+    return error;
+}
+
+int output_write(struct output *output, struct slice bytes)
+{
+    bool is_written = output->terminal
+                          ? fwrite(bytes.data, 1, bytes.len, output->terminal) == bytes.len
+                          : file_write(output->fd, bytes) == 0;
+    return is_written ? 0 : print_file_error("write", output->name);
 }
 
 /* Gives the part the owner and mode of the old file. False: it cannot take that file's place. */
@@ -169,6 +186,8 @@ int output_keep(struct output *output)
 
 void output_close(struct output *output)
 {
+    if (output->terminal)
+        fclose(output->terminal);
     if (output->has_part)
         (void)unlink(output->name);
     if (output->fd > STDERR_FILENO)

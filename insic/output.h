@@ -11,10 +11,14 @@
 
 #include <limits.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <sys/types.h>
 
+#include "base/slice.h"
+
 struct output {
-    int fd;               /* the caller writes to it */
+    int fd;
+    FILE *terminal;       /* filters what goes to fd (terminal.h); NULL: fd is no terminal */
     char name[PATH_MAX];  /* of fd, for messages */
     bool is_pending;      /* nothing is saved before output_keep */
     bool has_part;        /* name has yet to be renamed or removed */
@@ -27,9 +31,10 @@ struct output {
  * there. */
 bool output_is_stdout(const char *file);
 
-/* mode is that of a new file, before the umask. Both return E_IO after reporting the error. Call
+/* mode is that of a new file, before the umask. All return E_IO after reporting the error. Call
  * output_close in every case. */
 int output_open(struct output *output, const char *file, mode_t mode);
+int output_write(struct output *output, struct slice bytes);
 int output_keep(struct output *output);
 void output_close(struct output *output);
 

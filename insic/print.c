@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/utf8.h"
+#include "insic/terminal.h"
 
 static bool print_is_coloured(int fd)
 {
@@ -21,13 +22,12 @@ static bool print_is_coloured(int fd)
     return isatty(fd) && !(no_color && *no_color) && !(term && strcmp(term, "dumb") == 0);
 }
 
-/* Terminals also obey U+0080 to U+009F, and some obey those bytes alone. */
 void print_printable(FILE *out, struct slice text)
 {
     while (text.len > 0) {
         const uint8_t *at = text.data;
         size_t len = utf8_sequence(at, text.len);
-        if (len == 0 || at[0] < ' ' || at[0] == 0x7f || (at[0] == 0xc2 && at[1] < 0xa0))
+        if (len == 0 || terminal_is_control(slice_of(at, len)))
             putc('?', out);
         else
             fwrite(at, 1, len, out);
@@ -51,7 +51,7 @@ void print_error(const char *word, const char *format, ...)
     putc('\n', out);
     CHECK(fclose(out) == 0);
     fflush(stdout); /* keeps the order; print_finish reports failures */
-    fputs(line, stderr);
+    (void)terminal_write_raw(STDERR_FILENO, slice_of(line, line_len));
     free(line);
     free(text);
 }
@@ -74,7 +74,7 @@ void print_note(const char *format, ...)
 void print_progress(uint64_t keys)
 {
     if (isatty(STDERR_FILENO))
-        fprintf(stderr, "\r%" PRIu64 " keys", keys);
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " keys", keys);
 }
 
 void print_progress_bytes(uint64_t done, uint64_t all)
@@ -85,15 +85,15 @@ void print_progress_bytes(uint64_t done, uint64_t all)
         return;
     shown = mib;
     if (all == 0)
-        fprintf(stderr, "\r%" PRIu64 " MiB", mib);
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " MiB", mib);
     else
-        fprintf(stderr, "\r%" PRIu64 " of %" PRIu64 " MiB", mib, all >> 20);
+        dprintf(STDERR_FILENO, "\r%" PRIu64 " of %" PRIu64 " MiB", mib, all >> 20);
 }
 
 void print_progress_end(void)
 {
     if (isatty(STDERR_FILENO))
-        fputs("\r\033[K", stderr); /* clears the line */
+        dprintf(STDERR_FILENO, "\r\033[K"); /* clears the line */
 }
 
 void print_bytes(FILE *out, struct slice bytes)

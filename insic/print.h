@@ -1,7 +1,7 @@
 /* print.h - output: results go to stdout, errors and notes to stderr.
  *
  * stdout is buffered, so only print_finish knows whether the results were written. Every command
- * ends with it.
+ * ends with it. On a terminal, both streams hide control characters (terminal.h).
  */
 #ifndef INSI_INSIC_PRINT_H
 #define INSI_INSIC_PRINT_H

@@ -2,7 +2,6 @@
 #include "insic/relay.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
@@ -13,6 +12,7 @@
 #include "base/check.h"
 #include "base/limits.h"
 #include "base/utf8.h"
+#include "insic/terminal.h"
 
 #define RELAY_READ_BYTES 16384
 /* More than an error takes, so that white space at the end does not shorten it. */
@@ -24,18 +24,13 @@ static struct {
     struct buf tail;
 } relay = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
-/* Another program may have made stderr non-blocking. If nobody reads it, the bytes are dropped. */
+/* If nobody reads stderr, the bytes are dropped. */
 static void relay_write(struct slice bytes)
 {
-    while (bytes.len > 0) {
-        ssize_t written = write(STDERR_FILENO, bytes.data, bytes.len);
-        if (written > 0)
-            slice_cut(&bytes, (size_t)written);
-        else if (errno == EAGAIN)
-            (void)poll(&(struct pollfd){.fd = STDERR_FILENO, .events = POLLOUT}, 1, -1);
-        else
-            return;
-    }
+    if (isatty(STDERR_FILENO))
+        (void)fwrite(bytes.data, 1, bytes.len, stderr);
+    else
+        (void)terminal_write_raw(STDERR_FILENO, bytes);
 }
 
 /* Copies what the pipe holds now, and no more, because a daemon may write without end. The caller

@@ -1,0 +1,28 @@
+/* terminal.h - keeps the control characters of other people's text from a terminal.
+ *
+ * A terminal obeys them, so a key or a value could hide lines, or fill the clipboard. Streams that
+ * lead to a terminal therefore show them as JSON does, "\u001b", and bytes that are not UTF-8 as
+ * '?'. Tabs and line breaks pass. Pipes and files get every byte.
+ */
+#ifndef INSI_INSIC_TERMINAL_H
+#define INSI_INSIC_TERMINAL_H
+
+#include <stdbool.h>
+#include <stdio.h>
+
+#include "base/slice.h"
+
+/* Whether a character in UTF-8 is one that terminals obey. */
+bool terminal_is_control(struct slice character);
+
+/* A new unbuffered stream that filters what it writes to fd. fclose leaves fd open. */
+FILE *terminal_open(int fd);
+
+/* Replaces stdout and stderr by such streams, if they are terminals. Call it before any output. */
+void terminal_guard(void);
+
+/* Writes past the filter, for insic's own colours and cursor movements. It also waits for a
+ * descriptor that another program has made non-blocking. Returns E_IO with errno. */
+int terminal_write_raw(int fd, struct slice bytes);
+
+#endif
