@@ -246,10 +246,13 @@ static pid_t child_fork(int signal_of_death)
     return pid;
 }
 
-int child_open_input(struct slice bytes)
+int child_open_input(struct slice bytes, bool ends_line)
 {
     int fd = memfd_create("value", MFD_CLOEXEC);
-    CHECK(fd >= 0 && file_write(fd, bytes) == 0 && lseek(fd, 0, SEEK_SET) == 0);
+    CHECK(fd >= 0 && file_write(fd, bytes) == 0);
+    if (ends_line && (bytes.len == 0 || ((const char *)bytes.data)[bytes.len - 1] != '\n'))
+        CHECK(file_write(fd, slice_text("\n")) == 0);
+    CHECK(lseek(fd, 0, SEEK_SET) == 0);
     return fd;
 }
 
@@ -385,8 +388,9 @@ static void child_end_rest(struct child *child, int signal, bool with_daemons)
         if (!child_signal_all(signal, with_daemons, of_terminal))
             return;
         if (signal == SIGTERM && !is_asked && !with_daemons && child->words)
-            print_note("Note: ending what '%s' left running; start a daemon with setsid or nohup",
-                       child->words[0]);
+            print_error("Note",
+                        "ending what '%s' left running; start a daemon with setsid or nohup",
+                        child->words[0]);
         is_asked |= signal == SIGTERM;
         if (child_keep_deadline(child) == 0)
             return;

@@ -77,8 +77,8 @@ void child_pause(uint64_t until_ms);
 bool child_guard_is_gone(void);
 
 /* A new file with these bytes, as input. Unlike with a pipe, nobody waits for a command that does
- * not read them. The caller closes it. */
-int child_open_input(struct slice bytes);
+ * not read them. ends_line: add a newline unless they end with one. The caller closes the file. */
+int child_open_input(struct slice bytes, bool ends_line);
 
 /* Looks for the program of a command without running it. Returns what child_start would, except
  * for failures that only the start shows. */

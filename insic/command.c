@@ -42,6 +42,10 @@
 #define OF_COUNTER .subject = "counter '%'"
 #define COMMAND_USAGE_BYTES 256
 
+#define NEWLINE_HELP                                                                               \
+    "--newline: end the value on stdin with a line break, which the shell's 'read' needs.\n"       \
+    "Without it, use value=$(cat)."
+
 #define RAW "--raw: print the value without a newline after it."
 
 const struct insic_command command_table[] = {
@@ -257,14 +261,14 @@ const struct insic_command command_table[] = {
     {"queue peek", "<key> [--raw]", TOKEN,
      "print the first item of a queue without removing it\n" RAW, .path = "/queue/peek",
      .prints = "value", .type = JSON_STRING},
-    {"work", "<queue> [--jobs 1] -- <command>...", TOKEN,
+    {"work", "<queue> [--jobs 1] [--newline] -- <command>...", TOKEN,
      "run a command for each job of a queue\n"
      "The command finds the value on its stdin, and the rest in $INSI_QUEUE, $INSI_JOB and\n"
      "$INSI_ATTEMPT. insic extends the lease, and acknowledges the job if the exit status is 0.\n"
      "Otherwise the job returns after a growing delay, with the end of stderr as its error.\n"
      "insic runs until Ctrl-C or SIGTERM, and then lets running commands finish. A second signal\n"
      "ends them, and gives their attempts back.\n"
-     "--jobs: run up to this many commands at a time.",
+     "--jobs: run up to this many commands at a time.\n" NEWLINE_HELP,
      .run = command_work},
     {"publish", "<topic> <data> [--json]", TOKEN,
      "send an event to the subscribers of a topic\n"
@@ -275,14 +279,14 @@ const struct insic_command command_table[] = {
      "'news/*' stands for all topics with that prefix. --after N: begin with the retained events\n"
      "after index N. insic reconnects if the connection is lost, and runs until Ctrl-C.",
      .run = command_subscribe},
-    {"watch", "<prefix> [--after N] [--of cache] [--exact] [-- command]...", TOKEN,
+    {"watch", "<prefix> [--after N] [--of cache] [--exact] [--newline] [-- command]...", TOKEN,
      "follow the changes of keys\n"
      "insic prints each change, or runs a command for it. Without --after, it begins with the\n"
      "keys that exist. Each line is 'set', 'deleted' or 'expired', a tab and the key; after 'set'\n"
      "also a tab and the value. The command finds them in $INSI_KIND, $INSI_KEY and\n"
      "$INSI_VALUE, and the value on its stdin. --after N: begin with the changes after index N.\n"
      "--of: watch 'values', 'atomics' (counters) or 'cache'. --exact: only this key. insic\n"
-     "reconnects if the connection is lost, and runs until Ctrl-C.",
+     "reconnects if the connection is lost, and runs until Ctrl-C.\n" NEWLINE_HELP,
      .run = command_watch},
     {"transaction", "<calls>", TOKEN,
      "make several calls in one write: all or none\n"

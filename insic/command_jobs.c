@@ -53,6 +53,21 @@ static void jobs_shorten(json_t *item, const char *member, size_t width, bool la
     buf_fini(&shown);
 }
 
+/* A command's stderr ends with its reason. A library's error begins with it, and ends with the
+ * indented frames of a stack. */
+static void jobs_shorten_error(json_t *item)
+{
+    struct slice text = jobs_bytes(item, "error");
+    const char *bytes = text.data;
+    const char *last = text.len > 0 ? memrchr(bytes, '\n', text.len - 1) : NULL;
+    bool ends_with_frame = last && (last[1] == ' ' || last[1] == '\t');
+    if (ends_with_frame) {
+        const char *end = memchr(bytes, '\n', text.len);
+        json_object_set_new(item, "error", json_sprintf("%.*s...", (int)(end - bytes), bytes));
+    }
+    jobs_shorten(item, "error", JOBS_ERROR_WIDTH, true);
+}
+
 /* Turns the members of an item into what people read. */
 static void jobs_describe(json_t *item)
 {
@@ -86,7 +101,7 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             json_t *item = json_array_get(rows, done);
             jobs_describe(item);
             jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
-            jobs_shorten(item, "error", JOBS_ERROR_WIDTH, true);
+            jobs_shorten_error(item);
         }
     } while (!error && after && json_array_size(rows) < limit && !print_failed());
     if (!error && !is_json)

@@ -25,6 +25,7 @@
 struct watch {
     struct following following;
     char *const *words; /* the command; NULL: print lines */
+    bool ends_line;     /* --newline */
     json_t *known;      /* of each key that exists, a hash of the value that was reported last */
     json_t *old;        /* the same from before a reset, without the keys that have come again */
     bool knows_all;     /* known has all keys: the state was sent since the beginning */
@@ -45,7 +46,7 @@ static void watch_set_variables(const char *kind, const char *key, struct slice 
 static int watch_run(struct watch *watch, const char *kind, const char *key, struct slice value)
 {
     struct child child = {.words = watch->words,
-                          .input = child_open_input(value),
+                          .input = child_open_input(value, watch->ends_line),
                           .patience_ms = WATCH_TIMEOUT_MS,
                           .leaves_rest = true};
     watch_set_variables(kind, key, value);
@@ -204,6 +205,11 @@ static int watch_take_arguments(struct watch *watch, const struct arguments *arg
         return E_USAGE;
     if (after && !json_text_u64(slice_text(after), &index)) {
         print_error("Error", "--after must be an index such as 42, not '%s'", after);
+        return E_USAGE;
+    }
+    watch->ends_line = arguments_flag(arguments, "--newline");
+    if (watch->ends_line && arguments->count == 1) {
+        print_error("Error", "--newline needs a command");
         return E_USAGE;
     }
     if (after)

@@ -33,15 +33,17 @@
 #define WORK_PAUSE_MAX_MS 2000
 #define WORK_DELAY_MS 1000 /* after an attempt that failed */
 #define WORK_DELAY_MAX_MS 300000
+#define WORK_SETTINGS_MS 10000 /* then a slot reads the lease of the queue again */
 #define WORK_TEXT_BYTES 64
 
 struct work { /* one slot */
     struct client *client;
     const char *queue;
     char *const *words;
-    int errors;                /* the stderr of commands */
-    _Atomic uint64_t *problem; /* a hash of the error_type; 0: none. All slots share it. */
-    bool knows_queue;          /* the lease is that of its settings */
+    bool ends_line;             /* --newline */
+    int errors;                 /* the stderr of commands */
+    _Atomic uint64_t *problem;  /* a hash of the error_type; 0: none. All slots share it. */
+    uint64_t settings_until_ms; /* boot time until which the lease counts as that of the queue */
     struct lease lease;
 
     /* results of the thread that takes a job */
@@ -83,7 +85,7 @@ static bool work_report(const struct work *work, int error, const json_t *refusa
     if (is_final)
         print_error("Error", "%s", work->client->problem);
     else if (client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
-        print_error("Warning", "queue '%s' does not exist (%s); waiting for it", work->queue, type);
+        print_error("Warning", "it does not exist (%s); waiting for it", type);
     else
         print_error("Warning", "%s; trying again", work->client->problem);
     return !is_final;
@@ -111,6 +113,13 @@ static const char *work_text(const struct work *work, const char *member)
     return json_string_value(json_object_get(work->job, member));
 }
 
+/* Below level 3 a job has no name, except that of its attempt. */
+static void work_name_subject(const struct work *work)
+{
+    const char *job = work_text(work, "job") ? work_text(work, "job") : work_text(work, "id");
+    print_set_subject("queue '%s'%s%s: ", work->queue, job ? ", job " : "", job ? job : "");
+}
+
 /* Every pop names its lease, because one without may delete its job at once. */
 static int work_learn_lease(struct work *work, json_t **refusal)
 {
@@ -118,14 +127,14 @@ static int work_learn_lease(struct work *work, json_t **refusal)
     int error = command_find_queue(work->client, work->queue, refusal, &queue);
     uint64_t ms = (uint64_t)(json_number_value(json_object_get(queue, "lease")) * 1000);
     work->lease.ttl_ms = ms == 0 ? LEASE_TTL_MS : ms < LEASE_TTL_MIN_MS ? LEASE_TTL_MIN_MS : ms;
-    work->knows_queue = queue != NULL;
+    work->settings_until_ms = queue ? clock_boot_ms() + WORK_SETTINGS_MS : 0;
     json_decref(queue);
     return error;
 }
 
 static int work_pop(struct work *work, json_t **refusal)
 {
-    int error = work->knows_queue ? 0 : work_learn_lease(work, refusal);
+    int error = clock_boot_ms() < work->settings_until_ms ? 0 : work_learn_lease(work, refusal);
     if (error)
         return error;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
@@ -138,7 +147,7 @@ static int work_pop(struct work *work, json_t **refusal)
                               .refusal = refusal};
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
-        work->knows_queue = false;
+        work->settings_until_ms = 0;
     if (!error)
         lease_begin(&work->lease, sent_ms,
                     json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
@@ -173,7 +182,8 @@ static int work_open_input(struct work *work)
     const json_t *value = json_object_get(work->job, "value");
     if (!work_text(work, "id") || !json_is_string(value) || !value_decode(work->job))
         return client_refuse_answer();
-    work->input = child_open_input(slice_of(json_string_value(value), json_string_length(value)));
+    work->input = child_open_input(slice_of(json_string_value(value), json_string_length(value)),
+                                   work->ends_line);
     CHECK(json_object_del(work->job, "value") == 0);
     return 0;
 }
@@ -195,6 +205,7 @@ static void *work_run_take(void *arg)
 {
     struct work *work = arg;
     work->error = work_await_job(work);
+    work_name_subject(work);
     if (work->job)
         work->error = work_open_input(work);
     if (work->job && !work->error)
@@ -224,12 +235,6 @@ static int work_take(struct work *work)
 }
 
 /* ---- settling it ----------------------------------------------------------------------------- */
-
-/* Below level 3 a job has no name, except that of its attempt. */
-static const char *work_name(const struct work *work)
-{
-    return work_text(work, "job") ? work_text(work, "job") : work_text(work, "id");
-}
 
 /* Sends an ack or a nack with these fields, which it takes. It outlasts an outage, but only for
  * --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
@@ -261,7 +266,7 @@ static int work_settle(struct work *work, const char *path, json_t *body)
     }
     json_decref(body);
     if (error && error != E_CONFLICT)
-        print_error("Error", "job %s may run again when its lease ends", work_name(work));
+        print_error("Error", "the job may run again when its lease ends");
     return error;
 }
 
@@ -269,7 +274,7 @@ static int work_ack(struct work *work)
 {
     int error = work_settle(work, "/queue/ack", json_object());
     if (error == E_CONFLICT)
-        print_error("Warning", "job %s is done, but its lease was lost before", work_name(work));
+        print_error("Warning", "the job is done, but its lease was lost before");
     return error;
 }
 
@@ -285,8 +290,7 @@ static int work_nack(struct work *work, json_t *error, const char *ending)
     uint64_t delay_ms = work_backoff_ms((uint64_t)attempt, WORK_DELAY_MS, WORK_DELAY_MAX_MS);
     if (json_string_length(error) == 0)
         CHECK(json_string_set(error, ending) == 0);
-    print_error("Error", "attempt %" JSON_INTEGER_FORMAT " of job %s failed: %s", attempt,
-                work_name(work), ending);
+    print_error("Error", "attempt %" JSON_INTEGER_FORMAT " failed: %s", attempt, ending);
     return work_settle(work, "/queue/nack",
                        json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
 }
@@ -315,15 +319,13 @@ static void work_report_loss(const struct work *work)
     const char *cause = work->lease.error ? work->client->problem : "it was not extended in time";
     if (atomic_load(&work->lease.is_lost))
         cause = "the job was removed or moved, or another consumer has it";
-    print_error("Error", "the lease of job %s was lost, so the command was ended: %s",
-                work_name(work), cause);
+    print_error("Error", "the lease was lost, so the command was ended: %s", cause);
 }
 
 /* SIGPIPE may have ended the command, and would end those of all other jobs, too. */
 static int work_stop_without_stdout(struct work *work)
 {
-    print_error("Error", "job %s failed while nobody reads stdout; giving it back, and stopping",
-                work_name(work));
+    print_error("Error", "the job failed while nobody reads stdout; giving it back, and stopping");
     (void)work_give_back(work);
     return E_IO;
 }
@@ -406,10 +408,12 @@ int command_work(struct client *client, struct arguments *arguments)
     struct work work = {.client = client,
                         .queue = arguments->list[0],
                         .words = (char *const *)arguments->list + 1,
+                        .ends_line = arguments_flag(arguments, "--newline"),
                         .lease = {.client = client, .path = "/queue/extend"}};
     unsigned slots;
     if (arguments_check_command(arguments, "work") != 0 || work_take_slots(arguments, &slots) != 0)
         return E_USAGE;
+    work_name_subject(&work);
     int status = child_find(work.words[0]); /* now, because the first job may come at night */
     if (status != 0)
         return -status;
@@ -425,6 +429,7 @@ int command_work(struct client *client, struct arguments *arguments)
             error = work_run(&work);
         json_decref(work.job);
         work.job = NULL;
+        work_name_subject(&work);
     }
     lease_fini(&work.lease);
     return error;

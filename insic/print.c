@@ -16,6 +16,8 @@
 #include "base/utf8.h"
 #include "insic/terminal.h"
 
+static char *print_subject; /* NULL: none */
+
 static bool print_is_coloured(int fd)
 {
     const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
@@ -35,18 +37,26 @@ void print_printable(FILE *out, struct slice text)
     }
 }
 
-/* One write, so that the lines of several processes do not mix. */
-void print_error(const char *word, const char *format, ...)
+void print_set_subject(const char *format, ...)
 {
     va_list args;
+    free(print_subject);
+    va_start(args, format);
+    CHECK(vasprintf(&print_subject, format, args) >= 0);
+    va_end(args);
+}
+
+/* One write, so that the lines of several processes do not mix. word: NULL for a note. */
+__attribute__((format(printf, 2, 0))) static void print_line(const char *word, const char *format,
+                                                             va_list args)
+{
     char *text = NULL, *line = NULL;
     size_t line_len = 0;
-    va_start(args, format);
-    int len = vasprintf(&text, format, args);
-    va_end(args);
     FILE *out = open_memstream(&line, &line_len);
-    CHECK(len >= 0 && out);
-    fprintf(out, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
+    CHECK(out && vasprintf(&text, format, args) >= 0);
+    if (word)
+        fprintf(out, print_is_coloured(STDERR_FILENO) ? "\033[31m%s:\033[0m " : "%s: ", word);
+    print_printable(out, slice_text(print_subject ? print_subject : ""));
     print_printable(out, slice_text(text));
     putc('\n', out);
     CHECK(fclose(out) == 0);
@@ -54,6 +64,14 @@ void print_error(const char *word, const char *format, ...)
     (void)terminal_write_raw(STDERR_FILENO, slice_of(line, line_len));
     free(line);
     free(text);
+}
+
+void print_error(const char *word, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    print_line(word, format, args);
+    va_end(args);
 }
 
 int print_file_error(const char *what, const char *path)
@@ -66,9 +84,8 @@ void print_note(const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    vfprintf(stderr, format, args);
+    print_line(NULL, format, args);
     va_end(args);
-    putc('\n', stderr);
 }
 
 void print_progress(uint64_t keys)

@@ -17,10 +17,14 @@
  * the text become '?', because the text may come from a server. */
 void print_error(const char *word, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
+/* Makes all later errors and notes begin with this text, such as "queue 'mails': ". No other thread
+ * may print meanwhile. */
+void print_set_subject(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
 /* Reports "cannot <what> <path>" with errno. Returns E_IO. */
 int print_file_error(const char *what, const char *path);
 
-/* A line to stderr. */
+/* The same as print_error, without a word. */
 void print_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* Shows on a terminal how many keys are done, each time in the same place. print_progress_end

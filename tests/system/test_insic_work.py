@@ -88,7 +88,7 @@ def test_it_waits_for_a_queue_and_its_pause_and_hands_over_any_bytes(work, api, 
     value = bytes(range(256)) * 2048
     script = 'echo "$INSI_QUEUE $INSI_JOB $INSI_ATTEMPT"; ls /proc/$$/fd; cat > value'
     with work(script) as running:
-        running.wait_error("queue 'q' does not exist", 30)
+        running.wait_error("queue 'q': it does not exist", 30)
         expect(api.queue_new("q", paused=True), 200)
         job = insic("queue", "push", "q", "-", "--print-job", stdin=value).text.strip()
         assert running.out == b""
@@ -114,6 +114,38 @@ def test_a_failed_job_keeps_the_end_of_stderr(work, api):
         run = running.end(signal.SIGTERM)
     assert {item["value"]: item["error"] for item in api.all_items("dead")} == scripts
     assert run.status == 0 and run.err.startswith("é\n".encode() * 50000 + b"the \xff end\n")
+
+
+def test_with_a_newline_the_shell_reads_each_line(work, api):
+    fill(api, "ada", "bob\neve\n")
+    with work('while read -r to; do echo "to $to"; done', "--newline") as running:
+        await_empty(api)
+        assert running.end(signal.SIGTERM).text == "to ada\nto bob\nto eve\n"
+
+
+def test_each_line_names_the_queue_and_the_job(insic):
+    script = "sleep 60 & exit 1"
+    with (
+        Script(insic, pop=[NO_LEADER, popped(), NO_LEADER], nack=[NO_LEADER]) as server,
+        insic.start("work", "q", "--", "sh", "-c", script) as running,
+    ):
+        server.await_calls("pop", 4)
+        lines = running.end(signal.SIGTERM).error.splitlines()
+    of_job = [line for line in lines if "queue 'q', job j1: " in line]
+    assert [line.split(":")[0] for line in of_job] == ["Note", "Error", "Warning"]
+    assert all("queue 'q': " in line for line in lines if line not in of_job)
+
+
+@pytest.mark.long
+def test_a_new_lease_of_the_queue_applies_to_a_running_worker(insic):
+    empty = refusal(404, "QUEUE_EMPTY")
+    with (
+        Script(insic, {"lease": 5}, pop=[empty] * 1000) as server,
+        insic.start("work", "q", "--", "true"),
+    ):
+        server.await_calls("pop", 1)
+        server.left["list"] = [answer(data=[{"key": "q", "lease": 9}])] * 100
+        until(lambda: server.calls("pop")[-1].json["lease"] == 9, "the new lease", 30)
 
 
 def test_a_command_that_cannot_start_costs_no_attempt(work, api, insic):
@@ -181,7 +213,7 @@ def test_a_lost_lease_ends_only_its_command(work, api, insic):
     with work(HOLD) as running:
         pid = pid_of(insic, "removed")
         expect(api.queue_remove("q", [job]), 200)
-        running.wait_error(f"the lease of job {job} was lost", 30)
+        running.wait_error(f"queue 'q', job {job}: the lease was lost", 30)
         until(lambda: not runs(pid), "the command has ended", 30)
         api.push("q", "next")
         pid_of(insic, "next")
@@ -243,7 +275,7 @@ def test_a_worker_that_stops_gives_up_an_ack_after_the_timeout(insic):
     ):
         server.await_calls("ack", 1)
         run = running.end(signal.SIGTERM, 30)
-    assert run.status == 1 and "job j1 may run again" in run.error
+    assert run.status == 1 and "job j1: the job may run again" in run.error
 
 
 def test_a_wrong_token_stops_all_slots_with_one_error(work, insic):
