@@ -49,6 +49,17 @@ static const char *arguments_find_flag(const char *usage, const char *word)
     return NULL;
 }
 
+static const struct arguments_flag *arguments_given(const struct arguments *arguments,
+                                                    struct slice name)
+{
+    for (unsigned i = 0; i < arguments->flag_count; i++) {
+        const struct arguments_flag *flag = &arguments->flags[i];
+        if (slice_equal(slice_of(flag->usage, strcspn(flag->usage, " ]")), name))
+            return flag;
+    }
+    return NULL;
+}
+
 /* Adds the flag at *at with its value, and moves *at to the last word of both. */
 static int arguments_take_flag(struct arguments *arguments, const char *usage, char *const *words,
                                unsigned count, unsigned *at)
@@ -62,6 +73,11 @@ static int arguments_take_flag(struct arguments *arguments, const char *usage, c
         value = words[++*at];
     else if (usage[len] == ' ') {
         print_error("Error", "a value is missing, as in '%.*s'", (int)strcspn(usage, "]"), usage);
+        return E_USAGE;
+    }
+    const struct arguments_flag *earlier = arguments_given(arguments, slice_of(usage, len));
+    if (earlier && strcmp(earlier->value, value) != 0) {
+        print_error("Error", "%.*s is given twice, with different values", (int)len, usage);
         return E_USAGE;
     }
     arguments->flags[arguments->flag_count++] = (struct arguments_flag){usage, value, is_joined};
@@ -107,6 +123,18 @@ int arguments_refuse_flags(const struct arguments *arguments, const char *name, 
     return 0;
 }
 
+void arguments_warn_of_flags(const struct arguments *arguments, const char *name)
+{
+    for (unsigned i = 0; i < arguments->count && i < arguments->plain_from; i++) {
+        const char *word = arguments->list[i];
+        if (strncmp(word, "--", 2) == 0 && islower((unsigned char)word[2]))
+            print_error(
+                "Warning",
+                "'%s' has no flag '%s', and took it as an argument; put '--' before such arguments",
+                name, word);
+    }
+}
+
 int arguments_check_command(const struct arguments *arguments, const char *name)
 {
     if (arguments->plain_from == 1)
@@ -127,22 +155,9 @@ int arguments_texts(const struct arguments *arguments, const char *name, unsigne
     return 0;
 }
 
-/* The last one counts. */
-static const struct arguments_flag *arguments_given(const struct arguments *arguments,
-                                                    const char *name)
-{
-    size_t len = strlen(name);
-    for (unsigned i = arguments->flag_count; i > 0; i--) {
-        const struct arguments_flag *flag = &arguments->flags[i - 1];
-        if (strcspn(flag->usage, " ]") == len && memcmp(flag->usage, name, len) == 0)
-            return flag;
-    }
-    return NULL;
-}
-
 const char *arguments_flag(const struct arguments *arguments, const char *name)
 {
-    const struct arguments_flag *flag = arguments_given(arguments, name);
+    const struct arguments_flag *flag = arguments_given(arguments, slice_text(name));
     return flag ? flag->value : NULL;
 }
 
@@ -192,7 +207,7 @@ int arguments_flag_number(const struct arguments *arguments, const char *name, j
 
 int arguments_flag_value(struct arguments *arguments, const char *name, json_t **out)
 {
-    const struct arguments_flag *flag = arguments_given(arguments, name);
+    const struct arguments_flag *flag = arguments_given(arguments, slice_text(name));
     *out = NULL;
     if (flag && !flag->is_joined && strcmp(flag->value, "-") == 0)
         return arguments_read_stdin(arguments, out);

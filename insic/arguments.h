@@ -32,7 +32,7 @@ bool arguments_have_command(const char *usage); /* as in "<key> -- <command>..."
 
 /* Separates the words into arguments and flags. Words from plain_from on came after "--": they are
  * flags only after all required arguments. Returns E_USAGE after reporting a flag without its
- * value. Call arguments_fini in both cases. */
+ * value, or with two different ones. Call arguments_fini in both cases. */
 int arguments_parse(struct arguments *arguments, const char *usage, char *const *words,
                     unsigned count, unsigned plain_from);
 void arguments_fini(struct arguments *arguments);
@@ -49,6 +49,9 @@ int arguments_refuse_flags(const struct arguments *arguments, const char *name, 
 /* The same; otherwise it returns 0 with these arguments in a new JSON array. */
 int arguments_texts(const struct arguments *arguments, const char *name, unsigned from, unsigned to,
                     json_t **out);
+
+/* Reports the arguments before "--" that look like flags, for a command that has taken them. */
+void arguments_warn_of_flags(const struct arguments *arguments, const char *name);
 
 /* The value of a flag such as "--wait"; NULL if it is not given. */
 const char *arguments_flag(const struct arguments *arguments, const char *name);

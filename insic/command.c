@@ -582,6 +582,8 @@ static int command_run_checked(const struct options *options, const struct insic
                              : command_call(&client, command, arguments);
         if (error == E_USAGE)
             command_print_usage(stderr, command);
+        else
+            arguments_warn_of_flags(arguments, command->name);
     }
     client_close(&client);
     return error;

@@ -85,7 +85,8 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
-    int error = client_call(client, &(struct call){.path = "/transaction", .text = body}, &answer);
+    const struct call call = {.path = "/transaction", .text = body, .is_strict = true};
+    int error = client_call(client, &call, &answer);
     if (error)
         return error;
     const json_t *results = json_object_get(answer, "results");

@@ -180,13 +180,13 @@ def test_wrong_usage(insic, line, message):
     assert run.status == 2 and message in run.error and not server.asked
 
 
-def test_only_bodies_that_insic_builds_are_strict(insic):
+def test_bodies_with_fields_that_the_user_chose_are_strict(insic):
     with FakeServer(DONE, level=3) as server:
         for line in "set k v", "transaction []", "publish t {} --json":
             assert insic.at(server, *line.split()).status == 0
     assert [asked.headers.get("prefer") for asked in server.asked] == [
         "handling=strict",
-        None,
+        "handling=strict",
         None,
     ]
 
