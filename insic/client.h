@@ -28,7 +28,8 @@ struct client {
     char token[TARGET_TOKEN_BYTES];
     struct insic_http *http;
     struct client_level levels[LIMIT_NODES]; /* by target */
-    bool has_keys;                           /* the cluster knows idempotency keys */
+    bool has_called; /* so the next call may get a connection that has died since */
+    bool has_keys;   /* the cluster knows idempotency keys */
     /* What went wrong with the last call that had `refusal` and failed, for the caller's report. */
     char problem[CLIENT_PROBLEM_BYTES];
 };

@@ -17,6 +17,7 @@
 #define FAILOVER_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
 #define FAILOVER_BYTES_LEVEL 2      /* from which on it knows values that are not text */
 #define FAILOVER_SHORT_BYTES 65536u /* of a body, which takes no time to send */
+#define FAILOVER_BYTES_PER_MS 256   /* the slowest link that a longer one allows for */
 #define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
 #define FAILOVER_PROBE_MS 1000      /* a node that works answers /healthz and /readyz sooner */
 
@@ -32,7 +33,8 @@ struct failover {
     bool uses_checks;                     /* in place of body */
     char key[2 * FAILOVER_KEY_BYTES + 1]; /* "": the call takes none */
     uint64_t timeout_ms, deadline_ms;
-    bool is_repeated; /* the write may have happened, so its request must stay the same */
+    bool doubts_connection; /* to the only server, so time has to be left for a new one */
+    bool is_repeated;       /* the write may have happened, so its request must stay the same */
 };
 
 static bool failover_writes_body(const struct failover *failover)
@@ -197,6 +199,11 @@ static void failover_set_times(const struct failover *failover, struct http_requ
                request->body->len <= FAILOVER_SHORT_BYTES && call->hold_ms == 0) {
         bool is_first = !failover->is_repeated && !call->is_urgent;
         request->timeout_ms = is_first ? failover_least(request->timeout_ms, first_ms) : share_ms;
+    } else if (failover->doubts_connection && request->key && request->body) {
+        request->timeout_ms = failover_least(request->timeout_ms,
+                                             first_ms + request->body->len / FAILOVER_BYTES_PER_MS);
+    } else if (failover->doubts_connection && !failover_writes_body(failover)) {
+        request->stall_ms = first_ms;
     }
 }
 
@@ -341,6 +348,30 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
 
 /* ---- a call ---------------------------------------------------------------------------------- */
 
+static void failover_run(struct failover *failover, struct failover_round *round)
+{
+    const struct call *call = failover->call;
+    uint64_t until_ms =
+        failover_least(failover->deadline_ms, clock_boot_ms() + failover->timeout_ms);
+    failover_try_all(failover, round);
+    bool was_silent = failover->doubts_connection && !round->counts &&
+                      round->attempts[0].error == E_TIMEOUT && clock_boot_ms() < until_ms;
+    failover->doubts_connection = false;
+    if (was_silent) {
+        failover_round_fini(round);
+        failover_try_all(failover, round);
+    }
+    while (round->counts && !round->counts->error && !call->is_urgent &&
+           failover_can_send_again(call->upload) &&
+           http_await_retry(&round->counts->answer, until_ms)) {
+        failover_round_fini(round);
+        failover_try_all(failover, round);
+    }
+    CHECK(round->made > 0);
+    if (failover->key[0] && failover->client->has_keys && failover_is_unknown(round->counts))
+        failover_repeat(failover, round);
+}
+
 void failover_send(struct client *client, const struct call *call, const struct buf *body,
                    const struct condition_checks *checks, struct failover_round *round)
 {
@@ -354,16 +385,12 @@ void failover_send(struct client *client, const struct call *call, const struct 
         token_random(bytes, sizeof(bytes));
         hash_hex(bytes, sizeof(bytes), failover.key);
     }
-    failover_try_all(&failover, round);
-    while (round->counts && !round->counts->error && !call->is_urgent &&
-           failover_can_send_again(call->upload) &&
-           http_await_retry(&round->counts->answer, begin_ms + failover.timeout_ms)) {
-        failover_round_fini(round);
-        failover_try_all(&failover, round);
-    }
-    CHECK(round->made > 0);
-    if (failover.key[0] && client->has_keys && failover_is_unknown(round->counts))
-        failover_repeat(&failover, round);
+    bool has_one_connection = client->targets.count == 1 && client->has_called;
+    if (has_one_connection && call->is_urgent)
+        http_disconnect(client->http);
+    failover.doubts_connection = has_one_connection && !call->is_urgent && call->hold_ms == 0;
+    client->has_called = true;
+    failover_run(&failover, round);
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,

@@ -9,6 +9,9 @@
  * known. Servers of releases that don't know such keys would apply it again. So before its first
  * write to a server, insic asks it for the cluster's level, which never goes down. That question
  * also keeps writes away from a server that is frozen.
+ *
+ * A single endpoint may be a load balancer, and the node behind a kept connection may have died. So
+ * that connection does not get all the time, and an urgent call does not use it.
  */
 #ifndef INSI_INSIC_FAILOVER_H
 #define INSI_INSIC_FAILOVER_H

@@ -453,7 +453,8 @@ static size_t http_on_send(char *out, size_t size, size_t count, void *arg)
 
 /* If a connection that was used before ends without a response, libcurl repeats the request by
  * itself. But it cannot begin the body again that it gets in this way, so no write happens twice,
- * and failover.c learns that the outcome is unknown. */
+ * and failover.c learns that the outcome is unknown. An empty body does not stop libcurl, so such a
+ * write needs a new connection. */
 static void http_set_body(struct insic_http *http, const struct buf *body)
 {
     http->rest = buf_slice(body);
@@ -537,6 +538,9 @@ static int http_exchange(struct insic_http *http, const struct http_request *req
     CHECK(buf_printf(&url, "%s%s%s", target->url, request->path, request->query) == 0);
     CHECK(buf_append_byte(&url, '\0') == 0);
     http->error[0] = '\0';
+    if ((request->body && request->body->len == 0) ||
+        (request->upload && request->upload->length == 0))
+        http_disconnect(http); /* see http_set_body */
     http_set_defaults(http);
     http_set_answer(http, request, follow, answer);
     HTTP_SET(http, CURLOPT_URL, (const char *)url.data);

@@ -118,7 +118,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         if not reply.cut:
             self.wfile.write(b"0\r\n\r\n")
 
-    do_GET = do_POST = do_PUT = _serve
+    do_GET = do_POST = do_PUT = do_DELETE = _serve
 
     def log_message(self, *_):
         pass
