@@ -16,7 +16,8 @@
 #include "base/utf8.h"
 #include "insic/terminal.h"
 
-static char *print_subject; /* NULL: none */
+static char *print_subject;       /* NULL: none */
+static bool print_shows_progress; /* on the last line of the terminal */
 
 static bool print_is_coloured(int fd)
 {
@@ -90,7 +91,8 @@ void print_note(const char *format, ...)
 
 void print_progress(uint64_t keys)
 {
-    if (isatty(STDERR_FILENO))
+    print_shows_progress = isatty(STDERR_FILENO);
+    if (print_shows_progress)
         dprintf(STDERR_FILENO, "\r%" PRIu64 " keys", keys);
 }
 
@@ -101,6 +103,7 @@ void print_progress_bytes(uint64_t done, uint64_t all)
     if (mib == shown || done == 0 || !isatty(STDERR_FILENO))
         return;
     shown = mib;
+    print_shows_progress = true;
     if (all == 0)
         dprintf(STDERR_FILENO, "\r%" PRIu64 " MiB", mib);
     else
@@ -109,8 +112,9 @@ void print_progress_bytes(uint64_t done, uint64_t all)
 
 void print_progress_end(void)
 {
-    if (isatty(STDERR_FILENO))
+    if (print_shows_progress)
         dprintf(STDERR_FILENO, "\r\033[K"); /* clears the line */
+    print_shows_progress = false;
 }
 
 void print_bytes(FILE *out, struct slice bytes)
