@@ -363,11 +363,13 @@ const struct insic_command command_table[] = {
      .run = command_join},
     {"remove", "<id>", ADMIN, "remove a node from the cluster", .path = "/admin/cluster/remove",
      BODY({"id"})},
-    {"reconcile", "[--wait 5m] [--prepare] [--if-up URL]", ROOT,
+    {"reconcile", "[--dry-run] [--wait 5m] [--prepare] [--if-up URL]", ROOT,
      "make the members those of the configuration\n"
      "Nodes of the file that were removed join again. When all nodes of the file are voters that\n"
-     "answer, insic removes the other members. --wait: keep trying for this long. --prepare: the\n"
-     "nodes do not run with this file yet, so it is enough that no member has to be removed.\n"
+     "answer, insic removes the other members. --wait: keep trying for this long.\n"
+     "--dry-run: change nothing, and print which nodes would join and which would be removed.\n"
+     "--prepare: for a file that the nodes do not run with yet. This removes members, too. But if\n"
+     "there is none to remove, insic does not wait for the nodes of the file.\n"
      "--if-up: do nothing if no node of the file responds, and nothing listens at this URL,\n"
      "until --wait ends.",
      .run = command_reconcile},

@@ -21,7 +21,9 @@
 
 struct reconcile {
     struct client *client;
-    bool prepares;                          /* --prepare */
+    bool prepares; /* --prepare */
+    bool is_dry;   /* --dry-run */
+    bool has_printed_plan;
     const char *any_node;                   /* --if-up; NULL: not given */
     struct http_answer probes[LIMIT_NODES]; /* of this round, by target */
     bool was_member[LIMIT_NODES];           /* in any round, by target */
@@ -124,14 +126,54 @@ static int reconcile_gather(struct reconcile *reconcile, const json_t *members)
     return error;
 }
 
+static void reconcile_print_ids(const char *title, const json_t *ids)
+{
+    fputs(title, stdout);
+    for (size_t i = 0; i < json_array_size(ids); i++)
+        printf(" %s", json_string_value(json_array_get(ids, i)));
+    puts(json_array_size(ids) > 0 ? "" : " none");
+}
+
+/* Prints all that the rounds would change. */
+static int reconcile_print_plan(struct reconcile *reconcile, const json_t *members)
+{
+    const struct client *client = reconcile->client;
+    json_t *joining = json_array(), *leaving = json_array();
+    json_t *plan = json_pack("{s:o, s:o}", "join", joining, "remove", leaving);
+    for (unsigned i = 0; i < client->targets.count; i++) {
+        const char *id = client->targets.list[i].id;
+        if (!reconcile_find_member(members, id))
+            json_array_append_new(joining, json_string(id));
+        if (reconcile->probes[i].status == 0)
+            print_error("Note", "%s does not respond; no member is removed until it does", id);
+    }
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const char *id = reconcile_text(json_array_get(members, i), "id");
+        if (!config_find_node(&client->config, id))
+            json_array_append_new(leaving, json_string(id));
+    }
+    if (client->options->json) {
+        print_json_value(stdout, plan);
+        putchar('\n');
+    } else {
+        reconcile_print_ids("Would join:", joining);
+        reconcile_print_ids("Would remove:", leaving);
+    }
+    json_decref(plan);
+    reconcile->has_printed_plan = true;
+    return 0;
+}
+
 static int reconcile_members(struct reconcile *reconcile, const json_t *cluster)
 {
     const struct config *config = &reconcile->client->config;
     const json_t *members = json_object_get(cluster, "members");
     const char *leader = reconcile_text(cluster, "leader");
     const char *surplus = reconcile_find_surplus(config, members);
-    int error = leader[0] ? reconcile_gather(reconcile, members)
-                          : reconcile_wait(reconcile, "the cluster has no leader");
+    int error = leader[0] ? 0 : reconcile_wait(reconcile, "the cluster has no leader");
+    if (reconcile->is_dry)
+        return error ? error : reconcile_print_plan(reconcile, members);
+    error = error ? error : reconcile_gather(reconcile, members);
     if (!surplus && reconcile->prepares)
         return 0;
     if (error || !surplus)
@@ -227,11 +269,12 @@ int command_reconcile(struct client *client, struct arguments *arguments)
     struct reconcile *reconcile = mem_alloc(sizeof(*reconcile));
     reconcile->client = client;
     reconcile->prepares = arguments_flag(arguments, "--prepare") != NULL;
+    reconcile->is_dry = arguments_flag(arguments, "--dry-run") != NULL;
     reconcile->any_node = arguments_flag(arguments, "--if-up");
     int error = reconcile_run(reconcile, clock_boot_ms() + wait_ms);
     if (error)
         print_error("Error", "%s", reconcile->obstacle);
-    else
+    else if (!reconcile->has_printed_plan)
         puts(client->options->json ? "{\"status\":\"ok\"}" : "OK");
     free(reconcile);
     return error;

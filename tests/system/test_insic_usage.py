@@ -272,7 +272,7 @@ COMMANDS = {
     "cluster": "--root cluster [--watch]",
     "join": "--root join <leader-id> <follower-id>",
     "remove": "--root remove <id>",
-    "reconcile": "--root reconcile [--wait 5m] [--prepare] [--if-up URL]",
+    "reconcile": "--root reconcile [--dry-run] [--wait 5m] [--prepare] [--if-up URL]",
     "transfer": "--root transfer <id>",
 }
 

@@ -26,8 +26,13 @@ def test_members_leave_and_return(three, reconcile, insic):
     three.allow(REMOVED, "event=rebuild_ordered")
     assert reconcile(three, 3, "--wait", "30s").text == "OK\n"
     insic("--root", "transfer", "node2")
+    run = reconcile(three, 1, "--prepare", "--dry-run", "--wait", "30s")
+    assert sorted(run.text.split("Would remove:")[1].split()) == ["node1", "node2"]
+    three.wait_voters(timeout=0)
     run = reconcile(three, 1, "--prepare", "--wait", "30s")
     assert run.status == 0 and "Removed node1." in run.error and "Removed node2." in run.error
+    run = reconcile(three, 3, "--dry-run", "--wait", "30s", "-o", "json")
+    assert run.text == '{"join":["node1","node2"],"remove":[]}\n'
     three.wait_voters(["node0"], timeout=0)
 
     assert reconcile(three, 3, "--wait", "30s").status == 0
