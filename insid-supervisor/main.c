@@ -26,6 +26,7 @@
 #include "insid-supervisor/node.h"
 #include "insid-supervisor/options.h"
 #include "insid-supervisor/restore.h"
+#include "insid-supervisor/root_scope.h"
 #include "insid-supervisor/spawn.h"
 #include "insid-supervisor/supervise.h"
 
@@ -167,6 +168,7 @@ static int main_supervise_once(struct config_file *file, const struct insid_opti
     supervise_hold_signals();
     if (node_prepare(&node) != 0)
         return MAIN_FAILED;
+    root_scope_check(&node);
     fit_check(&file->config, node.paths.shm);
     const struct child_limits limits = main_limits();
     const struct supervise_options options = {

@@ -249,6 +249,11 @@ bool config_load_secret(struct config_reader *reader, char **secret, char **file
         return true;
     *secret = fill_read_secret(*file, &what);
     if (*secret) {
+        /* Trimming would give a running cluster another root token, or hide its data. */
+        if (isspace((unsigned char)(*secret)[0]) ||
+            isspace((unsigned char)(*secret)[strlen(*secret) - 1]))
+            config_note(reader, line, path, "the file begins or ends with white space",
+                        ", which is a part of the secret; keep it if the cluster has data");
         free(*file);
         *file = NULL;
         return true;

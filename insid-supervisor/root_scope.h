@@ -1,0 +1,15 @@
+/* root_scope.h - notices that rootPrefix has changed, which hides all data of the root token.
+ *
+ * A file in the node's folder has the scope that the root token had at the first start. Operators
+ * may change rootPrefix on purpose, so the node only warns: at each start, until that file is
+ * deleted or the old prefix is back.
+ */
+#ifndef INSI_SUPERVISOR_ROOT_SCOPE_H
+#define INSI_SUPERVISOR_ROOT_SCOPE_H
+
+#include "insid-supervisor/node.h"
+
+/* Call it after node_prepare. It creates the file if that is missing. */
+void root_scope_check(const struct node *node);
+
+#endif

@@ -1,0 +1,54 @@
+"""Secrets that do not belong to a node's data are reported, and lose nothing."""
+
+import os
+
+import pytest
+
+
+from harness.client import expect
+
+CHANGED = "root_prefix_changed"
+
+
+@pytest.fixture
+def start(make_cluster, tmp_path):
+    """Starts one node again, with this text in its rootPrefixFile. Returns the node and its
+    warnings about that."""
+    cluster = make_cluster(1)
+    node, values = cluster.nodes[0], cluster.settings.values
+    values["rootPrefixFile"] = str(tmp_path / "prefix")
+    secret = values.pop("rootPrefix")
+    cluster.rewrite()
+    values["rootPrefix"] = secret  # no log may have it
+
+    def run(text):
+        if node.is_running():
+            assert node.stop() == 0
+        (tmp_path / "prefix").write_text(text.replace("@", secret))
+        since = node.log.size()
+        node.start()
+        events = (CHANGED, "config_note")
+        return node, [event for event in events if node.log.find(event, since)]
+
+    return run
+
+
+def test_another_prefix_is_reported_until_it_is_undone_or_accepted(start):
+    node, warnings = start("@")
+    assert not warnings
+    expect(node.root().set("k", "v"), 200)
+    assert start("new")[1] == start("new")[1] == [CHANGED]
+    expect(node.root().get("k"), 404)
+    assert not start("@\n")[1]
+    expect(node.root().get("k"), 200)
+    os.remove(os.path.join(node.data, "root-scope"))
+    assert not start("new")[1]
+
+
+def test_data_of_0_4_0_keeps_the_space_in_its_prefix(start):
+    node, _ = start("@ \n")
+    expect(node.root().set("k", "v"), 200)
+    os.remove(os.path.join(node.data, "root-scope"))
+    assert start("@ \n")[1] == ["config_note"]
+    expect(node.root().get("k"), 200)
+    assert start("@\n")[1] == [CHANGED]
