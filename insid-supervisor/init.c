@@ -16,6 +16,7 @@
 #include "base/file.h"
 #include "base/path.h"
 #include "base/token.h"
+#include "insid-supervisor/restore.h"
 
 #define INIT_DATA "node0" /* the folder of the node in CONFIG_TEMPLATE_SINGLE */
 
@@ -60,9 +61,21 @@ static int init_create(const char *path, char *text)
     return error;
 }
 
+/* A container that is made again would keep the data, and lose its secrets. */
+static void init_check_volume(const char *path)
+{
+    struct stat config, data;
+    if (stat(path, &config) == 0 && stat(INIT_DATA, &data) == 0 && config.st_dev != data.st_dev)
+        fprintf(stderr,
+                "insid: warning: %s is not on the volume of ./" INIT_DATA
+                ", and the node cannot start without it; keep a copy, or mount the volume one "
+                "folder higher\n",
+                path);
+}
+
 int init_make_config(const char *path)
 {
-    bool has_data = access(INIT_DATA, F_OK) == 0; /* first, because the file comes before it */
+    bool has_data = restore_has_files(INIT_DATA); /* first, because the file comes before it */
     if (!init_is_missing(path))
         return 0;
     if (has_data) {
@@ -79,6 +92,7 @@ int init_make_config(const char *path)
     int error = init_create(path, text);
     free(text);
     close(lock);
+    init_check_volume(path);
     return error;
 }
 

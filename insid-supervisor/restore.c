@@ -31,9 +31,7 @@ static bool restore_is_listed(const char *name, const char *const *names)
     return *names != NULL;
 }
 
-/* Returns whether the folder contains more than insid's own files, or cannot be read. It may be the
- * root of a file system. */
-static bool restore_has_files(const char *folder)
+bool restore_has_files(const char *folder)
 {
     static const char *const always[] = {".", "..", "lost+found", NULL};
     DIR *stream = opendir(folder);

@@ -1,10 +1,11 @@
 """Secrets that do not belong to a node's data are reported, and lose nothing."""
 
 import os
+import subprocess
 
 import pytest
 
-
+from harness import binaries
 from harness.client import expect
 
 CHANGED = "root_prefix_changed"
@@ -52,3 +53,13 @@ def test_data_of_0_4_0_keeps_the_space_in_its_prefix(start):
     assert start("@ \n")[1] == ["config_note"]
     expect(node.root().get("k"), 200)
     assert start("@\n")[1] == [CHANGED]
+
+
+@pytest.mark.parametrize("inside, is_data", [("", False), ("lost+found", False), ("log", True)])
+def test_init_makes_new_secrets_only_beside_no_data(tmp_path, inside, is_data):
+    (tmp_path / "node0" / inside).mkdir(parents=True)
+    # The missing backup ends insid before it listens at port 8443.
+    words = [binaries.INSID, "--init", "--config", "new.yaml", "--restore", "missing", "--exit"]
+    run = subprocess.run(words, cwd=tmp_path, capture_output=True, timeout=20, check=False)
+    assert (b"has the data of a node" in run.stderr) == is_data
+    assert (tmp_path / "new.yaml").exists() != is_data
