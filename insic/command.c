@@ -240,7 +240,7 @@ const struct insic_command command_table[] = {
     {"queue retry", "<dead-queue> [job]...", TOKEN,
      "send dead letters back to their queues\n"
      "Their attempts start again. Without jobs, insic sends all that the queue has now.\n"
-     "For jobs that have no FROM in 'queue items', use 'queue move'.",
+     "Jobs that have no FROM in 'queue items' stay; use 'queue move' for them.",
      .run = command_queue_retry},
     {"queue move", "<key> <to> [job]...", TOKEN,
      "move jobs to the end of another queue\n"

@@ -6,6 +6,7 @@
 #include "base/amount.h"
 #include "base/check.h"
 #include "base/error.h"
+#include "base/job_id.h"
 #include "base/limits.h"
 #include "base/utf8.h"
 #include "insic/command.h"
@@ -204,6 +205,8 @@ struct jobs_change {
     const char *counted; /* the member of a response that counts the jobs: "moved" */
     const char *key, *to;
     uint64_t done;
+    uint64_t skipped;                      /* by the last call, because they have no origin */
+    char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
 };
 
 /* Makes one call. It takes the jobs, which may be NULL. */
@@ -220,6 +223,10 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
         error = client_refuse_answer();
     if (!error)
         change->done += (uint64_t)json_integer_value(count);
+    change->skipped = (uint64_t)json_integer_value(json_object_get(answer, "skipped"));
+    const char *first = json_string_value(json_object_get(answer, "first_skipped"));
+    if (first && !change->first_skipped[0])
+        snprintf(change->first_skipped, sizeof(change->first_skipped), "%s", first);
     json_decref(answer);
     return error;
 }
@@ -236,12 +243,12 @@ static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
         for (size_t i = at; i < json_array_size(jobs) && i < at + LIMIT_BATCH_ITEMS; i++)
             CHECK(json_array_append(batch, json_array_get(jobs, i)) == 0);
         error = jobs_send(change, batch, &has_more);
-        at += has_more ? change->done - before : LIMIT_BATCH_ITEMS;
+        at += has_more ? change->done - before + change->skipped : LIMIT_BATCH_ITEMS;
     }
     return error;
 }
 
-/* Moves the first ready jobs by name. */
+/* Moves the first ready jobs by name, except those that the last call has skipped. */
 static int jobs_move_first(struct jobs_change *change, uint64_t count)
 {
     char *query = URL_QUERY("key", change->key, "values", "false"), *after = NULL;
@@ -252,7 +259,7 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
         error =
             command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
     while (!error && after && json_array_size(items) < count);
-    for (size_t i = 0; !error && i < json_array_size(items); i++)
+    for (size_t i = change->skipped; !error && i < json_array_size(items); i++)
         if (json_array_append(jobs, json_object_get(json_array_get(items, i), "job")) != 0)
             error = client_refuse_answer();
     error = error ? error : jobs_send_named(change, jobs);
@@ -279,7 +286,7 @@ static int jobs_move_all(struct jobs_change *change)
         return error;
     do
         error = jobs_send(change, NULL, &has_more);
-    while (!error && has_more && change->done + LIMIT_BATCH_ITEMS <= count);
+    while (!error && has_more && change->done + change->skipped + LIMIT_BATCH_ITEMS <= count);
     if (error || !has_more || change->done >= count)
         return error;
     return jobs_move_first(change, count - change->done);
@@ -301,7 +308,11 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
         print_note("%" PRIu64 " %s %s before the error.", change.done, noun, change.counted);
     if (!error && !change.client->options->json)
         printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, change.counted);
-    if (!error && change.done < named)
+    if (!error && change.first_skipped[0])
+        print_error("Warning",
+                    "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",
+                    change.key, change.first_skipped);
+    else if (!error && change.done < named)
         print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
                     named - change.done);
     return error;

@@ -53,6 +53,9 @@ static int jobs_remove(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* ---- QUEUE_MOVE ------------------------------------------------------------------------------ */
 
+#define JOBS_SKIP_LEVEL 4    /* from which on a retry passes over items without `from` */
+#define JOBS_SKIPS_MAX 10000 /* for each command */
+
 /* The items that a move takes. It selects and checks all before it writes, because a refusal must
  * change nothing. */
 struct jobs_plan {
@@ -65,7 +68,8 @@ struct jobs_plan {
     unsigned queues_read;         /* to check targets */
     uint64_t bytes;
     bool has_more;
-    unsigned count;
+    unsigned count, skipped;
+    struct job_id first_skipped;
     struct job_id ids[LIMIT_BATCH_ITEMS];
 };
 
@@ -109,6 +113,13 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
 {
     struct jobs_plan *plan = arg;
 
+    if (plan->command->to.len == 0 && job->item.from.len == 0 &&
+        plan->turn->level >= JOBS_SKIP_LEVEL) {
+        if (plan->skipped++ == 0)
+            plan->first_skipped = job->item.job;
+        plan->has_more |= plan->skipped == JOBS_SKIPS_MAX;
+        return plan->skipped < JOBS_SKIPS_MAX;
+    }
     plan->has_more = plan->count == LIMIT_BATCH_ITEMS || plan->bytes >= QUEUE_MOVE_BYTES ||
                      plan->queues_read >= QUEUE_MOVE_CHECKS;
     if (plan->has_more || (plan->command->to.len == 0 && !jobs_check_target(plan, job->item.from)))
@@ -167,6 +178,14 @@ static int jobs_move_one(struct cacheq *cacheq, const struct worker_turn *turn,
     return error != 0 ? error : queues_put(cacheq, turn->txn, &command->scope, key, &target);
 }
 
+static void jobs_add_skipped(const struct jobs_plan *plan)
+{
+    uint8_t id[JOB_ID_BYTES];
+
+    worker_result_add_u64(plan->result, plan->skipped);
+    worker_result_add(plan->result, slice_of(id, job_id_put(id, &plan->first_skipped)));
+}
+
 static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
                      struct worker_result *result)
 {
@@ -181,6 +200,11 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
     error = jobs_plan_all(&plan, &queue);
     if (error != 0 || plan.error != 0 || result->error != 0)
         return error != 0 ? error : plan.error;
+    if (plan.count == 0 && plan.skipped > 0) {
+        result->error = E_NO_ORIGIN;
+        jobs_add_skipped(&plan);
+        return 0;
+    }
     worker_turn_keeps(turn, (size_t)plan.queues_read * QUEUE_MOVED_BYTES);
     for (unsigned i = 0; i < plan.count; i++) {
         error = jobs_move_one(cacheq, turn, command, &queue, &plan.ids[i]);
@@ -191,6 +215,8 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
     const uint8_t has_more = plan.has_more;
     worker_result_add_u64(result, moved);
     worker_result_add(result, slice_of(&has_more, 1));
+    if (plan.skipped > 0)
+        jobs_add_skipped(&plan);
     return queues_save(cacheq, turn, command, &queue);
 }
 

@@ -141,6 +141,38 @@ def test_retry_does_not_chase_jobs_that_fail_again_at_once(insic, count, step):
     assert retried == [f"j{number}" for number in range(count)]
 
 
+def test_a_job_without_an_origin_blocks_no_retry_and_is_named(queue, api):
+    _, parked, _ = push(api, "ada", "hangs", "eve")
+    first, _, last = pop(api, 3)
+    queue("nack", "q", first)
+    queue("move", "q", "dead", parked)
+    queue("nack", "q", last)
+    run = queue("retry", "dead")
+    assert (run.status, run.text) == (0, "OK (2 jobs moved)\n") and parked in run.error
+    assert column(api, "q", "value") == ["ada", "eve"] and column(api, "dead", "job") == [parked]
+    run = queue("retry", "dead")
+    assert run.status == 1 and f"job {parked} has no 'from'" in run.error
+
+
+def test_a_retry_in_several_calls_passes_jobs_without_an_origin(queue, api):
+    def push_many(key, count):
+        calls = [{"call": "/queue/push", "key": key, "value": key}] * count
+        expect(api.post("/transaction", {"do": calls}), 200)
+
+    for count in (1000, 100):
+        push_many("dead", count)
+        push_many("q", count)
+        expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, count)}), 200)
+    assert queue("retry", "dead").text == "OK (1100 jobs moved)\n"
+    assert column(api, "dead", "value") == ["dead"] * 1100
+
+
+def test_the_list_shows_the_line_of_an_exception(queue, api):
+    push(api, "v")
+    queue("nack", "q", *pop(api, 1), "--error", "KeyError: 'to'\n  at send\n  at main")
+    assert queue("items", "dead").text.endswith("KeyError: 'to'...\n")
+
+
 def test_a_pause_creates_no_queue(queue, api):
     assert "QUEUE_NOT_FOUND" in queue("pause", "misspelt").error
     expect(api.queue_length("misspelt"), 404)

@@ -221,15 +221,45 @@ void call_jobs_move(struct request *request)
         write_propose(request, &command);
 }
 
+/* Reads the end of a move's result. Returns how many items it has skipped, and the first one. */
+static uint64_t jobs_take_skipped(struct slice rest, char first[JOB_ID_TEXT_BYTES])
+{
+    struct job_id id;
+    const struct slice count = slice_cut(&rest, sizeof(uint64_t));
+    if (!job_id_next(&rest, &id))
+        return 0;
+    job_id_format(first, &id);
+    return bytes_get_u64(count.data);
+}
+
 void call_jobs_moved(struct request *request, const struct inflight_outcome *outcome)
 {
-    write_answer_step(request, outcome, "moved");
+    char first[JOB_ID_TEXT_BYTES];
+    struct slice rest = outcome->detail;
+    const uint8_t *step = slice_cut(&rest, sizeof(uint64_t) + 1).data;
+    const uint64_t skipped = jobs_take_skipped(rest, first);
+    struct buf *out = request_answer(request);
+    json_begin(out);
+    write_say_index(request, out, outcome->index);
+    json_put_uint(out, "moved", bytes_get_u64(step));
+    json_put_bool(out, "more", step[sizeof(uint64_t)] != 0);
+    if (skipped > 0) {
+        json_put_uint(out, "skipped", skipped);
+        json_put_text(out, "first_skipped", first);
+    }
+    json_end(out);
+    request_reply(request);
 }
 
 /* A move concerns several queues, so the answer names the one that is missing. */
 void call_jobs_not_moved(struct request *request, const struct inflight_outcome *outcome)
 {
-    if (outcome->error == E_QUEUE_NOT_FOUND)
+    char first[JOB_ID_TEXT_BYTES];
+    if (outcome->error == E_NO_ORIGIN && jobs_take_skipped(outcome->detail, first) > 0)
+        request_refuse_about(request, REPLY_QUEUE_NOT_FOUND, "job ", slice_text(first),
+                             " has no 'from' to return to, and nothing was moved; move such jobs "
+                             "to a queue that you name");
+    else if (outcome->error == E_QUEUE_NOT_FOUND)
         queues_refuse_missing(request,
                               outcome->detail.len > 0 ? outcome->detail : request->write.key);
     else

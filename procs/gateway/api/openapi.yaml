@@ -1324,7 +1324,11 @@ paths:
                     title: Moved
                     type: object
                     required: [moved, more]
-                    properties: {moved: *Count, more: {type: boolean}}
+                    properties:
+                      moved: *Count
+                      more: {type: boolean}
+                      skipped: {<<: *Count, description: Items without `from`. They stay.}
+                      first_skipped: *Job
         '404': *NoQueue
   /queue/remove:
     post:

@@ -213,6 +213,21 @@ static int try_to_move(const char *key, const char *to, const char *prefix)
     return apply(&command);
 }
 
+Test(old_jobs, a_retry_skips_items_without_an_origin_from_level_4_on)
+{
+    raise_to(JOB_ID_LEVEL);
+    bury("q", "dead", "one");
+    push_job("dead", "pushed", 0);
+    bury("q", "dead", "two");
+    cr_assert_eq(try_to_move("dead", "", ""), E_NO_ORIGIN);
+    raise_to(4);
+    cr_assert_eq(try_to_move("dead", "", ""), 0);
+    cr_assert_not(last_more());
+    cr_assert_str_eq(items("q", QUEUE_READY), "one,two");
+    cr_assert_str_eq(items("dead", QUEUE_READY), "pushed");
+    cr_assert_eq(try_to_move("dead", "", ""), E_NO_ORIGIN);
+}
+
 Test(jobs, a_move_that_is_refused_moves_nothing)
 {
     bury("a/1", "a/dead", "one");
