@@ -423,6 +423,18 @@ int client_call(struct client *client, const struct call *call, json_t **out)
     return error;
 }
 
+int client_ask_level(struct client *client, struct client_level *out)
+{
+    json_t *answer = NULL;
+    int error =
+        client_call(client, &(struct call){.path = "/healthz", .keep_quiet = true}, &answer);
+    *out = (struct client_level){.is_known = !error &&
+                                             !json_is_false(json_object_get(answer, "level_known")),
+                                 .number = json_integer_value(json_object_get(answer, "level"))};
+    json_decref(answer);
+    return error;
+}
+
 int client_call_ok(struct client *client, const struct call *call)
 {
     json_t *answer = NULL;

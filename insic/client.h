@@ -19,6 +19,14 @@ struct client_level { /* of the cluster, as one server has reported it */
     json_int_t number;
 };
 
+#define CLIENT_NAME_BYTES 16 /* random, of an idempotency key or a slot */
+
+struct client_slot { /* one is enough, because a client makes one call at a time */
+    pid_t owner;     /* a process that was forked needs its own; 0: there is none yet */
+    char name[2 * CLIENT_NAME_BYTES + 1];
+    uint64_t number; /* of the last write */
+};
+
 struct client {
     const struct options *options;
     struct config config; /* all zero if there is none */
@@ -30,6 +38,8 @@ struct client {
     struct client_level levels[LIMIT_NODES]; /* by target */
     bool has_called; /* so the next call may get a connection that has died since */
     bool has_keys;   /* the cluster knows idempotency keys */
+    bool has_slots;  /* the cluster knows them */
+    struct client_slot slot;
     /* What went wrong with the last call that had `refusal` and failed, for the caller's report. */
     char problem[CLIENT_PROBLEM_BYTES];
 };
@@ -76,6 +86,9 @@ struct call {
  * E_NOT_FOUND, E_CONFLICT, E_DENIED (401, 403), E_TIMEOUT, E_PEER_DOWN, E_OUTCOME_UNKNOWN, or E_IO
  * for any other refusal. With -o json it has printed the response, also that of a refusal. */
 int client_call(struct client *client, const struct call *call, json_t **out);
+
+/* Asks a server for the cluster's level. Returns an error like client_call. */
+int client_ask_level(struct client *client, struct client_level *out);
 
 /* Whether a refusal, which may be NULL, has this error_type. */
 bool client_refusal_is(const json_t *refusal, const char *type);

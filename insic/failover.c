@@ -1,6 +1,7 @@
 /* failover.c - retries a call, and moves it to another server. */
 #include "insic/failover.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,9 +14,9 @@
 #include "insic/print.h"
 #include "insic/value.h"
 
-#define FAILOVER_KEY_BYTES 16       /* random */
 #define FAILOVER_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
 #define FAILOVER_BYTES_LEVEL 2      /* from which on it knows values that are not text */
+#define FAILOVER_SLOTS_LEVEL 4      /* from which on it knows slots */
 #define FAILOVER_SHORT_BYTES 65536u /* of a body, which takes no time to send */
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that a longer one allows for */
 #define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
@@ -30,8 +31,10 @@ struct failover {
     const struct call *call;
     const struct buf *body;
     const struct condition_checks *checks;
-    bool uses_checks;                     /* in place of body */
-    char key[2 * FAILOVER_KEY_BYTES + 1]; /* "": the call takes none */
+    bool uses_checks;                      /* in place of body */
+    char key[2 * CLIENT_NAME_BYTES + 1];   /* "": the call takes none */
+    char slot[2 * CLIENT_NAME_BYTES + 22]; /* "<name>:<number>"; "": the call takes none */
+    bool has_chosen;                       /* whether it takes a slot */
     uint64_t timeout_ms, deadline_ms;
     bool doubts_connection; /* to the only server, so time has to be left for a new one */
     bool is_repeated;       /* the write may have happened, so its request must stay the same */
@@ -116,6 +119,7 @@ static bool failover_learn_level(const struct failover *failover, struct client_
     level->number = json_integer_value(json_object_get(json, "level"));
     level->is_checked_there = is_waiting;
     failover->client->has_keys |= level->number >= FAILOVER_KEYS_LEVEL;
+    failover->client->has_slots |= level->number >= FAILOVER_SLOTS_LEVEL;
     json_decref(json);
     if (is_waiting && left > 1) {
         attempt->error = E_NO_LEADER;
@@ -157,6 +161,53 @@ static bool failover_prepare_write(struct failover *failover, struct client_atte
         return true;
     *attempt = (struct client_attempt){.target = attempt->target, .error = E_UPGRADE_PENDING};
     return false;
+}
+
+/* ---- keys and slots ---- */
+
+static void failover_make_name(char out[2 * CLIENT_NAME_BYTES + 1])
+{
+    uint8_t bytes[CLIENT_NAME_BYTES];
+    token_random(bytes, sizeof(bytes));
+    hash_hex(bytes, sizeof(bytes), out);
+}
+
+/* Servers ignore the slot of a pop, and of an acquisition that waits. */
+static void failover_choose_slot(struct failover *failover)
+{
+    const struct call *call = failover->call;
+    struct client_slot *slot = &failover->client->slot;
+    failover->has_chosen = true;
+    if (!failover->key[0] || !failover->client->has_slots || call->is_leased || call->hold_ms > 0)
+        return;
+    if (slot->owner != getpid()) {
+        *slot = (struct client_slot){.owner = getpid()};
+        failover_make_name(slot->name);
+    }
+    snprintf(failover->slot, sizeof(failover->slot), "%s:%" PRIu64, slot->name, ++slot->number);
+}
+
+/* A clone of this machine may have used the slot, or a restore may have lowered the level. */
+static bool failover_slot_is_refused(const struct failover *failover,
+                                     const struct client_attempt *attempt)
+{
+    return failover->slot[0] && attempt &&
+           (failover_is_refusal(attempt, 422, "KEY_REUSED") ||
+            failover_is_refusal(attempt, 503, "UPGRADE_PENDING"));
+}
+
+static void failover_learn_from(const struct failover *failover,
+                                const struct client_attempt *attempt)
+{
+    struct client *client = failover->client;
+    client->has_slots |= attempt->answer.level >= FAILOVER_SLOTS_LEVEL;
+    if (!failover_slot_is_refused(failover, attempt))
+        return;
+    client->slot.owner = 0;
+    if (attempt->answer.status == 503) {
+        client->has_slots = false;
+        memset(client->levels, 0, sizeof(client->levels));
+    }
 }
 
 /* ---- one round ------------------------------------------------------------------------------- */
@@ -215,6 +266,8 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     if ((failover_writes_body(failover) || call->level > 0) &&
         !failover_prepare_write(failover, attempt, left))
         return;
+    if (!failover->has_chosen)
+        failover_choose_slot(failover);
     CHECK((size_t)snprintf(path, sizeof(path), "%s%s", CLIENT_API,
                            failover->uses_checks ? "/transaction" : call->path) < sizeof(path));
     struct http_request request = {
@@ -228,13 +281,15 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
                      (call->upload && call->level > 0),
         .body = failover->uses_checks ? &failover->checks->body : failover->body,
         .upload = call->upload,
-        .key = client->has_keys && failover->key[0] ? failover->key : NULL};
+        .key = client->has_keys && failover->key[0] ? failover->key : NULL,
+        .slot = failover->slot[0] ? failover->slot : NULL};
     if (call->upload) {
         failover_try_upload(client, &request, attempt);
         return;
     }
     failover_set_times(failover, &request, left);
     attempt->error = http_send(client->http, &request, &attempt->answer);
+    failover_learn_from(failover, attempt);
     if (!attempt->error && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);
     if (!attempt->error && attempt->answer.status == 200 && call->needs_strict &&
@@ -333,7 +388,9 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
     while (clock_boot_ms() + FAILOVER_PAUSE_MS < until_ms) {
         usleep(FAILOVER_PAUSE_MS * 1000);
         failover_try_all(failover, &again);
-        if (failover_is_decided(again.counts)) {
+        if (failover_slot_is_refused(failover, again.counts)) {
+            until_ms = 0; /* nobody can find out the outcome any more */
+        } else if (failover_is_decided(again.counts)) {
             failover_round_fini(round);
             memcpy(round->attempts, again.attempts, again.made * sizeof(again.attempts[0]));
             round->made = again.made;
@@ -380,17 +437,21 @@ void failover_send(struct client *client, const struct call *call, const struct 
     failover.timeout_ms = call->timeout_ms ? call->timeout_ms : client->options->timeout_ms;
     failover.deadline_ms =
         begin_ms + (call->line_ms > 0 ? call->line_ms : failover.timeout_ms + call->hold_ms);
-    if (!call->is_read && failover_takes_key(call, body)) {
-        uint8_t bytes[FAILOVER_KEY_BYTES];
-        token_random(bytes, sizeof(bytes));
-        hash_hex(bytes, sizeof(bytes), failover.key);
-    }
+    if (!call->is_read && failover_takes_key(call, body))
+        failover_make_name(failover.key);
     bool has_one_connection = client->targets.count == 1 && client->has_called;
     if (has_one_connection && call->is_urgent)
         http_disconnect(client->http);
     failover.doubts_connection = has_one_connection && !call->is_urgent && call->hold_ms == 0;
     client->has_called = true;
     failover_run(&failover, round);
+    if (failover_slot_is_refused(&failover, round->counts)) { /* no attempt was in doubt */
+        failover_round_fini(round);
+        failover_make_name(failover.key);
+        failover.slot[0] = '\0';
+        failover.has_chosen = false;
+        failover_run(&failover, round);
+    }
 }
 
 bool failover_find_reason(struct client *client, const struct client_attempt *attempts,

@@ -10,6 +10,9 @@
  * write to a server, insic asks it for the cluster's level, which never goes down. That question
  * also keeps writes away from a server that is frozen.
  *
+ * From level 4 on such a write also takes the client's slot, so that it uses up no key. A call
+ * chooses once, at its first request: a repetition in the other form could be applied again.
+ *
  * A single endpoint may be a load balancer, and the node behind a kept connection may have died. So
  * that connection does not get all the time, and an urgent call does not use it.
  */

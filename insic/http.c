@@ -150,6 +150,8 @@ static struct curl_slist *http_headers(const struct http_request *request,
         headers = http_append_named(headers, "Accept", stream->type);
     if (request->key)
         headers = http_append_named(headers, "Idempotency-Key", request->key);
+    if (request->slot)
+        headers = http_append_named(headers, "Idempotency-Slot", request->slot);
     if (request->is_strict)
         headers = http_append(headers, "Prefer: handling=strict");
     if (request->header)
@@ -186,7 +188,7 @@ static void http_copy_header(struct insic_http *http, const char *name, char *ou
 
 static void http_take_headers(struct insic_http *http, struct http_answer *answer)
 {
-    char retry[2] = "", preference[32] = "";
+    char retry[2] = "", preference[32] = "", level[8] = "";
     curl_off_t retry_s = 0;
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RESPONSE_CODE, &answer->status) == CURLE_OK);
     CHECK(curl_easy_getinfo(http->easy, CURLINFO_RETRY_AFTER, &retry_s) == CURLE_OK);
@@ -195,6 +197,8 @@ static void http_take_headers(struct insic_http *http, struct http_answer *answe
         answer->retry_ms = retry_s > 0 ? (uint64_t)retry_s * 1000 : HTTP_RETRY_LEAST_MS;
     http_copy_header(http, "Preference-Applied", preference, sizeof(preference));
     answer->is_strict = strstr(preference, "handling=strict") != NULL;
+    http_copy_header(http, "Insi-Level", level, sizeof(level));
+    answer->level = strtol(level, NULL, 10);
     http_copy_header(http, "Insi-Node", answer->node, sizeof(answer->node));
     http_copy_header(http, "Insi-Absent", answer->absent, sizeof(answer->absent));
 }

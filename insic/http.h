@@ -53,6 +53,7 @@ struct http_request {
     const struct buf *body;     /* of a POST; NULL: a GET */
     struct http_upload *upload; /* in place of body; NULL: none */
     const char *key;            /* Idempotency-Key of a POST; NULL: none */
+    const char *slot;           /* its Idempotency-Slot; NULL: none */
     const char *method;         /* instead of POST; NULL: none */
     const char *header;         /* one more; NULL: none */
     bool is_strict;             /* the server is to refuse fields that it would ignore */
@@ -74,6 +75,7 @@ struct http_answer {
     bool is_down;      /* without a response: the name is unknown, or the connection failed */
     char problem[512]; /* without a response: the reason */
     bool is_strict;    /* the server confirms that it has ignored no field or parameter */
+    long level;        /* of the cluster, from Insi-Level; 0: the response has none */
     uint64_t retry_ms; /* of a 429 with Retry-After; otherwise 0 */
     /* From /healthz and /readyz since 0.4.0, otherwise "": the node that responds, and the voters
      * that it cannot reach, with ", " between them. */

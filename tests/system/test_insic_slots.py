@@ -1,0 +1,68 @@
+"""From level 4 on, insic's writes take a slot, and still happen at most once."""
+
+import pytest
+
+from fake_server import DROP, FakeServer, answer, refusal
+from harness.client import expect
+from harness.wait import until
+
+MORE, LAST = answer(deleted=1, more=True), answer(deleted=1, more=False)
+REUSED, PENDING = refusal(422, "KEY_REUSED"), refusal(503, "UPGRADE_PENDING")
+DELETE = ("delete", "--prefix", "a")
+
+
+def slots(server):
+    return [asked.headers.get("idempotency-slot") for asked in server.asked]
+
+
+def test_each_write_has_the_next_number_and_its_repetition_the_same(insic):
+    with FakeServer(MORE, DROP, LAST, level=4) as server:
+        assert insic.at(server, *DELETE).status == 0
+    name = slots(server)[0].removesuffix(":1")
+    assert slots(server) == [f"{name}:1", f"{name}:2", f"{name}:2"]
+    assert server.asked[1].headers == server.asked[2].headers
+
+
+def test_a_write_keeps_its_form_while_the_level_rises(insic):
+    unknown = refusal(503, "OUTCOME_UNKNOWN")
+    unknown.headers["Insi-Level"] = "4"
+    with FakeServer(unknown, MORE, LAST, level=3) as server:
+        assert insic.at(server, *DELETE).status == 0
+    assert [slot is not None for slot in slots(server)] == [False, False, True]
+
+
+def test_a_slot_that_a_clone_has_used_is_replaced(insic):
+    with FakeServer(REUSED, LAST, level=4) as server:
+        assert insic.at(server, *DELETE).status == 0
+    assert None not in slots(server) and len(set(slots(server))) == 2
+
+
+def test_after_a_restore_to_a_lower_level_writes_take_keys_again(insic):
+    def respond(asked):
+        server.health = answer(status="ok", level=3)
+        return PENDING if "idempotency-slot" in asked.headers else LAST
+
+    with FakeServer(respond=respond, level=4) as server:
+        assert insic.at(server, *DELETE).status == 0
+    assert [slot is not None for slot in slots(server)] == [True, False]
+
+
+@pytest.mark.parametrize("refused", [REUSED, PENDING], ids=["clone", "restore"])
+def test_a_write_in_doubt_never_changes_its_slot(insic, refused):
+    with FakeServer(DROP, refused, LAST, level=4) as server:
+        run = insic.at(server, *DELETE)
+    assert run.status == 1 and "OUTCOME_UNKNOWN" in run.error
+    assert len(slots(server)) == 2 and len(set(slots(server))) == 1
+
+
+def test_more_jobs_are_done_than_the_cluster_has_keys(insic, make_cluster):
+    cluster = make_cluster(limits={"maxIdempotencyKeys": 100}).start()
+    api, root = cluster.nodes[0].root(), ["--config", cluster.config_path, "--root"]
+    expect(api.queue_new("q", lease=600), 200)
+    pushes = [{"call": "/queue/push", "key": "q", "value": "v"}] * 150
+    expect(api.post("/transaction", {"do": pushes}), 200)
+    with insic.start(*root, "work", "q", "--jobs", "3", "--", "true") as running:
+        until(
+            lambda: not api.all_items("q") + api.all_items("q", state="leased"), "all is done", 60
+        )
+        assert running.err == b""
