@@ -24,6 +24,7 @@
     "The time to live is a duration such as 250ms, 90s or 1h30m. Default: cache.defaultTTL of "    \
     "the\n"                                                                                        \
     "server."
+#define EVICT_HELP "--evict: the entry may vanish sooner, when another write needs its space."
 #define EXACT_HELP "--exact: a sum below 0 is a conflict, and changes nothing."
 
 #define RANGE_FLAGS .more_flags = "[--from KEY] [--to KEY] [--reverse] [--details]"
@@ -108,13 +109,13 @@ const struct insic_command command_table[] = {
      "objects\n"
      "may also be indented, or in one array.",
      .run = command_import},
-    {"cache set", "<key> <value> [ttl]", TOKEN, "set a cache entry that expires\n" TTL_HELP,
-     .path = "/cache/set", BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS}), OF_KEY,
-     .conditions = IF_ENTRY},
+    {"cache set", "<key> <value> [ttl] [--evict]", TOKEN,
+     "set a cache entry that expires\n" TTL_HELP "\n" EVICT_HELP, .path = "/cache/set",
+     BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS}), OF_KEY, .conditions = IF_ENTRY},
     {"cache get", "<key> [--raw]", TOKEN, "print the value of a cache entry\n" RAW,
      .path = "/cache/get", .prints = "data", .type = JSON_STRING, .missing = "key '%' not found"},
-    {"cache setnx", "<key> <value> [ttl]", TOKEN,
-     "set a cache entry if it does not exist\n" TTL_HELP, .path = "/cache/setnx",
+    {"cache setnx", "<key> <value> [ttl] [--evict]", TOKEN,
+     "set a cache entry if it does not exist\n" TTL_HELP "\n" EVICT_HELP, .path = "/cache/setnx",
      BODY(KEY_FIELD, VALUE_FIELD, {"ttl", COMMAND_SECONDS}), .conflict = "key '%' already exists"},
     {"cache cas", "<key> <old> <new> [ttl]", TOKEN,
      "replace the value of a cache entry if it is <old>\n" TTL_HELP, .path = "/cache/cas",
@@ -282,8 +283,8 @@ const struct insic_command command_table[] = {
     {"watch", "<prefix> [--after N] [--of cache] [--exact] [--newline] [-- command]...", TOKEN,
      "follow the changes of keys\n"
      "insic prints each change, or runs a command for it. Without --after, it begins with the\n"
-     "keys that exist. Each line is 'set', 'deleted' or 'expired', a tab and the key; after 'set'\n"
-     "also a tab and the value. The command finds them in $INSI_KIND, $INSI_KEY and\n"
+     "keys that exist. Each line is 'set', 'deleted', 'expired' or 'evicted', a tab and the key;\n"
+     "after 'set' also a tab and the value. The command finds them in $INSI_KIND, $INSI_KEY and\n"
      "$INSI_VALUE, and the value on its stdin. --after N: begin with the changes after index N.\n"
      "--of: watch 'values', 'atomics' (counters) or 'cache'. --exact: only this key. insic\n"
      "reconnects if the connection is lost, and runs until Ctrl-C.\n" NEWLINE_HELP,

@@ -12,6 +12,7 @@
 #include "insic/print.h"
 
 #define CALL_MS_PER_S 1000
+#define CALL_EVICT_LEVEL 4
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
@@ -148,18 +149,38 @@ static int call_body(const struct insic_command *command, struct arguments *argu
     return error;
 }
 
+/* An entry without the mark is safe, so a lower level is no error. A node that does not know the
+ * level yet refuses the mark itself. */
+static int call_mark_evictable(struct client *client, struct call *call)
+{
+    struct client_level level;
+    int error = client_ask_level(client, &level);
+    if (level.is_known && level.number < CALL_EVICT_LEVEL) {
+        print_error("Warning", "--evict has no effect until all nodes are upgraded");
+    } else if (!error) {
+        CHECK(json_object_set_new(call->body, "evict", json_true()) == 0);
+        call->level = CALL_EVICT_LEVEL;
+    }
+    return error;
+}
+
 /* Every release knows "exact" of /atomic/add, so only that of a bump is a condition. */
-static int call_write(const struct insic_command *command, struct arguments *arguments,
-                      struct call *call)
+static int call_write(struct client *client, const struct insic_command *command,
+                      struct arguments *arguments, struct call *call)
 {
     int error = condition_take(arguments, command->path, &call->conditions);
     error = error ? error : call_body(command, arguments, &call->body);
-    if (error)
+    if (!error && arguments_flag(arguments, "--evict"))
+        error = call_mark_evictable(client, call);
+    if (error) {
         json_decref(call->conditions);
-    else if (arguments_flag(arguments, "--exact"))
+        json_decref(call->body);
+        return error;
+    }
+    if (arguments_flag(arguments, "--exact"))
         condition_add(strcmp(command->path, "/atomic/add") == 0 ? &call->body : &call->conditions,
                       "exact", json_true());
-    return error;
+    return 0;
 }
 
 /* ---- answers --------------------------------------------------------------------------------- */
@@ -194,7 +215,7 @@ int command_call(struct client *client, const struct insic_command *command,
         return command_delete_prefix(client, command->path, arguments);
     struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
-    int error = is_read ? 0 : call_write(command, arguments, &call);
+    int error = is_read ? 0 : call_write(client, command, arguments, &call);
     if (error)
         return error;
     char *missing = call_sentence(command->missing, arguments->list[0]);

@@ -111,6 +111,8 @@ static int watch_take_change(struct watch *watch, json_t *change)
     const json_t *value = json_object_get(change, "value");
     if (!key || !value_decode(change))
         return client_refuse_answer();
+    if (json_is_true(json_object_get(change, "evicted")))
+        return watch_take_end(watch, key, "evicted");
     if (json_is_true(json_object_get(change, "deleted")))
         return watch_take_end(
             watch, key, json_is_true(json_object_get(change, "expired")) ? "expired" : "deleted");

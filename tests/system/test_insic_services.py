@@ -87,7 +87,7 @@ def test_a_ttl_is_a_duration(insic, ttl):
         run = insic.at(server, "cache", "set", "k", "v", ttl)
     assert run.status == 2 and not server.asked
     assert run.error.startswith("Error: [ttl] must be a duration")
-    assert run.error.endswith("Usage: insic cache set <key> <value> [ttl]\n")
+    assert run.error.endswith("Usage: insic cache set <key> <value> [ttl] [--evict]\n")
 
 
 @pytest.mark.parametrize("words", [["k"], ["k", "v", "5s", "more"], []])
