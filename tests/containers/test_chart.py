@@ -1,5 +1,7 @@
 """What the chart renders, and which values it refuses."""
 
+import copy
+import re
 from pathlib import Path
 
 import pytest
@@ -52,6 +54,42 @@ def test_it_passes_the_linter_and_has_the_version_of_the_server():
 def test_values_that_are_refused(values, message):
     with pytest.raises(Refused, match=message):
         Manifests(**values)
+
+
+def paths(values, before=()):
+    for name, value in values.items():
+        yield (*before, name)
+        if isinstance(value, dict):
+            yield from paths(value, (*before, name))
+
+
+@pytest.mark.parametrize(
+    "path", list(paths(yaml.safe_load(Path(CHART, "values.yaml").read_text()))), ids=".".join
+)
+def test_a_value_may_be_null_or_is_named_as_needed(path):
+    values = section = copy.deepcopy(EVERYTHING)
+    for name in path[:-1]:
+        section = section.setdefault(name, {})
+    section[path[-1]] = None
+    try:
+        Manifests(**values).one("StatefulSet")
+    except Refused as refusal:
+        needed = f"missing property '{path[-1]}'|{path[-1]} (is required|must not be null)"
+        assert re.search(needed, str(refusal)) and "resources" not in path
+
+
+def test_nulls_turn_all_optional_parts_off():
+    names = ["resources", "config", "tls", "backup", "restore", "metrics", "jobs", "scaleGuard"]
+    manifests = Manifests(**dict.fromkeys(names))
+    assert not manifests.all("CronJob") and not manifests.all("ValidatingAdmissionPolicy")
+    assert tmpfs(**dict.fromkeys(names)) == tmpfs()
+
+
+def test_a_rollout_does_not_count_on_min_ready_seconds():
+    spec = Manifests().one("StatefulSet")["spec"]
+    (container,) = spec["template"]["spec"]["containers"]
+    assert "minReadySeconds" not in spec
+    assert container["lifecycle"]["preStop"]["sleep"]["seconds"] >= 10
 
 
 @pytest.mark.parametrize("size", ["1GiB", "1024MB", "1G", 1 << 30])

@@ -1,4 +1,5 @@
 # The values of the INSI chart. docs/operations/containers.md is its manual.
+# null removes a value, or turns its section off. Helm names a value that the chart needs.
 
 # The number of nodes: 1, 3, 5, 7 or 9. Three serve while one is lost, five while two are lost.
 # Change it with `helm upgrade`, which also changes the members of the cluster.

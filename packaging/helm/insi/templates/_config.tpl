@@ -3,7 +3,7 @@
 {{/* All of the file but the nodes. */}}
 {{- define "insi.settings" -}}
 {{- range list "nodes" "defaultLeader" "dataDir" "runDir" "shmDir" "tls" "instanceSecret" "instanceSecretFile" "rootPrefix" "rootPrefixFile" }}
-{{- if hasKey $.Values.config . }}
+{{- if hasKey ($.Values.config | default dict) . }}
 {{- fail (printf "config.%s: the chart sets this itself; see values.yaml" .) }}
 {{- end }}
 {{- end -}}
@@ -13,7 +13,7 @@ defaultLeader: {{ include "insi.fullname" . }}-0
 dataDir: /var/lib/insi
 # Not in dataDir, where a long name would make the paths of sockets too long.
 runDir: /run/insi
-{{- if .Values.tls.existingSecret }}
+{{- if (.Values.tls).existingSecret }}
 tls:
   cert: /etc/insi-tls/tls.crt
   key: /etc/insi-tls/tls.key
@@ -38,10 +38,11 @@ nodes:
 {{- end }}
 {{- end }}
 
-{{/* A size in MiB. Takes the name of the value, the value, and what the units k, M, G and T without
-an "i" count in: 1000 for Kubernetes, 1024 for INSI. */}}
+{{/* A size in MiB. Takes the name of the value, the value, its default, and what the units k, M, G
+and T without an "i" count in: 1000 for Kubernetes, 1024 for INSI. */}}
 {{- define "insi.mebibytes" -}}
-{{- $text := kindIs "string" .size | ternary (toString .size) (toString (int64 .size)) }}
+{{- $size := kindIs "invalid" .size | ternary .default .size }}
+{{- $text := kindIs "string" $size | ternary (toString $size) (toString (int64 $size)) }}
 {{- $number := regexFind "^[0-9]+(\\.[0-9]+)?" $text }}
 {{- $unit := trimPrefix $number $text | trim | upper | trimSuffix "B" }}
 {{- $powers := dict "" 0 "K" 1 "M" 2 "G" 3 "T" 4 }}
@@ -58,16 +59,16 @@ an "i" count in: 1000 for Kubernetes, 1024 for INSI. */}}
 {{/* The size of the memory volume in MiB, by the rules of docs/operations/capacity.md. Fails if the
 memory limit cannot hold it. */}}
 {{- define "insi.tmpfsMebibytes" -}}
-{{- $config := .Values.config }}
-{{- $cache := include "insi.mebibytes" (dict "name" "config.cache.maxBytes" "base" 1024 "size" (dig "cache" "maxBytes" "256MiB" $config)) }}
-{{- $events := include "insi.mebibytes" (dict "name" "config.events.retention" "base" 1024 "size" (dig "events" "retention" "64MiB" $config)) }}
-{{- $watch := include "insi.mebibytes" (dict "name" "config.watch.retention" "base" 1024 "size" (dig "watch" "retention" "64MiB" $config)) }}
+{{- $config := .Values.config | default dict }}
+{{- $cache := include "insi.mebibytes" (dict "name" "config.cache.maxBytes" "base" 1024 "size" ($config.cache).maxBytes "default" "256MiB") }}
+{{- $events := include "insi.mebibytes" (dict "name" "config.events.retention" "base" 1024 "size" ($config.events).retention "default" "64MiB") }}
+{{- $watch := include "insi.mebibytes" (dict "name" "config.watch.retention" "base" 1024 "size" ($config.watch).retention "default" "64MiB") }}
 {{- $sum := addf (divf $cache 0.6) (mulf $events 2) (divf $watch 8) 34 }}
 {{- /* Events get at most a quarter of the volume. */}}
 {{- $tmpfs := maxf $sum (mulf $events 8) | ceil | int }}
 {{- /* The processes take 40 MiB, and requests an eighth of the limit, up to 512 MiB. */}}
 {{- $needed := minf (divf (add $tmpfs 40) 0.875) (add $tmpfs 40 512) | ceil }}
-{{- with dig "limits" "memory" "" .Values.resources }}
+{{- with ((.Values.resources).limits).memory }}
 {{- $limit := include "insi.mebibytes" (dict "name" "resources.limits.memory" "base" 1000 "size" .) }}
 {{- if lt (float64 $limit) $needed }}
 {{- fail (printf "resources.limits.memory must be at least %dMi, because cache, queues and events need a memory volume of %dMi. Raise it, or lower config.cache.maxBytes or config.events.retention" (int $needed) $tmpfs) }}

@@ -21,7 +21,7 @@
 {{- end }}
 
 {{- define "insi.backupClaimName" -}}
-{{ default (printf "%s-backups" (include "insi.fullname" .)) .Values.backup.existingClaim }}
+{{ default (printf "%s-backups" (include "insi.fullname" .)) (.Values.backup).existingClaim }}
 {{- end }}
 
 {{- define "insi.image" -}}

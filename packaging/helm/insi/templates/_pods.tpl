@@ -22,7 +22,7 @@ securityContext:
 volumeMounts:
   - {name: config, mountPath: /etc/insi, readOnly: true}
   - {name: secret, mountPath: /etc/insi-secret, readOnly: true}
-  {{- if .Values.tls.existingSecret }}
+  {{- if (.Values.tls).existingSecret }}
   - {name: tls, mountPath: /etc/insi-tls, readOnly: true}
   {{- end }}
 {{- end }}
@@ -31,7 +31,7 @@ volumeMounts:
 {{- define "insi.secretVolumes" -}}
 - name: secret
   secret: {secretName: {{ include "insi.secretName" . | quote }}, defaultMode: 288}
-{{- with .Values.tls.existingSecret }}
+{{- with (.Values.tls).existingSecret }}
 - name: tls
   secret: {secretName: {{ quote . }}, defaultMode: 288}
 {{- end }}
@@ -50,7 +50,7 @@ metadata:
   annotations:
     insi/config: |
       {{- include "insi.config" . | nindent 6 }}
-    {{- with .Values.jobs.podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- with (.Values.jobs).podAnnotations }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
   {{- include "insi.podSettings" . | nindent 2 }}
   restartPolicy: Never
@@ -61,7 +61,7 @@ spec:
       command: [insic]
       args: {{ concat (list "--config" "/etc/insi/cluster.yaml" "--root" "reconcile") $flags | toJson }}
       resources:
-        {{- toYaml .Values.jobs.resources | nindent 8 }}
+        {{- toYaml (.Values.jobs).resources | nindent 8 }}
       {{- include "insi.containerSettings" . | nindent 6 }}
   volumes:
     - name: config

@@ -1,4 +1,4 @@
-{{- if .Values.backup.enabled }}
+{{- if (.Values.backup).enabled }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -20,7 +20,7 @@ spec:
             {{- include "insi.labels" . | nindent 12 }}
             app.kubernetes.io/component: backup
             {{- with .Values.podLabels }}{{ toYaml . | nindent 12 }}{{ end }}
-          {{- with .Values.jobs.podAnnotations }}
+          {{- with (.Values.jobs).podAnnotations }}
           annotations:
             {{- toYaml . | nindent 12 }}
           {{- end }}
@@ -38,9 +38,9 @@ spec:
               args:
                 - {{ include "insi.fullname" . }}
                 - {{ int .Values.backup.keep | quote }}
-                - {{ .Values.restore.file | quote }}
+                - {{ (.Values.restore).file | default "" | quote }}
               resources:
-                {{- toYaml .Values.jobs.resources | nindent 16 }}
+                {{- toYaml (.Values.jobs).resources | nindent 16 }}
               {{- include "insi.containerSettings" . | nindent 14 }}
                 - {name: backups, mountPath: /backups}
           volumes:

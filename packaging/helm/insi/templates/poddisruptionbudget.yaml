@@ -1,5 +1,5 @@
 {{- /* Also for one pod: Helm 3 cannot roll back a refused upgrade that lacks an object. */}}
-{{- if .Values.podDisruptionBudget.enabled }}
+{{- if (.Values.podDisruptionBudget).enabled }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

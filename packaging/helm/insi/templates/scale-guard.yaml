@@ -1,4 +1,4 @@
-{{- if .Values.scaleGuard.enabled }}
+{{- if (.Values.scaleGuard).enabled }}
 {{- $name := printf "%s.%s.scale.insi" (include "insi.fullname" .) .Release.Namespace }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -15,7 +15,7 @@ spec:
   selector:
     {{- include "insi.selectorLabels" . | nindent 4 }}
   ports:
-    - name: {{ empty .Values.tls.existingSecret | ternary "http" "https" }}
+    - name: {{ empty (.Values.tls).existingSecret | ternary "http" "https" }}
       port: {{ .Values.service.port }}
       targetPort: api
 ---

@@ -12,8 +12,6 @@ spec:
   serviceName: {{ include "insi.fullname" . }}-nodes
   # The first pod cannot become ready alone, so the others must not wait for it.
   podManagementPolicy: Parallel
-  # Clients return to one node before the next one stops.
-  minReadySeconds: 10
   selector:
     matchLabels:
       {{- include "insi.selectorLabels" . | nindent 6 }}
@@ -55,7 +53,7 @@ spec:
             matchLabels:
               {{- include "insi.selectorLabels" . | nindent 14 }}
         {{- end }}
-      {{- with .Values.restore.file }}
+      {{- with (.Values.restore).file }}
       initContainers:
         # Only the first pod restores, and only if no node has data. The others wait for it, because
         # no other node may found a cluster.
@@ -90,9 +88,11 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 3
           lifecycle:
-            # The node serves until the Service has stopped sending it new connections.
+            # The node serves until the Service has stopped sending it new connections, and in a
+            # rollout, until clients reach the pod that was replaced before it. minReadySeconds
+            # cannot do that: Kubernetes before 1.34 ignores it with the policy Parallel.
             preStop:
-              sleep: {seconds: 5}
+              sleep: {seconds: 10}
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
           {{- include "insi.containerSettings" . | nindent 10 }}
@@ -108,7 +108,7 @@ spec:
           emptyDir: {}
         - name: shm
           emptyDir: {medium: Memory, sizeLimit: {{ include "insi.tmpfsMebibytes" . }}Mi}
-        {{- if .Values.restore.file }}
+        {{- if (.Values.restore).file }}
         - name: backups
           persistentVolumeClaim: {claimName: {{ include "insi.backupClaimName" . | quote }}, readOnly: true}
         {{- end }}
