@@ -151,8 +151,8 @@ def _pages(keys):
 
     def respond(asked):
         found = keys
-        if "after" in asked.query:
-            found = [key for key in keys if key > asked.query["after"]]
+        if after := asked.query.get("after"):
+            found = [key for key in keys if key > after]
         found = found[int(asked.query.get("offset", 0)) :]
         page = found[: int(asked.query["limit"])]
         more = {"next": page[-1]} if len(found) > len(page) else {}
