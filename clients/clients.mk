@@ -45,7 +45,7 @@ conformance: all programs-clients
 	    $(call PARALLEL,8) tests/clients/conformance $(PYTEST_ARGS)
 
 # ---- OpenAPI ----------------------------------------------------------------------------------
-.PHONY: test-openapi
+.PHONY: test-openapi test-generated
 OPENAPI_VENV := $(CLIENTS)/openapi
 $(OPENAPI_VENV)/installed: tests/clients/openapi/requirements.txt
 	$(Q)rm -rf $(@D) && /usr/bin/python3 -m venv $(@D)
@@ -58,6 +58,11 @@ test-openapi: SUITE_PYTHON := $(OPENAPI_VENV)/bin/python
 test-openapi: all $(OPENAPI_VENV)/installed
 	$(Q)PYTHONHASHSEED=0 HYPOTHESIS_STORAGE_DIRECTORY=$(OPENAPI_VENV)/hypothesis $(SUITE) pytest $@ \
 	    tests/clients/openapi $(PYTEST_ARGS)
+
+## make test-generated  generates clients for Go and Java from /openapi.json, and runs them
+test-generated: all deps-clients-go
+	$(if $(shell command -v mvn),,$(call install_missing,maven default-jdk-headless,mvn javac))
+	$(Q)$(GO_ENV) $(SUITE) pytest $@ tests/clients/generated $(PYTEST_ARGS)
 
 # ---- Python -----------------------------------------------------------------------------------
 

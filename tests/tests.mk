@@ -43,7 +43,7 @@ wait-for-%:
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
 	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13 \
-	    conformance 'test-openapi SEED=$(SEED)' test-newest-node test-containers \
+	    conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated test-containers \
 	    'tidy TIDY_NODES=225000')
 
 # ---- programs that tests start -----------------------------------------------------------------

@@ -123,6 +123,15 @@ def test_each_operation_has_a_name_a_summary_and_a_tag(operations, document):
     assert used == {tag["name"] for tag in document["tags"]}
 
 
+def test_no_schema_has_a_name_that_generators_need(operations, document):
+    schemas = set(document["components"]["schemas"])
+    calls = [one["operationId"][0].upper() + one["operationId"][1:] for one in operations.values()]
+    made = {f"New{name}" for name in schemas}
+    made |= {call + ending for call in calls for ending in ("Response", "Params")}
+    made |= {"Integer", "Long", "Double", "Boolean", "String", "Object", "List", "Map", "Client"}
+    assert not schemas & made
+
+
 # ---- routes.c
 
 

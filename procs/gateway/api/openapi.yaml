@@ -922,7 +922,16 @@ paths:
                   data:
                     description: For each key the response of the single read, or null for a 404.
                     type: array
-                    items: {anyOf: [*StoredValue, *CacheEntry, *Counter, {type: 'null'}]}
+                    # Not a union, whose branches generated clients cannot tell apart.
+                    items:
+                      anyOf:
+                        - title: BatchGetItem
+                          type: object
+                          description: The fields of StoredValue, CacheEntry or Counter.
+                          properties:
+                            {data: *Value, encoding: *Encoding, index: *Index, ttl: *Seconds,
+                             evict: *Evict, key: *Key, value: *Count, text: *text}
+                        - {type: 'null'}
   /atomic/add:
     post:
       <<: *write
