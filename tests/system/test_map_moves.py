@@ -270,6 +270,7 @@ class Hostile:
 def test_no_sequence_of_calls_stops_a_node(on_tmpfs, mib, steps):
     cluster, (tmpfs,) = on_tmpfs([mib], environment=SOON, raft={"snapshotLogSize": "8MiB"})
     node, chance = cluster.nodes[0], random.Random(seeds.draw())
+    node.environment |= SOON
     client = cluster.tenant("hostile")
     for queue, fields in ("dead", {}), ("a", {}), ("b", {"max_attempts": 1, "dead": "dead"}):
         expect(client.queue_new(queue, **fields), 200)

@@ -47,6 +47,7 @@ def small_tmpfs(cluster, chance, request):
         request.addfinalizer(one.close)
     for node in cluster.nodes:
         request.addfinalizer(node.clean_up)
+        node.environment["INSI_TEST_RETURN_MS"] = "2000"  # maps also return during faults
     return made
 
 
@@ -60,6 +61,7 @@ def run_round(cluster, nemesis, end):
     token = cluster.create_key("cache")
     with Workload(cluster) as work, Bank(cluster) as bank, Revocations(cluster) as keys:
         with JobLoad(cluster) as jobs, CacheLoad(cluster.nodes, token, 3) as cache:
+            nemesis.full_tmpfs_everywhere(work, bank, jobs, cache, keys)
             while time.monotonic() < end:
                 nemesis.step(work, bank, jobs, cache, keys)
     wait_for_room(cluster.nodes[0].client(token))

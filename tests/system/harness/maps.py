@@ -33,9 +33,11 @@ def lose(node, *workers):
     """Kills these state workers, whose successors find no map."""
     stopped = [node.signal_worker(worker, signal.SIGSTOP)[0] for worker in workers]
     for worker in workers:
-        folder = node.log.find("map_opened", process=worker)[-1].fields["folder"]
-        for path in glob.glob(f"/proc/{node.process.pid}/root{folder}/*.mdb*"):
-            os.unlink(path)
+        events = ("map_opened", "map_moved_to_disk", "map_returned")
+        lines = [line for event in events for line in node.log.find(event, process=worker)]
+        for folder in {line.fields["folder"] for line in lines}:
+            for path in glob.glob(f"/proc/{node.process.pid}/root{folder}/*.mdb*"):
+                os.unlink(path)
     for process in stopped:
         process.signal(signal.SIGKILL)
 

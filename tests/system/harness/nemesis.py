@@ -189,6 +189,19 @@ class Nemesis:
     def filled_tmpfs(self):
         return self._fill(self.tmpfs, self.chance.choice([0, 2, 8]))
 
+    def full_tmpfs_everywhere(self, *work):
+        """No tmpfs has a free byte, and a node starts on one. Clients get on all the same."""
+        self.tell("full_tmpfs_everywhere")
+        node = self.chance.choice(self.cluster.nodes)
+        assert node.stop() == 0
+        for disk in self.tmpfs:
+            disk.fill(0)
+        node.start()
+        for one in work:
+            one.wait_progress()
+        for disk in self.tmpfs:
+            disk.empty()
+
     def filled_disk(self):
         """Little enough to refuse writes that grow the data, or all writes."""
         return self._fill(self.disks, self.chance.choice([0, 8, 56]))
