@@ -3,8 +3,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/vfs.h>
 #include <unistd.h>
 
 #include "base/error.h"
@@ -44,6 +47,7 @@ int spool_open(struct spool *spool, const struct spool_options *options)
     struct stat info;
     int flags = options->follows ? 0 : options->goes_on ? O_CREAT : O_CREAT | O_EXCL;
     *spool = (struct spool){.stays_cached = options->stays_cached,
+                            .is_mapped = options->is_mapped,
                             .is_background = options->is_background,
                             .reserve_bytes = options->reserve_bytes};
     duty_cycle_init(&spool->cycle, SPOOL_LEAST_SPEED);
@@ -58,13 +62,41 @@ int spool_open(struct spool *spool, const struct spool_options *options)
     return spool_take_room(spool, options->room_bytes);
 }
 
-/* If the file system does not support this call (ENOSYS, ESPIPE, EINVAL), the disk is only used
- * less evenly. EIO is an error. */
+/* Without flags, the call only checks its arguments. */
+bool spool_has_ranges(int fd)
+{
+    struct statfs info;
+    return sync_file_range(fd, 0, 0, 0) == 0 &&
+           (fstatfs(fd, &info) != 0 || info.f_type != OVERLAYFS_SUPER_MAGIC);
+}
+
+/* msync is the only other call that takes a range. It needs a descriptor for reading and
+ * writing. */
+static int spool_sync_mapped(int fd, uint64_t from, uint64_t to)
+{
+    from -= from % (uint64_t)sysconf(_SC_PAGESIZE);
+    void *pages = mmap(NULL, to - from, PROT_READ | PROT_WRITE, MAP_SHARED, fd, (off_t)from);
+    if (pages == MAP_FAILED)
+        return fdatasync(fd) == 0 ? 0 : spool_error();
+    int error = msync(pages, to - from, MS_SYNC) == 0 ? 0 : spool_error();
+    int saved = errno;
+    munmap(pages, to - from);
+    errno = saved;
+    return error;
+}
+
 static int spool_range(int fd, uint64_t from, uint64_t to, unsigned flags)
 {
-    if (to == from || sync_file_range(fd, (off64_t)from, (off64_t)(to - from), flags) == 0)
+    if (to == from)
         return 0;
-    return errno == EIO || errno == ENOSPC || errno == EDQUOT ? spool_error() : 0;
+    if (!spool_has_ranges(fd))
+        return (flags & SYNC_FILE_RANGE_WAIT_AFTER) != 0 ? spool_sync_mapped(fd, from, to) : 0;
+    return sync_file_range(fd, (off64_t)from, (off64_t)(to - from), flags) == 0 ? 0 : spool_error();
+}
+
+int spool_write_back(int fd, uint64_t from, uint64_t to)
+{
+    return spool_range(fd, from, to, SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
 }
 
 /* Begins to write up to here, and waits for the previous step. */
@@ -125,11 +157,14 @@ int spool_follow(struct spool *spool, uint64_t end)
     return error ? error : spool_look(spool);
 }
 
+/* The kernel may cache the bytes of one write as one large folio, which it can only write back as a
+ * whole, however little of it changes later. */
 int spool_write(struct spool *spool, const void *data, size_t len)
 {
+    const size_t most = spool->is_mapped ? (size_t)sysconf(_SC_PAGESIZE) : SPOOL_STEP_BYTES;
     const uint8_t *at = data;
     while (len > 0) {
-        size_t part = len > SPOOL_STEP_BYTES ? SPOOL_STEP_BYTES : len;
+        size_t part = len > most ? most : len;
         ssize_t written = pwrite(spool->fd, at, part, (off_t)spool->end);
         if (written < 0 && errno == EINTR)
             continue;

@@ -30,6 +30,7 @@
 struct spool_options {
     const char *path;
     bool stays_cached;      /* it will be read soon */
+    bool is_mapped;         /* it will be changed through memory, so it is cached in single pages */
     bool goes_on;           /* an existing file is continued at its end; else there must be none */
     bool follows;           /* others write an existing file from its start (spool_follow) */
     bool is_background;     /* it is not urgent */
@@ -41,6 +42,7 @@ struct spool_options {
 struct spool {
     int fd;
     bool stays_cached;
+    bool is_mapped;
     bool is_background;
     struct duty_cycle cycle;
     uint64_t reserve_bytes;
@@ -57,6 +59,13 @@ int spool_write(struct spool *spool, const void *data, size_t len);
 int spool_follow(struct spool *spool, uint64_t end);
 int spool_sync(struct spool *spool); /* returns when everything is on the disk */
 void spool_close(struct spool *spool);
+
+/* Whether sync_file_range works on this file. A seccomp filter may forbid it, and on overlayfs it
+ * succeeds without effect. */
+bool spool_has_ranges(int fd);
+/* Writes the changed pages of this range to the disk, and waits for that. It is no substitute for
+ * fsync. Without spool_has_ranges, each call costs as much as one. */
+int spool_write_back(int fd, uint64_t from, uint64_t to);
 
 /* Returns E_STORAGE_FULL unless the folder's file system has space for bytes and reserve_bytes, or
  * E_IO. */

@@ -58,7 +58,7 @@ static void worker_finish(struct worker *worker)
     if (!worker->making.is_running)
         map_close(&worker->map);
     store_forget_crashes(worker->folder);
-    if (is_whole && !is_displaced && store_mark_clean(worker->folder) != 0)
+    if (is_whole && !is_displaced && store_mark_clean(worker->folder, worker->kind->map_kind) != 0)
         process_exit(&worker->process, 1);
     LOG_INFO("map_closed", LOG_U64("applied_index", worker->applier.last_index));
     process_exit(&worker->process, 0);

@@ -103,7 +103,8 @@ static int load_check_room(const struct snapshot_load *load)
 
 void snapshot_load_run(struct snapshot_load *load)
 {
-    const struct spool_options options = {.path = load->copy, .stays_cached = true};
+    const struct spool_options options = {
+        .path = load->copy, .stays_cached = true, .is_mapped = true};
     struct spool spool;
     int fd;
 

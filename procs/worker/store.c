@@ -3,7 +3,8 @@
  * The mark is a small text file, which is replaced as a whole. It has three lines: "insi-map 1",
  * "boot <id>" and "clean <0|1>". The id names the run. Releases up to 0.3.0 wrote the kernel's boot
  * id there, which has the same length. So each release can read and overwrite the other's marks,
- * and trusts them only if they are clean.
+ * and trusts them only if they are clean. In a clean mark the id names the file (rule 8); releases
+ * up to 0.4.0 wrote STORE_NO_FILE there.
  */
 #include "procs/worker/store.h"
 
@@ -17,6 +18,7 @@
 #include <unistd.h>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/file.h"
@@ -29,6 +31,7 @@
 #define STORE_FILE_BYTES STORE_PATH_BYTES
 #define STORE_TEXT_BYTES 128
 #define STORE_RUN_BYTES 37
+#define STORE_NO_FILE "00000000-0000-0000-0000-000000000000"
 
 struct store_mark {
     char run[STORE_RUN_BYTES];
@@ -126,12 +129,44 @@ static int store_name_run(char out[STORE_RUN_BYTES], const char *folder, uint64_
     return 0;
 }
 
-int store_mark_clean(const char *folder)
+/* A copy may get the inode number of a deleted original, but not the time of its last change. */
+static void store_name_file(char out[STORE_RUN_BYTES], const char *path)
 {
-    const struct store_mark mark = {.run = "00000000-0000-0000-0000-000000000000",
-                                    .is_clean = true};
+    struct stat status = {0};
 
+    (void)stat(path, &status);
+    const uint64_t changed_ns =
+        (uint64_t)status.st_ctim.tv_sec * NS_PER_S + (uint64_t)status.st_ctim.tv_nsec;
+    snprintf(out, STORE_RUN_BYTES, "%016" PRIx64 "-%019" PRIx64, (uint64_t)status.st_ino,
+             changed_ns);
+}
+
+int store_mark_clean(const char *folder, enum map_kind kind)
+{
+    struct store_mark mark = {.is_clean = true};
+    char path[STORE_FILE_BYTES];
+
+    CHECK(map_file(path, sizeof(path), folder, kind) == 0);
+    store_name_file(mark.run, path);
     return store_write_mark(folder, &mark);
+}
+
+/* Rule 8. Returns false if the disk could not store the copy. */
+static bool store_uncache_copy(const struct store_options *options, const struct store_mark *mark)
+{
+    char path[STORE_FILE_BYTES], name[STORE_RUN_BYTES];
+
+    CHECK(map_file(path, sizeof(path), options->folder, options->kind) == 0);
+    store_name_file(name, path);
+    if (!mark->is_clean || strcmp(mark->run, name) == 0 || strcmp(mark->run, STORE_NO_FILE) == 0)
+        return true;
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return true;                           /* the opening of the map reports it */
+    const bool is_stored = fdatasync(fd) == 0; /* the kernel drops only clean pages */
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    close(fd);
+    return is_stored;
 }
 
 /* ---- the map ---- */
@@ -346,6 +381,8 @@ static int store_judge(const struct store_options *options, const char *run)
     const char *objection = store_objection(&mark, mark_error, run);
     if (objection == NULL && store_read_crashes(options->folder) >= STORE_CRASHES)
         objection = "the worker crashed repeatedly with this map";
+    if (objection == NULL && !store_uncache_copy(options, &mark))
+        objection = "the disk could not store this copy of the map";
     return objection != NULL ? store_give_up(options, objection) : 0;
 }
 

@@ -28,6 +28,9 @@
  *   7. A compact map (shm/map/map_compaction.h) has the same content as this one when it replaces
  *      it, so the mark is valid for both. If a crash comes between the moves of its two files, the
  *      file "whole" is next to them, and the next opening completes the moves.
+ *   8. A clean mark names the map's file. If another file is in its place, somebody has copied the
+ *      folder, and the copy is dropped from the page cache. It may be there in large folios, and
+ *      then each small change would be written back with all of its folio.
  *
  * Everything is logged here, with the folder.
  */
@@ -91,6 +94,6 @@ int store_place_compact(struct map *compact, const char *folder);
 int store_clear_staging(const char *folder);
 
 /* To be called after map_sync, when nothing more will be written. E_IO. */
-int store_mark_clean(const char *folder);
+int store_mark_clean(const char *folder, enum map_kind kind);
 
 #endif

@@ -123,6 +123,7 @@ struct worker_writeback { /* writes the changed pages of the map to the disk */
     bool is_running;       /* the helper has the fields below */
     int fd;
     uint64_t end; /* of the map, in its file */
+    int failure;  /* errno of a write; 0: none has failed */
 };
 
 struct worker_reply { /* a result that is sent after the commit */

@@ -8,11 +8,14 @@
 
 #include "base/check.h"
 #include "base/duty_cycle.h"
+#include "base/error.h"
 #include "procs/worker/worker.h"
+#include "shm/map/map_error.h"
 
 /* The kernel does not say where the changed pages are. Random writes spread them evenly, so equal
  * parts of the file hold equal parts of a second's writes, whatever its size. */
 #define WRITEBACK_STEPS 512
+#define WRITEBACK_SYNC_STEPS 32     /* if each one is a sync, which also flushes the device */
 #define WRITEBACK_PARTS 2           /* its duty cycle */
 #define WRITEBACK_WORK_NS NS_PER_MS /* between two pauses; a step without changes takes no time */
 
@@ -26,18 +29,18 @@ static bool writeback_is_replaced(int fd)
 
 static void writeback_run(struct helper_job *job)
 {
-    const struct worker_writeback *walk = (struct worker_writeback *)job;
+    struct worker_writeback *walk = (struct worker_writeback *)job;
+    const unsigned steps = spool_has_ranges(walk->fd) ? WRITEBACK_STEPS : WRITEBACK_SYNC_STEPS;
     const uint64_t step_bytes =
-        (walk->end / WRITEBACK_STEPS / SPOOL_BACKGROUND_BYTES + 1) * SPOOL_BACKGROUND_BYTES;
+        (walk->end / steps / SPOOL_BACKGROUND_BYTES + 1) * SPOOL_BACKGROUND_BYTES;
     uint64_t begun_ns = clock_boot_ns();
 
     for (uint64_t at = 0; at < walk->end; at += step_bytes) {
-        if (sync_file_range(walk->fd, (off_t)at, (off_t)step_bytes,
-                            SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) != 0) {
+        if (spool_write_back(walk->fd, at, at + step_bytes) != 0) {
+            walk->failure = errno;
             /* A later opening would not hear of the failure. So if this process is killed before it
              * gives up the map, the next one must distrust it (store.h). */
-            if (errno == EIO || errno == ENOSPC || errno == EDQUOT)
-                board_write_map_token(walk->worker->board, walk->worker->kind->proc, 0);
+            board_write_map_token(walk->worker->board, walk->worker->kind->proc, 0);
             break;
         }
         const uint64_t work_ns = clock_boot_ns() - begun_ns;
@@ -56,8 +59,12 @@ static void writeback_done(struct helper_job *job)
     struct worker_writeback *walk = (struct worker_writeback *)job;
 
     walk->is_running = false;
+    if (walk->failure != 0) {
+        map_error_log(walk->worker->folder, "writeback", walk->failure);
+        worker_fail(walk->worker, "writeback", E_CORRUPT);
+    }
     worker_check_written(walk->worker);
-    if (walk->is_due)
+    if (walk->is_due && walk->worker->place.is_on_disk)
         writeback_begin(walk->worker);
 }
 
@@ -72,7 +79,7 @@ void writeback_begin(struct worker *worker)
     /* The kernel reports a failed write once for each opening of a file. So the walk has its own,
      * and leaves that report to the map. */
     CHECK(map_file(path, sizeof(path), worker->folder, worker->kind->map_kind) == 0);
-    walk->fd = open(path, O_RDONLY | O_CLOEXEC);
+    walk->fd = open(path, O_RDWR | O_CLOEXEC);
     if (walk->fd < 0)
         return; /* the kernel writes the pages */
     if (walk->helper == NULL)

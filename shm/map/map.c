@@ -22,6 +22,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/path.h"
+#include "base/spool.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_private.h"
 #include "shm/map/map_write.h"
@@ -527,9 +528,11 @@ int map_check_written(const struct map *map)
     CHECK(map->writable && mdb_env_get_fd(map->env, &fd) == 0);
     CHECK(mdb_env_stat(map->env, &stat) == 0);
     const off_t bytes = (off_t)MAP_META_PAGES * stat.ms_psize;
-    int failed = sync_file_range(fd, 0, bytes, SYNC_FILE_RANGE_WAIT_BEFORE) != 0 ? errno : 0;
-    if (failed == 0 || failed == ENOSYS || failed == ESPIPE || failed == EINVAL)
-        return 0; /* or this file system cannot tell */
+    if (sync_file_range(fd, 0, bytes, SYNC_FILE_RANGE_WAIT_BEFORE) == 0)
+        return 0;
+    const int failed = errno;
+    if (!spool_has_ranges(fd))
+        return 0;
     map_error_log(map->folder, "writeback", failed);
     return E_CORRUPT;
 }

@@ -73,7 +73,8 @@ void map_write_abort(struct map *map);
 int map_sync(struct map *map); /* everything committed is on the device; E_IO */
 /* E_CORRUPT: the kernel has failed to write a part of the file since the map was opened, or shortly
  * before. Once the page cache drops such pages, reads may return old data or zeros, so the map has
- * to be discarded. This is reported once. Costs one system call and never blocks. */
+ * to be discarded. This is reported once. Costs one system call and never blocks. Without
+ * spool_has_ranges (base/spool.h) it finds nothing, and only a sync does. */
 int map_check_written(const struct map *map);
 uint64_t map_applied_index(const struct map *map); /* of the last committed transaction */
 /* Whether the map's file system has this many free bytes. Applying must not depend on it (I2): the

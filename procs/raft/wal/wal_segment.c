@@ -14,6 +14,7 @@
 #include "base/check.h"
 #include "base/duty_cycle.h"
 #include "base/error.h"
+#include "base/spool.h"
 
 #define WAL_DIRECT_ALIGN 4096
 #define WAL_LIST_ROOM_MIN 64
@@ -108,17 +109,6 @@ static int wal_write_all(int fd, const uint8_t *data, size_t len)
     return 0;
 }
 
-/* The kernel reports a failed write once for each open file, so the fsync after this would succeed.
- * Where the call does not exist or is forbidden, that fsync does the work. */
-static int wal_sync_range(int fd, size_t offset, size_t bytes)
-{
-    if (sync_file_range(fd, (off_t)offset, (off_t)bytes,
-                        SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER) == 0 ||
-        errno == ENOSYS || errno == ESPIPE || errno == EINVAL || errno == EPERM)
-        return 0;
-    return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
-}
-
 static int wal_close_synced(int fd, int error)
 {
     if (!error && fsync(fd) != 0)
@@ -149,7 +139,7 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
             duty_cycle_sleep(pause_ns < WAL_FILL_PAUSE_NS ? pause_ns : WAL_FILL_PAUSE_NS);
         error =
             wal_write_all(fd, zeros, bytes - done < sizeof(zeros) ? bytes - done : sizeof(zeros));
-        error = error ? error : wal_sync_range(fd, done, sizeof(zeros));
+        error = error ? error : spool_write_back(fd, done, done + sizeof(zeros));
     }
     return error;
 }
