@@ -11,6 +11,7 @@
 #include "shm/metrics.h"
 
 #define PLACE_RETURN_MS 60000
+#define PLACE_WARY_NS (600 * NS_PER_S)
 #define PLACE_RETRY_NS NS_PER_S
 #define PLACE_MEASURE_NS (20 * NS_PER_MS) /* memory takes 0.1 ms to measure */
 
@@ -70,6 +71,7 @@ void place_settle(struct worker *worker)
     place->was_on_disk = place->is_on_disk;
     place->fits_since_ns = 0;
     if (!place->is_on_disk) {
+        place->wary_until_ns = clock_boot_ns() + PLACE_WARY_NS;
         LOG_INFO("map_returned", LOG_STR("folder", worker->folder));
         return;
     }
@@ -125,6 +127,8 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes)
     struct worker_place *place = &worker->place;
     const uint64_t now_ns = clock_boot_ns();
 
+    if (now_ns < place->wary_until_ns)
+        map_bytes += place->free_page_bytes;
     if (!place_fits_memory(worker, map_bytes))
         place->fits_since_ns = 0;
     else if (place->fits_since_ns == 0)
@@ -134,28 +138,35 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes)
 
 /* ---- leaving memory ---- */
 
-static bool place_disk_takes(struct worker *worker, uint64_t bytes)
+static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
 {
-    struct map_usage usage;
     uint64_t free_bytes;
 
     map_room_open(worker->process.paths.disk_reserve);
-    return map_room_is_there() && map_usage(worker->map, &usage) == 0 &&
-           path_space(worker->process.paths.data, &free_bytes, NULL) == 0 &&
-           free_bytes >= map_compaction_new_bytes(&usage) + bytes + PLACE_RESERVE_BYTES;
+    return map_room_is_there() && path_space(worker->process.paths.data, &free_bytes, NULL) == 0 &&
+           free_bytes >= bytes + PLACE_RESERVE_BYTES;
 }
 
+/* Some loads need many free pages, which a move sheds. Such a map would move to and fro every
+ * minute if only its used pages had to fit. */
 void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason)
 {
     struct worker_place *place = &worker->place;
+    const uint64_t now_ns = clock_boot_ns();
+    struct map_usage usage;
 
     if (place->is_on_disk || place->is_leaving || worker->stream == STREAM_LOADING ||
-        worker->stream == STREAM_ENDED || clock_boot_ns() < place->retry_ns ||
-        !place_disk_takes(worker, bytes))
+        worker->stream == STREAM_ENDED || now_ns < place->retry_ns ||
+        map_usage(worker->map, &usage) != 0 ||
+        !place_disk_takes(worker, map_compaction_new_bytes(&usage) + bytes))
         return;
+    const uint64_t used_bytes = usage.page_bytes + usage.changes_bytes;
+    place->free_page_bytes = usage.file_bytes > used_bytes ? usage.file_bytes - used_bytes : 0;
+    if (now_ns < place->wary_until_ns)
+        place->wary_until_ns = now_ns + PLACE_WARY_NS;
     place->is_leaving = true;
     place->reason = reason;
-    loop_timer_set(worker->loop, &worker->compaction.timer, clock_boot_ns());
+    loop_timer_set(worker->loop, &worker->compaction.timer, now_ns);
 }
 
 void place_start(struct worker *worker)

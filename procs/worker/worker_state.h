@@ -60,6 +60,9 @@ struct worker_place { /* of the map (place.h) */
     uint64_t retry_ns;      /* no move to the disk begins earlier */
     uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */
     uint64_t return_ns;     /* for this long, before it returns */
+    /* A map that leaves again before this time returns only if its free pages fit, too. */
+    uint64_t wary_until_ns;
+    uint64_t free_page_bytes;
 };
 
 struct worker_making { /* the worker's part of a snapshot */

@@ -91,21 +91,59 @@ def test_maps_leave_a_tmpfs_that_others_fill_and_return(on_tmpfs):
         assert metrics.read(root).get("map_moves_total") == 2
 
 
-def test_a_map_does_not_return_without_a_quarter_to_spare(on_tmpfs):
+def drive_out(data, tmpfs, then_free_mib):
+    """Has both maps move, the larger one first, and then leaves this much of the tmpfs free."""
+    position = data.node.log.size()
+    tmpfs.fill(0)
+    data.write()
+    data.node.log.wait_for("map_moved_to_disk", position, process="cacheq")
+    until(lambda: tmpfs.free() > 10 << 20, "the gateway has closed the old map")
+    tmpfs.fill(0)
+    data.write()
+    wait_on_disk(data.node, *FOLDERS)
+    filler = tmpfs.path("filler")
+    os.truncate(filler, os.path.getsize(filler) + tmpfs.free() - (then_free_mib << 20))
+
+
+def write_spare(data, count):
+    with closing(data.node.client(data.token)) as client:
+        for number in range(count):
+            expect(client.cache_set(f"spare{number}", "v" * 1_000_000, 3000), 200)
+
+
+def delete_spare(data, count):
+    with closing(data.node.client(data.token)) as client:
+        for number in range(count):
+            expect(client.cache_delete(f"spare{number}"), 200)
+
+
+def test_a_map_returns_only_with_a_quarter_to_spare(on_tmpfs):
     cluster, (tmpfs,) = on_tmpfs([64], environment=SOON)
     node, data = cluster.nodes[0], Data(cluster)
-    data.write(12, 500_000)  # 12 MiB, and the reserve has 8
-    tmpfs.fill(0)
-    data.write()
-    node.log.wait_for("map_moved_to_disk", process="cacheq")
-    until(lambda: tmpfs.free() > 12 << 20, "the gateway has closed the old map")
-    tmpfs.fill(0)
-    data.write()
-    wait_on_disk(node, *FOLDERS)
-    filler = tmpfs.path("filler")
-    os.truncate(filler, os.path.getsize(filler) + tmpfs.free() - (23 << 20))
+    write_spare(data, 12)
+    drive_out(data, tmpfs, 23)  # 12 MiB, and a reserve of 8
     wait_on_disk(node, "cacheq")  # events have returned, so the time is over
     tmpfs.empty()
+    wait_on_disk(node)
+
+    delete_spare(data, 12)
+    drive_out(data, tmpfs, 20)
+    wait_on_disk(node, "cacheq")  # it left again so soon that its free pages count
+    tmpfs.empty()
+    wait_on_disk(node)
+    data.check()
+
+
+def test_free_pages_make_way_for_the_map_of_a_sibling(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([128], environment=SOON, limits={"maxValue": "4MiB"})
+    node, data = cluster.nodes[0], Data(cluster)
+    write_spare(data, 24)
+    tmpfs.fill(7)  # no space for a compaction
+    delete_spare(data, 24)
+    with closing(node.client(data.token)) as client:
+        expect(client.publish("large", "v" * (3 << 20)), 200)
+    line = node.log.wait_for("map_moved_to_disk", process="cacheq")
+    assert "another map needs" in line.text
     wait_on_disk(node)
     data.check()
 

@@ -4,6 +4,7 @@ nothing."""
 import itertools
 import os
 import resource
+import subprocess
 
 import pytest
 
@@ -81,6 +82,27 @@ def test_a_limit_that_is_lowered_is_kept(in_memory):
         memory.set_limit(512)
         until(lambda: add() == 200, "there is room")
     assert [process.pid for process in node.all_processes()] == pids
+    client.close()
+
+
+def test_a_map_leaves_the_memory_that_another_program_takes(in_memory):
+    cluster, memory = in_memory(256)
+    node, client = cluster.nodes[0], cluster.tenant("tenant")
+    filler, sizes = os.path.join(cluster.scratch.tmpfs, "filler"), iter(range(128, 256, 4))
+    expect(client.cache_set("kept", "v", 3000), 200)
+
+    def has_moved():
+        subprocess.run([*memory.enter, "fallocate", "-l", f"{next(sizes)}M", filler], check=True)
+        expect(client.cache_set("k", "v"), 200)
+        return node.log.find("map_moved_to_disk", process="cacheq")
+
+    try:
+        (line,) = until(has_moved, "the map moves", 60, 0.03)
+    finally:
+        os.unlink(filler)
+    assert "memory is nearly exhausted" in line.text
+    assert expect(client.cache_get("kept"), 200).data == "v"
+    assert not node.log.find("child_exited")
     client.close()
 
 

@@ -1,7 +1,6 @@
 """Upgrades of clusters whose tmpfs is as full as an earlier release lets it get."""
 
 import itertools
-from contextlib import closing
 
 import pytest
 from upgrading import Upgrade
