@@ -13,7 +13,7 @@ from harness.client import expect
 from harness.wait import until
 
 from . import reading
-from .driver import NAMES, PATIENCE, Failed
+from .driver import NAMES, PATIENCE
 from .proxy import Broken, drop_answer, has, hold, is_write, reply, with_json
 
 is_add = has("/atomic/add")
@@ -177,14 +177,19 @@ def test_below_level_4_nothing_has_a_slot_or_a_mark(db, proxy, release):
     assert last.slot and last.json["evict"] is True
 
 
-def test_a_client_forgets_level_4_after_a_restore(connect, api, proxy):
-    db = connect(timeout=2)
-    until(lambda: learn_level(db) or proxy.seen()[-1].slot, "it uses slots", PATIENCE)
+def test_a_client_forgets_level_4_after_a_restore(db, proxy):
+    learn_level(db)
+    is_raised, is_append = threading.Event(), has("/append")
     proxy.change_answer = at_level_3
-    proxy.always(lambda request: request.slot, reply(refusal(503, "UPGRADE_PENDING")))
-    with contextlib.suppress(Failed):  # a call never changes from its slot to its key
-        learn_level(db)
-    assert add(db) == "1"
+    proxy.on(is_append, reply(refusal(503, "UPGRADE_PENDING")))
+    proxy.always(is_append, hold(is_raised))
+    refused = db.start("append", key="k", value="2")
+    proxy.wait_for(is_append, 2)
+    add(db)
+    is_raised.set()
+    refused.result()
+    assert not proxy.seen(is_add)[-1].slot
+    assert len({slot_of(one) for one in proxy.seen(is_append)}) == 1  # its call keeps to its slot
 
 
 def test_a_client_writes_on_beyond_the_limit_of_idempotency_keys(
