@@ -242,8 +242,9 @@ export class Transport {
       });
     } catch (error) {
       // After an attempt that may have written, the error is OutcomeUnknown instead.
-      if (slot && error instanceof KeyReused && !isRepeat)
+      if (slot && error instanceof KeyReused && !isRepeat) {
         return await this.send(request, policy, true);
+      }
       throw error;
     } finally {
       if (slot) slots.push(slot);
@@ -257,7 +258,9 @@ export class Transport {
     { signal, cut, patience = this.patience }: Pick<Policy, "signal" | "cut" | "patience">,
   ): Promise<Reply<Body>> {
     const exchange = new Exchange(node, this.closed, cut ?? signal);
-    const travel = typeof request.body === "string" ? request.body.length / SLOW_LINK : 0;
+    const text = typeof request.body === "string" ? request.body : "";
+    // A character has up to three bytes, which are worth counting only in a large body.
+    const travel = (text.length > 10_000 ? new Blob([text]).size : text.length) / SLOW_LINK;
     try {
       const { headers } = await this.start(exchange, request, patience + travel);
       const body = await exchange.json<Body>(patience);
@@ -304,8 +307,9 @@ export class Transport {
         try {
           // The uploads before this one may rightly take any time.
           if (policy.lane === "uploads" && failures === 1) deadline = now() + timeout;
-          if (hasToWait && now() > deadline)
+          if (hasToWait && now() > deadline) {
             throw new Unavailable("no connection was free in time");
+          }
           return await attempt((node = this.node));
         } finally {
           lane?.leave();
