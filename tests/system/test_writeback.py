@@ -103,7 +103,7 @@ def test_changed_pages_reach_the_disk_within_seconds_and_then_storage_rests(
 
 def written_kib(pid):
     """The kernel counts a folio when its first page changes."""
-    return int(re.search(r"^write_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text(), re.M)[1]) >> 10
+    return int(re.search(r"\nwrite_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[1]) >> 10
 
 
 @pytest.mark.root
