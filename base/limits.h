@@ -33,7 +33,7 @@
 #define LIMIT_ENTRY_BYTES (LIMIT_BODY_MAX + (1u << 20))       /* payload of a log entry */
 #define LIMIT_ENTRY_PARTS 8                                   /* parts per entry */
 #define LIMIT_MESSAGE_BYTES (LIMIT_ENTRY_BYTES + (8u << 20))  /* one message between processes */
-/* The detail of a result. The largest is that of a pop, whose last item may be the largest value. */
+/* The detail of a result. A pop has the largest: its last item may be the largest value. */
 #define LIMIT_RESULT_BYTES (LIMIT_BODY_MAX + (4u << 20) + (64u << 10))
 #define LIMIT_BATCH_BYTES (4u << 20) /* a link ends a batch that exceeds this */
 

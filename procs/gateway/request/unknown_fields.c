@@ -213,7 +213,7 @@ static bool unknown_fields_check_words(struct request *call, const struct reques
     if (advice == NULL)
         return true;
     unknown_fields_list_fields(request, &taken);
-    unknown_fields_add(&taken, UNKNOWN_FIELDS_LIST("of")); /* other calls have only one kind */
+    unknown_fields_add(&taken, UNKNOWN_FIELDS_LIST("of")); /* in a body, it narrows no queue */
     for (const struct body_value *name = body_first(object); name < body_next(object);
          name = body_next(body_next(name))) {
         if (unknown_fields_is_among(name->text, taken.names) ||

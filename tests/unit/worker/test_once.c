@@ -123,7 +123,7 @@ Test(once, a_slot_is_forgotten_ten_minutes_after_its_last_write)
     cr_assert_eq(send(1, 1, 2, 1), E_REPLAYED);
     next_stamp_ms++;
     cr_assert_eq(send(1, 1, 1, 1), 0); /* although its record is not removed yet */
-    for (uint64_t name = 2; name <= 2 * SLOTS_STEP; name++)
+    for (uint64_t name = 2; name <= 2ull * SLOTS_STEP; name++)
         cr_assert_eq(send(name % 3, name, 1, name % 100 == 0 ? -300 : -1), E_CONFLICT);
     next_stamp_ms += IDEMPOTENCY_MS + SLOTS_DUE_UNIT_MS;
     expire();
@@ -210,7 +210,7 @@ static int model_admit(struct attempt attempt, const struct known *last)
     return fits ? E_CONFLICT : E_KEYS_FULL;
 }
 
-/* Time goes in whole units of due times, so that the sweeper removes a slot when it is forgotten. */
+/* Time passes in units of due times, so the sweeper removes a slot just when it is forgotten. */
 static void model_pass_time(uint64_t units)
 {
     next_stamp_ms += units * SLOTS_DUE_UNIT_MS;
