@@ -271,7 +271,8 @@ class Hostile:
 
     def set(self):
         ttl = self.chance.choice([0.2, 600])
-        self.many(lambda text: {"call": "/cache/set", "key": self.name(), "value": text, "ttl": ttl})
+        fields = {"call": "/cache/set", "ttl": ttl}
+        self.many(lambda text: fields | {"key": self.name(), "value": text})
 
     def push(self):
         fields = {"call": "/queue/push", "key": self.queue(), "delay": self.chance.choice([0, 0.3])}
