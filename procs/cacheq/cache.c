@@ -2,7 +2,6 @@
  * stamp of the log entry that reads it (I2, I8), whether it has been deleted from the map or
  * not. */
 #include <string.h>
-#include <sys/param.h>
 
 #include "base/error.h"
 #include "procs/cacheq/entries.h"
@@ -94,21 +93,27 @@ static int cache_free_quota(struct cacheq *cacheq, const struct worker_turn *tur
 
 struct cache_plan {
     struct entries_record old;
-    uint64_t cost;       /* of the new entry, which is the same for the limit and for the quota */
+    bool is_evictable;   /* the new entry */
+    uint64_t cost;       /* of the new entry */
     uint64_t own_need;   /* what the scope has to evict for its quota */
     uint64_t limit_need; /* what has to give way for the limit */
 };
 
-/* A write that adds nothing always fits, because a limit may have been lowered. */
-static uint64_t cache_added(const struct cache_plan *plan)
+/* A write that adds nothing always fits, because a limit may have been lowered. `surcharge` is what
+ * an evictable entry with this key counts in addition; for a quota, that is 0. */
+static uint64_t cache_added(const struct cache_plan *plan, uint64_t surcharge)
 {
-    return plan->cost > plan->old.cost ? plan->cost - plan->old.cost : 0;
+    const uint64_t bytes = plan->cost + (plan->is_evictable ? surcharge : 0);
+    const uint64_t old_bytes = plan->old.cost + (plan->old.is_evictable ? surcharge : 0);
+
+    return bytes > old_bytes ? bytes - old_bytes : 0;
 }
 
 /* Whether these bytes suffice without the old entry, which the write replaces anyway. */
-static bool cache_can_free(const struct cache_plan *plan, uint64_t need, uint64_t spare_bytes)
+static bool cache_can_free(const struct cache_plan *plan, uint64_t surcharge, uint64_t need,
+                           uint64_t spare_bytes)
 {
-    return need + (plan->old.is_evictable ? plan->old.cost : 0) <= spare_bytes;
+    return need + (plan->old.is_evictable ? plan->old.cost + surcharge : 0) <= spare_bytes;
 }
 
 /* Refuses the write unless its scope has quota left, or can evict enough. It first removes expired
@@ -132,8 +137,8 @@ static int cache_plan_quota(struct cacheq *cacheq, const struct worker_turn *tur
         error = evictable_sum(cacheq, turn->txn, &command->scope, &own_bytes);
     if (error != 0)
         return error;
-    plan->own_need = cache_added(plan) - quota_left;
-    if (cache_can_free(plan, plan->own_need, own_bytes))
+    plan->own_need = cache_added(plan, 0) - quota_left;
+    if (cache_can_free(plan, 0, plan->own_need, own_bytes))
         worker_result_clear(result);
     return 0;
 }
@@ -144,15 +149,17 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *tur
                             struct cache_plan *plan, struct worker_result *result)
 {
     const uint64_t limit_bytes = command->limit_bytes;
+    const uint64_t surcharge = evictable_surcharge(command->key.len);
+    const uint64_t bytes = plan->cost + (plan->is_evictable ? surcharge : 0);
 
-    if (eviction_need(cacheq, cache_added(plan), limit_bytes) == 0)
+    if (eviction_need(cacheq, cache_added(plan, surcharge), limit_bytes) == 0)
         return 0;
-    int error = eviction_expire(cacheq, turn, plan->cost, limit_bytes);
+    int error = eviction_expire(cacheq, turn, bytes, limit_bytes);
     if (error == 0)
         error = entries_look_up(cacheq, turn->txn, key, &plan->old);
-    plan->limit_need = eviction_need(cacheq, cache_added(plan), limit_bytes);
-    if (plan->cost > limit_bytes ||
-        !cache_can_free(plan, plan->limit_need, cacheq_spare_bytes(cacheq)))
+    plan->limit_need = eviction_need(cacheq, cache_added(plan, surcharge), limit_bytes);
+    if (bytes > limit_bytes ||
+        !cache_can_free(plan, surcharge, plan->limit_need, cacheq_spare_bytes(cacheq)))
         result->error = E_STORAGE_FULL;
     return error;
 }
@@ -161,17 +168,16 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *tur
  * also counts for the limit. */
 static int cache_carry_out(struct cacheq *cacheq, const struct worker_turn *turn,
                            const struct command *command, MDB_val *key,
-                           const struct cache_plan *plan, bool is_evictable)
+                           const struct cache_plan *plan)
 {
     int error = entries_release(cacheq, turn->txn, key, &plan->old);
     const uint64_t used_bytes = cacheq->used_bytes;
 
     if (error == 0)
-        error = eviction_free_own(cacheq, turn, &command->scope,
-                                  used_bytes - MIN(plan->own_need, used_bytes));
+        error = eviction_free_own(cacheq, turn, &command->scope, plan->own_need);
     if (error == 0)
         error = eviction_free(cacheq, turn, used_bytes - plan->limit_need, command->limit_bytes);
-    return error != 0 ? error : entries_put(cacheq, turn, command, key, is_evictable);
+    return error != 0 ? error : entries_put(cacheq, turn, command, key, plan->is_evictable);
 }
 
 /* ---- commands -------------------------------------------------------------------------------- */
@@ -226,9 +232,9 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
     if (error != 0)
         return error;
     const bool is_live = plan.old.deadline_ms > turn->stamp_ms;
-    const bool is_evictable = command->operation == COMMAND_CACHE_SET_EVICTABLE ||
-                              command->operation == COMMAND_CACHE_SETNX_EVICTABLE ||
-                              (cache_is_bump(command) && is_live && plan.old.is_evictable);
+    plan.is_evictable = command->operation == COMMAND_CACHE_SET_EVICTABLE ||
+                        command->operation == COMMAND_CACHE_SETNX_EVICTABLE ||
+                        (cache_is_bump(command) && is_live && plan.old.is_evictable);
     result->error = cache_decide(turn, command, is_live ? &plan.old : NULL, sum);
     if (result->error != 0)
         return 0;
@@ -242,7 +248,7 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
         worker_result_add_u64(result, command->ttl_ms);
         worker_result_add(result, command->value);
     }
-    return cache_carry_out(cacheq, turn, command, &key, &plan, is_evictable);
+    return cache_carry_out(cacheq, turn, command, &key, &plan);
 }
 
 /* The deadline is a part of the record, so the value is written again. */

@@ -52,10 +52,9 @@ static int evictable_count(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *k
     MDB_val rank = evictable_rank_key(rank_bytes, sum, &scope);
     if (error == 0 && sum > 0)
         error = map_delete(txn, cacheq->evictable_ranks, &rank);
-    if (error != 0 || removed > sum || removed > cacheq->evictable_bytes)
+    if (error != 0 || removed > sum)
         return error != 0 ? error : E_CORRUPT;
     sum = sum + added - removed;
-    cacheq->evictable_bytes = cacheq->evictable_bytes + added - removed;
     if (sum == 0)
         return map_delete(txn, cacheq->evictable, &where);
     bytes_put_u64(sum_bytes, sum);
@@ -77,6 +76,11 @@ static int evictable_largest(const struct cacheq *cacheq, MDB_txn *txn, struct s
 
 /* ---- entries --------------------------------------------------------------------------------- */
 
+uint64_t evictable_surcharge(size_t key_len)
+{
+    return key_len > EVICTABLE_FREE_KEY_BYTES ? 2 * (key_len - EVICTABLE_FREE_KEY_BYTES) : 0;
+}
+
 static MDB_val evictable_key(uint8_t bytes[EVICTABLE_KEY_BYTES], const MDB_val *key, uint64_t due)
 {
     const size_t name_len = key->mv_size - SCOPE_BYTES;
@@ -92,7 +96,10 @@ int evictable_add(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint6
 {
     uint8_t bytes[EVICTABLE_KEY_BYTES];
     MDB_val where = evictable_key(bytes, key, due), nothing = {0, NULL};
+    const uint64_t surcharge = evictable_surcharge(key->mv_size - SCOPE_BYTES);
 
+    cacheq->used_bytes += surcharge;
+    cacheq->evictable_bytes += cost + surcharge;
     int error = map_put(txn, cacheq->evictable, &where, &nothing, 0);
     return error != 0 ? error : evictable_count(cacheq, txn, key, cost, 0);
 }
@@ -102,8 +109,14 @@ int evictable_drop(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint
 {
     uint8_t bytes[EVICTABLE_KEY_BYTES];
     MDB_val where = evictable_key(bytes, key, due);
+    const uint64_t surcharge = evictable_surcharge(key->mv_size - SCOPE_BYTES);
 
-    int error = map_delete(txn, cacheq->evictable, &where);
+    if (cost + surcharge > cacheq->evictable_bytes)
+        return E_CORRUPT;
+    cacheq->evictable_bytes -= cost + surcharge;
+    int error = cacheq_give_back(cacheq, surcharge);
+    if (error == 0)
+        error = map_delete(txn, cacheq->evictable, &where);
     return error != 0 ? error : evictable_count(cacheq, txn, key, 0, cost);
 }
 

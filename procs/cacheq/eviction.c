@@ -6,6 +6,7 @@
 #include "base/error.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/entries.h"
+#include "procs/cacheq/evictable.h"
 
 uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes)
 {
@@ -42,13 +43,19 @@ int eviction_free(struct cacheq *cacheq, const struct worker_turn *turn, uint64_
 }
 
 int eviction_free_own(struct cacheq *cacheq, const struct worker_turn *turn,
-                      const struct scope *scope, uint64_t enough_bytes)
+                      const struct scope *scope, uint64_t bytes)
 {
-    int error = 0;
+    uint64_t before;
 
-    while (error == 0 && cacheq->used_bytes > enough_bytes)
+    if (bytes == 0)
+        return 0;
+    int error = evictable_sum(cacheq, turn->txn, scope, &before);
+    for (uint64_t sum = before; error == 0 && sum > 0 && before - sum < bytes;) {
         error = entries_evict(cacheq, turn, scope);
-    return error == E_NOT_FOUND ? 0 : error;
+        if (error == 0)
+            error = evictable_sum(cacheq, turn->txn, scope, &sum);
+    }
+    return error == E_NOT_FOUND ? E_CORRUPT : error;
 }
 
 int eviction_make_space(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,

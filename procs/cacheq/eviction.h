@@ -32,11 +32,11 @@ int eviction_expire(struct cacheq *cacheq, const struct worker_turn *turn, uint6
                     uint64_t limit_bytes);
 /* How much has to give way before a write adds `bytes`. */
 uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes);
-/* These remove acks and evictable entries, or only the evictable entries of one scope, until
- * used_bytes is at most enough_bytes or none is left. */
+/* Removes acks and evictable entries until used_bytes is at most enough_bytes, or none is left. */
 int eviction_free(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t enough_bytes,
                   uint64_t limit_bytes);
+/* Evicts entries of this scope that take `bytes` of its quota, or all that it has. */
 int eviction_free_own(struct cacheq *cacheq, const struct worker_turn *turn,
-                      const struct scope *scope, uint64_t enough_bytes);
+                      const struct scope *scope, uint64_t bytes);
 
 #endif

@@ -1,7 +1,10 @@
 /* What gives way in a full cache, and in which order. test_eviction_model.c has random writes. */
+#include <inttypes.h>
 #include <stdio.h>
 
+#include "base/room.h"
 #include "procs/cacheq/eviction.h"
+#include "shm/map/map_private.h"
 #include "steering.h"
 #include "tests/unit/worker/changed.h"
 
@@ -75,6 +78,31 @@ Test(eviction, a_large_write_removes_all_expired_entries_that_it_needs)
     command.limit_bytes = cacheq.used_bytes;
     cr_assert_eq(apply(&command), 0);
     cr_assert_str_eq(list("", "", 0), "live");
+}
+
+/* Such a cache is always full, so its limit must suit the tmpfs that it was derived from. */
+Test(eviction, entries_with_long_keys_take_no_more_pages_than_the_limit_allows_for)
+{
+    const MDB_dbi databases[] = {cacheq.cache, cacheq.deadlines, cacheq.evictable};
+    const uint64_t limit = 1 << 20;
+    struct command command = command_for(COMMAND_CACHE_SET_EVICTABLE, "");
+    char key[150] = {0};
+    command.key = slice_of(key, sizeof(key));
+    command.ttl_ms = 60000;
+    command.limit_bytes = limit;
+    for (unsigned i = 0; i < limit / sizeof(key); i++) {
+        snprintf(key, sizeof(key), "%08x", i * 2654435761u); /* in no order */
+        cr_assert_eq(apply(&command), 0);
+    }
+    uint64_t bytes = 0;
+    MDB_txn *txn = begin_reading(NULL, NULL);
+    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
+        MDB_stat stat;
+        cr_assert_eq(mdb_stat(txn, databases[i], &stat), 0);
+        bytes += map_stat_bytes(&stat);
+    }
+    end_reading();
+    cr_assert_leq(bytes * ROOM_FILL_PERCENT / 100, limit, "%" PRIu64 " bytes", bytes);
 }
 
 Test(eviction, the_block_with_the_oldest_last_ack_goes_first)

@@ -11,7 +11,8 @@
 
 TestSuite(eviction_model, .init = caching_init, .fini = caching_fini, .timeout = 120);
 
-static const char letters[KEYS] = "abcdefghijkl", zeros[] = "000000000000000000";
+/* Key number n begins at letter n, and has 1 + 4 * n bytes. */
+static const char letters[5 * KEYS] = "abcdefghijkl", zeros[] = "000000000000000000";
 static struct scope scopes[SCOPES]; /* in the order of their ids */
 static struct rng rng;
 static unsigned outcomes[UINT8_MAX + 1], evictions;
@@ -32,9 +33,26 @@ static uint64_t sum_of(unsigned owner, bool only_evictable)
     return sum;
 }
 
+static struct slice key_of(uint64_t number)
+{
+    return slice_of(letters + number, 1 + 4 * number);
+}
+
+/* For the limit, but not for the quota, the long key of an evictable entry counts more. */
+static uint64_t limit_cost(const struct entry *entry, uint64_t number)
+{
+    const size_t len = key_of(number).len;
+    return entry->cost + (entry->is_evictable && len > 24 ? 2 * (len - 24) : 0);
+}
+
 static uint64_t sum_of_all(bool only_evictable)
 {
-    return sum_of(0, only_evictable) + sum_of(1, only_evictable) + sum_of(2, only_evictable);
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < SCOPES * KEYS; i++) {
+        const struct entry *entry = &model.entries[i / KEYS][i % KEYS];
+        sum += entry->is_evictable || !only_evictable ? limit_cost(entry, i % KEYS) : 0;
+    }
+    return sum;
 }
 
 static unsigned largest_scope(void)
@@ -63,11 +81,12 @@ static int model_put(unsigned owner, struct entry *entry, struct entry fresh, ui
 {
     const struct model before = model;
     const uint64_t own = sum_of(owner, false), all = sum_of_all(false);
+    const uint64_t cost = limit_cost(&fresh, (uint64_t)(entry - model.entries[owner]));
     int error = 0;
     *entry = (struct entry){0};
     while (error == 0 && owner == 0 && sum_of(0, false) + fresh.cost > (own > QUOTA ? own : QUOTA))
         error = evict_from(0) ? 0 : E_QUOTA_EXCEEDED;
-    while (error == 0 && sum_of_all(false) + fresh.cost > (all > limit ? all : limit))
+    while (error == 0 && sum_of_all(false) + cost > (all > limit ? all : limit))
         error = evict_from(largest_scope()) ? 0 : E_STORAGE_FULL;
     *entry = fresh;
     if (error != 0)
@@ -79,7 +98,7 @@ static int model_apply(unsigned owner, const struct command *command)
 {
     const enum command_operation operation = command->operation;
     struct entry *entry = &model.entries[owner][(const char *)command->key.data - letters];
-    struct entry fresh = {.cost = CACHE_ENTRY_BYTES + 1 + command->value.len,
+    struct entry fresh = {.cost = CACHE_ENTRY_BYTES + command->key.len + command->value.len,
                           .due = cache_due(now_ms + command->ttl_ms, next_index),
                           .is_evictable = operation == COMMAND_CACHE_SET_EVICTABLE ||
                                           operation == COMMAND_CACHE_SETNX_EVICTABLE,
@@ -98,8 +117,8 @@ static int model_apply(unsigned owner, const struct command *command)
         return E_NOT_A_NUMBER;
     if (operation == COMMAND_CACHE_BUMP) {
         const uint64_t due = cache_due(cache_due_deadline_ms(entry->due), next_index);
-        fresh = (struct entry){CACHE_ENTRY_BYTES + 2, entry->cost > 0 ? due : fresh.due,
-                               entry->is_evictable, true};
+        fresh = (struct entry){CACHE_ENTRY_BYTES + command->key.len + 1,
+                               entry->cost > 0 ? due : fresh.due, entry->is_evictable, true};
     }
     return model_put(owner, entry, fresh, command->limit_bytes);
 }
@@ -114,7 +133,7 @@ static struct command some_write(unsigned owner)
     return (struct command){
         .operation = operations[rng_below(&rng, sizeof(operations) / sizeof(operations[0]))],
         .scope = scopes[owner],
-        .key = slice_of(letters + rng_below(&rng, KEYS), 1),
+        .key = key_of(rng_below(&rng, KEYS)),
         .value = rng_below(&rng, 2) == 0 ? slice_of(zeros, 1)
                                          : slice_of(text, rng_between(&rng, 1, sizeof(text))),
         .ttl_ms = rng_between(&rng, 1, 40) * 100,
@@ -159,8 +178,8 @@ static void expect_model(void)
     for (unsigned i = 0; i < SCOPES * KEYS; i++) {
         const struct entry *entry = &model.entries[i / KEYS][i % KEYS];
         struct cache_view view = {0};
-        const bool exists = cache_get(txn, cacheq.cache, &scopes[i / KEYS],
-                                      slice_of(letters + i % KEYS, 1), now_ms, &view) == 0;
+        const bool exists =
+            cache_get(txn, cacheq.cache, &scopes[i / KEYS], key_of(i % KEYS), now_ms, &view) == 0;
         if (exists != (entry->cost > 0) || view.is_evictable != entry->is_evictable)
             cr_assert_fail("entry %u at index %u", i, (unsigned)last_index);
     }
