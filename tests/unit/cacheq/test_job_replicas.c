@@ -1,6 +1,6 @@
-/* A random log at level 3 or 4, with what test_job_model.c avoids: late and repeated ids, rings of dead
- * queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No command
- * may fail the worker, replicas must agree, and nothing may be left at the end. */
+/* A random log at level 3 or 4, with what test_job_model.c avoids: late and repeated ids, rings of
+ * dead queues, deleted queues, dead waiters, and a cache and a quota that are mostly full. No
+ * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
 #include "base/rng.h"
 #include "steering.h"
