@@ -1,6 +1,7 @@
 """Workers and schedules with threads: handlers that fail, stall, or have the wrong form."""
 
 import asyncio
+import contextlib
 import os
 import signal
 import threading
@@ -119,15 +120,22 @@ def test_a_wrong_retry_delay_loses_no_error(db, caplog):
     assert "retry_delay failed" in caplog.text
 
 
-@pytest.mark.parametrize("heeds_loss", [False, True])
-def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeypatch, heeds_loss):
-    """A handler that reads `lost` may have stopped early, so its run does not count."""
+@pytest.mark.parametrize("notice", [None, "lost", "extend", "ack", "tx"])
+def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeypatch, notice):
+    """A handler that can notice the loss may have stopped early, so its run does not count."""
 
     def handle(job):
+        ways = {
+            "lost": lambda: job.lost.is_set(),
+            "extend": job.extend,
+            "ack": job.ack,
+            "tx": lambda: db.tx().ack(job).commit(),
+        }
         if job.attempt == 1:
-            until(lambda: jobs.item(job.id).attempts == 2)
-        if heeds_loss:
-            job.lost.is_set()
+            until(lambda: jobs.item(job.id).attempts >= 2)
+            if notice:
+                with contextlib.suppress(insi.LeaseLost):
+                    ways[notice]()
         job.tx.append("runs", str(job.attempt))
 
     def keep_all_but_the_first(lease):  # as if that handler held the GIL
@@ -141,7 +149,7 @@ def test_a_worker_that_gets_its_own_job_again_keeps_the_finished_run(db, monkeyp
     jobs.push("x")
     with jobs.worker(handle, concurrency=2):
         until(lambda: db.get("runs"))
-    assert db.get("runs").value == ("2" if heeds_loss else "1")
+    assert (db.get("runs").value == "1") == (notice is None)
 
 
 def test_a_signal_lets_the_jobs_of_all_workers_finish(db):

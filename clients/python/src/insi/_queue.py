@@ -78,16 +78,15 @@ class Job(HasValue):
         self.attempt: int = item["attempt"]
         """1 for the first attempt."""
         self._session = session
-        self._attempt_id: str = item["id"]
-        self._name = {"key": queue, "id": self._attempt_id}
+        self._name = {"key": queue, "id": item["id"]}
         expiry = sent + min(item["lease"], lease)
-        self._label = f"job {self.id or self._attempt_id} of queue {queue!r}"
+        self._label = f"job {self.id or item['id']} of queue {queue!r}"
         self._lease = Lease(
             session, self._label, "/queue/extend", self._name, "lease", lease, expiry
         )
         self._calls = _JobCalls()
         self._is_settled = False
-        self._heeds_loss = False
+        self._heeds_loss = False  # the handler can learn of a lost lease, and may then stop early
 
     @functools.cached_property
     def lost(self) -> Lost:
@@ -104,12 +103,15 @@ class Job(HasValue):
         """Commits `tx`, and deletes the job. Raises LeaseLost if somebody else has it."""
         await self._commit(self._calls)
 
+    def _ack_call(self) -> Call:
+        self._heeds_loss = True
+        return make_call(f"ack({self.queue!r})", "/queue/ack", self._name)
+
     async def _commit(self, calls: list[Call]) -> Commit:
-        self._calls.is_open = False
+        self._heeds_loss, self._calls.is_open = True, False
         try:
             if calls:
-                ack = make_call(f"ack({self.queue!r})", "/queue/ack", self._name)
-                result = await commit(self._session, calls, first=ack)
+                result = await commit(self._session, calls, first=self._ack_call())
             else:
                 acked = await self._session.write("/queue/ack", **self._name)
                 result = Commit(acked["index"], [])
@@ -137,6 +139,7 @@ class Job(HasValue):
 
     async def extend(self, lease: Duration | None = None) -> None:
         """Lets the lease end this many seconds from now. A worker does this by itself."""
+        self._heeds_loss = True
         ttl = self._lease.ttl if lease is None else seconds(lease)
         await self._lease.renew(ttl, self._session.timeout)
 
@@ -486,6 +489,7 @@ class _Worker:
 
     async def _ack(self, job: Job) -> None:
         """Outlasts an outage. Repeating is safe, because a job is acknowledged only once."""
+        is_whole_run = not job._heeds_loss
         while not job._is_settled:
             try:
                 await job.ack()
@@ -493,7 +497,7 @@ class _Worker:
                 if error.call is not None:  # job.tx has the ack of another job
                     raise
                 log.warning("%s is no longer ours: %r", job._label, error)
-                if not job._heeds_loss:  # otherwise the handler may have stopped early
+                if is_whole_run:
                     self._remember_run(job)
                 return
             except OUTAGE as error:

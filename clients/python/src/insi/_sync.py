@@ -13,7 +13,7 @@ from ._runtime import Coro, T
 from ._session import Authority, Endpoints, Resource, Session, inherited
 from ._streams import Batch, Event, Gap, MirrorView, OnChange, Replica
 from ._threads import NEEDS_ASYNCIO, ThreadRuntime, iterate, run
-from ._tx import Commit, TxBuilder
+from ._tx import Call, Commit, TxBuilder
 from ._values import Duration, Entry, HasValue, Kind, Value
 
 P = ParamSpec("P")
@@ -132,7 +132,9 @@ class Job(_Wrapper[_queue.Job], HasValue):
         self.queue, self.id, self.attempt = inner.queue, inner.id, inner.attempt
         self.value = inner.value
         self.tx = Tx(inner._calls, inner._commit)
-        self._attempt_id = inner._attempt_id
+
+    def _ack_call(self) -> Call:
+        return self._inner._ack_call()
 
     @functools.cached_property
     def lost(self) -> Lost:

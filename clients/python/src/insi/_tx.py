@@ -131,8 +131,7 @@ class _Lock(Protocol):
 
 
 class _Job(Protocol):
-    queue: str
-    _attempt_id: str
+    def _ack_call(self) -> Call: ...
 
 
 class CacheConditions(TypedDict, total=False):
@@ -298,7 +297,8 @@ class TxBuilder(Generic[QueueT, LockT, JobT]):
 
     def ack(self, job: JobT) -> Self:
         """Acknowledges a job, or refuses with LeaseLost. `job.tx` does this by itself."""
-        return self._add("ack", "/queue/ack", job.queue, {"id": job._attempt_id})
+        self._calls.append(job._ack_call())
+        return self
 
     def call(self, path: str, body: Json) -> Self:
         """Adds any other call of the HTTP API."""
