@@ -89,6 +89,12 @@ async def test_a_handler_runs_once_and_to_its_end_in_any_form(db):
     assert (await db.get("done")).value == "ab"
 
 
+@with_client
+async def test_a_handler_may_be_a_mock(db):
+    """Some releases of Python fail to find its signature."""
+    await db.queue("q").worker(mock.AsyncMock()).close()
+
+
 def test_a_silence_drops_the_idle_connections(balancer):
     async def main():
         async with insi.aio.connect(balancer.url) as db:

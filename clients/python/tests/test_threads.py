@@ -92,6 +92,12 @@ def test_a_pop_follows_the_lease_of_the_queue(db, monkeypatch):
         assert consumer.pop()._inner._lease.ttl == lease
 
 
+def test_a_pop_without_a_wait_starts_no_thread(db, monkeypatch):
+    db.queue("q").push("x")
+    monkeypatch.delattr("insi._threads._Task")
+    assert db.queue("q").pop().value == "x"
+
+
 def test_a_timedelta_is_a_duration(db):
     minute = timedelta(minutes=1)
     with insi.connect(timeout=minute) as other, other.register("register", "v", ttl=minute):

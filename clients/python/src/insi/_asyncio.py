@@ -129,6 +129,8 @@ class _Task:
 
 
 class AsyncioRuntime:
+    can_cancel = True
+
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self._loop: asyncio.AbstractEventLoop | None = None

@@ -1,7 +1,6 @@
 """The user's functions: their form, their end, and their errors."""
 
 import concurrent.futures
-import contextlib
 import inspect
 import os
 import traceback
@@ -21,9 +20,14 @@ def check_callback(name: str, function: Callable[..., object], *parameters: str)
     """Refuses a function that could never do its work, before it costs any job an attempt."""
     if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
         raise TypeError(f"{name} must not be a generator function: calling it runs nothing")
+    if not callable(function):
+        raise TypeError(f"{name} is not a callable: {function!r}")
     try:
-        with contextlib.suppress(ValueError):  # some built-in functions have no signature
-            inspect.signature(function, follow_wrapped=False).bind(*parameters)
+        signature = inspect.signature(function, follow_wrapped=False)
+    except (TypeError, ValueError):  # some built-in functions and mocks have none
+        return
+    try:
+        signature.bind(*parameters)
     except TypeError as error:
         raise TypeError(f"cannot call {name}({', '.join(parameters)}): {error}") from None
 

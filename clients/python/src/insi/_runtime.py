@@ -74,6 +74,9 @@ class Task(Protocol):
 
 
 class Runtime(Protocol):
+    can_cancel: bool
+    """Whether the program can cancel a call that is under way, and continue."""
+
     async def request(
         self,
         endpoint: str,

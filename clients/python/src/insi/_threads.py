@@ -197,6 +197,8 @@ class _Task:
 
 
 class ThreadRuntime:
+    can_cancel = False
+
     def __init__(self, endpoints: list[str], tls: ssl.SSLContext | None) -> None:
         self._sockets = _Sockets()
         self._pools = {endpoint: self._pool(endpoint, tls) for endpoint in endpoints}

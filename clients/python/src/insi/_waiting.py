@@ -35,6 +35,8 @@ async def wait_in_line(
     Then `give_back` gets its response, and the one that was accepted, if any.
     """
     runtime, deadline = session.runtime, now() + wait
+    if wait <= 0 and not runtime.can_cancel:  # saves a thread
+        return await accept(await session.send(write_request(path, body)))
     outcomes: Mailbox[tuple[Flag, Reply | Exception]] = runtime.mailbox()
     pending: set[Flag] = set()  # a request is not repeated once its flag is set
     taken: Json | None = None
