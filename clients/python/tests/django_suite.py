@@ -20,7 +20,7 @@ from django.test import SimpleTestCase, TestCase, override_settings
 from django.test.runner import DiscoverRunner
 
 import insi
-from insi.django import Cache
+from insi.django import Cache, SessionStore, _delete_all
 
 BACKEND = "insi.django.Cache"
 settings.configure(
@@ -51,6 +51,10 @@ class CacheTests(cache_tests.BaseCacheTests, TestCase):
 
 class CacheSessionTests(session_tests.CacheSessionTests):
     pass
+
+
+class OwnSessionTests(session_tests.CacheSessionTests):
+    backend = SessionStore
 
 
 class CacheDBSessionTests(session_tests.CacheDBSessionTests):
@@ -156,6 +160,27 @@ class OwnTests(SimpleTestCase):
         self.assertEqual(len(logs.output), 1)  # only the first call has waited
         until(lambda: patient.has_key("kept"))
         self.assertEqual(patient.get_many(["set", "deleted", "kept"]), {"kept": 1})
+
+    def test_steady_writes_do_not_prolong_an_outage(self):
+        def write_meanwhile(db, keys):
+            delete_all(db, keys)
+            patient.set("busy", 1)
+
+        patient, delete_all = Cache("", {"OPTIONS": {"ignore_exceptions": True}}), _delete_all
+        with mock.patch("insi.django._delete_all", write_meanwhile):
+            patient._cluster.delete_after_outage(["a", *map(str, range(1000))])
+            until(lambda: not patient._cluster.is_down)
+
+    def test_an_outage_logs_nobody_out(self):
+        session = cache_engine.SessionStore()
+        session["user"] = "ada"
+        session.save()
+        same = SessionStore(session.session_key)
+        with mock.patch("insi._session.Session.send", side_effect=insi.NoLeader):
+            self.assertRaises(insi.NoLeader, same.get, "user")
+            self.assertRaises(insi.NoLeader, asyncio.run, same.aget("user"))
+        self.assertFalse(same.is_empty())  # otherwise Django deletes the cookie
+        self.assertEqual(same["user"], "ada")
 
     def test_a_session_that_changes_in_an_outage_does_not_revert(self):
         key = cached_db.KEY_PREFIX + "abc"

@@ -1,4 +1,4 @@
-"""A cache backend for Django: `CACHES = {"default": {"BACKEND": "insi.django.Cache"}}`."""
+"""For Django: the cache backend `insi.django.Cache`, and the session engine `insi.django`."""
 
 import contextlib
 import functools
@@ -13,6 +13,7 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.contrib.sessions.backends import cache as cache_engine
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 
 from . import errors
@@ -44,12 +45,17 @@ class _Cluster:
         self._lock = threading.Lock()
         self._stale: set[str] = set()  # keys that an outage has kept from changing
         self._has_lost_keys = False
+        self._answers = False  # the last attempt to delete some has succeeded
         self._recovery: threading.Thread | None = None
 
     @property
     def is_down(self) -> bool:
         recovery = self._recovery
         return bool(recovery and recovery.is_alive())  # it is not in the child of a fork
+
+    def skips(self, changes: Sequence[str]) -> bool:
+        """Changes resume first. Otherwise steady ones would add stale keys for ever."""
+        return self.is_down and not (changes and self._answers)
 
     def delete_after_outage(self, keys: Sequence[str]) -> None:
         """The cluster counts as down until these keys are deleted."""
@@ -60,7 +66,7 @@ class _Cluster:
                 self._has_lost_keys = True
                 log.error("too many cache keys have changed in the outage; some keep old values")
             if self._stale and not self.is_down:
-                self._has_lost_keys = False
+                self._has_lost_keys = self._answers = False
                 self._recovery = threading.Thread(target=self._recover, name="insi", daemon=True)
                 self._recovery.start()
 
@@ -73,7 +79,9 @@ class _Cluster:
                     return
             try:
                 _delete_all(self.client, keys)
+                self._answers = True
             except OUTAGE:
+                self._answers = False
                 with self._lock:
                     self._stale.update(keys)
                 time.sleep(0.5)
@@ -177,11 +185,11 @@ class Cache(BaseCache):
     ) -> T:
         """Makes a call that changes these keys. With `ignore_exceptions`, it may skip it.
 
-        A session of the engine `cache` has no other copy, so it is neither skipped nor deleted.
+        Only `cached_db` has another copy of a session, so others are neither skipped nor deleted.
         """
         is_cached_db = str(key).startswith(_CACHED_DB_SESSION)
         may_skip = self._ignores_outages and (is_cached_db or not _is_session(key))
-        if not (may_skip and self._cluster.is_down):
+        if not (may_skip and self._cluster.skips(changes)):
             try:
                 return call()
             except OUTAGE as error:
@@ -341,3 +349,24 @@ class Cache(BaseCache):
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> Any:
         # Django's own reads and then sets, which loses concurrent increments and the timeout.
         return await sync_to_async(self.incr)(key, delta, version)
+
+
+class SessionStore(cache_engine.SessionStore):
+    """Django's engine `cache`, except that a failed read raises instead of ending the session."""
+
+    _cache: BaseCache
+    _session_key: str | None
+
+    def load(self) -> Any:
+        try:
+            data = self._cache.get(self.cache_key)
+        except errors.Error:
+            raise
+        except Exception:  # noqa: BLE001 (as in Django, a session that cannot be unpickled ends)
+            data = None
+        if data is None:
+            self._session_key = None
+        return data or {}
+
+    async def aload(self) -> Any:
+        return await sync_to_async(self.load)()
