@@ -39,12 +39,12 @@ wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
 ## make test-long     before a release: long faults, power cuts, real time limits, system tests under
-##                    sanitizers, long simulation and fuzzing, a soak, containers (about two hours)
+##                    sanitizers, long simulation and fuzzing, the soaks, containers (about 3 hours)
 test-long: deps-more
 	$(call suites,system-long nemesis 'test-upgrade MINUTES=5' system-san 'sim SEEDS=100000' \
-	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak test-debian13 \
-	    conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated test-containers \
-	    'tidy TIDY_NODES=225000')
+	    'fuzz-short FUZZ_INPUTS=5000000 FUZZ_SEED=2' link-kills soak-files soak-programs \
+	    test-debian13 conformance 'test-openapi SEED=$(SEED)' test-newest-node test-generated \
+	    test-containers 'tidy TIDY_NODES=225000')
 
 # ---- programs that tests start -----------------------------------------------------------------
 # Beside insid's twin in build/tests, worker programs that behave as they are told.
@@ -234,12 +234,21 @@ nemesis: all
 	$(Q)INSI_TEST_NEMESIS_SECONDS=$$(($(MINUTES) * 20)) $(SUITE) pytest $@ -s --timeout=0 \
 	    tests/system/cluster/test_nemesis.py tests/system/cluster/test_mirrors.py
 
-## make soak          fills, deletes, expires and snapshots, and watches the room it takes (MINUTES=30,
-##                    SOAK_ARGS='--nodes 3'; SOAK_ARGS=--help lists all)
-soak: MINUTES = 30
-soak: all
+## make soak          both soaks, one after the other (as root)
+## make soak-files    fills, deletes, expires and snapshots, and watches the space it takes
+##                    (MINUTES=30, SOAK_ARGS='--nodes 3'; SOAK_ARGS=--help lists all)
+## make soak-programs the libraries at full rate, beside a quiet tenant (MINUTES=25, DRIVERS=)
+.PHONY: soak-files soak-programs
+soak:
+	$(call suites,soak-files soak-programs)
+soak-files: MINUTES = 30
+soak-files: all
 	$(Q)$(SUITE) command $@ /usr/bin/python3 tests/soak/soak.py --minutes $(MINUTES) \
 	    --seed $(or $(SEED),$$(date +%s)) $(SOAK_ARGS)
+soak-programs: MINUTES = 25
+soak-programs: all programs-clients deps-clients-python
+	$(Q)$(CHOSEN_PROGRAMS) INSI_TEST_VENV=$(PYTHON_VENV) $(SUITE) command $@ /usr/bin/python3 \
+	    tests/soak/programs.py --minutes $(MINUTES)
 
 ## make check         make lint (formats, linters, documents), and make san
 LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check

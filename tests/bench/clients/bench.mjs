@@ -52,10 +52,34 @@ async function blob(size) {
   assert.equal(received, size);
 }
 
+async function soak(seconds, tasks) {
+  const jobs = db.queue("soak", { lease: 60 });
+  const end = performance.now() + 1000 * seconds;
+  let rounds = 0;
+  const loop = async () => {
+    while (performance.now() < end) {
+      const number = rounds++;
+      const key = `value/${number % 10_000}`;
+      await db.set(key, value.repeat(3));
+      await db.cache.set(`page/${number}`, value.repeat(10), { ttl: 3600, evict: true });
+      await db.tx().get(key).push(jobs, value).add("rounds", 1).commit();
+      await db.publish("soak", value);
+      const job = await jobs.pop({ wait: 10 });
+      await db.tx().ack(job).add("jobs", 1).commit();
+    }
+  };
+  await repeat(loop, tasks, tasks);
+  return { rounds };
+}
+
+async function measure(mode, count, tasks) {
+  if (mode in CALLS) await repeat(CALLS[mode], Math.floor(count / 10), tasks);
+  const begun = performance.now();
+  await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
+  return { seconds: (performance.now() - begun) / 1000 };
+}
+
 const mode = process.argv[2];
-const [count, tasks] = process.argv.slice(3).map(Number);
-if (mode in CALLS) await repeat(CALLS[mode], Math.floor(count / 10), tasks);
-const begun = performance.now();
-await (mode in CALLS ? repeat(CALLS[mode], count, tasks) : { work, blob }[mode](count, tasks));
-console.log(JSON.stringify({ seconds: (performance.now() - begun) / 1000 }));
+const numbers = process.argv.slice(3).map(Number);
+console.log(JSON.stringify(await (mode === "soak" ? soak(...numbers) : measure(mode, ...numbers))));
 await db.close();

@@ -60,8 +60,28 @@ async def blob(size):
     assert received == size
 
 
+async def soak(seconds, tasks):
+    numbers, jobs = itertools.count(), db.queue("soak", lease=60)
+    end = time.monotonic() + seconds
+
+    async def loop():
+        while time.monotonic() < end:
+            number = next(numbers)
+            key = f"value/{number % 10_000}"
+            await db.set(key, 3 * VALUE)
+            await db.cache.set(f"page/{number}", 10 * VALUE, ttl=3600, evict=True)
+            await db.tx().get(key).push(jobs, VALUE).add("rounds", 1).commit()
+            await db.publish("soak", VALUE)
+            await db.tx().ack(await jobs.pop(wait=10)).add("jobs", 1).commit()
+
+    await repeat(loop, tasks, tasks)
+    return {"rounds": next(numbers)}
+
+
 async def main(mode, *numbers):
     async with db, aiohttp.ClientSession() as http:
+        if mode == "soak":
+            return await soak(*numbers)
         if mode in ("work", "blob"):
             began = time.perf_counter()
             await {"work": work, "blob": blob}[mode](*numbers)
@@ -72,7 +92,7 @@ async def main(mode, *numbers):
             await repeat(call, count // 10, tasks)
             began = time.perf_counter()
             await repeat(call, count, tasks)
-        print(json.dumps({"seconds": time.perf_counter() - began}))
+        return {"seconds": time.perf_counter() - began}
 
 
-asyncio.run(main(sys.argv[1], *map(int, sys.argv[2:])))
+print(json.dumps(asyncio.run(main(sys.argv[1], *map(int, sys.argv[2:])))))

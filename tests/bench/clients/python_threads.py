@@ -60,7 +60,27 @@ def blob(size):
     assert sum(map(len, db.blobs.get("bench"))) == size
 
 
+def soak(seconds, threads):
+    numbers, jobs = itertools.count(), db.queue("soak", lease=60)
+    end = time.monotonic() + seconds
+
+    def loop():
+        while time.monotonic() < end:
+            number = next(numbers)
+            key = f"value/{number % 10_000}"
+            db.set(key, 3 * VALUE)
+            db.cache.set(f"page/{number}", 10 * VALUE, ttl=3600, evict=True)
+            db.tx().get(key).push(jobs, VALUE).add("rounds", 1).commit()
+            db.publish("soak", VALUE)
+            db.tx().ack(jobs.pop(wait=10)).add("jobs", 1).commit()
+
+    repeat(loop, threads, threads)
+    return {"rounds": next(numbers)}
+
+
 def main(mode, *numbers):
+    if mode == "soak":
+        return soak(*numbers)
     if mode in ("work", "blob"):
         began = time.perf_counter()
         {"work": work, "blob": blob}[mode](*numbers)
@@ -71,8 +91,8 @@ def main(mode, *numbers):
         repeat(call, count // 10, threads)
         began = time.perf_counter()
         repeat(call, count, threads)
-    print(json.dumps({"seconds": time.perf_counter() - began}))
+    return {"seconds": time.perf_counter() - began}
 
 
 with db:
-    main(sys.argv[1], *map(int, sys.argv[2:]))
+    print(json.dumps(main(sys.argv[1], *map(int, sys.argv[2:]))))

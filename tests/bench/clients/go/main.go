@@ -23,7 +23,7 @@ import (
 
 func main() {
 	if len(os.Args) < 3 {
-		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, or bench blob BYTES")
+		log.Fatal("usage: bench get|set|bare-get|bare-set|work COUNT N, bench soak SECONDS N, or bench blob BYTES")
 	}
 	count, parallel := must(strconv.ParseInt(os.Args[2], 10, 64)), 1
 	if len(os.Args) > 3 {
@@ -50,6 +50,9 @@ func main() {
 		work(ctx, db, count, parallel)
 	case mode == "blob":
 		transfer(ctx, db, count)
+	case mode == "soak":
+		fmt.Printf("{\"rounds\":%d}\n", soak(ctx, db, time.Duration(count)*time.Second, parallel))
+		return
 	default:
 		log.Fatalf("unknown mode %q", mode)
 	}
@@ -109,6 +112,24 @@ func work(ctx context.Context, db *insi.Client, count int64, parallel int) {
 	if err != nil {
 		log.Fatal(err)
 	}
+}
+
+func soak(ctx context.Context, db *insi.Client, length time.Duration, parallel int) int64 {
+	text := strings.Repeat("x", 1000)
+	page, jobs, end := []byte(text), db.Queue("soak", insi.WithLease(time.Minute)), time.Now().Add(length)
+	var rounds atomic.Int64
+	repeat(int64(parallel), parallel, func() {
+		for time.Now().Before(end) {
+			number := rounds.Add(1)
+			key := fmt.Sprint("value/", number%10_000)
+			must(db.Set(ctx, key, page[:300]))
+			must(db.Cache().Evictable().Set(ctx, fmt.Sprint("page/", number), page, time.Hour))
+			must(db.Tx().Get(key).PushTo(jobs, page[:100], 0).Add("rounds", 1).Commit(ctx))
+			must(db.Publish(ctx, "soak", text[:100]))
+			must(db.Tx().Ack(must(jobs.Pop(ctx, 10*time.Second))).Add("jobs", 1).Commit(ctx))
+		}
+	})
+	return rounds.Load()
 }
 
 func transfer(ctx context.Context, db *insi.Client, size int64) {

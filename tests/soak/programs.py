@@ -1,0 +1,178 @@
+#!/usr/bin/python3
+"""Programs write through the libraries at full rate, for more than twice the time for which the
+cluster remembers anything. Three nodes have default settings and 64 MiB of tmpfs each (as root).
+
+    make soak-programs MINUTES=25 DRIVERS='python js go'
+
+Each library is a tenant that runs the mode `soak` of its bench program (tests/clients/README.md),
+and quiet.py is one more. The run fails if a program sees an error, if a write is lost or applied
+twice, if the rate falls, or if memory grows.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import statistics
+import subprocess
+import sys
+import time
+from dataclasses import dataclass
+from pathlib import Path
+
+sys.path[1:1] = [str(Path(__file__).parents[1] / folder) for folder in ("system", "clients")]
+
+from conformance.driver import NAMES, command, environment
+
+from harness import metrics
+from harness.client import expect
+from harness.cluster import Cluster
+from harness.disk import small_tmpfs
+
+MIB = 1 << 20
+TMPFS_MIB = 64
+STEPS = 25  # lines of the report
+WRITES_PER_ROUND = 6
+CALLERS = {"go": 64}  # the others have 8, because one core bounds them
+LEAST_RATE = 0.8  # of the first fifth of the run; shared machines vary that much
+MOST_MEMORY = 1.15  # of the middle fifth, by when all tables have their full size
+SLACK_MIB = 16
+
+
+@dataclass
+class Step:
+    writes: float  # a second
+    memory: dict[str, float]  # MiB
+
+
+class Program:
+    """A tenant with its program. `rounds` and `jobs` are the counters that the program raises."""
+
+    def __init__(self, cluster, name, arguments):
+        self.name, self.client = name, cluster.tenant(name)
+        urls = [f"http://127.0.0.1:{node.http_port}" for node in cluster.nodes]
+        variables = environment(INSI_ENDPOINT=",".join(urls), INSI_API_KEY=self.client.token)
+        self.process = subprocess.Popen(arguments, env=variables, stdout=subprocess.PIPE)
+
+    def count(self, name):
+        self.client.close()  # the node may have closed an idle connection
+        return int(expect(self.client.atomic_get(name), 200).json["value"])
+
+    def problems(self):
+        output, _ = self.process.communicate(timeout=120)
+        if self.process.returncode != 0:
+            return [f"{self.name} has ended with status {self.process.returncode}"]
+        report = json.loads(output)
+        print(f"{self.name}: {report}")
+        counts = {name: self.count(name) for name in ("rounds", "jobs")}
+        if set(counts.values()) != {report["rounds"]}:
+            return [f"{self.name} has made {report['rounds']} rounds, but the cluster has {counts}"]
+        return []
+
+    def close(self):
+        self.process.kill()
+        self.process.wait()
+        self.client.close()
+
+
+def private_mib(pid):
+    status = Path(f"/proc/{pid}/status").read_text()
+    return sum(int(kib) for kib in re.findall(r"RssAnon:\s+(\d+)", status)) / 1024
+
+
+def memory_of(cluster, disks, programs):
+    memory = {program.name: private_mib(program.process.pid) for program in programs}
+    for node, disk in zip(cluster.nodes, disks, strict=True):
+        memory[node.id] = sum(private_mib(process.pid) for process in node.all_processes())
+        memory[f"{node.id} tmpfs"] = (disk.size() - disk.free()) / MIB
+    return memory
+
+
+def measure(cluster, disks, programs, seconds):
+    """Prints and returns the steps. It ends early if a program does."""
+    steps, rounds, began = [], 0, time.monotonic()
+    for number in range(1, STEPS + 1):
+        before = time.monotonic()
+        time.sleep(max(0, began + seconds * number / STEPS - before))
+        if any(program.process.poll() is not None for program in programs):
+            break
+        made = sum(program.count("rounds") for program in programs) - rounds
+        rounds += made
+        step = Step(
+            made * WRITES_PER_ROUND / (time.monotonic() - before),
+            memory_of(cluster, disks, programs),
+        )
+        sizes = ", ".join(f"{name} {mib:.0f}" for name, mib in step.memory.items())
+        print(f"{time.monotonic() - began:5.0f} s: {step.writes:6.0f} writes/s; MiB: {sizes}")
+        steps.append(step)
+    return steps
+
+
+def judge(steps):
+    if len(steps) < STEPS:
+        return ["a program has ended early"]
+    fifth = STEPS // 5
+    first, middle, last = steps[:fifth], steps[2 * fifth : 3 * fifth], steps[-fifth:]
+    early, late = (statistics.mean(step.writes for step in part) for part in (first, last))
+    print(f"writes a second: {early:.0f} in the first fifth, {late:.0f} in the last")
+    problems = [] if late >= LEAST_RATE * early else ["the rate has fallen"]
+    for name in steps[0].memory:
+        before, after = (max(step.memory[name] for step in part) for part in (middle, last))
+        if after > MOST_MEMORY * before + SLACK_MIB:
+            problems.append(f"{name} has grown from {before:.0f} to {after:.0f} MiB")
+    return problems
+
+
+def judge_node(node, counted):
+    """The libraries retry a refusal, so only the node knows that there was one."""
+    refused = sum(counted.get("http_requests_total", status=status) for status in ("429", "507"))
+    evicted = counted.get("cache_evictions_total")
+    moves = len(node.log.find("map_moved_to_disk"))
+    print(f"{node.id}: {refused:.0f} refusals, {evicted:.0f} evictions, {moves} moves of maps")
+    problems = [f"{node.id} has refused requests"] if refused else []
+    return problems + ([] if evicted else [f"the cache of {node.id} was never full"])
+
+
+def soak(cluster, disks, seconds):
+    cluster.start().wait_voters()
+    lifetime = int(seconds) + 5  # programs outlive the last step
+    python = Path(os.environ["INSI_TEST_VENV"], "bin", "python")
+    commands = {
+        name: command("bench", name, "soak", lifetime, CALLERS.get(name, 8)) for name in NAMES
+    }
+    commands["quiet"] = [python, Path(__file__).with_name("quiet.py"), str(lifetime)]
+    with contextlib.ExitStack() as stack:
+        programs = [
+            stack.enter_context(contextlib.closing(Program(cluster, name, arguments)))
+            for name, arguments in commands.items()
+        ]
+        steps = measure(cluster, disks, programs, seconds)
+        problems = judge(steps)
+        for program in programs:
+            if len(steps) == STEPS or program.process.poll() is not None:
+                problems += program.problems()
+    for node in cluster.nodes:
+        with contextlib.closing(node.root()) as root:
+            problems += judge_node(node, metrics.read(root))
+    return problems
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("--minutes", type=float, default=25)
+    seconds = parser.parse_args().minutes * 60
+    sys.stdout.reconfigure(line_buffering=True)
+    cluster, disks, problems = Cluster(3), [], ["the run was interrupted"]
+    try:
+        disks = small_tmpfs(cluster, [TMPFS_MIB] * 3)
+        problems = soak(cluster, disks, seconds)
+    finally:
+        problems += cluster.finish(bool(problems), "soak-programs")
+        for disk in disks:
+            disk.close()
+    return "\n".join(problems) or 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
