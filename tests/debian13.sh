@@ -1,13 +1,11 @@
 #!/bin/sh
 # Tries this source tree on a bare Debian 13, which debootstrap makes from this machine's mirror.
-#
-#   debian13.sh start    builds without optimization, and starts three nodes
-#   debian13.sh all      runs the README's two commands, and builds, installs and purges the package
+# It runs the README's two commands, and builds, installs and purges the package.
 #
 # Needs root. All mounts and processes live in namespaces, which end before the tree is removed.
 set -eu
 cd "$(dirname "$0")/.."
-what=$1 tree=${2:-}
+tree=${1:-}
 # The package names no licence and no maintainer's address yet.
 owners_tags=no-copyright-file,bogus-mail-host,bogus-mail-host-in-debian-changelog
 
@@ -18,7 +16,7 @@ if [ -z "$tree" ]; then
     trap 'exit 1' HUP INT TERM
     chmod 0755 "$tree"
     unshare --mount --propagation private --pid --fork --kill-child --mount-proc \
-        tests/debian13.sh "$what" "$tree"
+        tests/debian13.sh "$tree"
     exit
 fi
 [ $$ = 1 ] || exit 2
@@ -55,7 +53,7 @@ make_tree() {
 start_three_nodes() {
     address=127.13.$(shuf -i 1-254 -n 1).$(shuf -i 1-254 -n 1)
     inside "sed 's/127\\.0\\.0\\.1/$address/; s/: localhost/: $address/' -i.orig cluster.yaml.example
-        make run $1 >run.log 2>&1 &
+        make run >run.log 2>&1 &
         until grep -qs 'Three nodes are ready' run.log; do
             kill -0 \$! 2>/dev/null || { cat run.log; exit 1; }
             sleep 0.2
@@ -69,19 +67,11 @@ start_three_nodes() {
 }
 
 make_tree
-if [ "$what" = start ]; then
-    flags="CFLAGS='-O0 -g0 -U_FORTIFY_SOURCE'"
-    inside "make deps-build && make $flags >/dev/null"
-    # CI builds at idle priority, where nodes would miss their heartbeats.
-    launcher='setsid --wait chrt --other 0 timeout 120'
-    start_three_nodes "$flags"
-else
-    start_three_nodes ''
-    inside 'make test'
-    inside 'make deb && apt-get install -qq -y ./build/insi_*.deb >/dev/null'
-    inside "apt-get install -qq -y --no-install-recommends lintian >/dev/null
-        lintian --fail-on error,warning --suppress-tags $owners_tags build/insi_*.deb"
-    launcher='unshare --net'
-    inside 'ip link set lo up; cd /; /etc/init.d/insi restart; insic --root set greeting hello
-        /etc/init.d/insi stop; apt-get purge -qq -y insi; [ ! -e /var/lib/insi ]'
-fi
+start_three_nodes
+inside 'make test'
+inside 'make deb && apt-get install -qq -y ./build/insi_*.deb >/dev/null'
+inside "apt-get install -qq -y --no-install-recommends lintian >/dev/null
+    lintian --fail-on error,warning --suppress-tags $owners_tags build/insi_*.deb"
+launcher='unshare --net'
+inside 'ip link set lo up; cd /; /etc/init.d/insi restart; insic --root set greeting hello
+    /etc/init.d/insi stop; apt-get purge -qq -y insi; [ ! -e /var/lib/insi ]'

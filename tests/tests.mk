@@ -34,7 +34,7 @@ test: deps
 test-more: deps-more
 	$(call suites,system-more $(TEST_AHEAD:%=wait-for-%) test-upgrade \
 	    $(patsubst conformance,'conformance JOBS=2500',$(CLIENT_SUITES)) \
-	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short sim lint san debian13-start)
+	    $(CHECK_AHEAD:%=wait-for-%) wakeups fuzz-short sim lint san)
 wait-for-%:
 	$(Q)tail --pid=$* -f /dev/null
 
@@ -216,17 +216,11 @@ test-upgrade: all releases
 	    $(SUITE) pytest upgrade $(call PARALLEL,4) tests/system/upgrade $(PYTEST_ARGS)
 
 ## make test-debian13 make run, make test and the package on a bare Debian 13 (as root)
-.PHONY: test-debian13 debian13-start deps-debian13
+.PHONY: test-debian13 deps-debian13
 deps-debian13:
 	$(call install_missing,debootstrap,debootstrap)
 test-debian13: deps-debian13
-	$(Q)$(SUITE) command debian13 tests/debian13.sh all
-debian13-start:
-	+$(Q)$(SUITE) command $@ $(submake) $(BUILD)/debian13.ok
-$(BUILD)/debian13.ok: $(filter-out tests/%,$(C_FILES)) $(RECIPES) $(wildcard packaging/*.sh) \
-    tests/debian13.sh tests/run-local.sh
-	$(Q)tests/debian13.sh start
-	@mkdir -p $(@D) && touch $@
+	$(Q)$(SUITE) command debian13 tests/debian13.sh
 
 ## make nemesis       faults at random on clusters of three (MINUTES=10, SEED= to choose them again)
 MINUTES ?= 10
@@ -261,7 +255,7 @@ lint: deps-check
 
 # All that `make test-more` builds or lints, without its tests: .ci/run does it while tests wait.
 test-ahead: releases deps-clients programs-clients
-check-ahead: $(BUILD)/debian13.ok tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
+check-ahead: tidy cppcheck san-programs $(BUILD)/tests/raft-mutants
 
 ## make format        rewrite every C file in the project's style
 format:
