@@ -68,7 +68,8 @@ func WithTLS(settings *tls.Config) Option { return func(c *config) { c.tls = set
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithConnections sets how many calls are under way at a time: 128 by default. Further ones wait,
-// within their timeout. Renewals have as many again. Waits, streams and blobs do not count.
+// within their timeout. Renewals have as many again, and exceed that rather than come late. Waits,
+// streams and blobs do not count.
 func WithConnections(n int) Option { return func(c *config) { c.connections = n } }
 
 // WithLogger sets where errors of the background go, such as that of a job. The default is
@@ -81,6 +82,7 @@ type Client struct {
 	endpoints     []string      // with the base path
 	moves         atomic.Uint64 // how often the client has moved to the next endpoint
 	level         atomic.Int32  // of the cluster, as a node has last shown it; 0 if none has
+	hasWarned     atomic.Bool   // of a tiny delay or wait
 	slots         freeSlots
 	authorization []string
 	timeout       time.Duration
@@ -88,7 +90,7 @@ type Client struct {
 	tls           *tls.Config
 	pool          atomic.Pointer[pool]
 
-	turns, urgentTurns chan struct{} // each attempt that is under way has an element
+	turns, renewalTurns chan struct{} // each attempt that is under way has an element
 
 	// Close stops these in this order. Workers need all the others, and the waits for locks must
 	// not be granted what the background releases.
@@ -120,7 +122,7 @@ func Connect(options ...Option) (*Client, error) {
 		timeout:       cfg.timeout,
 		log:           cfg.log,
 		turns:         make(chan struct{}, cfg.connections),
-		urgentTurns:   make(chan struct{}, cfg.connections),
+		renewalTurns:  make(chan struct{}, cfg.connections),
 		workers:       newGroup(), waits: newGroup(), background: newGroup(), connections: newGroup(),
 	}
 	for i, endpoint := range cfg.endpoints {

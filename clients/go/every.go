@@ -8,13 +8,15 @@ import (
 	"time"
 )
 
+const maxKeyBytes = 480
+
 // Every runs task once in each interval, on one of all the programs that call it with this name.
 // Intervals count from the Unix epoch, by the clock of this machine, and the current one counts.
 //
 // A program claims an interval in the value name before it runs task. So task runs at most once in
-// each: a run that fails is logged but not repeated, and missed ones are not made up. Runs never
-// overlap, because each holds the lock name+"/running". The context of task ends if that is lost,
-// but not when ctx does. Every ends as [Queue.Work] does.
+// each: a run that fails is logged but not repeated, and missed ones are not made up. A run holds the
+// lock name+"/running" (or name, if that key would be too long), and no other begins meanwhile. The
+// context of task ends if the lock is lost, but not when ctx does. Every ends as [Queue.Work] does.
 func (c *Client) Every(ctx context.Context, name string, interval time.Duration, task func(context.Context) error) error {
 	if err := checkUnit("interval", interval); err != nil {
 		return err
@@ -65,7 +67,11 @@ func (c *Client) runIfDue(ctx context.Context, name string, step int64, task fun
 			return start, nil
 		}
 	}
-	lock, err := c.TryLock(ctx, name+"/running", LockOptions{})
+	key := name + "/running"
+	if len(key) > maxKeyBytes {
+		key = name
+	}
+	lock, err := c.TryLock(ctx, key, LockOptions{})
 	if err != nil {
 		return 0, err
 	}

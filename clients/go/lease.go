@@ -112,7 +112,7 @@ func (l *lease) keep(ctx context.Context) {
 func (c *Client) renew(ctx context.Context, path string, body fields, ttl time.Duration) error {
 	r, err := body.request(path)
 	if err == nil {
-		r.patience = min(max(ttl/4, 50*time.Millisecond), attemptTimeout)
+		r.isRenewal, r.patience = true, min(max(ttl/4, 50*time.Millisecond), attemptTimeout)
 		_, err = c.do(ctx, r, nil)
 	}
 	return err

@@ -31,9 +31,7 @@ type Lock struct {
 // passes first. ctx bounds only the wait: the lock is held until [Lock.Release] or [Client.Close].
 // If the lock is granted just as ctx ends, the client releases it.
 func (c *Client) Lock(ctx context.Context, key string, options LockOptions) (*Lock, error) {
-	if err := checkUnit("wait", max(options.Wait, 0)); err != nil {
-		return nil, err
-	}
+	c.allowTiny("wait", options.Wait)
 	until := time.Now().Add(cmp.Or(options.Wait, math.MaxInt64/2))
 	for failures := 1; ; failures++ {
 		lock, err := c.acquire(ctx, key, options, time.Until(until))

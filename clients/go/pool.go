@@ -50,14 +50,16 @@ func (c *Client) retire(p *pool) {
 	}
 }
 
-// takeTurn bounds the attempts that are under way, and so the connections. Renewals have their own
-// turns. Waits and transfers need none, because they would keep them for long.
+// takeTurn bounds the attempts that are under way, and so the connections. Waits, streams and
+// transfers need no turn, because they would keep it for long. Renewals have their own turns, and
+// soon go without one: those ahead of them may be at a frozen node, and have more time.
 func (c *Client) takeTurn(ctx context.Context, r *request, deadline time.Time) (end func(), ok bool) {
-	turns := c.turns
-	if r.wait > 0 || r.isBulk {
+	if r.wait > 0 || r.isBulk || r.isStream {
 		return func() {}, true
-	} else if r.patience > 0 {
-		turns = c.urgentTurns
+	}
+	turns := c.turns
+	if r.isRenewal {
+		turns, deadline = c.renewalTurns, time.Now().Add(min(r.patience, c.timeout)/4)
 	}
 	end = func() { <-turns }
 	select {
@@ -69,6 +71,7 @@ func (c *Client) takeTurn(ctx context.Context, r *request, deadline time.Time) (
 	case turns <- struct{}{}:
 		return end, true
 	case <-time.After(time.Until(deadline)):
+		return func() {}, r.isRenewal
 	case <-ctx.Done():
 	case <-c.connections.ctx.Done():
 	}

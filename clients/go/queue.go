@@ -81,7 +81,7 @@ func (q *Queue) Push(ctx context.Context, value []byte) (id string, err error) {
 func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration) (id string, err error) {
 	var result struct{ Job string }
 	err = q.use(ctx, func() error {
-		body := fields{"key": q.name, "value": value}.with("delay", delay)
+		body := fields{"key": q.name, "value": value}.with("delay", q.client.allowTiny("delay", delay))
 		return q.client.post(ctx, "/queue/push", body, &result)
 	})
 	return result.Job, err
@@ -90,9 +90,7 @@ func (q *Queue) PushAfter(ctx context.Context, value []byte, delay time.Duration
 // Pop takes a job, or returns [ErrQueueEmpty] if none comes within wait. Nothing renews its lease:
 // call [Job.Extend], or use [Queue.Work]. If a job comes just as ctx ends, the client gives it back.
 func (q *Queue) Pop(ctx context.Context, wait time.Duration) (*Job, error) {
-	if err := checkUnit("wait", max(wait, 0)); err != nil {
-		return nil, err
-	}
+	q.client.allowTiny("wait", wait)
 	return obtain(ctx, q.client, wait, func(ctx context.Context, w waiter) (*Job, error) {
 		jobs, err := q.pop(ctx, w, 1)
 		if err != nil {
@@ -251,7 +249,7 @@ func (j *Job) Ack(ctx context.Context) error {
 // Nack returns the job to its queue, as a failed attempt. It is available again after the delay.
 // The job keeps the first KiB of the text of cause, which may be nil; [Queue.Items] shows it.
 func (j *Job) Nack(ctx context.Context, delay time.Duration, cause error) error {
-	body := j.fields().with("delay", delay)
+	body := j.fields().with("delay", j.queue.client.allowTiny("delay", delay))
 	if cause != nil {
 		text := strings.ToValidUTF8(fmt.Sprint(cause), "?")
 		body["error"] = strings.ToValidUTF8(text[:min(len(text), maxErrorBytes)], "")

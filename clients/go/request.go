@@ -49,6 +49,8 @@ type request struct {
 	isStrict     bool          // the node must refuse fields that it does not know
 	isRange      bool          // a node before 0.4.0 ignores its bounds, so only a strict answer counts
 	isBulk       bool          // it transfers a blob or a backup
+	isStream     bool          // its response has no end
+	isRenewal    bool          // a lease depends on it
 	wait         time.Duration // how long the node may hold it back on purpose
 	patience     time.Duration // replaces attemptTimeout
 	final        Code          // a temporary refusal that the caller handles

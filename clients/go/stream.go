@@ -34,7 +34,7 @@ type stream struct {
 // open connects. A node first sends the id from which the stream begins, and without that id a
 // subscriber could not resume. So it is part of the attempt.
 func (s *stream) open(ctx context.Context) error {
-	r := &request{method: http.MethodGet, path: s.path, patience: streamSilence * 3 / 5}
+	r := &request{method: http.MethodGet, path: s.path, isStream: true, patience: streamSilence * 3 / 5}
 	if s.cursor != "" {
 		r.path += "&after=" + url.QueryEscape(s.cursor)
 	}

@@ -87,6 +87,19 @@ func TestCallsWaitForAConnectionButRenewalsDoNot(t *testing.T) {
 	all.Wait()
 }
 
+func TestRenewalsThatHangHoldUpNoOthers(t *testing.T) {
+	t.Parallel()
+	var hanging atomic.Int32
+	db := fakeNode(t, func(int32, http.ResponseWriter, *http.Request) {
+		hanging.Add(1)
+		<-t.Context().Done()
+	}, insi.WithConnections(1), insi.WithTimeout(time.Minute))
+	for range 20 {
+		go db.Register(t.Context(), "me", nil, time.Hour)
+	}
+	eventually(t, func() string { return "the renewals wait for each other" }, func() bool { return hanging.Load() >= 20 })
+}
+
 func TestDroppedClientClosesItsConnections(t *testing.T) {
 	t.Parallel()
 	var isClosed atomic.Bool

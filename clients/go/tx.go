@@ -90,7 +90,7 @@ func (tx *Tx) Push(queue string, value []byte) *Tx {
 
 // PushTo is Push for a queue with settings, or for a job that becomes available after a delay.
 func (tx *Tx) PushTo(queue *Queue, value []byte, delay time.Duration) *Tx {
-	body := fields{"key": queue.name, "value": value}.with("delay", delay)
+	body := fields{"key": queue.name, "value": value}.with("delay", tx.client.allowTiny("delay", delay))
 	tx.add("/queue/push", body).last().pushed = queue
 	return tx
 }

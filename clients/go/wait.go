@@ -86,8 +86,8 @@ type outcome[T any] struct {
 func await[T any](ctx context.Context, w waiter, path string, body func() fields,
 	busy Code) (result T, sent time.Time, err error) {
 	for early := 1; w.wanted.Err() == nil; early++ {
-		wait := min(max(time.Until(w.until)+time.Millisecond-1, 0), waitStep).Truncate(time.Millisecond)
-		r, err := body().with("wait", wait).request(path)
+		wait := min(max(time.Until(w.until), 0), waitStep)
+		r, err := body().with("wait", seconds(wait)).request(path)
 		if err != nil {
 			return result, sent, err
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"log/slog"
 	"maps"
 	"math"
 	"net/http"
@@ -26,7 +27,7 @@ type fields map[string]any
 // with adds an optional field, unless it is zero.
 func (f fields) with(name string, value any) fields {
 	switch value {
-	case "", 0, false, time.Duration(0):
+	case "", 0, false, time.Duration(0), seconds(0):
 	default:
 		f[name] = value
 	}
@@ -78,6 +79,15 @@ func checkUnit(name string, d time.Duration) error {
 			ErrBadRequest, name, d, int64(d))
 	}
 	return nil
+}
+
+// allowTiny takes a delay or a wait past checkUnit, because a correct program can get any from
+// time.Until or by chance. What may lack its unit only causes one warning.
+func (c *Client) allowTiny(name string, d time.Duration) seconds {
+	if err := checkUnit(name, d); err != nil && d > 0 && !c.hasWarned.Swap(true) {
+		cmp.Or(c.log, slog.Default()).Warn("insi: a duration is rounded up", "error", err)
+	}
+	return seconds(d)
 }
 
 // isText is false for control characters, too: JSON would need six bytes for each.

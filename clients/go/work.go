@@ -123,7 +123,7 @@ func (j *Job) retryDelay() (delay time.Duration) {
 			if delay = choose(j); delay < 0 || delay > maxDelay {
 				return fmt.Errorf("%v is not from 0 to 30 days", delay)
 			}
-			return checkUnit("delay", delay)
+			return nil
 		})
 		if err == nil {
 			return delay

@@ -87,7 +87,6 @@ func TestCallsThatMissTheAckAreReported(t *testing.T) {
 func TestJobKeepsItsErrorIfTheRetryDelayFails(t *testing.T) {
 	t.Parallel()
 	for _, delay := range []func(*insi.Job) time.Duration{
-		func(*insi.Job) time.Duration { return 30 },
 		func(*insi.Job) time.Duration { return -time.Second },
 		func(*insi.Job) time.Duration { return 1000 * time.Hour },
 		func(*insi.Job) time.Duration { panic("boom") },
@@ -108,12 +107,8 @@ func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 	second := func(_ any, err error) error { return err }
 	for _, err := range []error{
 		db.Queue("q", insi.WithLease(30)).Work(ctx, 1, handle),
-		second(queue.PushAfter(ctx, nil, 30)),
-		second(queue.Pop(ctx, 30)),
 		job.Extend(ctx, 30),
-		job.Nack(ctx, 30, nil),
 		second(db.Lock(ctx, "l", insi.LockOptions{TTL: 30})),
-		second(db.Lock(ctx, "l", insi.LockOptions{Wait: 30})),
 		second(db.Cache().Set(ctx, "k", nil, -30)),
 		second(db.Tx().CacheTouch("k", 30).Commit(ctx)),
 		second(db.RateLimit(ctx, "k", 1, 30)),
@@ -126,6 +121,43 @@ func TestNumberWithoutAUnitIsRefused(t *testing.T) {
 	}
 	wantErr(t, queue.Work(ctx, 1, nil), insi.ErrBadRequest)
 	want(t, must(queue.Length(ctx)), insi.QueueLength{Leased: 1})
+}
+
+// time.Until and a random jitter can return any duration.
+func TestTinyDelaysAndWaitsOnlyCauseOneWarning(t *testing.T) {
+	t.Parallel()
+	var logged bytes.Buffer
+	ctx, db := t.Context(), connect(t, insi.WithLogger(slog.New(slog.NewTextHandler(&logged, nil))))
+	queue := db.Queue("q")
+	for _, d := range []time.Duration{30, 999 * time.Microsecond, -30} {
+		must(queue.PushAfter(ctx, nil, d))
+		must(db.Tx().PushTo(queue, nil, d).Commit(ctx))
+		wantErr(t, must(queue.Pop(ctx, time.Minute)).Nack(ctx, d, nil))
+		_, err := db.Queue("empty").Pop(ctx, d)
+		wantErr(t, err, insi.ErrQueueEmpty)
+		wantErr(t, must(db.Lock(ctx, "l", insi.LockOptions{Wait: d})).Release())
+	}
+	wantText(t, logged.String(), "30*time.Second")
+	want(t, strings.Count(logged.String(), "\n"), 1)
+}
+
+func TestEveryTakesAnyNameThatItsKeyMayWrite(t *testing.T) {
+	t.Parallel()
+	for size, suffix := range map[int]string{472: "/running", 474: "", 480: ""} {
+		ctx, stop := context.WithCancel(t.Context())
+		name, held := strings.Repeat("é", size/2), ""
+		key := must(root.Admin().CreateKey(ctx, "go", insi.KeyOptions{Prefix: name}))
+		db := connect(t, insi.WithToken(key.Key))
+		wantErr(t, db.Every(ctx, name, time.Hour, func(ctx context.Context) error {
+			stop()
+			for lock := range db.Locks(ctx, name) {
+				held = lock.Key
+			}
+			return nil
+		}))
+		stop()
+		want(t, held, name+suffix)
+	}
 }
 
 func TestConsumerFollowsTheLeaseOfItsQueue(t *testing.T) {
