@@ -18,11 +18,12 @@ public class Main {
         client.setRequestInterceptor(request -> request.header("Authorization", bearer));
         var values = new ValuesApi(client);
 
-        values.setValue(new SetRequest().key("a").value("one"), null, null, null, null);
+        values.setValue(new SetRequest().key("a").value("one"), null, null, null, null, null);
         System.out.println(values.getValue("a", null, null, null, null).getData());
 
         var call = new Call(new SetCall().call("/set").key("b").value("two"));
-        new TransactionsApi(client).transact(new TransactionRequest().addDoItem(call), null, null);
+        var transaction = new TransactionRequest().addDoItem(call);
+        new TransactionsApi(client).transact(transaction, null, null, null);
 
         var keys = new BatchGetRequest().keys(List.of("b", "missing"));
         var found = values.getValues(keys, null, null).getData();
