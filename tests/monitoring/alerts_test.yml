@@ -1,5 +1,5 @@
 # `promtool test rules` runs this (tests/system/test_monitoring.py): node a is well, and node b has
-# everything that alerts are about.
+# everything that alerts are about. Node c was full only for a moment.
 rule_files: [../../monitoring/alerts.yml]
 evaluation_interval: 1m
 
@@ -41,6 +41,11 @@ tests:
       - {series: 'insi_queue_dead_items_total{job="insi",instance="a"}', values: "0+1x30"}
       - {series: 'insi_shared_refusals_total{instance="a",bound="writes"}', values: "7x30"}
       - {series: 'insi_shared_refusals_total{instance="b",bound="writes"}', values: "0x15 1x14"}
+      - {series: 'insi_shared_refusals_total{instance="a",bound="rate_limiters"}', values: "0+9x30"}
+      - {series: 'insi_shared_refusals_total{instance="b",bound="cache"}', values: "0+9x30"}
+      - {series: 'insi_shared_refusals_total{instance="b",bound="subscribers"}', values: "0+9x30"}
+      - {series: 'insi_shared_refusals_total{instance="c",bound="cache"}', values: "0x12 1x17"}
+      - {series: 'insi_shared_refusals_total{instance="c",bound="subscribers"}', values: "0x12 1x17"}
       - {series: 'insi_subscribers{instance="a"}', values: "80x30"}
       - {series: 'insi_subscribers_limit{instance="a"}', values: "100x30"}
       - {series: 'insi_watchers{instance="a"}', values: "5x30"}
@@ -71,4 +76,6 @@ tests:
           - {labels: '{alertname="InsiCacheFills",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSharedBoundRefuses",instance="b"}', value: 1}
           - {labels: '{alertname="InsiSubscribersAtLimit",instance="b"}', value: 1}
+          - {labels: '{alertname="InsiCacheFills",instance="c"}', value: 1}
+          - {labels: '{alertname="InsiSubscribersAtLimit",instance="c"}', value: 1}
           - {labels: '{alertname="InsiCertificateExpires",instance="b"}', value: 1}

@@ -84,19 +84,12 @@ groups:
           summary: "INSI node {{ $labels.instance }} keeps the data of {{ $labels.worker }} on its disk"
           description: "Its tmpfs or memory is too small. See \"A full tmpfs\" in docs/operations/runbook.md."
 
-      - alert: InsiMapOnDisk
-        expr: insi_map_on_disk{worker!="storage"} == 1
-        for: 5m
-        labels: {severity: warning}
-        annotations:
-          summary: "INSI node {{ $labels.instance }} keeps the data of {{ $labels.worker }} on its disk"
-          description: "Its tmpfs or memory is too small. See \"A full tmpfs\" in docs/operations/runbook.md."
-
       - alert: InsiCacheFills
         # Nodes of 0.4.0 and older have no spare bytes.
         expr: >
           (insi_cache_used_bytes - insi_cache_spare_bytes or insi_cache_used_bytes)
           > 0.9 * insi_cache_limit_bytes
+          or sum without (bound) (increase(insi_shared_refusals_total{bound="cache"}[10m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -156,22 +149,18 @@ groups:
             {{ $labels.scope }}. See "Nobody works on a queue" in docs/operations/runbook.md.
 
       - alert: InsiSubscribersAtLimit
-        expr: insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
+        expr: >-
+          insi_subscribers + insi_watchers > 0.9 * insi_subscribers_limit
+          or sum without (bound) (increase(insi_shared_refusals_total{bound="subscribers"}[10m])) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "INSI node {{ $labels.instance }} has room for few more subscribers"
           description: "Add nodes, or raise sessions.maxConnections."
 
+      # Cache and subscribers have their own alerts, and rate limiters are meant to refuse.
       - alert: InsiSharedBoundRefuses
-        expr: increase(insi_shared_refusals_total[10m]) > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
-          description: "See \"A shared bound refuses requests\" in docs/operations/runbook.md."
-
-      - alert: InsiSharedBoundRefuses
-        expr: increase(insi_shared_refusals_total[10m]) > 0
+        expr: increase(insi_shared_refusals_total{bound!~"cache|subscribers|rate_limiters"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "INSI node {{ $labels.instance }} refuses requests at its bound of {{ $labels.bound }}"
