@@ -160,7 +160,7 @@ void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reaso
         map_usage(worker->map, &usage) != 0 ||
         !place_disk_takes(worker, map_compaction_new_bytes(&usage) + bytes))
         return;
-    const uint64_t used_bytes = usage.page_bytes + usage.changes_bytes;
+    const uint64_t used_bytes = map_used_bytes(&usage);
     place->free_page_bytes = usage.file_bytes > used_bytes ? usage.file_bytes - used_bytes : 0;
     if (now_ns < place->wary_until_ns)
         place->wary_until_ns = now_ns + PLACE_WARY_NS;

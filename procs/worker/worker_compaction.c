@@ -37,8 +37,8 @@ struct compaction_bounds {
 
 static struct compaction_bounds compaction_bounds(const struct worker *worker)
 {
-    return !worker->place.is_on_disk ? (struct compaction_bounds){16u << 20, 12, 160}
-                                     : (struct compaction_bounds){64u << 20, 25, 175};
+    return worker->place.is_on_disk ? (struct compaction_bounds){64u << 20, 25, 175}
+                                    : (struct compaction_bounds){16u << 20, 12, 160};
 }
 
 static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
@@ -51,18 +51,13 @@ static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
 
 /* ---- space ---- */
 
-static uint64_t compaction_used_bytes(const struct map_usage *usage)
-{
-    return usage->page_bytes + usage->changes_bytes;
-}
-
 /* Whether the place of the map has space for a compact copy. */
 static bool compaction_fits(struct worker *worker)
 {
     const struct map_usage *usage = &worker->compaction.before;
 
     if (!worker->place.is_on_disk)
-        return place_fits_memory(worker, compaction_used_bytes(usage));
+        return place_fits_memory(worker, map_used_bytes(usage));
     return map_has_room(worker->map, COMPACTION_RESERVE_BYTES + map_compaction_new_bytes(usage));
 }
 
@@ -344,7 +339,7 @@ void worker_compaction_consider(struct worker *worker)
         worker_fail(worker, "usage", error);
     if (error != 0)
         return; /* the file was removed, and the node is about to replace all of them */
-    const uint64_t used_bytes = compaction_used_bytes(&usage);
+    const uint64_t used_bytes = map_used_bytes(&usage);
     const bool may_return = place_is_displaced(worker) && place_may_return(worker, used_bytes);
     board_write_data(worker->board, worker->kind->proc, usage.page_bytes);
     if (!compaction_may_begin(worker))

@@ -2,7 +2,7 @@
  * it.
  *
  * Each file calls only those before it: place.c, worker.c, sweeper.c, results.c, commit.c, then
- * siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c, and run.c.
+ * siblings.c, gateways.c, worker_compaction.c, worker_snapshots.c, writeback.c, stream.c and run.c.
  */
 #ifndef INSI_PROCS_WORKER_WORKER_STATE_H
 #define INSI_PROCS_WORKER_WORKER_STATE_H

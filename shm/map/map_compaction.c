@@ -104,11 +104,16 @@ int map_usage(struct map *map, struct map_usage *out)
     return error;
 }
 
+uint64_t map_used_bytes(const struct map_usage *usage)
+{
+    return usage->page_bytes + usage->changes_bytes;
+}
+
 /* ---- the new map ---- */
 
 uint64_t map_compaction_new_bytes(const struct map_usage *usage)
 {
-    return (usage->page_bytes + usage->changes_bytes) / 2 * 3;
+    return map_used_bytes(usage) / 2 * 3;
 }
 
 /* A large value gets its room, and the next steps copy it. */

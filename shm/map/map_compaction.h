@@ -26,6 +26,7 @@ struct map_usage {
     uint64_t changed;       /* of these, since the map was opened or the last compaction began */
 };
 int map_usage(struct map *map, struct map_usage *out);
+uint64_t map_used_bytes(const struct map_usage *usage); /* of the pages that are not free */
 /* The new map of a compaction is hardly larger than this. */
 uint64_t map_compaction_new_bytes(const struct map_usage *usage);
 
