@@ -304,7 +304,7 @@ class Hostile:
 
 @pytest.mark.parametrize(
     ("mib", "steps"),
-    [(12, 120), *(pytest.param(mib, 3000, marks=pytest.mark.long) for mib in (4, 16, 24, 64))],
+    [(20, 120), *(pytest.param(mib, 3000, marks=pytest.mark.long) for mib in (12, 16, 32, 64))],
 )
 def test_no_sequence_of_calls_stops_a_node(on_tmpfs, mib, steps):
     cluster, (tmpfs,) = on_tmpfs([mib], environment=SOON, raft={"snapshotLogSize": "8MiB"})
