@@ -79,7 +79,7 @@ def test_a_cluster_that_a_full_tmpfs_has_stopped_recovers(old_on_tmpfs):
         node.wait_ready()
     upgrade.wait_level()
     assert expect(client.pop("q"), 200).json["value"] == "job"
-    expect(client.cache_set("k", "v"), 200)
+    until(lambda: client.cache_set("k", "v").status == 200, "all nodes have sent their new limit")
     expect(client.publish("t", 1), 200)
     cluster.wait_equal()
     client.close()
