@@ -362,6 +362,29 @@ Test(locks, a_repeated_acquisition_takes_the_place_of_the_one_that_waits)
     cr_assert_eq(told(SESSION, second), 0);
 }
 
+static int carry(uint64_t sequence)
+{
+    return apply_as(SESSION,
+                    &(struct command){.operation = COMMAND_LOCK_WAIT_CARRY, .sequence = sequence});
+}
+
+Test(locks, a_carried_waiter_keeps_its_place_and_its_key_across_a_restart)
+{
+    uint64_t fence = acquire("l", 60000, 1, "");
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_QUEUE_WAITING);
+    uint64_t first = sequences[0], second = wait_for(SESSION, "l", 1, 60000);
+    cr_assert_eq(carry(first), E_QUEUE_WAITING);
+    uint64_t carried = sequences[0];
+    cr_assert_eq(carry(first), E_NOT_FOUND);
+    cr_assert_str_eq(show("l"), "-60000+2");
+    storing_restart();
+    cr_assert_eq(release("l", fence), 0);
+    cr_assert_eq(told(SESSION, carried), (int64_t)next_index - 1);
+    cr_assert_eq(told(SESSION, second), 0);
+    cr_assert_eq(carry(carried), E_NOT_FOUND);
+    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_REPLAYED);
+}
+
 Test(locks, a_deleted_scope_takes_its_locks_along)
 {
     struct command command = {.operation = COMMAND_APIKEY_CREATE,
