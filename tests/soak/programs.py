@@ -91,20 +91,17 @@ def memory_of(cluster, disks, programs):
 
 def measure(cluster, disks, programs, seconds):
     """Prints and returns the steps. It ends early if a program does."""
-    steps, rounds, began = [], 0, time.monotonic()
+    began = time.monotonic()
+    steps, rounds_before, before = [], 0, began
     for number in range(1, STEPS + 1):
-        before = time.monotonic()
-        time.sleep(max(0, began + seconds * number / STEPS - before))
+        time.sleep(max(0, began + seconds * number / STEPS - time.monotonic()))
         if any(program.process.poll() is not None for program in programs):
             break
-        made = sum(program.count("rounds") for program in programs) - rounds
-        rounds += made
-        step = Step(
-            made * WRITES_PER_ROUND / (time.monotonic() - before),
-            memory_of(cluster, disks, programs),
-        )
+        rounds, now = sum(program.count("rounds") for program in programs), time.monotonic()
+        writes = WRITES_PER_ROUND * (rounds - rounds_before) / (now - before)
+        step, rounds_before, before = Step(writes, memory_of(cluster, disks, programs)), rounds, now
         sizes = ", ".join(f"{name} {mib:.0f}" for name, mib in step.memory.items())
-        print(f"{time.monotonic() - began:5.0f} s: {step.writes:6.0f} writes/s; MiB: {sizes}")
+        print(f"{now - began:5.0f} s: {step.writes:6.0f} writes/s; MiB: {sizes}")
         steps.append(step)
     return steps
 
