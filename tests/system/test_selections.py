@@ -78,7 +78,13 @@ def test_a_transaction_has_no_dry_run(kept):
     for path, body in CALLS:
         calls = {"do": [{"call": path} | body]}
         expect_refusal(kept.post("/transaction", calls | {"dry_run": True}), "dry_run")
-        expect_refusal(kept.post("/transaction?dry_run=true", calls), "dry_run")
+
+
+def test_a_selection_in_the_query_of_a_transaction_is_refused(kept):
+    for path, body in CALLS:
+        for name in [*NAMES, "of"]:
+            answer = kept.post(f"/transaction?{name}=1", {"do": [{"call": path} | body]})
+            expect_refusal(answer, name)
 
 
 def test_other_names_are_still_ignored(api):

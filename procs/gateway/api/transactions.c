@@ -439,7 +439,7 @@ static bool transactions_take_calls(struct request *request, struct transaction 
         if (!transaction->is_one_write)
             call.route = transactions_find_route(&call);
         if (call.route == NULL || !request_pack_call(&call) ||
-            !unknown_fields_check_dry_run(&call, request) ||
+            !unknown_fields_check_transaction(&call, request) ||
             !transactions_add_checks(transaction, &call) || !transactions_add(transaction, &call)) {
             if (call.verdict == REQUEST_UNFINISHED)
                 break;

@@ -169,6 +169,10 @@ static bool unknown_fields_check_name(struct request *request, const char *what,
 
 /* ---- selections ---- */
 
+static const char *const unknown_fields_selections[] = {
+    "from", "to", "after", "limit", "offset",   "count",  "key",       "keys",   "prefix", "job",
+    "jobs", "id", "ids",   "state", "priority", "unique", "olderthan", "dryrun", "of",     NULL};
+
 /* If the call takes all keys or items, returns what to advise a client that selects some. */
 static const char *unknown_fields_selection_advice(const struct request *request)
 {
@@ -202,10 +206,10 @@ static bool unknown_fields_is_spelt_as(struct slice name, const char *const *wor
     return len > 0 && unknown_fields_is_among(slice_of(letters, len), words);
 }
 
-/* Refuses the call if its own or its transaction's request has one of these words, in the body or
- * in the query. */
-static bool unknown_fields_check_words(struct request *call, const struct request *request,
-                                       const char *const *words)
+/* Refuses the call if the request has one of these fields, or any selection in its query. The
+ * request is the call itself, or its transaction. */
+static bool unknown_fields_check_selection(struct request *call, const struct request *request,
+                                           const char *const *fields)
 {
     const char *advice = unknown_fields_selection_advice(call);
     const struct body_value *object = params_object(request);
@@ -217,7 +221,7 @@ static bool unknown_fields_check_words(struct request *call, const struct reques
     for (const struct body_value *name = body_first(object); name < body_next(object);
          name = body_next(body_next(name))) {
         if (unknown_fields_is_among(name->text, taken.names) ||
-            !unknown_fields_is_spelt_as(name->text, words))
+            !unknown_fields_is_spelt_as(name->text, fields))
             continue;
         request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no '", name->text, advice);
         return false;
@@ -230,7 +234,7 @@ static bool unknown_fields_check_words(struct request *call, const struct reques
     }
     for (unsigned i = 0; i < request->query.count; i++) {
         const struct slice name = request->query.parameters[i].name;
-        if (!unknown_fields_is_spelt_as(name, words))
+        if (!unknown_fields_is_spelt_as(name, unknown_fields_selections))
             continue;
         request_refuse_about(call, REPLY_BAD_REQUEST, "this call takes no parameter '", name,
                              advice);
@@ -239,18 +243,9 @@ static bool unknown_fields_check_words(struct request *call, const struct reques
     return true;
 }
 
-static bool unknown_fields_check_selection(struct request *request)
+bool unknown_fields_check_transaction(struct request *call, const struct request *transaction)
 {
-    static const char *const words[] = {"from",   "to",        "after",  "limit",  "offset",
-                                        "count",  "key",       "keys",   "prefix", "job",
-                                        "jobs",   "id",        "ids",    "state",  "priority",
-                                        "unique", "olderthan", "dryrun", "of",     NULL};
-    return unknown_fields_check_words(request, request, words);
-}
-
-bool unknown_fields_check_dry_run(struct request *call, const struct request *transaction)
-{
-    return unknown_fields_check_words(call, transaction, UNKNOWN_FIELDS_LIST("dryrun"));
+    return unknown_fields_check_selection(call, transaction, UNKNOWN_FIELDS_LIST("dryrun"));
 }
 
 /* ---- fields and parameters ------------------------------------------------------------------- */
@@ -319,7 +314,7 @@ bool unknown_fields_check_body(struct request *request, const struct body_value 
 {
     return route_has(request->route, ROUTE_OWN_FIELDS) ||
            (unknown_fields_check_each(request, object, unknown_fields_check_field) &&
-            unknown_fields_check_selection(request));
+            unknown_fields_check_selection(request, request, unknown_fields_selections));
 }
 
 bool unknown_fields_check_item(struct request *request, const struct body_value *item)

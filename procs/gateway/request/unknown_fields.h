@@ -32,8 +32,9 @@ bool unknown_fields_check_field(struct request *request,
 bool unknown_fields_check_item(struct request *request,
                                const struct body_value *item); /* of /batchset */
 bool unknown_fields_check_query(struct request *request);
-/* Refuses a call that takes all keys or items, if its transaction asks for a dry run. */
-bool unknown_fields_check_dry_run(struct request *call, const struct request *transaction);
+/* Refuses a call that takes all keys or items, if its transaction asks for a dry run, or has a
+ * selection in its query. */
+bool unknown_fields_check_transaction(struct request *call, const struct request *transaction);
 
 /* A new API key with an ignored field could do more than it should. So this also refuses other
  * words for its restrictions, and any unknown field beside one of them. */
