@@ -130,6 +130,17 @@ def test_a_transaction_that_was_overtaken_in_some_workers_writes_nothing(api):
     assert (api.get("n").data, api.cache_get("n").data) == ("2", "1")
 
 
+def test_a_late_transaction_is_applied_once_after_a_refusal_in_another_worker(api):
+    expect(api.cache_set("taken", "x"), 200)
+    refused = calls({"call": "/cache/setnx", "key": "taken", "value": "y"})
+    refusal = first_time(send(api, "/transaction", refused, 2), 409)  # only cacheq remembers it
+    late = first_time(send(api, "/transaction", calls(), 1))
+    expect_replay(send(api, "/transaction", calls(), 1), late)
+    expect(api.cache_delete("taken"), 200)
+    expect_replay(send(api, "/transaction", refused, 2), refusal)
+    assert (api.get("n").data, api.cache_get("taken").status) == ("1", 404)
+
+
 def test_a_write_with_conditions_is_answered_again(api):
     body = {"key": "a", "value": "1", "exists": False}
     first = first_time(send(api, "/set", body, 1))
