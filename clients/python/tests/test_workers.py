@@ -172,6 +172,14 @@ def test_a_signal_lets_the_jobs_of_all_workers_finish(db):
         bulk.wait()
 
 
+@pytest.mark.parametrize(("size", "suffix"), [(472, "/running"), (474, "")])
+def test_a_schedule_with_a_long_name_holds_a_lock_that_fits(db, size, suffix):
+    name, held = "é" * (size // 2), []
+    with db.every(name, 3600, lambda: held.extend(lock.key for lock in db.locks(name))):
+        until(lambda: held)
+    assert held[0] == name + suffix
+
+
 def test_runs_of_a_schedule_never_overlap_and_outlast_any_exception(db):
     marks = []
 

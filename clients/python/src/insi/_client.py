@@ -20,6 +20,7 @@ from ._session import ATTEMPT_TIMEOUT, Request, Session, backoff, write_request
 from ._streams import Batch, Event, Gap, Mirror, OnChange, Stream
 from ._tx import event_body
 from ._values import (
+    MAX_KEY_BYTES,
     Duration,
     Holder,
     Json,
@@ -178,7 +179,7 @@ class Client(Values, Closing):
 
         Intervals are counted from 1970, and the current one counts. The value `name` holds the
         beginning of the last one that was claimed, in milliseconds. A run holds the lock
-        `<name>/running`, so the next one does not begin before it has ended.
+        `<name>/running` (or `name`, if that key would be too long), so runs never overlap.
         """
         check_callback("task", task)
         if (step := round(seconds(interval) * 1000)) < 1:
@@ -212,7 +213,10 @@ class Client(Values, Closing):
                 return
         except ValueError:
             raise errors.NotANumber(f"key {name!r} does not hold the time of a run") from None
-        async with self.lock(f"{name}/running", ttl=_RUN_TTL, wait=0) as lock:
+        key = f"{name}/running"
+        if len(key.encode()) > MAX_KEY_BYTES:
+            key = name
+        async with self.lock(key, ttl=_RUN_TTL, wait=0) as lock:
             await self._unchanged(name, last).holds(lock).set(name, str(start)).commit()
             try:
                 await run_callback(runtime, task)

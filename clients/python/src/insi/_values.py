@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Literal, TypeAlias
 
+MAX_KEY_BYTES = 480
+
 Value: TypeAlias = str | bytes
 """Text or any bytes. A value that is read is a `str` exactly if it is UTF-8."""
 

@@ -20,9 +20,8 @@ from . import errors
 from ._background import OUTAGE
 from ._runtime import T, log, now
 from ._sync import Client, Tx, connect
-from ._values import Entry, Value, seconds
+from ._values import MAX_KEY_BYTES, Entry, Value, seconds
 
-_MAX_KEY_BYTES = 480
 _LONGEST_TTL = 87600 * 3600  # the highest cache.maxTTL that a server accepts
 _INTEGERS = range(-(2**63), 2**63)
 _BATCH = 1000
@@ -151,7 +150,7 @@ class Cache(BaseCache):
     def _key(self, key: Any, version: int | None) -> str:
         name = self._prefix + self.make_and_validate_key(key, version)
         data = name.encode(errors="surrogatepass")
-        if len(data) <= _MAX_KEY_BYTES and name.isprintable():
+        if len(data) <= MAX_KEY_BYTES and name.isprintable():
             return name
         return f"{self._prefix}#{hashlib.sha256(data).hexdigest()}"
 
