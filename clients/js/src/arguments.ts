@@ -10,20 +10,41 @@ const FINITE = new Set(["ttl", "delay", "maxAttempts"]);
 
 const tagOf = (value: unknown) => Object.prototype.toString.call(value).slice(8, -1);
 
-/** Throws unless `options` is left out, or has only these names. */
+/** The calls that have warned of an option. */
+const warned = new Set<string>();
+
+/**
+ * Throws unless `options` is left out, or has only these names. A call whose signature has `...`
+ * only warns of others, if the object has one of its own: TypeScript allows such a wider object.
+ */
 export function checkOptions(call: string, options: unknown, names: readonly string[]): void {
   if (options === undefined || options === null) return;
   // An AbortController passes for { signal }.
-  if (tagOf(options) !== "Object" && !(typeof options === "object" && "signal" in options)) {
+  if (typeof options !== "object" || (tagOf(options) !== "Object" && !("signal" in options))) {
     throw new TypeError(`${call} takes an object of options, but got: ${tagOf(options)}`);
   }
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined) continue;
-    if (!names.includes(name)) throw new TypeError(`${call} has no option '${name}'`);
-    if (Number.isNaN(value) || (FINITE.has(name) && Math.abs(value as number) === Infinity)) {
+    if (!names.includes(name)) {
+      const message = `${call} has no option '${name}'`;
+      if (!call.includes("...") || !names.some((own) => own in options))
+        throw new TypeError(message);
+      if (!warned.has(call)) console.warn("insi: %s, and ignores it", message);
+      warned.add(call);
+    } else if (
+      Number.isNaN(value) ||
+      (FINITE.has(name) && Math.abs(value as number) === Infinity)
+    ) {
       throw new RangeError(`${name} cannot be ${String(value)}`);
     }
   }
+}
+
+/** Whether the arguments end with the item, place and collection that `map` or `forEach` pass. */
+function isIteration(args: unknown[]): boolean {
+  const [item, place, all] = args.slice(-3);
+  if (all instanceof Set) return item === place && all.has(item);
+  return Array.isArray(all) && typeof place === "number" && all[place] === item;
 }
 
 /**
@@ -39,6 +60,7 @@ export function guard({ prototype }: { prototype: object }, signatures: string[]
       .map((part) => part.match(/\w+/g) ?? []);
     const method = methods[name] as Method;
     function checked(this: unknown, ...args: unknown[]): unknown {
+      if (isIteration(args)) args.length = Math.max(args.length - 2, parameters.length);
       for (const [at, value] of args.entries()) {
         const parameter = parameters[at];
         if (parameter === undefined) {

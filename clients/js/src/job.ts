@@ -54,11 +54,16 @@ export class Job extends Payload {
   readonly attempt: number;
   /** A transaction that begins with the ack of this job. What you add happens exactly once. */
   readonly tx: Tx;
+  /**
+   * Whether the handler has used `lost` or seen a call for the job fail, and so may have returned
+   * without doing its work.
+   * @internal
+   */
+  heedsLoss = false;
   readonly #transport: Transport;
   readonly #lease: Lease;
   #isSettled = false;
   #wasReturned = false;
-  #heedsLoss = false;
 
   /** @internal */
   constructor(
@@ -83,7 +88,7 @@ export class Job extends Payload {
 
   /** Aborts when the lease is lost, so that somebody else may get the job. */
   get lost(): AbortSignal {
-    this.#heedsLoss = true;
+    this.heedsLoss = true;
     return this.#lease.lost;
   }
 
@@ -92,6 +97,14 @@ export class Job extends Payload {
    * be repeated after any failure, since only one ack succeeds.
    */
   async ack(options?: CallOptions): Promise<void> {
+    await this.#showFailure(this.complete(options));
+  }
+
+  /**
+   * The ack of the worker, whose failure the handler does not see.
+   * @internal
+   */
+  async complete(options?: CallOptions): Promise<void> {
     if (this.#wasReturned) throw new LeaseLost(`the job was returned to '${this.queue}'`);
     this.tx.seal();
     if (this.tx.size === 1) await this.#send("/queue/ack", {}, options);
@@ -110,20 +123,13 @@ export class Job extends Payload {
 
   /** Lets the lease end this many seconds from now. */
   async extend(lease: number, options?: CallOptions): Promise<void> {
-    await this.#lease.extend(lease, () => this.#send("/queue/extend", { lease }, options));
+    const send = () => this.#send("/queue/extend", { lease }, options);
+    await this.#showFailure(this.#lease.extend(lease, send));
   }
 
   /** @internal */
   get lease(): Lease {
     return this.#lease;
-  }
-
-  /**
-   * Whether the handler has used `lost`, and so may have returned without doing its work.
-   * @internal
-   */
-  get heedsLoss(): boolean {
-    return this.#heedsLoss;
   }
 
   /** @internal */
@@ -154,6 +160,13 @@ export class Job extends Payload {
     }
   }
 
+  #showFailure(call: Promise<void>): Promise<void> {
+    return call.catch((error: unknown) => {
+      this.heedsLoss = true;
+      throw error;
+    });
+  }
+
   async #send(path: string, fields: object, options: CallOptions | undefined): Promise<void> {
     try {
       await this.#transport.write(
@@ -169,9 +182,9 @@ export class Job extends Payload {
 
   static {
     guard(this, [
-      "async ack({ signal })",
+      "async ack({ signal, ... })",
       "async nack({ delay, error, signal })",
-      "async extend(lease, { signal })",
+      "async extend(lease, { signal, ... })",
     ]);
   }
 }

@@ -4,7 +4,7 @@ import { checkOptions } from "./arguments.js";
 import { isTransient } from "./failures.js";
 import { BatchTooLarge, Conflict, connect, NoSuchCall, PayloadTooLarge } from "./index.js";
 import type { Client, ConnectOptions, Entry } from "./index.js";
-import { base64 } from "./value.js";
+import { base64, fitsKey } from "./value.js";
 
 export interface KeyvInsiOptions extends ConnectOptions {
   /** A client to share, which `disconnect` leaves open. Default: one of the store's own. */
@@ -17,13 +17,8 @@ export interface KeyvInsiOptions extends ConnectOptions {
   evict?: boolean | undefined;
 }
 
-/** The server's limit, in bytes. */
-const LONGEST_KEY = 480;
-
 /** A key that the server would refuse is stored as this and its digest, beside the value. */
 const HASHED = "#sha256:";
-
-const UTF8 = new TextEncoder();
 
 export class KeyvInsi {
   /** Keyv sets this, so each Keyv needs its own store. */
@@ -114,10 +109,11 @@ export class KeyvInsi {
   /** The key in the cache. */
   async #nameOf(key: string): Promise<string> {
     const name = this.#base + key;
-    const isValid = UTF8.encode(name).length <= LONGEST_KEY && !/[\0\p{Surrogate}]/u.test(name);
+    const isValid = fitsKey(name) && !/[\0\p{Surrogate}]/u.test(name);
     if (isValid && !name.startsWith(this.#base + HASHED)) return name;
     // JSON keeps lone surrogates apart.
-    const digest = await crypto.subtle.digest("SHA-256", UTF8.encode(JSON.stringify(key)));
+    const bytes = new TextEncoder().encode(JSON.stringify(key));
+    const digest = await crypto.subtle.digest("SHA-256", bytes);
     return this.#base + HASHED + base64(new Uint8Array(digest));
   }
 

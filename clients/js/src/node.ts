@@ -38,6 +38,7 @@ export function send(
     headers = { ...type, ...headers, "content-length": String(body.size) };
     body = body.stream();
   }
+  headers = { "user-agent": "node", ...headers }; // Some firewalls refuse a request without one.
   const request = protocol.request(node + path, { method, headers, agent, ca });
   signal.addEventListener("abort", () => request.destroy());
 

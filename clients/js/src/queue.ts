@@ -318,9 +318,9 @@ export class Queue {
     guard(this, [
       "async push(value, { delay, signal })",
       "async pop({ wait, signal })",
-      "async length({ signal })",
+      "async length({ signal, ... })",
       "items(state, { values, signal })",
-      "async item(id, { signal })",
+      "async item(id, { signal, ... })",
       "async retry(ids, { signal })",
       "async move(name, ids, { signal })",
       "async remove(ids, { signal })",
@@ -328,7 +328,7 @@ export class Queue {
       "async pause({ signal })",
       "async resume({ signal })",
       "async delete({ signal })",
-      "async work(handler, { concurrency, retryDelay, onError, signal })",
+      "async work(handler, { concurrency, retryDelay, onError, signal, ... })",
     ]);
   }
 }

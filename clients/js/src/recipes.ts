@@ -9,7 +9,7 @@ import { acquire } from "./lock.js";
 import { backoff, checkDuration, now, Scope, sleep } from "./time.js";
 import { Tx } from "./transaction.js";
 import { post, type CallOptions, type Transport } from "./transport.js";
-import { encode, type Value } from "./value.js";
+import { encode, fitsKey, type Value } from "./value.js";
 
 export interface RateLimit {
   allowed: boolean;
@@ -103,6 +103,7 @@ export function every(
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const report = (error: unknown) => context.report(error, `every '${name}'`);
+  const lockKey = fitsKey(`${name}/running`) ? `${name}/running` : name;
 
   /** Runs the task, unless the slot was claimed. Throws Conflict if another program interferes. */
   async function run(slot: number, signal: AbortSignal): Promise<void> {
@@ -111,9 +112,9 @@ export function every(
       throw new NotANumber(`every: the value '${name}' is not an integer; choose another name`);
     }
     if (entry && Number(entry.value) >= slot) return;
-    const lock = await acquire(context, `${name}/running`, { wait: 0, signal });
+    const lock = await acquire(context, lockKey, { wait: 0, signal });
     try {
-      const tx = new Tx(context.transport).check(name, entry);
+      const tx = new Tx(context.transport).holds(lock).check(name, entry);
       // Without the signal: a claim that is cut short may lose its slot for everybody.
       await tx.set(name, String(slot)).commit();
       await finished(Promise.resolve().then(task)).catch(report);

@@ -1,5 +1,5 @@
 import { checkOptions } from "./arguments.js";
-import { fetchStack, type Fetch, type Stack } from "./stack.js";
+import { fetchStack, isPlainNodeFetch, type Fetch, type Stack } from "./stack.js";
 
 export interface ConnectOptions {
   /** The nodes' URLs, as an array or separated by commas. Default: `INSI_ENDPOINT`. */
@@ -54,21 +54,29 @@ function nodeOf(endpoint: string): string {
 function stackOf({ ca, fetch }: ConnectOptions): Stack {
   if (ca !== undefined && fetch) throw new TypeError("pass either ca or fetch, not both");
   if (ca !== undefined && !IS_NODE) throw new TypeError("ca works only in Node.js");
-  if (fetch || !IS_NODE) return fetchStack(fetch ?? ((url, init) => globalThis.fetch(url, init)));
+  const viaFetch = fetchStack(fetch ?? ((url, init) => globalThis.fetch(url, init)));
+  if (fetch || !IS_NODE) return viaFetch;
   const pem = typeof ca === "object" ? new TextDecoder().decode(ca) : ca;
   if (pem?.includes("CERTIFICATE-----") === false) {
     throw new TypeError("ca must be the content of a PEM file, not its name");
   }
-  let loaded: typeof import("./node.js") | undefined;
+  // A bundle for browsers has an empty module here, even if it runs under Node.js.
+  let loaded: Partial<typeof import("./node.js")> | undefined;
   return {
-    send: async (...request) => (loaded ??= await import("./node.js")).send(...request, pem),
-    disconnect: (node) => loaded?.disconnect(node),
+    async send(...request) {
+      if (pem === undefined && !isPlainNodeFetch()) return viaFetch.send(...request);
+      loaded ??= await import("./node.js");
+      if (loaded.send) return loaded.send(...request, pem);
+      if (pem !== undefined) throw new TypeError("ca does not work in a bundle for browsers");
+      return viaFetch.send(...request);
+    },
+    disconnect: (node) => loaded?.disconnect?.(node),
   };
 }
 
 /** Checks the options, and fills in the defaults. */
 export function settingsOf(options: ConnectOptions): Settings {
-  checkOptions(`connect({ ${OPTIONS.join(", ")} })`, options, OPTIONS);
+  checkOptions(`connect({ ${OPTIONS.join(", ")}, ... })`, options, OPTIONS);
   const { endpoints = process?.env?.INSI_ENDPOINT ?? "", timeout = 30 } = options;
   const urls = typeof endpoints === "string" ? endpoints.split(",") : endpoints;
   const nodes = urls.filter((url) => url.trim()).map(nodeOf);

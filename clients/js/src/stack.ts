@@ -44,3 +44,18 @@ export function fetchStack(fetch: Fetch): Stack {
     },
   };
 }
+
+/**
+ * Whether the global fetch is that of Node.js, and as it came. Otherwise it may stand for a mock, a
+ * proxy or a client certificate. Node.js has no call that shows this, so any doubt means no.
+ */
+export function isPlainNodeFetch(): boolean {
+  if (!/lazyUndici|internal\/deps\/undici/.test(String(globalThis.fetch))) return false;
+  const globals = globalThis as Record<symbol, Record<symbol, { connect?: unknown }> | undefined>;
+  const dispatcher =
+    globals[Symbol.for("undici.globalDispatcher.2")] ??
+    globals[Symbol.for("undici.globalDispatcher.1")];
+  if (!dispatcher) return true;
+  const options = Object.getOwnPropertySymbols(dispatcher).find((s) => s.description === "options");
+  return dispatcher.constructor.name === "Agent" && !!options && !dispatcher[options]?.connect;
+}

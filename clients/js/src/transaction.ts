@@ -209,7 +209,12 @@ export class Tx {
   async commit(options?: CallOptions): Promise<Commit> {
     this.#checkOpen();
     this.seal();
-    return this.send(options);
+    try {
+      return await this.send(options);
+    } catch (error) {
+      for (const { job } of this.#steps) if (job) job.heedsLoss = true;
+      throw error;
+    }
   }
 
   /**

@@ -107,3 +107,6 @@ export function digits(amount: Amount): string {
 export function eventFields(topic: string, data: unknown): object {
   return { topic, ...(isBytes(data) ? encode({ data }) : { data }) };
 }
+
+/** Whether a text is within the server's limit for keys. */
+export const fitsKey = (text: string): boolean => new TextEncoder().encode(text).length <= 480;

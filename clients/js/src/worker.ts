@@ -53,7 +53,7 @@ export function work(
   async function complete(job: Job, stop: AbortSignal): Promise<void> {
     for (let failures = 1; !job.isSettled; failures++) {
       try {
-        await job.ack();
+        await job.complete();
       } catch (error) {
         if (!isTransient(error)) throw error;
         report(error, job);
@@ -89,7 +89,8 @@ export function work(
       hasWorked = true;
       await complete(job, stop);
     } catch (error) {
-      const isLate = hasWorked && error instanceof LeaseLost;
+      // The calls after the first may have the ack of another job.
+      const isLate = hasWorked && error instanceof LeaseLost && !error.call;
       report(isLate ? (job.lease.lost.reason ?? error) : error, job);
       if (isLate) return job.heedsLoss ? undefined : job.tx;
       if (job.isSettled) return undefined;

@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 
 import { Closed, Conflict, connect, LeaseLost, LockLost, OutcomeUnknown } from "insi";
-import type { Change, Handler, Job, Value } from "insi";
+import type { Change, Client, Handler, Job, Value } from "insi";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 
 import { client, latch, serve } from "./helpers.js";
@@ -72,6 +72,34 @@ describe("arguments", () => {
     expect(() => call(db, "queue", "q", { attempts: 3 })).toThrow("no option 'attempts'");
     expect(() => call(db, "watch", "k", vi.fn())).toThrow("an object of options");
     expect(fetch).not.toHaveBeenCalled();
+  });
+
+  test("a call can be the callback of map or forEach", async () => {
+    const db = client();
+    const tx = db.tx();
+    ["m1", "m2"].forEach(tx.get.bind(tx));
+    new Set(["m3"]).forEach(tx.get.bind(tx));
+    ["x", "y"].forEach(tx.append.bind(tx, "m1"));
+    await tx.commit();
+    expect(["a", "b"].map(db.counter.bind(db))[1]?.key).toBe("b");
+    const entries = await Promise.all(["m1"].map(db.get.bind(db) as (key: string) => unknown));
+    expect(entries).toMatchObject([{ value: "xy" }]);
+    const queue = db.queue("q");
+    const [deleting] = ["an id"].map(queue.delete.bind(queue) as () => unknown);
+    await expect(deleting).rejects.toThrow("an object of options");
+  });
+
+  test("a wider object of options gets one warning, but a write refuses it", async () => {
+    const warn = vi.spyOn(console, "warn").mockReturnValue();
+    onTestFinished(() => warn.mockRestore());
+    const config = { timeout: 60, lease: 5, concurrency: 2, signal: AbortSignal.abort() };
+    const db = client(config);
+    await db.queue("wide", config).work(vi.fn(), config);
+    const options = { ttl: 60, signal: new AbortController().signal };
+    await db.cache.set("wide", "1", options);
+    for (const key of ["wide", "wider"]) await db.cache.get(key, options);
+    expect(warn).toHaveBeenCalledTimes(4);
+    await expect(db.set("wide", "1", options)).rejects.toThrow("no option 'ttl'");
   });
 
   test("every public method with arguments has a signature", () => {
@@ -383,6 +411,41 @@ describe("workers", () => {
     expect([runs, await db.counter("own").get()]).toEqual([1, 1n]);
   });
 
+  test.each<[string, (job: Job, db: Client) => Promise<unknown>]>([
+    ["extend", (job) => job.extend(600)],
+    ["ack", (job) => job.ack()],
+    ["job.tx", (job) => job.tx.commit()],
+    ["tx.ack", (job, db) => db.tx().ack(job).commit()],
+  ])("a handler that gives up after LeaseLost from %s runs again", async (name, call) => {
+    const db = client({ onError: vi.fn() });
+    const queue = db.queue(name, { lease: 600 });
+    const stop = new AbortController();
+    const id = (await queue.push("x")) ?? "";
+    const seen: unknown[] = [];
+    const handler = async (job: Job) => {
+      if (job.attempt > 1) return seen.push("worked");
+      await db.call("/queue/extend", { key: name, id: job.attemptId, lease: 0.001 });
+      await vi.waitUntil(async () => (await queue.item(id))?.attempts === 2, 60_000);
+      return call(job, db).catch((error: unknown) => seen.push(error));
+    };
+    const working = queue.work(handler, { concurrency: 2, signal: stop.signal });
+    await vi.waitUntil(async () => !(await queue.item(id)), 60_000);
+    stop.abort();
+    await working;
+    expect(seen).toEqual([expect.any(LeaseLost), "worked"]);
+  });
+
+  test("a job whose transaction has the lost ack of another one fails as usual", async () => {
+    const [db, stop] = [client({ onError: vi.fn() }), new AbortController()];
+    const queue = db.queue("pair", { lease: 600 });
+    await queue.push("other");
+    const id = (await queue.push("own")) ?? "";
+    const other = (await queue.pop()) as Job;
+    await queue.remove([other.id ?? ""]);
+    await queue.work((job) => (stop.abort(), job.tx.ack(other)), stop);
+    expect((await queue.item(id))?.error).toMatch(/^LeaseLost/);
+  });
+
   test("a consumer notices a new lease of its queue", async () => {
     const db = client();
     const queue = db.queue("relaxed");
@@ -436,6 +499,20 @@ describe("workers", () => {
     expect(handler).not.toHaveBeenCalled();
     expect((await db.queue("late").pop())?.attempt).toBe(1);
   });
+});
+
+test.each([
+  [472, "/running"],
+  [474, ""],
+])("a schedule whose name has %i bytes holds a lock that fits", async (bytes, suffix) => {
+  const [db, name, stop] = [client(), "é".repeat(bytes / 2), new AbortController()];
+  const held: string[] = [];
+  const task = async () => {
+    stop.abort();
+    for await (const { key } of db.locks(name)) held.push(key);
+  };
+  await db.every(name, 3600, task, stop);
+  expect(held).toEqual([name + suffix]);
 });
 
 describe("blobs", () => {

@@ -90,6 +90,41 @@ describe("connections", () => {
     expect(inVain).toBeLessThan(2);
   });
 
+  test("a global fetch that the program has replaced gets the requests", async () => {
+    const db = client();
+    await db.get("k");
+    vi.stubGlobal("fetch", () => Promise.resolve(Response.json({ index: -7 })));
+    onTestFinished(() => void vi.unstubAllGlobals());
+    expect(await db.set("k", "1")).toBe(-7);
+  });
+
+  test("so does a global dispatcher, but not the one that Node.js makes", async () => {
+    const modes: unknown[] = [];
+    const endpoints = await serve(({ headers }, response) => {
+      modes.push(headers["sec-fetch-mode"]); // only fetch sends this
+      response.end(ANSWER);
+    });
+    await (await fetch(endpoints)).text();
+    const db = client({ endpoints });
+    await db.get("k");
+
+    const globals = globalThis as Record<symbol, object | undefined>;
+    const slot = [2, 1]
+      .map((n) => Symbol.for(`undici.globalDispatcher.${n}`))
+      .find((s) => globals[s]);
+    const original = globals[slot as symbol] as object;
+    onTestFinished(() => void (globals[slot as symbol] = original));
+    const Agent = original.constructor as new (options?: object) => object;
+    for (const agent of [
+      new Agent({ connect: { cert: "" } }),
+      new (class Proxy extends Agent {})(),
+    ]) {
+      globals[slot as symbol] = agent;
+      await db.get("k");
+    }
+    expect(modes).toEqual(["cors", undefined, "cors", "cors"]);
+  });
+
   test("a large upload that is refused early gets its error, and harms no other call", async () => {
     const db = client();
     const large = new Uint8Array(20e6);
