@@ -42,7 +42,7 @@ def fields(path, name):
         return {"key": name, "exists": False}
     if path == "/delete/prefix":
         return {"prefix": name}
-    if path == "/queue/purge":
+    if path in ("/queue/purge", "/queue/delete"):
         return {"key": name}
     names = {"key": name, "topic": name, "keys": ["in/a", name]}
     names["items"] = [{"key": key, "value": "1"} for key in names["keys"]]

@@ -320,17 +320,20 @@ Test(tls, unknown_frames_are_skipped_in_silence)
     tls_close(&client);
 }
 
-Test(tls, a_body_that_is_far_too_large_is_sent_once_and_refused)
+/* Only a body of up to four times the limit is read to its end, for a client that reads late. */
+Test(tls, a_body_that_is_too_large_is_sent_at_most_once_and_refused)
 {
     char arguments[192], path[96];
     configure("limits: {maxBody: 64KiB, maxValue: 1KiB}\n");
     fake_start(&fake, settings);
     snprintf(path, sizeof(path), "%s/large", folder);
     close(open(path, O_CREAT | O_WRONLY, 0600));
-    cr_assert_eq(truncate(path, 5000000), 0);
     snprintf(arguments, sizeof(arguments), "--data-binary @%s -w ' %%{http_code} %%{size_upload}'",
              path);
-    curl(arguments, "/set", " 413 5000000");
+    cr_assert_eq(truncate(path, 200000), 0);
+    curl(arguments, "/set", " 413 200000");
+    cr_assert_eq(truncate(path, 5000000), 0);
+    curl(arguments, "/set", "limits.maxBody\"} 413 ");
     unlink(path);
 }
 
