@@ -49,15 +49,31 @@ static const char *arguments_find_flag(const char *usage, const char *word)
     return NULL;
 }
 
+/* The last one counts. */
 static const struct arguments_flag *arguments_given(const struct arguments *arguments,
                                                     struct slice name)
 {
-    for (unsigned i = 0; i < arguments->flag_count; i++) {
-        const struct arguments_flag *flag = &arguments->flags[i];
+    for (unsigned i = arguments->flag_count; i > 0; i--) {
+        const struct arguments_flag *flag = &arguments->flags[i - 1];
         if (slice_equal(slice_of(flag->usage, strcspn(flag->usage, " ]")), name))
             return flag;
     }
     return NULL;
+}
+
+/* A later flag may override that of an alias. But a write must not lose a condition. */
+static int arguments_report_repetition(struct slice name)
+{
+    static const char *const conditions[] = {"--if-value", "--if-index", "--lock", "--fence"};
+    for (size_t i = 0; i < sizeof(conditions) / sizeof(conditions[0]); i++) {
+        if (slice_equal(name, slice_text(conditions[i]))) {
+            print_error("Error", "%s is given twice, with different values", conditions[i]);
+            return E_USAGE;
+        }
+    }
+    print_error("Warning", "%.*s is given twice; the last value counts", (int)name.len,
+                (const char *)name.data);
+    return 0;
 }
 
 /* Adds the flag at *at with its value, and moves *at to the last word of both. */
@@ -76,10 +92,9 @@ static int arguments_take_flag(struct arguments *arguments, const char *usage, c
         return E_USAGE;
     }
     const struct arguments_flag *earlier = arguments_given(arguments, slice_of(usage, len));
-    if (earlier && strcmp(earlier->value, value) != 0) {
-        print_error("Error", "%.*s is given twice, with different values", (int)len, usage);
+    if (earlier && strcmp(earlier->value, value) != 0 &&
+        arguments_report_repetition(slice_of(usage, len)) != 0)
         return E_USAGE;
-    }
     arguments->flags[arguments->flag_count++] = (struct arguments_flag){usage, value, is_joined};
     return 0;
 }

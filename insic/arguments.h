@@ -32,7 +32,7 @@ bool arguments_have_command(const char *usage); /* as in "<key> -- <command>..."
 
 /* Separates the words into arguments and flags. Words from plain_from on came after "--": they are
  * flags only after all required arguments. Returns E_USAGE after reporting a flag without its
- * value, or with two different ones. Call arguments_fini in both cases. */
+ * value, or a condition with two different ones. Call arguments_fini in both cases. */
 int arguments_parse(struct arguments *arguments, const char *usage, char *const *words,
                     unsigned count, unsigned plain_from);
 void arguments_fini(struct arguments *arguments);

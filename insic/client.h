@@ -75,7 +75,7 @@ struct call {
     bool is_urgent; /* the caller soon tries again, so the call waits for nothing but responses */
     bool is_read;   /* it writes nothing although it has a body, so any server may get it again */
     bool needs_strict; /* older servers would ignore a part of it, so they are passed over */
-    bool is_strict;    /* the user wrote the text, so the server is to refuse unknown fields */
+    bool is_by_user;   /* the user wrote the text, so report a field that the server ignores */
     bool is_leased;    /* a pop with a lease, which takes an idempotency key */
     bool raw;          /* print the member without a newline */
     bool is_text;      /* the response is text: a JSON string in *out, never printed */

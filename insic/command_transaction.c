@@ -85,7 +85,7 @@ static int transaction_print_result(json_t *result)
 static int transaction_send(struct client *client, const struct buf *body)
 {
     json_t *answer = NULL;
-    const struct call call = {.path = "/transaction", .text = body, .is_strict = true};
+    const struct call call = {.path = "/transaction", .text = body, .is_by_user = true};
     int error = client_call(client, &call, &answer);
     if (error)
         return error;

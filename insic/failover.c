@@ -258,6 +258,24 @@ static void failover_set_times(const struct failover *failover, struct http_requ
     }
 }
 
+/* After a strict request was refused for an unknown field, sends it without that demand, unless the
+ * field may be a misspelled condition. The key is the same, so the write still happens once. */
+static void failover_try_leniently(struct client *client, struct http_request *request,
+                                   struct client_attempt *attempt)
+{
+    json_t *refusal = http_answer_json(&attempt->answer);
+    const char *message = json_string_value(json_object_get(refusal, "message"));
+    if (message && strstr(message, "unknown field '") && !strstr(message, "unknown field 'if") &&
+        !strstr(message, "did you mean")) {
+        http_answer_fini(&attempt->answer);
+        request->is_strict = false;
+        attempt->error = http_send(client->http, request, &attempt->answer);
+        if (attempt->error || attempt->answer.status != 400)
+            print_error("Warning", "%s; the server ignores it", message);
+    }
+    json_decref(refusal);
+}
+
 static void failover_try(struct failover *failover, struct client_attempt *attempt, unsigned left)
 {
     struct client *client = failover->client;
@@ -277,7 +295,7 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
         .token = call->token ? call->token : client->token,
         .method = call->method,
         .header = call->header,
-        .is_strict = call->body != NULL || call->is_strict || call->needs_strict ||
+        .is_strict = call->body != NULL || call->is_by_user || call->needs_strict ||
                      (call->upload && call->level > 0),
         .body = failover->uses_checks ? &failover->checks->body : failover->body,
         .upload = call->upload,
@@ -289,6 +307,8 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     }
     failover_set_times(failover, &request, left);
     attempt->error = http_send(client->http, &request, &attempt->answer);
+    if (call->is_by_user && !attempt->error && attempt->answer.status == 400)
+        failover_try_leniently(client, &request, attempt);
     failover_learn_from(failover, attempt);
     if (!attempt->error && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);

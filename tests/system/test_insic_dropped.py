@@ -10,7 +10,6 @@ from fake_server import FakeServer, answer
     [
         "set k v --if-value a --if-value=b",
         "delete k --lock a --fence 1 --lock b --fence 1",
-        "api add n --prefix a/ --prefix b/",
         "watch k --newline",
     ],
 )
@@ -18,6 +17,13 @@ def test_a_flag_that_would_have_no_effect_is_refused(insic, line):
     with FakeServer() as server:
         assert insic.at(server, *line.split()).status == 2
     assert not server.asked
+
+
+def test_a_later_flag_overrides_an_earlier_one_with_a_warning(insic):
+    with FakeServer(answer(index=1), level=3) as server:
+        run = insic.at(server, *"queue new q --lease 5s --lease=9s".split())
+    assert run.status == 0 and "--lease is given twice" in run.error
+    assert server.asked[-1].json["lease"] == 9
 
 
 def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
@@ -28,11 +34,13 @@ def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
         assert insic.at(server, "set", "k", "-----BEGIN").error == ""
 
 
-def test_a_misspelled_condition_in_a_transaction_writes_nothing(insic, shared, token):
+def test_a_transaction_reports_an_unknown_field_and_refuses_a_misspelled_condition(insic, shared, token):
     insic.environment.update(
         INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
     )
-    insic("set", "k", "old")
-    run = insic("transaction", '[{"call":"/set","key":"k","value":"new","if_absent":true}]')
-    assert run.status == 1 and "if_absent" in run.error
+    run = insic("transaction", '[{"call":"/set","key":"k","value":"old","comment":"why"}]')
+    assert (run.status, run.text) == (0, "OK\n") and "unknown field 'comment'" in run.error
+    for field in "if_absent", "exist":
+        run = insic("transaction", f'[{{"call":"/set","key":"k","value":"new","{field}":false}}]')
+        assert run.status == 1 and f"'{field}'" in run.error
     assert insic("get", "k").text == "old\n"
