@@ -30,6 +30,7 @@
  * and paths. insid creates it before the node has data. A node of release 0.1.0 gets it at the
  * first start with a configuration that has no variables there. */
 #define PATH_FILLED_IN "variables"
+#define PATH_ROOT_SCOPE "root-scope" /* in the node's folder: insid-supervisor/root_scope.h */
 
 struct node_paths {
     char data[PATH_BYTES]; /* <dataDir>/<node> */

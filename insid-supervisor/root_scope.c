@@ -10,14 +10,12 @@
 #include "base/log.h"
 #include "base/token.h"
 
-#define ROOT_SCOPE_FILE "root-scope"
-
 void root_scope_check(const struct node *node)
 {
-    char path[PATH_BYTES + sizeof(ROOT_SCOPE_FILE)], text[2 * SCOPE_BYTES + 1];
+    char path[PATH_BYTES + sizeof(PATH_ROOT_SCOPE)], text[2 * SCOPE_BYTES + 1];
     struct scope scope;
     struct buf stored;
-    snprintf(path, sizeof(path), "%s/" ROOT_SCOPE_FILE, node->paths.data);
+    snprintf(path, sizeof(path), "%s/" PATH_ROOT_SCOPE, node->paths.data);
     token_root_scope(slice_text(node->config->root_prefix), &scope);
     hash_hex(scope.id, sizeof(scope.id), text);
     buf_init(&stored, 2 * sizeof(text));

@@ -2,7 +2,7 @@
  *
  * A file in the node's folder has the scope that the root token had at the first start. Operators
  * may change rootPrefix on purpose, so the node only warns: at each start, until that file is
- * deleted or the old prefix is back.
+ * deleted or the old prefix is back. A restore writes the file if the backup shows another scope.
  */
 #ifndef INSI_SUPERVISOR_ROOT_SCOPE_H
 #define INSI_SUPERVISOR_ROOT_SCOPE_H

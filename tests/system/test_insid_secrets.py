@@ -1,12 +1,14 @@
 """Secrets that do not belong to a node's data are reported, and lose nothing."""
 
 import os
+import shutil
 import subprocess
 
 import pytest
 
 from harness import binaries
 from harness.client import expect
+from harness.restoring import back_up, restore
 
 CHANGED = "root_prefix_changed"
 
@@ -22,10 +24,13 @@ def start(make_cluster, tmp_path):
     cluster.rewrite()
     values["rootPrefix"] = secret  # no log may have it
 
-    def run(text):
+    def run(text, backup=None):
         if node.is_running():
             assert node.stop() == 0
         (tmp_path / "prefix").write_text(text.replace("@", secret))
+        if backup:
+            shutil.rmtree(node.data)
+            restore(node, backup)
         since = node.log.size()
         node.start()
         events = (CHANGED, "config_note")
@@ -44,6 +49,17 @@ def test_another_prefix_is_reported_until_it_is_undone_or_accepted(start):
     expect(node.root().get("k"), 200)
     os.remove(os.path.join(node.data, "root-scope"))
     assert not start("new")[1]
+
+
+def test_a_backup_that_is_restored_with_another_prefix_is_reported(start):
+    node, _ = start("@")
+    key = expect(node.root().create_key("tenant"), 200).json["key"]
+    expect(node.client(key).set("k", "v"), 200)
+    assert not start("@", back_up(node))[1]
+    expect(node.root().set("k", "v"), 200)
+    assert start("new", back_up(node))[1] == [CHANGED]
+    assert not start("@")[1]
+    expect(node.root().get("k"), 200)
 
 
 def test_data_of_0_4_0_keeps_the_space_in_its_prefix(start):

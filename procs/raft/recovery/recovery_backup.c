@@ -30,6 +30,7 @@ struct backup_restore {
     int fd;
     struct backup_check check; /* has seen everything that was read */
     struct snapshot snapshot;  /* the backup's manifest */
+    struct scope root_scope;   /* of the backup's data, as far as they show it */
     struct inquiry inquiry;
     struct recovery recovery;
 };
@@ -118,6 +119,8 @@ static int backup_read_parts(struct backup_restore *restore)
 {
     int error = 0;
     restore->recovery.parts.check = &restore->check;
+    restore->recovery.parts.root_scope = &restore->root_scope;
+    token_root_scope(slice_text(restore->process->config.root_prefix), &restore->root_scope);
     for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++)
         error = recovery_parts_take(&restore->recovery.parts, SNAPSHOT_PROC(i), restore->fd);
     if (error == E_TRUNCATED || error == E_CORRUPT)
@@ -194,6 +197,16 @@ static int backup_write_origin(const struct backup_restore *restore)
     return E_IO;
 }
 
+/* insid compares the file with rootPrefix at each start. */
+static void backup_write_root_scope(const struct backup_restore *restore)
+{
+    char path[BACKUP_PATH_BYTES], text[2 * SCOPE_BYTES + 1];
+    snprintf(path, sizeof(path), "%s/" PATH_ROOT_SCOPE, restore->process->paths.data);
+    hash_hex(restore->root_scope.id, SCOPE_BYTES, text);
+    if (file_replace(path, slice_text(text)) != 0)
+        LOG_WARN("root_prefix_unchecked", LOG_STR("file", path), LOG_ERRNO(errno));
+}
+
 static void backup_log_restored(const struct backup_restore *restore, const uint8_t *old)
 {
     char id[2 * WAL_CLUSTER_BYTES + 1], replaced[2 * WAL_CLUSTER_BYTES + 1];
@@ -226,8 +239,10 @@ static int backup_make_cluster(struct backup_restore *restore)
     }
     error = recovery_end(&restore->recovery, error);
     error = error ? error : recovery_finish(&process->paths);
-    if (!error)
+    if (!error) {
+        backup_write_root_scope(restore);
         backup_log_restored(restore, old);
+    }
     return error;
 }
 

@@ -12,7 +12,9 @@
 #include "base/error.h"
 #include "base/log.h"
 #include "base/spool.h"
+#include "shm/apikeys.h"
 #include "shm/eras.h"
+#include "shm/keys.h"
 #include "shm/ring.h"
 
 #define PARTS_READ_BYTES (1u << 20)
@@ -120,6 +122,40 @@ static int parts_shift_events(const struct recovery_parts *parts, struct map *ma
     return error;
 }
 
+/* Every scope but root's has an API key, has had one, or is being deleted. */
+static bool parts_lacks_owner(const struct map *map, MDB_txn *txn, const struct scope *scope)
+{
+    struct token_id id;
+    struct apikey_view key;
+    return apikey_find_in_scope(txn, map_database(map, MAP_SCOPE_APIKEYS), scope, NULL, &id) ==
+               E_NOT_FOUND &&
+           apikey_find_keyless(txn, map_database(map, MAP_KEYLESS), scope, &key) == E_NOT_FOUND &&
+           apikey_check_scope(map, txn, scope) == 0;
+}
+
+/* The result only causes a warning, so an error does not stop the restore. */
+static void parts_find_root_scope(const struct map *map, MDB_txn *txn, struct scope *root)
+{
+    static const enum map_database databases[] = {MAP_VALUES_DB, MAP_ATOMICS, MAP_BLOBS};
+    struct scope found = *root, scope;
+    bool are_indexed;
+    if (apikey_all_are_indexed(txn, map_database(map, MAP_APIKEYS),
+                               map_database(map, MAP_SCOPE_APIKEYS), &are_indexed) != 0 ||
+        !are_indexed)
+        return;
+    for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
+        const MDB_dbi database = map_database(map, databases[i]);
+        for (int error = key_next_scope(txn, database, NULL, &scope); !error;
+             error = key_next_scope(txn, database, &scope, &scope)) {
+            if (memcmp(scope.id, root->id, SCOPE_BYTES) == 0)
+                return;
+            if (parts_lacks_owner(map, txn, &scope))
+                found = scope;
+        }
+    }
+    *root = found;
+}
+
 static int parts_write(const struct recovery_parts *parts, struct map *map,
                        struct snapshot_part *to)
 {
@@ -130,6 +166,8 @@ static int parts_write(const struct recovery_parts *parts, struct map *map,
     error = error ? error : map_write_begin(map, &txn);
     if (error)
         return error;
+    if (parts->root_scope && map_kind(map) == MAP_VALUES)
+        parts_find_root_scope(map, txn, parts->root_scope);
     error = map_meta_get(map, txn, MAP_META_STATE_HASH, &to->state_hash);
     error = error ? error
                   : map_meta_put_bytes(map, txn, MAP_META_LINEAGE, parts->to->cluster,

@@ -14,6 +14,7 @@
 #define INSI_RAFT_RECOVERY_PARTS_H
 
 #include "base/backup.h"
+#include "base/token.h"
 #include "procs/raft/snapshots/snapshot_store.h"
 
 struct recovery_parts {
@@ -22,6 +23,9 @@ struct recovery_parts {
     struct snapshot *to;         /* its cluster and index are set; this module adds the parts */
     uint64_t reserve_bytes;      /* of the file system */
     struct backup_check *check;  /* of the backup that the old files are in; NULL: none */
+    /* The root token's scope; NULL: not needed. If it has no values, counters or blobs, but another
+     * scope without an API key has, this module stores that one here. */
+    struct scope *root_scope;
     /* Called after each piece of work, at least once a second. */
     void (*progress)(void *arg);
     void *arg;
