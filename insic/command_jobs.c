@@ -209,6 +209,13 @@ struct jobs_change {
     char first_skipped[JOB_ID_TEXT_BYTES]; /* by any call; "": none */
 };
 
+static void jobs_note_skipped(struct jobs_change *change, const json_t *job)
+{
+    if (json_is_string(job) && !change->first_skipped[0])
+        snprintf(change->first_skipped, sizeof(change->first_skipped), "%s",
+                 json_string_value(job));
+}
+
 /* Makes one call. It takes the jobs, which may be NULL. */
 static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
 {
@@ -224,9 +231,7 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
     if (!error)
         change->done += (uint64_t)json_integer_value(count);
     change->skipped = (uint64_t)json_integer_value(json_object_get(answer, "skipped"));
-    const char *first = json_string_value(json_object_get(answer, "first_skipped"));
-    if (first && !change->first_skipped[0])
-        snprintf(change->first_skipped, sizeof(change->first_skipped), "%s", first);
+    jobs_note_skipped(change, json_object_get(answer, "first_skipped"));
     json_decref(answer);
     return error;
 }
@@ -243,12 +248,12 @@ static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
         for (size_t i = at; i < json_array_size(jobs) && i < at + LIMIT_BATCH_ITEMS; i++)
             CHECK(json_array_append(batch, json_array_get(jobs, i)) == 0);
         error = jobs_send(change, batch, &has_more);
-        at += has_more ? change->done - before + change->skipped : LIMIT_BATCH_ITEMS;
+        at += has_more ? change->done - before : LIMIT_BATCH_ITEMS;
     }
     return error;
 }
 
-/* Moves the first ready jobs by name, except those that the last call has skipped. */
+/* Moves the first ready jobs by name. A retry leaves out those without an origin. */
 static int jobs_move_first(struct jobs_change *change, uint64_t count)
 {
     char *query = URL_QUERY("key", change->key, "values", "false"), *after = NULL;
@@ -259,9 +264,13 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
         error =
             command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
     while (!error && after && json_array_size(items) < count);
-    for (size_t i = change->skipped; !error && i < json_array_size(items); i++)
-        if (json_array_append(jobs, json_object_get(json_array_get(items, i), "job")) != 0)
+    for (size_t i = 0; !error && i < json_array_size(items); i++) {
+        json_t *item = json_array_get(items, i), *job = json_object_get(item, "job");
+        if (!change->to && !json_object_get(item, "from"))
+            jobs_note_skipped(change, job);
+        else if (json_array_append(jobs, job) != 0)
             error = client_refuse_answer();
+    }
     error = error ? error : jobs_send_named(change, jobs);
     json_decref(jobs);
     json_decref(items);

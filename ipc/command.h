@@ -31,9 +31,9 @@
  *
  * A QUEUE_MOVE that is refused moves nothing:
  *   - E_QUEUE_NOT_FOUND: if it is a target that is missing, the detail is its name;
- *   - E_NO_ORIGIN: the command has no `to`, and an item has no `from`. From level 4 on it skips
- *     such items, and is refused only if it finds no other. Whenever it has skipped some, the
- *     detail ends with their number (8) and the first one's job;
+ *   - E_NO_ORIGIN: the command has no `to`, and an item has no `from`. From level 4 on a command
+ *     without `jobs` skips such items, and is refused only if it finds no other. Whenever a command
+ *     has met some, the detail then ends with their number (8) and the first one's job;
  *   - E_OUTSIDE_PREFIX: a target lacks the prefix, or queue_check_chain (shm/volatile.h) refuses
  *     it;
  *   - E_BAD_COMMAND: `to` is the key.

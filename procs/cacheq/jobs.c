@@ -117,7 +117,6 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
         plan->turn->level >= JOBS_SKIP_LEVEL) {
         if (plan->skipped++ == 0)
             plan->first_skipped = job->item.job;
-        plan->has_more |= plan->skipped == JOBS_SKIPS_MAX;
         return plan->skipped < JOBS_SKIPS_MAX;
     }
     plan->has_more = plan->count == LIMIT_BATCH_ITEMS || plan->bytes >= QUEUE_MOVE_BYTES ||
@@ -200,7 +199,7 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
     error = jobs_plan_all(&plan, &queue);
     if (error != 0 || plan.error != 0 || result->error != 0)
         return error != 0 ? error : plan.error;
-    if (plan.count == 0 && plan.skipped > 0) {
+    if (plan.skipped > 0 && (plan.count == 0 || command->jobs.len > 0)) {
         result->error = E_NO_ORIGIN;
         jobs_add_skipped(&plan);
         return 0;
@@ -212,7 +211,8 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
             return error;
         moved += error == 0;
     }
-    const uint8_t has_more = plan.has_more;
+    /* A client that only repeats the call then gets the refusal, which names a skipped job. */
+    const uint8_t has_more = plan.has_more || plan.skipped > 0;
     worker_result_add_u64(result, moved);
     worker_result_add(result, slice_of(&has_more, 1));
     if (plan.skipped > 0)

@@ -128,7 +128,8 @@ def test_retry_does_not_chase_jobs_that_fail_again_at_once(insic, count, step):
         if asked.path.endswith("/length"):
             return answer(length=len(dead))
         if asked.path.endswith("/items"):
-            return answer(data=[{"job": job} for job in dead[: int(asked.query["limit"])]])
+            first = dead[: int(asked.query["limit"])]
+            return answer(data=[{"job": job, "from": "q"} for job in first])
         wanted = asked.json.get("jobs") or list(dead)
         for job in wanted[:step]:
             retried.append(job)
@@ -147,6 +148,8 @@ def test_a_job_without_an_origin_blocks_no_retry_and_is_named(queue, api):
     queue("nack", "q", first)
     queue("move", "q", "dead", parked)
     queue("nack", "q", last)
+    run = queue("retry", "dead", *column(api, "dead", "job"))
+    assert run.status == 1 and parked in run.error and column(api, "q", "value") == []
     run = queue("retry", "dead")
     assert (run.status, run.text) == (0, "OK (2 jobs moved)\n") and parked in run.error
     assert column(api, "q", "value") == ["ada", "eve"] and column(api, "dead", "job") == [parked]
@@ -163,8 +166,9 @@ def test_a_retry_in_several_calls_passes_jobs_without_an_origin(queue, api):
         push_many("dead", count)
         push_many("q", count)
         expect(api.post("/queue/nack", {"key": "q", "ids": pop(api, count)}), 200)
+        push_many("dead", 1)
     assert queue("retry", "dead").text == "OK (1100 jobs moved)\n"
-    assert column(api, "dead", "value") == ["dead"] * 1100
+    assert column(api, "dead", "value") == ["dead"] * 1102
 
 
 def test_the_list_shows_the_line_of_an_exception(queue, api):

@@ -305,7 +305,7 @@ def test_dead_letters_return_to_their_own_queues_or_none_does(jobs, send):
     expect(jobs.queue_new("r", lease=LONG, max_attempts=1, dead="dead"), 200)
     of_q, of_r = kill(jobs, "a"), kill(jobs, "b", "r")
     pushed = push(jobs, "c", "dead")
-    assert "'from'" in refusal(key="dead")
+    assert f"{pushed[0]} has no 'from'" in refusal(key="dead", jobs=[of_q, *pushed])
     assert "'none'" in refusal(key="none") and "'typo'" in refusal(key="dead", to="typo")
     expect(jobs.queue_remove("dead", pushed), 200)
     expect(jobs.queue_delete("r"), 200)

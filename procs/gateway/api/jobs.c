@@ -256,9 +256,9 @@ void call_jobs_not_moved(struct request *request, const struct inflight_outcome 
 {
     char first[JOB_ID_TEXT_BYTES];
     if (outcome->error == E_NO_ORIGIN && jobs_take_skipped(outcome->detail, first) > 0)
-        request_refuse_about(request, REPLY_QUEUE_NOT_FOUND, "job ", slice_text(first),
-                             " has no 'from' to return to, and nothing was moved; move such jobs "
-                             "to a queue that you name");
+        request_refuse_about(
+            request, REPLY_QUEUE_NOT_FOUND, "job ", slice_text(first),
+            " has no 'from' to return to; move such jobs to a queue that you name");
     else if (outcome->error == E_QUEUE_NOT_FOUND)
         queues_refuse_missing(request,
                               outcome->detail.len > 0 ? outcome->detail : request->write.key);

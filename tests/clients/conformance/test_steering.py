@@ -72,6 +72,14 @@ def test_moves_and_removals_hide_their_steps(db, api):
     assert reading.items(api, "jobs") == reading.items(api, "other") == (0, 0, 0)
 
 
+def test_a_retry_returns_the_other_jobs_and_names_one_without_an_origin(db):
+    dead, (pushed,) = fill(db, "dead", ["x"])
+    jobs, ids = fill(db, "jobs", ["y"], max_attempts=1, dead="dead")
+    jobs.open("queue.pop")("job.nack")
+    assert pushed in str(dead.fails("queue.retry", "QueueNotFound"))
+    assert (ids_in(jobs), ids_in(dead)) == (ids, [pushed])
+
+
 def moved(count):
     """A step of a move whose jobs have failed again at once, and are back."""
     return reply(answer(index=1, moved=count, more=True))

@@ -94,7 +94,7 @@ class OldQueues:
             expect(client.nack("jobs", again["id"], error="too old"), 200)
             dead = [(one["job"], one.get("from")) for one in client.all_items("dead")]
             assert dead == [(jobs["died"], None), (jobs["returned"], "jobs")]
-            expect(client.queue_move("dead"), 404, "QUEUE_NOT_FOUND")
+            expect(client.queue_move("dead", jobs=[jobs["died"]]), 404, "QUEUE_NOT_FOUND")
             expect(client.queue_move("dead", jobs=[jobs["returned"]]), 200)
             expect(client.queue_move("dead", to="jobs"), 200)
             expect(client.queue_move("many", to="jobs", jobs=[jobs["2000"]]), 200)

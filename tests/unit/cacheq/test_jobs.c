@@ -222,7 +222,7 @@ Test(old_jobs, a_retry_skips_items_without_an_origin_from_level_4_on)
     cr_assert_eq(try_to_move("dead", "", ""), E_NO_ORIGIN);
     raise_to(4);
     cr_assert_eq(try_to_move("dead", "", ""), 0);
-    cr_assert_not(last_more());
+    cr_assert(last_more());
     cr_assert_str_eq(items("q", QUEUE_READY), "one,two");
     cr_assert_str_eq(items("dead", QUEUE_READY), "pushed");
     cr_assert_eq(try_to_move("dead", "", ""), E_NO_ORIGIN);
