@@ -34,7 +34,7 @@ def test_an_unknown_flag_that_becomes_an_argument_is_reported(insic):
         assert insic.at(server, "set", "k", "-----BEGIN").error == ""
 
 
-def test_a_transaction_reports_an_unknown_field_and_refuses_a_misspelled_condition(insic, shared, token):
+def test_an_unknown_field_in_a_transaction_is_reported(insic, shared, token):
     insic.environment.update(
         INSI_ENDPOINT=f"http://127.0.0.1:{shared.http_port}", INSI_API_KEY=token
     )
