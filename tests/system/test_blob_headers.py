@@ -1,4 +1,4 @@
-"""Digests, stored headers, Vary and tokens in the query (docs/reference/data.md, "Blobs")."""
+"""Digests, stored headers, Vary and tokens in the query (docs/reference/blobs.md)."""
 
 import base64
 import hashlib

@@ -1,4 +1,4 @@
-"""Blobs on one node (docs/reference/data.md)."""
+"""Blobs on one node (docs/reference/blobs.md)."""
 
 import os
 import shutil

@@ -156,7 +156,8 @@ def test_a_development_node_keeps_its_data_and_secrets_private(development, name
 
 # ---- the HTTP reference
 
-HTTP_PAGES = ("http.md", "data.md", "streams.md", "admin.md")  # their examples run in this order
+DATA_PAGES = ("values.md", "locks.md", "queues.md", "transactions.md", "blobs.md")
+HTTP_PAGES = ("http.md", *DATA_PAGES, "streams.md", "admin.md")  # their examples run in this order
 EXAMPLE = re.compile(r"^```sh\n(.*?)^```$(?:\n```(?:json)?\n(.*?)^```$)?", re.M | re.S)
 VARIES = re.compile(r',?[\w-]*…|"\d+"|\b[0-9a-f]{16}\b|\d[\d.]*|\s+')
 FOR_LATER = re.compile(r'"fence":\d+|"id":"[\d-]+"')  # in a response, and in the next requests

@@ -1,4 +1,4 @@
-"""Tenants move to another cluster, as docs/operations/containers.md says."""
+"""Tenants move to another cluster, as docs/operations/cluster.md says."""
 
 import os
 import subprocess
@@ -49,7 +49,7 @@ def test_one_tenant_is_moved(make_cluster, insic):
     at("OLD", "atomic", "add", "a counter", "42")
     at("OLD", "blob", "put", "a/blob 1", "-", "--type", "image/png", stdin=content)
     at("OLD", "blob", "put", "empty", "-", stdin=b"")
-    (script,) = blocks("Move one tenant", "operations/containers.md")
+    (script,) = blocks("Move one tenant", "operations/cluster.md")
     subprocess.run(["bash", "-c", "\n".join(script)], env=environment, check=True, timeout=60)
 
     assert at("NEW", "get", "a value", "--raw") == content

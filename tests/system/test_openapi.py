@@ -232,8 +232,8 @@ def test_the_reference_has_the_same_errors(operations):
 
 def reference_calls():
     """(method, path), and the other cells of its row."""
-    for page in ("data.md", "streams.md", "admin.md", "go.md"):
-        for first, *cells in table(page, "call"):
+    for page in ("values", "locks", "queues", "transactions", "blobs", "streams", "admin", "go"):
+        for first, *cells in table(f"{page}.md", "call"):
             if method := re.match(r"`?(GET|POST|PUT|DELETE) ", first):
                 for path in re.findall(r"/[\w/<>]+", first):
                     yield (method[1], path.replace("<key>", "{key}")), cells

@@ -1,4 +1,4 @@
-/* blobs.c - the calls of blobs: uploads, downloads, deletes and lists (docs/reference/data.md).
+/* blobs.c - the calls of blobs: uploads, downloads, deletes and lists (docs/reference/blobs.md).
  * Functions that return false have built a refusal. */
 #include <stdio.h>
 
