@@ -22,6 +22,7 @@ def check_goes_on(client):
     until(lambda: client.call("GET", "/readyz").status == 200, "it is ready, after any election")
 
 
+@pytest.mark.long
 def test_what_does_not_fit_is_refused_while_snapshots_are_made(on_tmpfs):
     cluster, _ = on_tmpfs([TMPFS_MIB], raft={"snapshotLogSize": "4MiB"})
     node, token = cluster.nodes[0], cluster.create_key("tenant")
@@ -63,6 +64,7 @@ def test_the_smallest_tmpfs_of_a_cluster_is_not_overrun(on_tmpfs):
     assert any(node.log.find("cache_limited", id="node2") for node in cluster.nodes)
 
 
+@pytest.mark.long
 def test_a_member_that_was_away_still_counts(on_tmpfs):
     """Else it would have to hold more than it can when it is back."""
     cluster, _ = on_tmpfs([200, 200, 48])
@@ -98,7 +100,7 @@ def test_a_snapshot_replaces_what_leaves_no_room_for_it(on_tmpfs):
     cluster.wait_equal()
 
 
-@pytest.mark.parametrize("sizes", [[150], [500, 150, 500]])
+@pytest.mark.parametrize("sizes", [[150], pytest.param([500, 150, 500], marks=pytest.mark.long)])
 def test_large_values_are_stored_up_to_the_limit_of_the_cache(on_tmpfs, sizes):
     """The tmpfs has no space for the pieces of one and for the value itself."""
     cluster, _ = on_tmpfs(sizes, limits={"maxValue": "40MiB", "maxBody": "64MiB"})
@@ -138,6 +140,7 @@ def test_the_room_that_a_rehearsal_took_is_not_needed_again(on_tmpfs, tmp_path):
     client.close()
 
 
+@pytest.mark.long
 def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
     """Each of these calls writes the whole item again."""
     cluster, _ = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
@@ -153,7 +156,12 @@ def test_a_large_job_is_handed_out_where_it_has_little_room(on_tmpfs):
 
 
 @pytest.mark.parametrize(
-    ("mib", "size", "call"), [(32, 1400, "move"), (32, 1400, "nack"), (44, 500_000, "extend")]
+    ("mib", "size", "call"),
+    [
+        (32, 1400, "move"),
+        pytest.param(32, 1400, "nack", marks=pytest.mark.long),
+        pytest.param(44, 500_000, "extend", marks=pytest.mark.long),
+    ],
 )
 def test_a_full_queue_can_be_worked_on(on_tmpfs, mib, size, call):
     """Two of the small items share a page until they move. An extend copies the large ones."""
@@ -181,6 +189,7 @@ def test_a_full_queue_can_be_worked_on(on_tmpfs, mib, size, call):
     client.close()
 
 
+@pytest.mark.long
 def test_a_large_event_that_does_not_fit_goes_to_the_disk(on_tmpfs):
     cluster, disks = on_tmpfs([150], limits={"maxValue": "40MiB", "maxBody": "64MiB"})
     client = cluster.tenant("tenant")

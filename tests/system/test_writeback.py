@@ -64,7 +64,9 @@ def on_overlay(node, request):
 
 
 @pytest.mark.root  # workers refuse core dumps, which also hides their mappings
-@pytest.mark.parametrize("obstacle", [None, "overlayfs", "EPERM"])
+@pytest.mark.parametrize(
+    "obstacle", [None, "overlayfs", pytest.param("EPERM", marks=pytest.mark.long)]
+)
 def test_changed_pages_reach_the_disk_within_seconds_and_then_storage_rests(
     make_cluster, request, obstacle
 ):
