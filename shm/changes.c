@@ -443,7 +443,6 @@ int changes_store(struct changes *changes, MDB_txn *txn, uint64_t applied_index)
         error = changes_remove_old(changes, txn, &stat);
     if (error != 0)
         return error;
-    changes->stored_bytes = map_stat_bytes(&stat);
     uint8_t *bytes = changes->pending.data;
     bytes_put_u64(bytes, changes->from);
     bytes_put_u64(bytes + 8, applied_index);

@@ -76,7 +76,6 @@ int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_vi
 struct changes { /* embedded, zeroed before changes_load */
     const struct map *map;
     uint64_t retention_bytes; /* the owner's to set, at any time */
-    uint64_t stored_bytes;    /* what the database takes */
     uint64_t from;            /* as in "meta" */
     struct buf pending;       /* the record in "meta" */
     uint64_t pending_index;   /* of its first change */

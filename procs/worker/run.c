@@ -42,8 +42,8 @@ static void worker_settle(struct worker *worker)
 }
 
 /* The next run of the node serves stale reads from a clean map at once. So a map that is still
- * being rebuilt is not marked clean: only this run continues with it. Nor is a
- * displaced one, which insid removes. */
+ * being rebuilt is not marked clean: only this run continues with it. Nor is a displaced one,
+ * which insid removes. */
 static void worker_finish(struct worker *worker)
 {
     const enum proc proc = worker->kind->proc;

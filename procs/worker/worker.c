@@ -164,11 +164,6 @@ void worker_set_retention(struct worker *worker, uint64_t bytes)
     worker->retention_bytes = worker->applier.changes.retention_bytes = bytes;
 }
 
-uint64_t worker_retained_bytes(const struct worker *worker)
-{
-    return worker->applier.changes.stored_bytes;
-}
-
 uint64_t worker_applied_index(const struct worker *worker)
 {
     return worker->applier.last_index;
@@ -217,11 +212,6 @@ struct link *worker_gateway_link(struct worker *worker, unsigned gateway)
 struct loop *worker_loop(struct worker *worker)
 {
     return worker->loop;
-}
-
-const struct node_paths *worker_paths(const struct worker *worker)
-{
-    return &worker->process.paths;
 }
 
 struct board *worker_board(struct worker *worker)

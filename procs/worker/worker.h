@@ -9,7 +9,6 @@
 struct loop *worker_loop(struct worker *worker);
 struct link *worker_gateway_link(struct worker *worker, unsigned gateway);
 /* The paths of this node. */
-const struct node_paths *worker_paths(const struct worker *worker);
 struct board *worker_board(struct worker *worker);
 
 /* All entries up to this index have been applied. */
@@ -21,9 +20,8 @@ uint64_t worker_applied_index(const struct worker *worker);
 MDB_txn *worker_read_begin(struct worker *worker);
 void worker_read_end(struct worker *worker);
 
-/* How much the changes that the map retains for watchers may take, and how much they do. */
+/* How much the changes that the map retains for watchers may take. */
 void worker_set_retention(struct worker *worker, uint64_t bytes);
-uint64_t worker_retained_bytes(const struct worker *worker);
 
 /* To be called after a failed call on the map. After E_CORRUPT the map is removed. */
 _Noreturn void worker_fail(struct worker *worker, const char *what, int error);
