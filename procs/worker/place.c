@@ -180,9 +180,10 @@ void place_start(struct worker *worker)
 
 void place_stay(struct worker *worker)
 {
+    if (worker->place.is_leaving)
+        worker->place.retry_ns = clock_boot_ns() + PLACE_RETRY_NS;
     worker->place.is_leaving = false;
     worker->place.fits_since_ns = 0;
-    worker->place.retry_ns = clock_boot_ns() + PLACE_RETRY_NS;
 }
 
 /* A map that crashes the process which only wants to copy it is rebuilt instead: without its token,

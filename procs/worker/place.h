@@ -43,7 +43,8 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes);
 void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reason);
 /* Continues what place_open has found necessary, once the loop exists. */
 void place_start(struct worker *worker);
-/* The move was abandoned. The next one begins a second later at the earliest. */
+/* A compaction has failed. If it was the move to the disk, the next move waits for a second, and
+ * the worker applies nothing meanwhile. */
 void place_stay(struct worker *worker);
 
 /* For store_options.faulted. */

@@ -392,8 +392,11 @@ static int store_prepare(const struct store_options *options)
     struct store_mark fresh = {.is_clean = false};
     bool is_replaced = false;
 
-    if (path_make_folder(options->folder) != 0)
+    if (path_make_folder(options->folder) != 0) {
+        if (errno == ENOSPC || errno == EDQUOT)
+            return E_STORAGE_FULL;
         return store_failed("map_folder_failed", options->folder);
+    }
     int error = store_name_run(fresh.run, options->folder, options->token);
     if (error == 0)
         error = store_finish_compact(options, &is_replaced);

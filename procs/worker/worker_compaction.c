@@ -160,7 +160,7 @@ static void compaction_abandon(struct worker *worker)
 void worker_compaction_give_up(struct worker *worker)
 {
     compaction_abandon(worker);
-    place_stay(worker);
+    worker->place.is_leaving = false;
 }
 
 void worker_compaction_on_placed(struct worker *worker)
@@ -452,7 +452,8 @@ static void compaction_on_timer(void *arg)
     } else if (compaction->walk == NULL) {
         worker_compaction_consider(worker);
     } else if (compaction->to != NULL && !compaction_has_room(worker)) {
-        worker_compaction_give_up(worker);
+        compaction_abandon(worker);
+        place_stay(worker);
         compaction_look_again(worker, COMPACTION_ROOM_NS);
     } else if (map_compaction_is_over(compaction->walk)) {
         compaction_on_walked(worker);

@@ -40,6 +40,7 @@ static void making_run(struct helper_job *job)
 {
     struct worker_making *making = (struct worker_making *)job;
 
+    FAILPOINT_OF("copy_begun", proc_name(making->worker->kind->proc));
     snapshot_copy_run(&making->copy);
 }
 

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 
-from harness import maps, metrics, seeds
+from harness import disk, maps, metrics, seeds
 from harness.client import Dropped, expect
 from harness.nemesis import wipe
 from harness.restoring import back_up, restore
@@ -206,7 +206,11 @@ def test_a_write_that_finds_no_page_costs_a_restart_of_its_worker(on_tmpfs):
     data.check()
 
 
-@pytest.mark.parametrize("failpoint", ["compact_half", "move_whole", "compact_placed"])
+@pytest.mark.parametrize(
+    "failpoint",
+    ["move_whole", "compact_placed"]
+    + [pytest.param(name, marks=pytest.mark.long) for name in ("compact_half", "compact_shown")],
+)
 def test_a_worker_that_is_killed_while_its_map_moves_keeps_it(on_tmpfs, tmp_path, failpoint):
     mark = tmp_path / "passed"
     cluster, (tmpfs,) = on_tmpfs(
@@ -218,12 +222,82 @@ def test_a_worker_that_is_killed_while_its_map_moves_keeps_it(on_tmpfs, tmp_path
     wait_on_disk(node, *FOLDERS)
     assert mark.exists()
     data.check()
+
+    mark.unlink()  # again, on the way back
+    tmpfs.empty()
+    wait_on_disk(node)
+    assert mark.exists()
+    data.write()
+    data.check()
     assert not node.log.find("map_discarded")
+
+
+def test_a_map_moves_right_after_a_snapshot_was_loaded(on_tmpfs):
+    cluster, (tmpfs,) = on_tmpfs([64])
+    node, data = cluster.nodes[0], Data(cluster)
+    backup = back_up(node)
+    assert node.stop() == 0
+    wipe(node)
+    restore(node, backup)  # so that the log does not reach back to the empty state
+    node.start()
+    write_spare(data, 12)
+    assert node.stop() == 0
+    tmpfs.fill(11)  # enough for the snapshot, but not for the log after it
+    position = node.log.size()
+    node.start()
+    data.check()
+    node.log.wait_for("map_moved_to_disk", position, process="cacheq")
+    assert node.log.find("snapshot_loaded", position, process="cacheq")
+    assert not node.log.find("apply_held")
+
+
+def test_a_worker_waits_for_the_tmpfs_if_the_disk_is_full_too(make_cluster, request):
+    cluster = make_cluster()
+    node = cluster.nodes[0]
+    try:
+        (tmpfs,) = disk.small_tmpfs(cluster, [64])
+        request.addfinalizer(tmpfs.close)
+        (ext4,) = disk.small_disks([tmpfs], [node], 200)
+    except disk.Unavailable as reason:
+        pytest.skip(f"needs mounts of its own (root): {reason}")
+    request.addfinalizer(node.clean_up)
+    cluster.start().allow("event=map_has_no_room", "event=apply_held", "event=writes_refused")
+    data = Data(cluster)
+    while ext4.free() > 0 or os.path.getsize(ext4.path("ballast")) > 0:  # storage may refill it
+        os.truncate(ext4.path("ballast"), 0)
+        ext4.fill(0)
+    tmpfs.fill(0)
+    maps.lose(node, "cacheq")
+    node.log.wait_for("map_has_no_room", process="cacheq")
+    position = node.log.size()
+    tmpfs.empty()
+    node.wait_worker_ready("cacheq", position)
+    data.check()
+
+
+def holding_copy(held):
+    return {"INSI_TEST_FAIL": f"copy_begun_cacheq:hold:{held}"}
+
+
+def test_a_snapshot_without_space_for_old_records_moves_the_map(on_tmpfs, tmp_path):
+    held = tmp_path / "held"
+    cluster, (tmpfs,) = on_tmpfs([64], limits={"maxValue": "4MiB"}, environment=holding_copy(held))
+    node, data = cluster.nodes[0], Data(cluster)
+    with ThreadPoolExecutor() as pool, closing(node.client(data.token)) as client:
+        expect(client.cache_set("large", "v" * (3 << 20), 3000), 200)
+        backup = pool.submit(back_up, node)
+        node.log.wait_for("failpoint")
+        tmpfs.fill(6)  # enough for the delete, but not for a copy of its value
+        expect(client.cache_delete("large"), 200)
+        held.write_text("continue")
+        assert backup.result()
+    assert "work of a snapshot" in node.log.wait_for("map_moved_to_disk", process="cacheq").text
+    data.check()
 
 
 def test_a_backup_that_is_under_way_outlasts_the_move(on_tmpfs, tmp_path):
     held = tmp_path / "held"
-    cluster, (tmpfs,) = on_tmpfs([64], environment={"INSI_TEST_FAIL": f"copy_half:hold:{held}"})
+    cluster, (tmpfs,) = on_tmpfs([64], environment=holding_copy(held))
     node, data = cluster.nodes[0], Data(cluster)
     with ThreadPoolExecutor() as pool:
         backup = pool.submit(back_up, node)
