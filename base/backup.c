@@ -72,8 +72,7 @@ uint64_t backup_bytes(const struct backup_head *head)
     return bytes;
 }
 
-/* ---- checking ----------------------------------------------------------------------------------
- */
+/* ---- checking ---- */
 
 void backup_check_begin(struct backup_check *check)
 {
@@ -106,14 +105,14 @@ static int backup_check_piece(struct backup_check *check, struct slice bytes, si
     if (check->bytes != 0 || check->taken < BACKUP_HEAD_BYTES)
         return 0;
     int error = backup_decode_head(&check->head, check->edge);
-    check->bytes = error ? 0 : backup_bytes(&check->head);
+    check->bytes = error != 0 ? 0 : backup_bytes(&check->head);
     return error;
 }
 
 int backup_check_add(struct backup_check *check, struct slice bytes)
 {
     int error = 0;
-    while (bytes.len > 0 && !error) {
+    while (bytes.len > 0 && error == 0) {
         size_t used = 0;
         error = backup_check_piece(check, bytes, &used);
         bytes = slice_of((const uint8_t *)bytes.data + used, bytes.len - used);
@@ -143,7 +142,7 @@ int backup_check_rest(struct backup_check *check, int fd,
     uint8_t *room = mem_alloc(BACKUP_READ_BYTES);
     ssize_t got = 1;
     int error = 0;
-    while (!error && got != 0) {
+    while (error == 0 && got != 0) {
         got = read(fd, room, BACKUP_READ_BYTES);
         if (got < 0 && errno == EINTR)
             continue;
@@ -155,7 +154,7 @@ int backup_check_rest(struct backup_check *check, int fd,
     int end = backup_check_end(check);
     free(room);
     errno = saved;
-    return error ? error : end;
+    return error != 0 ? error : end;
 }
 
 #define BACKUP_PACKED(magic, format, command)                                                      \

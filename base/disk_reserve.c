@@ -82,8 +82,7 @@ bool disk_reserve_give(int fd, unsigned bytes)
     return ftruncate(fd, left) == 0;
 }
 
-/* ---- small files ------------------------------------------------------------------------------
- */
+/* ---- small files ---- */
 
 static const char *disk_reserve_path;
 

@@ -22,7 +22,7 @@
     X(SESSION_EXPIRED, 9, "unknown session")                                                       \
     X(OUTCOME_UNKNOWN, 10, "outcome unknown")                                                      \
     X(SCOPE_GONE, 11, "the API key was deleted")                                                   \
-    X(QUEUE_WAITING, 12, "waiting for an item")                                                    \
+    X(WAITING, 12, "waiting for an item")                                                          \
     X(PIECES_LOST, 13, "pieces of the command are missing")                                        \
     X(VALUE_TOO_LARGE, 14, "value too large")                                                      \
     X(LEASES_ONLY, 15, "the queue hands out leases only")                                          \

@@ -105,7 +105,7 @@ static int file_fill(const char *path, struct slice bytes)
     if (fd < 0)
         return E_IO;
     int error = file_write(fd, bytes);
-    if (!error && fsync(fd) != 0)
+    if (error == 0 && fsync(fd) != 0)
         error = E_IO;
     int saved = errno;
     close(fd);
@@ -128,7 +128,7 @@ int file_replace_surely(const char *path, struct slice bytes)
     int error;
     do
         error = file_replace(path, bytes);
-    while (error && disk_reserve_helps(path));
+    while (error != 0 && disk_reserve_helps(path));
     return error;
 }
 
@@ -140,7 +140,7 @@ int file_replace(const char *path, struct slice bytes)
         return E_IO;
     }
     int error = file_fill(fresh, bytes);
-    if (!error && rename(fresh, path) != 0)
+    if (error == 0 && rename(fresh, path) != 0)
         error = E_IO;
-    return error ? error : file_sync_folder_of(path);
+    return error != 0 ? error : file_sync_folder_of(path);
 }

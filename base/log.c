@@ -231,7 +231,7 @@ void log_write(enum log_level level, const char *event, const struct log_field *
     log_write_to(STDERR_FILENO, level, event, fields, count);
 }
 
-/* ---- lines that are not events --------------------------------------------------------------- */
+/* ---- lines that are not events ---- */
 
 static struct log_stream {
     int fd;

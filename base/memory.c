@@ -92,7 +92,7 @@ static void memory_look_up(const struct cgroup_tree *tree, bool v2, struct memor
         memory_look_at(folder, v2, out);
 }
 
-void memory_look(const struct memory_places *places, struct memory *out)
+void memory_measure(const struct memory_places *places, struct memory *out)
 {
     *out = (struct memory){.limit_bytes = UINT64_MAX, .free_bytes = UINT64_MAX};
     char *machine = cgroup_read(places->machine);

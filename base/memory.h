@@ -35,7 +35,7 @@ struct memory {
 };
 
 /* Reads a few small files of the kernel, which takes about 0.1 ms. */
-void memory_look(const struct memory_places *places, struct memory *out);
+void memory_measure(const struct memory_places *places, struct memory *out);
 
 unsigned memory_nodes(void);
 

@@ -40,23 +40,27 @@ static int path_join(char out[PATH_BYTES], const char *folder, const char *name)
 static int path_of_pages(struct node_paths *out)
 {
     int error = path_join(out->disk_pages, out->data, "pages");
-    const char *folder = !error && access(out->disk_pages, F_OK) == 0 ? out->disk_pages : out->shm;
-    error = error ? error : path_join(out->board, folder, "board");
-    error = error ? error : path_join(out->metrics, folder, "metrics");
-    error = error ? error : path_join(out->rate, folder, "rate");
-    error = error ? error : path_join(out->seats, folder, "seats");
-    return error ? error : path_join(out->traffic, folder, "traffic");
+    const char *folder =
+        error == 0 && access(out->disk_pages, F_OK) == 0 ? out->disk_pages : out->shm;
+    error = error != 0 ? error : path_join(out->board, folder, "board");
+    error = error != 0 ? error : path_join(out->metrics, folder, "metrics");
+    error = error != 0 ? error : path_join(out->rate, folder, "rate");
+    error = error != 0 ? error : path_join(out->seats, folder, "seats");
+    return error != 0 ? error : path_join(out->traffic, folder, "traffic");
 }
 
 static int path_of_maps(struct node_paths *out)
 {
     char(*other)[PATH_BYTES] = out->other_maps;
     int error = path_join(out->values, out->data, "values");
-    error = error ? error : path_join(out->volatile_map, out->shm, "volatile");
-    error = error ? error : path_join(out->events_map, out->shm, "events");
-    error = error ? error : path_join(other[PROC_WORKER_SLOT(PROC_STORAGE)], out->shm, "values");
-    error = error ? error : path_join(other[PROC_WORKER_SLOT(PROC_CACHEQ)], out->data, "volatile");
-    return error ? error : path_join(other[PROC_WORKER_SLOT(PROC_EVENTS)], out->data, "events");
+    error = error != 0 ? error : path_join(out->volatile_map, out->shm, "volatile");
+    error = error != 0 ? error : path_join(out->events_map, out->shm, "events");
+    error =
+        error != 0 ? error : path_join(other[PROC_WORKER_SLOT(PROC_STORAGE)], out->shm, "values");
+    error =
+        error != 0 ? error : path_join(other[PROC_WORKER_SLOT(PROC_CACHEQ)], out->data, "volatile");
+    return error != 0 ? error
+                      : path_join(other[PROC_WORKER_SLOT(PROC_EVENTS)], out->data, "events");
 }
 
 const char *path_of_map(const struct node_paths *paths, enum proc worker, bool is_on_disk)
@@ -73,28 +77,28 @@ int path_of_node(struct node_paths *out, const struct config *config, const char
     char base[PATH_BYTES], shm[PATH_BYTES], name[32], hex[17];
     uint8_t digest[SHA256_BYTES];
     int error = path_absolute(base, config->data_dir);
-    error = error ? error : path_join(out->data, base, node_id);
-    error = error ? error : path_join(out->log, out->data, "log");
-    error = error ? error : path_join(out->snapshots, out->data, "snapshots");
-    error = error ? error : path_join(out->disk_reserve, out->data, "ballast");
-    error = error ? error : path_join(out->restoring, out->data, "restoring");
-    error = error ? error : path_join(out->backup, out->data, "backup");
-    if (!error && config->run_dir[0]) {
+    error = error != 0 ? error : path_join(out->data, base, node_id);
+    error = error != 0 ? error : path_join(out->log, out->data, "log");
+    error = error != 0 ? error : path_join(out->snapshots, out->data, "snapshots");
+    error = error != 0 ? error : path_join(out->disk_reserve, out->data, "ballast");
+    error = error != 0 ? error : path_join(out->restoring, out->data, "restoring");
+    error = error != 0 ? error : path_join(out->backup, out->data, "backup");
+    if (error == 0 && config->run_dir[0]) {
         /* all nodes of the file share runDir, so each has its own folder in it */
         error = path_absolute(base, config->run_dir);
-        error = error ? error : path_join(out->run, base, node_id);
+        error = error != 0 ? error : path_join(out->run, base, node_id);
     } else {
-        error = error ? error : path_join(out->run, out->data, "run");
+        error = error != 0 ? error : path_join(out->run, out->data, "run");
     }
-    if (error)
+    if (error != 0)
         return error;
     hash_sha256(slice_text(out->data), digest);
     hash_hex(digest, 8, hex);
     snprintf(name, sizeof(name), "insi-%s", hex);
     error = path_absolute(shm, config->shm_dir);
-    error = error ? error : path_join(out->shm, shm, name);
-    error = error ? error : path_of_pages(out);
-    return error ? error : path_of_maps(out);
+    error = error != 0 ? error : path_join(out->shm, shm, name);
+    error = error != 0 ? error : path_of_pages(out);
+    return error != 0 ? error : path_of_maps(out);
 }
 
 int path_make_folder(const char *path)

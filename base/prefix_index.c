@@ -23,7 +23,7 @@ struct prefix_scope { /* a scope with entries */
     unsigned length_count, length_capacity;
 };
 
-/* ---- hashing --------------------------------------------------------------------------------- */
+/* ---- hashing ---- */
 
 /* Hashes in steps of 8 bytes, so that all prefixes of a key together cost one pass over it. */
 struct prefix_hasher {
@@ -61,7 +61,7 @@ static struct prefix_hasher prefix_hasher_of(const struct prefix_scope *scope, s
     return (struct prefix_hasher){.text = text, .state = scope->link.hash};
 }
 
-/* ---- scopes ---------------------------------------------------------------------------------- */
+/* ---- scopes ---- */
 
 static struct prefix_scope *prefix_find_scope(const struct prefix_index *index,
                                               const struct scope *scope)
@@ -94,7 +94,7 @@ static void prefix_remove_scope(struct prefix_index *index, struct prefix_scope 
     prefix_free_scope(scope);
 }
 
-/* ---- the lengths of a scope's prefixes ------------------------------------------------------- */
+/* ---- the lengths of a scope's prefixes ---- */
 
 static unsigned prefix_find_length(const struct prefix_scope *scope, size_t len)
 {
@@ -133,7 +133,7 @@ static void prefix_remove_length(struct prefix_scope *scope, size_t len)
             (scope->length_count - at) * sizeof(scope->lengths[0]));
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
+/* ---- entries ---- */
 
 static struct prefix_entry *prefix_find(const struct prefix_index *index,
                                         const struct prefix_scope *scope, uint64_t hash,
@@ -215,7 +215,7 @@ void prefix_index_match(const struct prefix_index *index, const struct scope *sc
         found(entry, arg);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 void prefix_index_init(struct prefix_index *index)
 {

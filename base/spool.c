@@ -30,7 +30,7 @@ int spool_check_room(const char *folder, uint64_t bytes, uint64_t reserve_bytes)
 {
     uint64_t free_bytes;
     int error = path_space(folder, &free_bytes, NULL);
-    return error ? error : spool_judge_room(free_bytes, bytes, reserve_bytes);
+    return error != 0 ? error : spool_judge_room(free_bytes, bytes, reserve_bytes);
 }
 
 /* Allocates space in advance. If the file system cannot do that, it allocates space when the file
@@ -104,12 +104,12 @@ static int spool_step(struct spool *spool, uint64_t end)
 {
     uint64_t before = spool->begun;
     int error = spool_range(spool->fd, before, end, SYNC_FILE_RANGE_WRITE);
-    if (error)
+    if (error != 0)
         return error;
     error = spool_range(spool->fd, spool->finished, before,
                         SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
                             SYNC_FILE_RANGE_WAIT_AFTER);
-    if (error)
+    if (error != 0)
         return error;
     if (!spool->stays_cached && before > spool->finished)
         (void)posix_fadvise(spool->fd, (off_t)spool->finished, (off_t)(before - spool->finished),
@@ -123,8 +123,8 @@ static int spool_step_and_pause(struct spool *spool)
 {
     uint64_t end = spool->begun + SPOOL_BACKGROUND_BYTES;
     int error = spool_step(spool, end);
-    error = error ? error : spool_step(spool, end); /* writes nothing new, but waits */
-    if (!error)
+    error = error != 0 ? error : spool_step(spool, end); /* writes nothing new, but waits */
+    if (error == 0)
         duty_cycle_end_step(&spool->cycle, SPOOL_BACKGROUND_BYTES);
     return error;
 }
@@ -134,7 +134,7 @@ static int spool_steps(struct spool *spool)
     int error = 0;
     if (!spool->is_background)
         return spool->end - spool->begun >= SPOOL_STEP_BYTES ? spool_step(spool, spool->end) : 0;
-    while (!error && spool->end - spool->begun >= SPOOL_BACKGROUND_BYTES)
+    while (error == 0 && spool->end - spool->begun >= SPOOL_BACKGROUND_BYTES)
         error = spool_step_and_pause(spool);
     return error;
 }
@@ -154,7 +154,7 @@ int spool_follow(struct spool *spool, uint64_t end)
 {
     spool->end = end;
     int error = spool_steps(spool);
-    return error ? error : spool_look(spool);
+    return error != 0 ? error : spool_look(spool);
 }
 
 /* The kernel may cache the bytes of one write as one large folio, which it can only write back as a
@@ -173,7 +173,7 @@ int spool_write(struct spool *spool, const void *data, size_t len)
         at += written;
         len -= (size_t)written;
         int error = spool_follow(spool, spool->end + (uint64_t)written);
-        if (error)
+        if (error != 0)
             return error;
     }
     return 0;
@@ -182,10 +182,10 @@ int spool_write(struct spool *spool, const void *data, size_t len)
 int spool_sync(struct spool *spool)
 {
     int error = spool_step(spool, spool->end);
-    error = error ? error : spool_step(spool, spool->end);
-    if (!error && spool->has_room && ftruncate(spool->fd, (off_t)spool->end) != 0)
+    error = error != 0 ? error : spool_step(spool, spool->end);
+    if (error == 0 && spool->has_room && ftruncate(spool->fd, (off_t)spool->end) != 0)
         error = E_IO;
-    if (!error && fsync(spool->fd) != 0)
+    if (error == 0 && fsync(spool->fd) != 0)
         error = spool_error();
     return error;
 }

@@ -107,7 +107,7 @@ int arguments_parse(struct arguments *arguments, const char *usage, char *const 
     *arguments = (struct arguments){.plain_from = UINT_MAX};
     arguments->list = mem_alloc((count + 1) * sizeof(*arguments->list));
     arguments->flags = mem_alloc((count + 1) * sizeof(*arguments->flags));
-    for (unsigned i = 0; i < count && !error; i++) {
+    for (unsigned i = 0; i < count && error == 0; i++) {
         bool may_be_flag = i < plain_from || arguments->count >= least;
         const char *flag = may_be_flag ? arguments_find_flag(usage, words[i]) : NULL;
         if (i >= plain_from && arguments->plain_from == UINT_MAX)
@@ -186,7 +186,7 @@ static int arguments_read_stdin(struct arguments *arguments, json_t **out)
     arguments->has_read_stdin = true;
     buf_init(&bytes, LIMIT_BODY_MAX);
     int error = input_read(&bytes, "-");
-    if (!error) {
+    if (error == 0) {
         *out = json_stringn_nocheck(bytes.len > 0 ? (const char *)bytes.data : "", bytes.len);
         CHECK(*out);
     }

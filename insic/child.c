@@ -53,7 +53,7 @@ static struct {
     uint64_t end_ms; /* when CHILD_END came; 0: it has not */
 } child_self;
 
-/* ---- descendants ----------------------------------------------------------------------------- */
+/* ---- descendants ---- */
 
 /* Reaps all children that have ended, up to this one. Returns whether it was among them. */
 static bool child_reap(pid_t pid, int *status)
@@ -164,7 +164,7 @@ static bool child_signal_all(int signal, bool with_daemons, bool of_terminal)
     return list.count > 0;
 }
 
-/* ---- signals --------------------------------------------------------------------------------- */
+/* ---- signals ---- */
 
 /* A keeper that Ctrl-Z stops would not end the processes that keep running. */
 static void child_block(void)
@@ -232,7 +232,7 @@ bool child_is_ending(void)
     return child_self.end_ms > 0 || child_guard_is_gone();
 }
 
-/* ---- a command ------------------------------------------------------------------------------- */
+/* ---- a command ---- */
 
 /* As fork. The child gets this signal when its parent dies. */
 static pid_t child_fork(int signal_of_death)
@@ -413,7 +413,7 @@ void child_wait(struct child *child)
         child_end_rest(child, 0, WIFSIGNALED(child->status));
 }
 
-/* ---- guard and keepers ----------------------------------------------------------------------- */
+/* ---- guard and keepers ---- */
 
 bool child_guard_is_gone(void)
 {

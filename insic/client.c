@@ -84,11 +84,11 @@ int client_open(struct client *client, const struct options *options, bool needs
     *client = (struct client){.options = options};
     int error = client_read_config(client);
     const struct config *config = client->configured ? &client->config : NULL;
-    error = error ? error : targets_choose(&client->targets, options, config);
-    if (!error && needs_token)
+    error = error != 0 ? error : targets_choose(&client->targets, options, config);
+    if (error == 0 && needs_token)
         error = target_token(client->token, options, config, getenv("INSI_API_KEY"));
-    error = error ? error : client_open_http(client);
-    return error || !needs_token ? error : client_check_target(client);
+    error = error != 0 ? error : client_open_http(client);
+    return error != 0 || !needs_token ? error : client_check_target(client);
 }
 
 void client_close(struct client *client)
@@ -236,7 +236,7 @@ static int client_take_answer(struct client *client, const struct call *call,
         if (!good)
             error = client_report_refusal(call, target, answer, json);
     }
-    if (error)
+    if (error != 0)
         json_decref(json);
     else
         *out = json;
@@ -250,7 +250,7 @@ int client_report_answer(struct client *client, const struct client_attempt *att
     json_t *json = NULL;
     int error = client_take_answer(client, &call, attempt->target, &attempt->answer, &json);
     json_decref(json);
-    return error ? error : client_refuse_answer();
+    return error != 0 ? error : client_refuse_answer();
 }
 
 int client_refuse_answer(void)
@@ -360,7 +360,7 @@ static void client_note_problem(struct client *client, const struct client_attem
     if (type[0])
         snprintf(client->problem, sizeof(client->problem), "%s (%s)",
                  client_text_of(refusal, "message"), type);
-    else if (attempt->error)
+    else if (attempt->error != 0)
         snprintf(client->problem, sizeof(client->problem), "%s did not respond: %s",
                  attempt->target->name, attempt->answer.problem);
     else
@@ -380,7 +380,7 @@ static int client_take_quietly(struct client *client, const struct call *call,
         *call->refusal = http_answer_json(&reason.answer);
         http_answer_fini(&reason.answer);
     }
-    if (!counts || counts->error)
+    if (!counts || counts->error != 0)
         return counts ? E_OUTCOME_UNKNOWN : round->attempts[round->made - 1].error;
     json_t *json = http_answer_json(&counts->answer);
     bool good = counts->answer.status == 200 && json_is_object(json);
@@ -405,15 +405,15 @@ int client_call(struct client *client, const struct call *call, json_t **out)
     const struct client_attempt *counts = round.counts;
     if (call->refusal)
         error = client_take_quietly(client, call, &round, out);
-    else if (call->upload && call->upload->error)
+    else if (call->upload && call->upload->error != 0)
         error = client_report_unread(call->upload);
     else if (!counts)
         error = client_report_unsent(client, call, &round);
-    else if (counts->error)
+    else if (counts->error != 0)
         error = client_report_unknown(counts);
     else
         error = client_take_answer(client, call, counts->target, &counts->answer, out);
-    if (error && call->refusal)
+    if (error != 0 && call->refusal)
         client_note_problem(client, counts ? counts : &round.attempts[round.made - 1],
                             *call->refusal);
     failover_round_fini(&round);
@@ -428,7 +428,7 @@ int client_ask_level(struct client *client, struct client_level *out)
     json_t *answer = NULL;
     int error =
         client_call(client, &(struct call){.path = "/healthz", .keep_quiet = true}, &answer);
-    *out = (struct client_level){.is_known = !error &&
+    *out = (struct client_level){.is_known = error == 0 &&
                                              !json_is_false(json_object_get(answer, "level_known")),
                                  .number = json_integer_value(json_object_get(answer, "level"))};
     json_decref(answer);
@@ -439,7 +439,7 @@ int client_call_ok(struct client *client, const struct call *call)
 {
     json_t *answer = NULL;
     int error = client_call(client, call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     if (!client->options->json)
         puts("OK");
@@ -452,7 +452,7 @@ int client_call_member(struct client *client, const struct call *call, const cha
 {
     json_t *answer = NULL;
     int error = client_call(client, call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     const json_t *value = json_object_get(answer, member);
     if (!value || json_typeof(value) != type || !value_decode(answer)) {

@@ -580,7 +580,7 @@ static int command_run_checked(const struct options *options, const struct insic
         return E_DENIED;
     }
     int error = client_open(&client, options, command->needs != COMMAND_NEEDS_NONE);
-    if (!error) {
+    if (error == 0) {
         error = command->run ? command->run(&client, arguments)
                              : command_call(&client, command, arguments);
         if (error == E_USAGE)
@@ -604,11 +604,11 @@ static int command_run_one(const struct options *options, const struct insic_com
     CHECK((size_t)snprintf(usage, sizeof(usage), "%s%s", command->arguments,
                            command_more_usage(command)) < sizeof(usage));
     int error = arguments_parse(&arguments, usage, words, count, plain_from);
-    error = error ? error : command_check_count(command, &arguments);
+    error = error != 0 ? error : command_check_count(command, &arguments);
     unsigned own =
         arguments_have_command(command->arguments) && plain_from < count ? plain_from : count;
-    error = error ? error : command_check_text(command, words, own);
-    if (error)
+    error = error != 0 ? error : command_check_text(command, words, own);
+    if (error != 0)
         command_print_usage(stderr, command);
     else
         error = command_run_checked(options, command, &arguments);

@@ -58,11 +58,11 @@ static int backup_verify(const char *file)
     errno = cause;
     if (error == E_IO)
         return print_file_error("read", file);
-    if (error)
+    if (error != 0)
         print_error("Error", "%s %s", file, backup_fault(&check, error));
     else
         backup_print(stdout, file, &check);
-    return error ? E_IO : 0;
+    return error != 0 ? E_IO : 0;
 }
 
 int command_backup(struct client *client, struct arguments *arguments)
@@ -85,7 +85,7 @@ int command_backup(struct client *client, struct arguments *arguments)
     backup_check_begin(&check);
     int error = download_save(client, &params, &bytes);
     hash_sum_end(&check.sum, NULL); /* if the check has not come to its end */
-    if (!error)
+    if (error == 0)
         backup_print(output_is_stdout(file) ? stderr : stdout, file, &check);
     return error;
 }

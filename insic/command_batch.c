@@ -39,14 +39,14 @@ static int batch_read_all(enum items_kind kind, const char *path, json_t **out)
     struct items items;
     bool is_over = false;
     int error = items_open(&items, kind, path, path);
-    error = error ? error : batch_read(&items, SIZE_MAX, LIMIT_BODY_MAX, out, &is_over);
-    if (!error && items.bytes > LIMIT_BODY_MAX) { /* no server takes more */
+    error = error != 0 ? error : batch_read(&items, SIZE_MAX, LIMIT_BODY_MAX, out, &is_over);
+    if (error == 0 && items.bytes > LIMIT_BODY_MAX) { /* no server takes more */
         print_error("Error", "%s is larger than %u MiB", path, (unsigned)(LIMIT_BODY_MAX >> 20));
         error = E_TOO_LARGE;
     }
-    error = error ? error : items_check_not_empty(&items);
+    error = error != 0 ? error : items_check_not_empty(&items);
     items_close(&items);
-    if (error)
+    if (error != 0)
         json_decref(*out);
     return error;
 }
@@ -55,7 +55,7 @@ int command_batchset(struct client *client, struct arguments *arguments)
 {
     json_t *items = NULL;
     int error = batch_read_all(ITEMS_VALUES, arguments->list[0], &items);
-    if (error)
+    if (error != 0)
         return error;
     const struct call call = {.path = "/batchset", .body = json_pack("{s:o}", "items", items)};
     return client_call_ok(client, &call);
@@ -65,12 +65,12 @@ int command_batchdelete(struct client *client, struct arguments *arguments)
 {
     json_t *keys = NULL, *answer = NULL;
     int error = batch_read_all(ITEMS_KEYS, arguments->list[0], &keys);
-    if (error)
+    if (error != 0)
         return error;
     size_t asked = json_array_size(keys);
     const struct call call = {.path = "/batchdelete", .body = json_pack("{s:o}", "keys", keys)};
     error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     if (!client->options->json)
         printf("OK (%zu keys processed)\n", asked);
@@ -82,10 +82,10 @@ int command_batchdelete(struct client *client, struct arguments *arguments)
 static int import_run(struct client *client, struct items *items, uint64_t *done)
 {
     int error = 0;
-    for (bool is_over = false; !error && !is_over;) {
+    for (bool is_over = false; error == 0 && !is_over;) {
         json_t *batch, *answer = NULL;
         error = batch_read(items, LIMIT_BATCH_ITEMS, IMPORT_BATCH_BYTES, &batch, &is_over);
-        if (!error && json_array_size(batch) > 0) {
+        if (error == 0 && json_array_size(batch) > 0) {
             json_t *body = json_pack("{s:O}", "items", batch);
             error = client_call(client, &(struct call){.path = "/batchset", .body = body}, &answer);
         }
@@ -105,13 +105,13 @@ int command_import(struct client *client, struct arguments *arguments)
     struct items items;
     uint64_t done = 0;
     int error = items_open(&items, ITEMS_VALUES, path, strcmp(path, "-") == 0 ? "stdin" : path);
-    if (!error) {
+    if (error == 0) {
         error = import_run(client, &items, &done);
         print_progress_end();
-        if (error)
+        if (error != 0)
             print_note("Imported %" PRIu64 " keys before the error.", done);
     }
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         printf("OK (%" PRIu64 " keys imported)\n", done);
     items_close(&items);
     return error;
@@ -122,7 +122,7 @@ static int prefix_check_flags(const char *path, struct arguments *arguments)
     const char *wrong = NULL;
     json_t *conditions;
     int error = condition_take(arguments, path, &conditions);
-    if (error)
+    if (error != 0)
         return error;
     if (!arguments_flag(arguments, "--prefix"))
         wrong = "--all needs --prefix";
@@ -140,14 +140,14 @@ int command_delete_prefix(struct client *client, const char *path, struct argume
 {
     uint64_t done = 0;
     int error = prefix_check_flags(path, arguments);
-    for (bool has_more = true; !error && has_more;) {
+    for (bool has_more = true; error == 0 && has_more;) {
         const char *prefix = arguments->list[0];
         json_t *answer = NULL;
         json_t *body = json_pack("{s:s, s:s, s:o*}", "prefix", prefix, "of",
                                  condition_space_of(path), "all", prefix[0] ? NULL : json_true());
         error =
             client_call(client, &(struct call){.path = "/delete/prefix", .body = body}, &answer);
-        if (error)
+        if (error != 0)
             break;
         const json_t *deleted = json_object_get(answer, "deleted");
         const json_t *more = json_object_get(answer, "more");
@@ -159,9 +159,9 @@ int command_delete_prefix(struct client *client, const char *path, struct argume
         print_progress(done);
     }
     print_progress_end();
-    if (error && done > 0)
+    if (error != 0 && done > 0)
         print_note("Deleted %" PRIu64 " keys before the error.", done);
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         printf("OK (%" PRIu64 " keys deleted)\n", done);
     return error;
 }

@@ -47,13 +47,13 @@ static int batchget_run(struct client *client, const struct arguments *arguments
 {
     json_t *keys, *answer = NULL;
     int error = arguments_texts(arguments, kind->command, 0, arguments->count, &keys);
-    if (error)
+    if (error != 0)
         return error;
     const struct call call = {.path = "/batchget",
                               .body = json_pack("{s:o, s:s}", "keys", keys, "of", kind->of),
                               .is_read = true};
     error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     const json_t *items = json_object_get(answer, "data");
     if (batchget_read_items(kind, items, arguments->count))

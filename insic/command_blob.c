@@ -150,13 +150,13 @@ int command_blob_put(struct client *client, struct arguments *arguments)
     buf_init(&digest, BLOB_HEADER_BYTES);
     buf_init(&upload.ahead, BLOB_AHEAD_BYTES);
     int error = blob_measure(&upload);
-    error = error ? error : blob_read_ahead(&upload);
-    error = error ? error : blob_add_digest(&upload, &digest);
+    error = error != 0 ? error : blob_read_ahead(&upload);
+    error = error != 0 ? error : blob_add_digest(&upload, &digest);
     const struct call call = {
         .upload = &upload,
         .header = header[0] ? header : NULL,
         .level = upload.disposition || upload.cache_control ? BLOB_HEADERS_LEVEL : 0};
-    error = error ? error : blob_send(client, arguments->list[0], call);
+    error = error != 0 ? error : blob_send(client, arguments->list[0], call);
     buf_fini(&upload.ahead);
     buf_fini(&digest);
     close(upload.fd);
@@ -176,7 +176,7 @@ int command_blob_get(struct client *client, struct arguments *arguments)
                                            .silence_ms = client->options->timeout_ms};
     int error = download_save(client, &params, &bytes);
     buf_fini(&text);
-    if (error || output_is_stdout(params.file))
+    if (error != 0 || output_is_stdout(params.file))
         return error;
     if (client->options->json)
         printf("{\"bytes\":%" PRIu64 "}\n", bytes);
@@ -226,7 +226,7 @@ int command_blob_stat(struct client *client, struct arguments *arguments)
     const struct call call = {
         .path = "/blobs", .query = (const char *)query.data, .keep_quiet = true};
     int error = command_fetch_page(client, call, 1, rows, &after);
-    error = error ? error : blob_print_stat(client, key, json_array_get(rows, 0));
+    error = error != 0 ? error : blob_print_stat(client, key, json_array_get(rows, 0));
     free(after);
     json_decref(rows);
     buf_fini(&query);

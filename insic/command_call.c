@@ -14,7 +14,7 @@
 #define CALL_MS_PER_S 1000
 #define CALL_EVICT_LEVEL 4
 
-/* ---- arguments ------------------------------------------------------------------------------- */
+/* ---- arguments ---- */
 
 /* Digits, perhaps after a minus. */
 static bool call_is_integer(const char *text)
@@ -137,12 +137,12 @@ static int call_body(const struct insic_command *command, struct arguments *argu
 {
     json_t *body = json_object(), *value;
     int error = 0;
-    for (unsigned i = 0; !error && command->fields[i].name; i++) {
+    for (unsigned i = 0; error == 0 && command->fields[i].name; i++) {
         error = call_field(command, arguments, i, &value);
-        if (!error && value)
+        if (error == 0 && value)
             CHECK(json_object_set_new(body, command->fields[i].name, value) == 0);
     }
-    if (error)
+    if (error != 0)
         json_decref(body);
     else
         *out = body;
@@ -157,7 +157,7 @@ static int call_mark_evictable(struct client *client, struct call *call)
     int error = client_ask_level(client, &level);
     if (level.is_known && level.number < CALL_EVICT_LEVEL) {
         print_error("Warning", "--evict has no effect until all nodes are upgraded");
-    } else if (!error) {
+    } else if (error == 0) {
         CHECK(json_object_set_new(call->body, "evict", json_true()) == 0);
         call->level = CALL_EVICT_LEVEL;
     }
@@ -169,10 +169,10 @@ static int call_write(struct client *client, const struct insic_command *command
                       struct arguments *arguments, struct call *call)
 {
     int error = condition_take(arguments, command->path, &call->conditions);
-    error = error ? error : call_body(command, arguments, &call->body);
-    if (!error && arguments_flag(arguments, "--evict"))
+    error = error != 0 ? error : call_body(command, arguments, &call->body);
+    if (error == 0 && arguments_flag(arguments, "--evict"))
         error = call_mark_evictable(client, call);
-    if (error) {
+    if (error != 0) {
         json_decref(call->conditions);
         json_decref(call->body);
         return error;
@@ -183,7 +183,7 @@ static int call_write(struct client *client, const struct insic_command *command
     return 0;
 }
 
-/* ---- answers --------------------------------------------------------------------------------- */
+/* ---- answers ---- */
 
 /* A message of the table, with the first argument in place of '%'. The caller frees it. */
 static char *call_sentence(const char *sentence, const char *argument)
@@ -216,7 +216,7 @@ int command_call(struct client *client, const struct insic_command *command,
     struct call call = {.path = command->path, .raw = arguments_flag(arguments, "--raw")};
     bool is_read = command->fields[0].name == NULL;
     int error = is_read ? 0 : call_write(client, command, arguments, &call);
-    if (error)
+    if (error != 0)
         return error;
     char *missing = call_sentence(command->missing, arguments->list[0]);
     char *conflict = call_sentence(command->conflict, arguments->list[0]);

@@ -64,8 +64,7 @@ static void cluster_name_unknown(const json_t *list)
     }
 }
 
-/* ---- tables -----------------------------------------------------------------------------------
- */
+/* ---- tables ---- */
 
 struct cluster_column {
     const char *member, *title;
@@ -176,8 +175,7 @@ static int cluster_print(const json_t *answer)
     return 0;
 }
 
-/* ---- watching ---------------------------------------------------------------------------------
- */
+/* ---- watching ---- */
 
 #define CLUSTER_WATCH_MS 1000
 #define CLUSTER_CLEAR "\033[H\033[J" /* the terminal, from its first line on */
@@ -210,7 +208,7 @@ static int cluster_look(struct client *client, bool is_first)
     json_t *answer = NULL;
     const struct call call = {.path = "/admin/cluster"};
     int error = client_call(client, &call, &answer);
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         error = cluster_print_load(answer, is_first);
     json_decref(answer);
     return error;
@@ -223,7 +221,7 @@ static int cluster_watch(struct client *client)
     print_end_on_signals();
     for (bool is_first = true;; is_first = false) {
         int error = cluster_look(client, is_first);
-        if (error && (is_first || error == E_DENIED))
+        if (error != 0 && (is_first || error == E_DENIED))
             return error;
         if (print_finish() != 0)
             return print_reader_is_gone() ? 0 : E_IO;
@@ -240,7 +238,7 @@ int command_cluster(struct client *client, struct arguments *arguments)
     if (arguments_flag(arguments, "--watch"))
         return cluster_watch(client);
     int error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     if (!client->options->json)
         error = cluster_print(answer);

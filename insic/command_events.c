@@ -22,7 +22,7 @@ static int publish_check_json(struct slice *text)
 {
     json_error_t problem;
     int error = input_skip_mark(text, "<data>");
-    if (error || json_text_check(*text, &problem))
+    if (error != 0 || json_text_check(*text, &problem))
         return error;
     print_error("Error", "<data> is not valid JSON: %d:%d: %s", problem.line, problem.column,
                 problem.text);
@@ -51,17 +51,17 @@ int command_publish(struct client *client, struct arguments *arguments)
     json_t *data = NULL;
     int error = arguments_value(arguments, 1, &data);
     struct slice text = slice_of(json_string_value(data), json_string_length(data));
-    if (!error && is_json)
+    if (error == 0 && is_json)
         error = publish_check_json(&text);
-    error = error ? error : condition_take(arguments, call.path, &call.conditions);
+    error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
     buf_init(&body, EVENTS_BODY_BYTES_MAX);
-    if (!error && is_json) {
+    if (error == 0 && is_json) {
         publish_encode(&body, topic, text);
         call.text = &body;
-    } else if (!error) {
+    } else if (error == 0) {
         call.body = json_pack("{s:s, s:O}", "topic", topic, "data", data);
     }
-    error = error ? error : client_call_ok(client, &call);
+    error = error != 0 ? error : client_call_ok(client, &call);
     buf_fini(&body);
     json_decref(data);
     return error;

@@ -134,7 +134,7 @@ static int iterate_page(struct client *client, struct iteration *iteration)
                               .keep_quiet = iteration->exports};
     int error = client_call(client, &call, &answer);
     buf_fini(&query);
-    if (error)
+    if (error != 0)
         return error;
     if (iterate_read_items(iteration, json_object_get(answer, "data")))
         iterate_take_page(iteration, answer, iteration->exports || !client->options->json);
@@ -152,7 +152,7 @@ static int iterate_pages(struct client *client, struct iteration *iteration)
         error = iterate_page(client, iteration);
         if (shows_progress)
             print_progress(iteration->printed);
-    } while (!error && iteration->after && iteration->printed < iteration->limit &&
+    } while (error == 0 && iteration->after && iteration->printed < iteration->limit &&
              !print_failed());
     if (shows_progress)
         print_progress_end();
@@ -193,7 +193,7 @@ static int iterate_run(struct client *client, struct arguments *arguments, const
     if (count > 2 && iterate_number(&iteration.limit, arguments->list[2], "limit", 1) != 0)
         return E_USAGE;
     int error = iterate_pages(client, &iteration);
-    if (!error && iteration.after && count < 3)
+    if (error == 0 && iteration.after && count < 3)
         iterate_note_more(&iteration, command);
     free(iteration.after);
     return error;
@@ -242,7 +242,7 @@ int command_fetch_page(struct client *client, struct call call, uint64_t limit, 
     buf_fini(&query);
     free(*after);
     *after = NULL;
-    if (error)
+    if (error != 0)
         return error;
     json_t *data = json_object_get(answer, "data");
     const char *next = json_string_value(json_object_get(answer, "next"));
@@ -263,7 +263,7 @@ int command_fetch_list(struct client *client, const char *path, const struct arg
     do {
         error = command_fetch_page(client, (struct call){.path = path, .query = query},
                                    LIMIT_SCAN_ITEMS, rows, &after);
-    } while (!error && after);
+    } while (error == 0 && after);
     free(query);
     return error;
 }
@@ -273,7 +273,7 @@ int command_list(struct client *client, const char *path, const struct arguments
 {
     json_t *rows = json_array();
     int error = command_fetch_list(client, path, arguments, rows);
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         print_table(stdout, rows, members, titles);
     json_decref(rows);
     return error;

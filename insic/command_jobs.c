@@ -21,7 +21,7 @@
 #define JOBS_FIXED_COLUMNS 2
 #define JOBS_NAME_WIDTH 10 /* of "attempts: " */
 
-/* ---- items ----------------------------------------------------------------------------------- */
+/* ---- items ---- */
 
 static struct slice jobs_bytes(const json_t *item, const char *member)
 {
@@ -104,8 +104,8 @@ static int jobs_print_table(struct client *client, const char *key, const char *
             jobs_shorten(item, "value", JOBS_VALUE_WIDTH, false);
             jobs_shorten_error(item);
         }
-    } while (!error && after && json_array_size(rows) < limit && !print_failed());
-    if (!error && !is_json)
+    } while (error == 0 && after && json_array_size(rows) < limit && !print_failed());
+    if (error == 0 && !is_json)
         print_table_sparse(stdout, rows, members, titles, JOBS_FIXED_COLUMNS, "-");
     if (after && json_array_size(rows) >= limit)
         print_error("Note", "more jobs follow; --limit shows more than %" PRIu64, limit);
@@ -156,15 +156,15 @@ static int jobs_print_one(struct client *client, const char *key, const char *jo
     int error =
         client_call(client, &(struct call){.path = "/queue/items", .query = query}, &answer);
     json_t *item = json_array_get(json_object_get(answer, "data"), 0);
-    if (!error && !item) {
+    if (error == 0 && !item) {
         print_error("Error", "queue '%s' has no job '%s'", key, job);
         error = E_NOT_FOUND;
-    } else if (!error &&
+    } else if (error == 0 &&
                (!json_is_string(json_object_get(item, "value")) || (raw && !value_decode(item)))) {
         error = client_refuse_answer();
-    } else if (!error && !client->options->json && raw) {
+    } else if (error == 0 && !client->options->json && raw) {
         print_json_value(stdout, json_object_get(item, "value"));
-    } else if (!error && !client->options->json) {
+    } else if (error == 0 && !client->options->json) {
         jobs_print_members(item);
     }
     json_decref(answer);
@@ -197,7 +197,7 @@ int command_queue_items(struct client *client, struct arguments *arguments)
                    : jobs_print_table(client, key, state, (uint64_t)limit);
 }
 
-/* ---- move, retry, remove --------------------------------------------------------------------- */
+/* ---- move, retry, remove ---- */
 
 struct jobs_change {
     struct client *client;
@@ -226,9 +226,9 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
         client_call(change->client, &(struct call){.path = change->path, .body = body}, &answer);
     const json_t *count = json_object_get(answer, change->counted);
     *has_more = json_is_true(json_object_get(answer, "more"));
-    if (!error && (!json_is_integer(count) || json_integer_value(count) < *has_more))
+    if (error == 0 && (!json_is_integer(count) || json_integer_value(count) < *has_more))
         error = client_refuse_answer();
-    if (!error)
+    if (error == 0)
         change->done += (uint64_t)json_integer_value(count);
     change->skipped = (uint64_t)json_integer_value(json_object_get(answer, "skipped"));
     jobs_note_skipped(change, json_object_get(answer, "first_skipped"));
@@ -241,7 +241,7 @@ static int jobs_send(struct jobs_change *change, json_t *jobs, bool *has_more)
 static int jobs_send_named(struct jobs_change *change, const json_t *jobs)
 {
     int error = 0;
-    for (size_t at = 0; !error && at < json_array_size(jobs);) {
+    for (size_t at = 0; error == 0 && at < json_array_size(jobs);) {
         json_t *batch = json_array();
         uint64_t before = change->done;
         bool has_more;
@@ -263,15 +263,15 @@ static int jobs_move_first(struct jobs_change *change, uint64_t count)
     do
         error =
             command_fetch_page(change->client, call, count - json_array_size(items), items, &after);
-    while (!error && after && json_array_size(items) < count);
-    for (size_t i = 0; !error && i < json_array_size(items); i++) {
+    while (error == 0 && after && json_array_size(items) < count);
+    for (size_t i = 0; error == 0 && i < json_array_size(items); i++) {
         json_t *item = json_array_get(items, i), *job = json_object_get(item, "job");
         if (!change->to && !json_object_get(item, "from"))
             jobs_note_skipped(change, job);
         else if (json_array_append(jobs, job) != 0)
             error = client_refuse_answer();
     }
-    error = error ? error : jobs_send_named(change, jobs);
+    error = error != 0 ? error : jobs_send_named(change, jobs);
     json_decref(jobs);
     json_decref(items);
     free(after);
@@ -291,12 +291,12 @@ static int jobs_move_all(struct jobs_change *change)
     bool has_more = false;
     json_decref(answer);
     free(query);
-    if (error)
+    if (error != 0)
         return error;
     do
         error = jobs_send(change, NULL, &has_more);
-    while (!error && has_more && change->done + change->skipped + LIMIT_BATCH_ITEMS <= count);
-    if (error || !has_more || change->done >= count)
+    while (error == 0 && has_more && change->done + change->skipped + LIMIT_BATCH_ITEMS <= count);
+    if (error != 0 || !has_more || change->done >= count)
         return error;
     return jobs_move_first(change, count - change->done);
 }
@@ -313,15 +313,15 @@ static int jobs_change(struct jobs_change change, const struct arguments *argume
     int error = named > 0 ? jobs_send_named(&change, jobs) : jobs_move_all(&change);
     const char *noun = change.done == 1 ? "job" : "jobs";
     json_decref(jobs);
-    if (error && change.done > 0)
+    if (error != 0 && change.done > 0)
         print_note("%" PRIu64 " %s %s before the error.", change.done, noun, change.counted);
-    if (!error && !change.client->options->json)
+    if (error == 0 && !change.client->options->json)
         printf("OK (%" PRIu64 " %s %s)\n", change.done, noun, change.counted);
-    if (!error && change.first_skipped[0])
+    if (error == 0 && change.first_skipped[0])
         print_error("Warning",
                     "jobs without FROM stay in '%s', such as %s; use 'queue move' for them",
                     change.key, change.first_skipped);
-    else if (!error && change.done < named)
+    else if (error == 0 && change.done < named)
         print_error("Warning", "queue '%s' does not have %" PRIu64 " of the jobs", change.key,
                     named - change.done);
     return error;

@@ -65,7 +65,7 @@ int command_limits(struct client *client, struct arguments *arguments)
     const struct call call = {.path = "/limits", .query = (const char *)query.data};
     int error = client_call(client, &call, &answer);
     buf_fini(&query);
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         error = limits_print(answer);
     json_decref(answer);
     return error;

@@ -33,7 +33,7 @@ struct lock {
     bool was_cut; /* insic ended the command, and reports that instead of a failed release */
 };
 
-/* ---- the lock -------------------------------------------------------------------------------- */
+/* ---- the lock ---- */
 
 static void lock_report(const struct lock *lock, int error, const json_t *refusal)
 {
@@ -160,7 +160,7 @@ static int lock_ask(struct lock *lock, uint64_t wait_ms, json_t **refusal)
                 json_pack("{s:s, s:I, s:o}", "key", lock->key, "fence", (json_int_t)lock->fence,
                           "ttl", command_seconds(lock->lease.ttl_ms)));
     json_decref(answer);
-    return error ? error : lock->fence == 0 ? client_refuse_answer() : 0;
+    return error != 0 ? error : lock->fence == 0 ? client_refuse_answer() : 0;
 }
 
 static int lock_acquire(struct lock *lock, uint64_t wait_ms)
@@ -170,7 +170,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
         json_t *refusal = NULL;
         uint64_t now_ms = clock_boot_ms(), left_ms = until_ms > now_ms ? until_ms - now_ms : 0;
         int error = lock_ask(lock, left_ms, &refusal);
-        if (!error && lease_is_fresh(&lock->lease))
+        if (error == 0 && lease_is_fresh(&lock->lease))
             return 0;
         const char *owner = json_string_value(json_object_get(refusal, "owner"));
         if (error != E_CONFLICT || (owner && strcmp(owner, lock->owner) == 0))
@@ -187,7 +187,7 @@ static int lock_acquire(struct lock *lock, uint64_t wait_ms)
     }
 }
 
-/* ---- the command ----------------------------------------------------------------------------- */
+/* ---- the command ---- */
 
 static int lock_run(struct lock *lock, char *const *words)
 {
@@ -244,7 +244,7 @@ int command_lock(struct client *client, struct arguments *arguments)
     token_random(&random, sizeof(random));
     snprintf(lock.owner, sizeof(lock.owner), "%s, process %d, %08x", host, (int)getpid(), random);
     int error = lock_acquire(&lock, wait_ms);
-    error = error ? error : lock_run(&lock, (char *const *)arguments->list + 1);
+    error = error != 0 ? error : lock_run(&lock, (char *const *)arguments->list + 1);
     lease_fini(&lock.lease);
     return error;
 }
@@ -255,7 +255,7 @@ int command_holders(struct client *client, struct arguments *arguments)
     static const char *const titles[] = {"FENCE", "TTL", "OWNER", NULL};
     json_t *answer = NULL;
     int error = lock_get(client, arguments->list[0], NULL, &answer);
-    if (error)
+    if (error != 0)
         return error;
     const json_t *holders = json_object_get(answer, "holders");
     json_int_t waiting = json_integer_value(json_object_get(answer, "waiting"));
@@ -263,7 +263,7 @@ int command_holders(struct client *client, struct arguments *arguments)
         error = client_refuse_answer();
     else if (!client->options->json)
         print_table(stdout, holders, members, titles);
-    if (!error && !client->options->json && waiting > 0)
+    if (error == 0 && !client->options->json && waiting > 0)
         print_note("%" JSON_INTEGER_FORMAT " waiting", waiting);
     json_decref(answer);
     return error;
@@ -290,7 +290,7 @@ int command_lock_list(struct client *client, struct arguments *arguments)
     int error = command_fetch_list(client, "/lock/list", arguments, locks);
     for (size_t i = 0; i < json_array_size(locks); i++)
         lock_add_rows(rows, json_array_get(locks, i));
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         print_table(stdout, rows, members, titles);
     json_decref(rows);
     json_decref(locks);

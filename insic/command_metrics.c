@@ -39,7 +39,7 @@ int command_metrics(struct client *client, struct arguments *arguments)
     const char *name = arguments->count > 0 ? arguments->list[0] : "";
     const struct call call = {.path = "/metrics", .is_text = true};
     int error = client_call(client, &call, &answer);
-    const char *line = error ? "" : json_string_value(answer);
+    const char *line = error != 0 ? "" : json_string_value(answer);
     for (const char *end; (end = strchr(line, '\n')) != NULL; line = end + 1) {
         size_t len = (size_t)(end - line);
         if (!metrics_wants(line, len, name))
@@ -51,7 +51,7 @@ int command_metrics(struct client *client, struct arguments *arguments)
             metrics_add(object, line, len);
         }
     }
-    if (!error && client->options->json) {
+    if (error == 0 && client->options->json) {
         print_json_value(stdout, object);
         putchar('\n');
     }

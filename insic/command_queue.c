@@ -18,7 +18,7 @@
 #define QUEUE_JOBS_LEVEL 3 /* from which on items have a job and an error, and queues can pause */
 #define QUEUE_FIXED_COLUMNS 4
 
-/* ---- flags ----------------------------------------------------------------------------------- */
+/* ---- flags ---- */
 
 static int queue_add_number(const struct arguments *arguments, const char *flag, json_t *body,
                             const char *name)
@@ -30,7 +30,7 @@ static int queue_add_number(const struct arguments *arguments, const char *flag,
     return error;
 }
 
-/* ---- settings -------------------------------------------------------------------------------- */
+/* ---- settings ---- */
 
 int command_find_queue(struct client *client, const char *key, json_t **refusal, json_t **out)
 {
@@ -65,9 +65,9 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     const char *dead = arguments_flag(arguments, "--dead");
     int error = command_add_duration(arguments, "--lease", body, "lease");
-    if (!error)
+    if (error == 0)
         error = queue_add_number(arguments, "--max-attempts", body, "max_attempts");
-    if (error) {
+    if (error != 0) {
         json_decref(body);
         return error;
     }
@@ -76,7 +76,7 @@ int command_queue_new(struct client *client, struct arguments *arguments)
     bool may_lack_lease = json_integer_value(json_object_get(body, "max_attempts")) > 0 &&
                           json_number_value(json_object_get(body, "lease")) <= 0;
     error = client_call_ok(client, &(struct call){.path = "/queue/new", .body = body});
-    if (!error && may_lack_lease)
+    if (error == 0 && may_lack_lease)
         queue_check_lease(client, arguments->list[0]);
     return error;
 }
@@ -103,7 +103,7 @@ int command_queue_resume(struct client *client, struct arguments *arguments)
     return queue_set_paused(client, arguments->list[0], false);
 }
 
-/* ---- push ------------------------------------------------------------------------------------ */
+/* ---- push ---- */
 
 /* Items have no job below level 3, and a pop without a lease shows none. */
 static void queue_print_job(const json_t *item)
@@ -118,16 +118,16 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     json_t *body = json_pack("{s:s}", "key", arguments->list[0]);
     int error = command_add_duration(arguments, "--delay", body, "delay");
     struct call call = {.path = "/queue/push", .body = body};
-    error = error ? error : condition_take(arguments, call.path, &call.conditions);
-    error = error ? error : arguments_value(arguments, 1, &value);
-    if (error) {
+    error = error != 0 ? error : condition_take(arguments, call.path, &call.conditions);
+    error = error != 0 ? error : arguments_value(arguments, 1, &value);
+    if (error != 0) {
         json_decref(call.conditions);
         json_decref(body);
         return error;
     }
     json_object_set_new(body, "value", value);
     error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     const json_t *length = json_object_get(answer, "new_length");
     if (!json_is_integer(length)) {
@@ -142,7 +142,7 @@ int command_queue_push(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* ---- ack, nack, extend ----------------------------------------------------------------------- */
+/* ---- ack, nack, extend ---- */
 
 /* Adds the key, and the ids from the second argument up to `end`, to the body of the call, and
  * makes it. Its level applies to several ids. A lost one is a conflict, as it is alone. */
@@ -166,7 +166,7 @@ static int queue_send_ids(struct client *client, const struct arguments *argumen
                     json_string_value(json_array_get(lost, i)));
         error = E_CONFLICT;
     }
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         puts("OK");
     json_decref(answer);
     return error;
@@ -182,8 +182,8 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
 {
     json_t *body = json_object(), *text = NULL;
     int error = command_add_duration(arguments, "--delay", body, "delay");
-    error = error ? error : arguments_flag_value(arguments, "--error", &text);
-    if (error) {
+    error = error != 0 ? error : arguments_flag_value(arguments, "--error", &text);
+    if (error != 0) {
         json_decref(body);
         return error;
     }
@@ -196,7 +196,7 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
     const struct call call = {.path = "/queue/nack", .body = body, .level = QUEUE_JOBS_LEVEL};
     error = queue_send_ids(client, arguments, "queue nack", arguments->count, call);
     const struct client_level *level = &client->levels[client->first];
-    if (!error && text && level->is_known && level->number < QUEUE_JOBS_LEVEL)
+    if (error == 0 && text && level->is_known && level->number < QUEUE_JOBS_LEVEL)
         print_error("Warning", "the cluster keeps no errors until all nodes are upgraded");
     json_decref(text);
     return error;
@@ -214,7 +214,7 @@ int command_queue_extend(struct client *client, struct arguments *arguments)
     return queue_send_ids(client, arguments, "queue extend", last, call);
 }
 
-/* ---- pop ------------------------------------------------------------------------------------- */
+/* ---- pop ---- */
 
 /* The value; after the id and a tab if there is a lease. */
 static int queue_print_item(json_t *item, bool raw, bool with_job)
@@ -242,7 +242,7 @@ int command_print_popped(json_t *answer, bool raw, bool with_jobs)
     int error = 0;
     if (!json_is_array(items))
         return queue_print_item(answer, raw, with_jobs);
-    for (size_t i = 0; !error && i < json_array_size(items); i++)
+    for (size_t i = 0; error == 0 && i < json_array_size(items); i++)
         error = queue_print_item(json_array_get(items, i), raw, with_jobs);
     return error;
 }
@@ -262,9 +262,9 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     if (wait_ms > 0)
         json_object_set_new(body, "wait", command_seconds(wait_ms));
     int error = command_add_duration(arguments, "--lease", body, "lease");
-    if (!error)
+    if (error == 0)
         error = queue_add_number(arguments, "--count", body, "count");
-    if (error) {
+    if (error != 0) {
         json_decref(body);
         return error;
     }
@@ -275,7 +275,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
         .is_leased = json_number_value(json_object_get(body, "lease")) > 0,
     };
     error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     if (!client->options->json)
         error = command_print_popped(answer, arguments_flag(arguments, "--raw"),
@@ -284,7 +284,7 @@ int command_queue_pop(struct client *client, struct arguments *arguments)
     return error;
 }
 
-/* ---- list ------------------------------------------------------------------------------------ */
+/* ---- list ---- */
 
 /* Turns the members of a row into text, and removes those that say nothing. */
 static void queue_describe(json_t *row)
@@ -315,7 +315,7 @@ int command_queue_list(struct client *client, struct arguments *arguments)
     int error = command_fetch_list(client, "/queue/list", arguments, rows);
     for (size_t i = 0; i < json_array_size(rows); i++)
         queue_describe(json_array_get(rows, i));
-    if (!error && !client->options->json)
+    if (error == 0 && !client->options->json)
         print_table_sparse(stdout, rows, members, titles, QUEUE_FIXED_COLUMNS, "-");
     json_decref(rows);
     return error;

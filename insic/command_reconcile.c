@@ -56,11 +56,11 @@ static int reconcile_call(struct reconcile *reconcile, const char *path, json_t 
     json_t *refusal = NULL;
     const struct call call = {.path = path, .body = body, .refusal = &refusal};
     int error = client_call(reconcile->client, &call, out);
-    if (error)
+    if (error != 0)
         (void)reconcile_wait(reconcile, "%s: %s", path,
                              refusal ? reconcile_text(refusal, "message") : "no response");
     json_decref(refusal);
-    return error && error != E_DENIED ? E_BUSY : error;
+    return error != 0 && error != E_DENIED ? E_BUSY : error;
 }
 
 static int reconcile_change(struct reconcile *reconcile, const char *path, json_t *body)
@@ -115,7 +115,7 @@ static int reconcile_gather(struct reconcile *reconcile, const json_t *members)
         } else if (!member) {
             error = reconcile_change(reconcile, "/admin/cluster/join",
                                      command_join_body(config_find_node(&client->config, id)));
-            if (!error)
+            if (error == 0)
                 error = reconcile_wait(reconcile, "%s has joined, and is not a voter yet", id);
         } else if (strcmp(reconcile_text(member, "state"), "unreachable") == 0) {
             error = reconcile_wait(reconcile, "the leader cannot reach %s", id);
@@ -172,20 +172,20 @@ static int reconcile_members(struct reconcile *reconcile, const json_t *cluster)
     const char *surplus = reconcile_find_surplus(config, members);
     int error = leader[0] ? 0 : reconcile_wait(reconcile, "the cluster has no leader");
     if (reconcile->is_dry)
-        return error ? error : reconcile_print_plan(reconcile, members);
-    error = error ? error : reconcile_gather(reconcile, members);
+        return error != 0 ? error : reconcile_print_plan(reconcile, members);
+    error = error != 0 ? error : reconcile_gather(reconcile, members);
     if (!surplus && reconcile->prepares)
         return 0;
-    if (error || !surplus)
+    if (error != 0 || !surplus)
         return error;
     if (!config_find_node(config, leader)) {
         error = reconcile_change(reconcile, "/admin/cluster/transfer",
                                  json_pack("{s:s}", "id", config->default_leader));
-        if (error)
+        if (error != 0)
             return error;
     }
     error = reconcile_change(reconcile, "/admin/cluster/remove", json_pack("{s:s}", "id", surplus));
-    if (error)
+    if (error != 0)
         return error;
     print_note("Removed %s.", surplus);
     reconcile->has_removed = true;
@@ -228,7 +228,7 @@ static int reconcile_round(struct reconcile *reconcile)
         return reconcile_without_nodes(reconcile);
     client_prefer(client, responding);
     error = reconcile_call(reconcile, "/admin/cluster", NULL, &cluster);
-    error = error ? error : reconcile_members(reconcile, cluster);
+    error = error != 0 ? error : reconcile_members(reconcile, cluster);
     json_decref(cluster);
     return error;
 }
@@ -272,7 +272,7 @@ int command_reconcile(struct client *client, struct arguments *arguments)
     reconcile->is_dry = arguments_flag(arguments, "--dry-run") != NULL;
     reconcile->any_node = arguments_flag(arguments, "--if-up");
     int error = reconcile_run(reconcile, clock_boot_ms() + wait_ms);
-    if (error)
+    if (error != 0)
         print_error("Error", "%s", reconcile->obstacle);
     else if (!reconcile->has_printed_plan)
         puts(client->options->json ? "{\"status\":\"ok\"}" : "OK");

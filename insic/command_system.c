@@ -26,7 +26,7 @@ int command_ping(struct client *client, struct arguments *arguments)
     (void)arguments;
     const struct call call = {.path = "/ping"};
     int error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     if (!client->options->json)
         system_print_ping(answer);
@@ -60,11 +60,11 @@ static int api_add_flag(const struct arguments *arguments, const char *flag, jso
 static int api_add_flags(const struct arguments *arguments, json_t *body)
 {
     int error = api_add_flag(arguments, "--scope", body, json_string);
-    if (!error)
+    if (error == 0)
         error = api_add_flag(arguments, "--rights", body, api_split_rights);
-    if (!error)
+    if (error == 0)
         error = api_add_flag(arguments, "--prefix", body, json_string);
-    return error ? error : command_add_duration(arguments, "--expires-in", body, "expires_in");
+    return error != 0 ? error : command_add_duration(arguments, "--expires-in", body, "expires_in");
 }
 
 /* A release without ids has ignored the flags. Nobody gets to see the key that it made. */
@@ -76,7 +76,7 @@ static int api_take_back(struct client *client, const char *key)
     print_error("Error", "the server is too old for these flags: upgrade all nodes first");
     int error = client_call(client, &call, &answer);
     json_decref(answer);
-    return error ? error : E_IO;
+    return error != 0 ? error : E_IO;
 }
 
 static int api_print_key(struct client *client, const json_t *answer, bool has_flags)
@@ -105,12 +105,12 @@ int command_api_add(struct client *client, struct arguments *arguments)
     json_t *answer = NULL, *body = json_pack("{s:s}", "key_name", arguments->list[0]);
     const struct call call = {.path = "/admin/api/create", .body = body, .keep_quiet = true};
     int error = api_add_flags(arguments, body);
-    if (error) {
+    if (error != 0) {
         json_decref(body);
         return error;
     }
     error = client_call(client, &call, &answer);
-    if (!error)
+    if (error == 0)
         error = api_print_key(client, answer, arguments->flag_count > 0);
     json_decref(answer);
     return error;
@@ -157,7 +157,7 @@ int command_alias_list(struct client *client, struct arguments *arguments)
     (void)arguments;
     int error = client_call(client, &(struct call){.path = "/alias/list"}, &answer);
     const json_t *ids = json_object_get(answer, "aliases");
-    if (!error && !json_is_array(ids))
+    if (error == 0 && !json_is_array(ids))
         error = client_refuse_answer();
     for (size_t i = 0; !client->options->json && i < json_array_size(ids); i++) {
         print_json_value(stdout, json_array_get(ids, i));
@@ -182,7 +182,7 @@ static int api_list_page(struct client *client, json_t *keys, char **next)
     buf_fini(&query);
     free(*next);
     *next = NULL;
-    if (error)
+    if (error != 0)
         return error;
     json_t *data = json_object_get(answer, "data");
     const char *after = json_string_value(json_object_get(answer, "next"));
@@ -190,7 +190,7 @@ static int api_list_page(struct client *client, json_t *keys, char **next)
         error = client_refuse_answer();
     else
         json_array_extend(keys, data);
-    if (!error && after)
+    if (error == 0 && after)
         *next = mem_copy_string(after);
     json_decref(answer);
     return error;
@@ -234,8 +234,8 @@ static int api_list_table(struct client *client)
     int error;
     do {
         error = api_list_page(client, keys, &next);
-    } while (!error && next);
-    if (!error)
+    } while (error == 0 && next);
+    if (error == 0)
         api_list_print(keys);
     json_decref(keys);
     return error;
@@ -260,7 +260,7 @@ int command_api_verify(struct client *client, struct arguments *arguments)
     int error = target_token_check(arguments->list[0], "<key>") == 0
                     ? client_call(client, &call, &answer)
                     : E_DENIED;
-    if (error) {
+    if (error != 0) {
         if (!client->options->json)
             puts("Verification FAILED");
         return error;

@@ -13,7 +13,7 @@
 
 #define TRANSACTION_BODY_BYTES_MAX (LIMIT_BODY_MAX + sizeof("{\"do\":}"))
 
-/* ---- calls ----------------------------------------------------------------------------------- */
+/* ---- calls ---- */
 
 /* Otherwise the argument names a file. */
 static bool transaction_is_json(const char *argument)
@@ -48,13 +48,13 @@ static int transaction_encode_file(struct buf *body, const char *path)
     buf_init(&content, LIMIT_BODY_MAX);
     int error = input_read(&content, path);
     struct slice text = buf_slice(&content);
-    error = error ? error : input_skip_mark(&text, path);
-    error = error ? error : transaction_encode(body, text, path);
+    error = error != 0 ? error : input_skip_mark(&text, path);
+    error = error != 0 ? error : transaction_encode(body, text, path);
     buf_fini(&content);
     return error;
 }
 
-/* ---- results --------------------------------------------------------------------------------- */
+/* ---- results ---- */
 
 /* The member of a result that is worth a line; NULL: the call only succeeded. */
 static const json_t *transaction_value_of(const json_t *result)
@@ -87,13 +87,13 @@ static int transaction_send(struct client *client, const struct buf *body)
     json_t *answer = NULL;
     const struct call call = {.path = "/transaction", .text = body, .is_by_user = true};
     int error = client_call(client, &call, &answer);
-    if (error)
+    if (error != 0)
         return error;
     const json_t *results = json_object_get(answer, "results");
     if (!json_is_array(results))
         error = client_refuse_answer();
     else if (!client->options->json)
-        for (size_t i = 0; !error && i < json_array_size(results); i++)
+        for (size_t i = 0; error == 0 && i < json_array_size(results); i++)
             error = transaction_print_result(json_array_get(results, i));
     json_decref(answer);
     return error;
@@ -106,7 +106,7 @@ int command_transaction(struct client *client, struct arguments *arguments)
     buf_init(&body, TRANSACTION_BODY_BYTES_MAX);
     int error = transaction_is_json(calls) ? transaction_encode(&body, slice_text(calls), "<calls>")
                                            : transaction_encode_file(&body, calls);
-    error = error ? error : transaction_send(client, &body);
+    error = error != 0 ? error : transaction_send(client, &body);
     buf_fini(&body);
     return error;
 }

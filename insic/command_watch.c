@@ -32,7 +32,7 @@ struct watch {
     int status;         /* of a command that cannot run */
 };
 
-/* ---- the command ----------------------------------------------------------------------------- */
+/* ---- the command ---- */
 
 static void watch_set_variables(const char *kind, const char *key, struct slice value)
 {
@@ -66,7 +66,7 @@ static int watch_run(struct watch *watch, const char *kind, const char *key, str
     return 0;
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- changes ---- */
 
 static int watch_report(struct watch *watch, const char *kind, const char *key, struct slice value)
 {
@@ -151,7 +151,7 @@ static int watch_end_reset(struct watch *watch)
     watch->old = NULL;
     json_object_foreach(old, key, hash)
     {
-        error = error ? error : watch_report(watch, "deleted", key, slice_of("", 0));
+        error = error != 0 ? error : watch_report(watch, "deleted", key, slice_of("", 0));
     }
     json_decref(old);
     return error;
@@ -170,12 +170,12 @@ static int watch_take_frame(struct watch *watch, struct slice text, const json_t
     } else {
         json_array_foreach(changes, i, change)
         {
-            error = error ? error : watch_take_change(watch, change);
+            error = error != 0 ? error : watch_take_change(watch, change);
         }
-        if (!error && index && watch->old)
+        if (error == 0 && index && watch->old)
             error = watch_end_reset(watch);
     }
-    if (!error && index)
+    if (error == 0 && index)
         following_reach(&watch->following, position_at((uint64_t)json_integer_value(index)));
     watch->following.has_moved = true;
     return error;
@@ -197,7 +197,7 @@ static int watch_on_event(void *arg, const struct sse_event *event)
     return error;
 }
 
-/* ---- the request ----------------------------------------------------------------------------- */
+/* ---- the request ---- */
 
 static int watch_take_arguments(struct watch *watch, const struct arguments *arguments)
 {
@@ -239,7 +239,7 @@ int command_watch(struct client *client, struct arguments *arguments)
                                         .arg = &watch}};
     struct buf query;
     int error = watch_take_arguments(&watch, arguments);
-    if (error)
+    if (error != 0)
         return error;
     buf_init(&query, WATCH_QUERY_BYTES_MAX);
     watch_encode(&query, arguments);

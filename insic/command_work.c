@@ -53,7 +53,7 @@ struct work { /* one slot */
     _Atomic bool has_results;
 };
 
-/* ---- calls that fail ------------------------------------------------------------------------- */
+/* ---- calls that fail ---- */
 
 /* Doubles with each failure. Chance keeps workers from acting all at once. */
 static uint64_t work_backoff_ms(uint64_t failures, uint64_t first_ms, uint64_t most_ms)
@@ -106,7 +106,7 @@ static void work_report_success(const struct work *work)
         print_note("Working again.");
 }
 
-/* ---- taking a job ---------------------------------------------------------------------------- */
+/* ---- taking a job ---- */
 
 static const char *work_text(const struct work *work, const char *member)
 {
@@ -135,7 +135,7 @@ static int work_learn_lease(struct work *work, json_t **refusal)
 static int work_pop(struct work *work, json_t **refusal)
 {
     int error = clock_boot_ms() < work->settings_until_ms ? 0 : work_learn_lease(work, refusal);
-    if (error)
+    if (error != 0)
         return error;
     uint64_t sent_ms = clock_boot_ms(), ttl_ms = work->lease.ttl_ms;
     const struct call call = {.path = "/queue/pop",
@@ -148,7 +148,7 @@ static int work_pop(struct work *work, json_t **refusal)
     error = client_call(work->client, &call, &work->job);
     if (client_refusal_is(*refusal, "QUEUE_NOT_FOUND"))
         work->settings_until_ms = 0;
-    if (!error)
+    if (error == 0)
         lease_begin(&work->lease, sent_ms,
                     json_pack("{s:s, s:s?, s:o}", "key", work->queue, "id", work_text(work, "id"),
                               "lease", command_seconds(ttl_ms)));
@@ -208,7 +208,7 @@ static void *work_run_take(void *arg)
     work_name_subject(work);
     if (work->job)
         work->error = work_open_input(work);
-    if (work->job && !work->error)
+    if (work->job && work->error == 0)
         work->error = work_confirm_lease(work);
     atomic_store(&work->has_results, true);
     child_wake();
@@ -234,7 +234,7 @@ static int work_take(struct work *work)
     return work->error;
 }
 
-/* ---- settling it ----------------------------------------------------------------------------- */
+/* ---- settling it ---- */
 
 /* Sends an ack or a nack with these fields, which it takes. It outlasts an outage, but only for
  * --timeout once insic stops. Returns E_CONFLICT if the lease is lost. */
@@ -265,7 +265,7 @@ static int work_settle(struct work *work, const char *path, json_t *body)
         work_pause(failures);
     }
     json_decref(body);
-    if (error && error != E_CONFLICT)
+    if (error != 0 && error != E_CONFLICT)
         print_error("Error", "the job may run again when its lease ends");
     return error;
 }
@@ -295,7 +295,7 @@ static int work_nack(struct work *work, json_t *error, const char *ending)
                        json_pack("{s:o, s:O}", "delay", command_seconds(delay_ms), "error", error));
 }
 
-/* ---- running it ------------------------------------------------------------------------------ */
+/* ---- running it ---- */
 
 static void work_set_variables(const struct work *work)
 {
@@ -316,7 +316,8 @@ static bool work_was_terminated(int status)
 
 static void work_report_loss(const struct work *work)
 {
-    const char *cause = work->lease.error ? work->client->problem : "it was not extended in time";
+    const char *cause =
+        work->lease.error != 0 ? work->client->problem : "it was not extended in time";
     if (atomic_load(&work->lease.is_lost))
         cause = "the job was removed or moved, or another consumer has it";
     print_error("Error", "the lease was lost, so the command was ended: %s", cause);
@@ -423,9 +424,9 @@ int command_work(struct client *client, struct arguments *arguments)
     http_disconnect(client->http); /* the slots must not share a connection */
     child_split_pool(slots);
     int error = work_check_thread(relay_start(&work.errors));
-    while (!error && !child_is_stopping()) {
+    while (error == 0 && !child_is_stopping()) {
         error = work_take(&work);
-        if (!error && work.job)
+        if (error == 0 && work.job)
             error = work_run(&work);
         json_decref(work.job);
         work.job = NULL;

@@ -16,7 +16,7 @@ const char *condition_space_of(const char *path)
     return strncmp(path, "/atomic/", strlen("/atomic/")) == 0 ? "atomics" : "values";
 }
 
-/* ---- flags ----------------------------------------------------------------------------------- */
+/* ---- flags ---- */
 
 void condition_add(json_t **conditions, const char *name, json_t *value)
 {
@@ -65,17 +65,17 @@ int condition_take(struct arguments *arguments, const char *path, json_t **out)
     if (lock)
         condition_add(out, "lock", json_string(lock));
     int error = condition_take_number(arguments, "--fence", "fence", out);
-    error = error ? error : condition_take_number(arguments, "--if-index", "index", out);
-    error = error ? error : condition_take_value(arguments, path, out);
-    error = error ? error : condition_take_number(arguments, "--value", "value", out);
-    if (error) {
+    error = error != 0 ? error : condition_take_number(arguments, "--if-index", "index", out);
+    error = error != 0 ? error : condition_take_value(arguments, path, out);
+    error = error != 0 ? error : condition_take_number(arguments, "--value", "value", out);
+    if (error != 0) {
         json_decref(*out);
         *out = NULL;
     }
     return error;
 }
 
-/* ---- as a transaction ------------------------------------------------------------------------ */
+/* ---- as a transaction ---- */
 
 /* Appends a text before the call, and the call, which it takes. */
 static void condition_append(struct buf *out, const char *before, json_t *call, const char *after)

@@ -28,9 +28,9 @@ static int download_on_bytes(void *arg, struct slice bytes)
     if (!download->has_begun)
         download->error = output_open(output, params->file, params->mode);
     download->has_begun = true;
-    if (!download->error)
+    if (download->error == 0)
         download->error = output_write(output, bytes);
-    if (!download->error && params->check_bytes)
+    if (download->error == 0 && params->check_bytes)
         download->error = params->check_bytes(params->arg, download->attempt->target, bytes);
     download->bytes += bytes.len;
     if (!output->terminal)
@@ -42,7 +42,7 @@ static int download_on_bytes(void *arg, struct slice bytes)
 static int download_judge(const struct download *download, const struct client_attempt *attempt)
 {
     const struct download_params *params = download->params;
-    if (download->error)
+    if (download->error != 0)
         return download->error;
     int error = attempt->answer.status == 200 ? 0 : E_TRUNCATED;
     if (params->check_end)
@@ -51,7 +51,7 @@ static int download_judge(const struct download *download, const struct client_a
         return error;
     print_error("Error", "%s stopped sending before the end: %s%s", attempt->target->name,
                 attempt->answer.problem, download->output.is_pending ? "; nothing was saved" : "");
-    return attempt->error ? attempt->error : E_IO;
+    return attempt->error != 0 ? attempt->error : E_IO;
 }
 
 static void download_try(struct download *download, struct client_attempt *attempt)
@@ -97,13 +97,13 @@ static int download_run(struct download *download)
         if (attempt->error == 0)
             refused = made;
         made++;
-        if (download->error || (attempt->error == 0 && attempt->answer.status < 500))
+        if (download->error != 0 || (attempt->error == 0 && attempt->answer.status < 500))
             break;
     }
     print_progress_end();
     CHECK(made > 0); /* there is always a server to ask */
     int error;
-    if (download->has_begun || download->error)
+    if (download->has_begun || download->error != 0)
         error = download_judge(download, &attempts[made - 1]);
     else if (refused < count)
         error = client_report_answer(client, &attempts[refused], download->params->path);
@@ -118,7 +118,7 @@ int download_save(struct client *client, const struct download_params *params, u
 {
     struct download download = {.client = client, .params = params};
     int error = download_run(&download);
-    error = error ? error : output_keep(&download.output);
+    error = error != 0 ? error : output_keep(&download.output);
     if (download.has_begun)
         output_close(&download.output);
     *bytes = download.bytes;

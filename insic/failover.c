@@ -64,7 +64,7 @@ static uint64_t failover_share_ms(const struct failover *failover, unsigned left
 
 static bool failover_is_refusal(const struct client_attempt *attempt, long status, const char *type)
 {
-    if (attempt->error || attempt->answer.status != status)
+    if (attempt->error != 0 || attempt->answer.status != status)
         return false;
     json_t *json = http_answer_json(&attempt->answer);
     const char *text = json_string_value(json_object_get(json, "error_type"));
@@ -87,7 +87,7 @@ bool failover_lacks_path(const struct http_answer *answer)
     return lacks;
 }
 
-/* ---- before a write -------------------------------------------------------------------------- */
+/* ---- before a write ---- */
 
 /* Silent servers must leave the first share to the one that works. */
 static void failover_probe(const struct failover *failover, const char *path,
@@ -111,7 +111,7 @@ static bool failover_learn_level(const struct failover *failover, struct client_
                                  struct client_level *level, unsigned left)
 {
     failover_probe(failover, CLIENT_API "/healthz", attempt, left);
-    if (attempt->error)
+    if (attempt->error != 0)
         return false;
     json_t *json = http_answer_json(&attempt->answer);
     bool is_waiting = json_is_false(json_object_get(json, "level_known"));
@@ -210,7 +210,7 @@ static void failover_learn_from(const struct failover *failover,
     }
 }
 
-/* ---- one round ------------------------------------------------------------------------------- */
+/* ---- one round ---- */
 
 /* An upload takes as long as it needs. A server stores nothing of one that breaks off. */
 static void failover_try_upload(struct client *client, struct http_request *request,
@@ -226,8 +226,8 @@ static void failover_try_upload(struct client *client, struct http_request *requ
 
 static bool failover_can_send_again(const struct http_upload *upload)
 {
-    return !upload ||
-           (!upload->error && (upload->length >= 0 || (size_t)upload->taken <= upload->ahead.len));
+    return !upload || (upload->error == 0 &&
+                       (upload->length >= 0 || (size_t)upload->taken <= upload->ahead.len));
 }
 
 /* Each server gets a share of the remaining time. A write that cannot be repeated, is large, or
@@ -270,7 +270,7 @@ static void failover_try_leniently(struct client *client, struct http_request *r
         http_answer_fini(&attempt->answer);
         request->is_strict = false;
         attempt->error = http_send(client->http, request, &attempt->answer);
-        if (attempt->error || attempt->answer.status != 400)
+        if (attempt->error != 0 || attempt->answer.status != 400)
             print_error("Warning", "%s; the server ignores it", message);
     }
     json_decref(refusal);
@@ -307,12 +307,12 @@ static void failover_try(struct failover *failover, struct client_attempt *attem
     }
     failover_set_times(failover, &request, left);
     attempt->error = http_send(client->http, &request, &attempt->answer);
-    if (call->is_by_user && !attempt->error && attempt->answer.status == 400)
+    if (call->is_by_user && attempt->error == 0 && attempt->answer.status == 400)
         failover_try_leniently(client, &request, attempt);
     failover_learn_from(failover, attempt);
-    if (!attempt->error && failover->uses_checks)
+    if (attempt->error == 0 && failover->uses_checks)
         condition_unwrap(&attempt->answer.body, failover->checks->place);
-    if (!attempt->error && attempt->answer.status == 200 && call->needs_strict &&
+    if (attempt->error == 0 && attempt->answer.status == 200 && call->needs_strict &&
         !attempt->answer.is_strict)
         attempt->error = E_UPGRADE_PENDING;
 }
@@ -327,7 +327,7 @@ static bool failover_is_worth_trying(const struct failover *failover,
         failover_rest_ms(failover) > FAILOVER_FIRST_SHARE(failover->timeout_ms))
         return true;
     failover_probe(failover, CLIENT_API "/readyz", attempt, left);
-    if (attempt->error || failover_is_refusal(attempt, 503, "NO_LEADER"))
+    if (attempt->error != 0 || failover_is_refusal(attempt, 503, "NO_LEADER"))
         return false;
     http_answer_fini(&attempt->answer);
     return true;
@@ -347,14 +347,14 @@ static void failover_try_all(struct failover *failover, struct failover_round *r
         if (!failover_is_worth_trying(failover, round, attempt, left))
             continue;
         failover_try(failover, attempt, left);
-        if (!attempt->error)
+        if (attempt->error == 0)
             round->counts = attempt;
-        if (!attempt->error && !failover_is_refusal(attempt, 503, "NO_LEADER") &&
+        if (attempt->error == 0 && !failover_is_refusal(attempt, 503, "NO_LEADER") &&
             !failover_lacks_path(&attempt->answer)) {
             client->first = index;
             break;
         }
-        if (attempt->error && (failover_writes_body(failover) || failover->call->upload) &&
+        if (attempt->error != 0 && (failover_writes_body(failover) || failover->call->upload) &&
             attempt->answer.sent) {
             round->counts = attempt;
             client->first = (index + 1) % count;
@@ -369,7 +369,7 @@ void failover_round_fini(struct failover_round *round)
         http_answer_fini(&round->attempts[i].answer);
 }
 
-/* ---- writes of unknown outcome --------------------------------------------------------------- */
+/* ---- writes of unknown outcome ---- */
 
 /* PUT and DELETE, calls below /admin and /alias, pops that may delete their item, and acquisitions
  * that wait in one request take no key. */
@@ -384,7 +384,7 @@ static bool failover_takes_key(const struct call *call, const struct buf *body)
 /* A proxy that lost the response answers with 502 or 504. */
 static bool failover_is_unknown(const struct client_attempt *attempt)
 {
-    if (!attempt || attempt->error)
+    if (!attempt || attempt->error != 0)
         return attempt != NULL;
     return attempt->answer.status == 502 || attempt->answer.status == 504 ||
            failover_is_refusal(attempt, 503, "OUTCOME_UNKNOWN");
@@ -394,7 +394,7 @@ static bool failover_is_unknown(const struct client_attempt *attempt)
  * come from servers that did not look. */
 static bool failover_is_decided(const struct client_attempt *attempt)
 {
-    return attempt && !attempt->error && attempt->answer.status < 500 &&
+    return attempt && attempt->error == 0 && attempt->answer.status < 500 &&
            attempt->answer.status != 401 && attempt->answer.status != 429;
 }
 
@@ -417,13 +417,13 @@ static void failover_repeat(struct failover *failover, struct failover_round *ro
             round->counts = round->attempts + (again.counts - again.attempts);
             return;
         }
-        if (again.counts && !again.counts->error && !failover->call->is_urgent)
+        if (again.counts && again.counts->error == 0 && !failover->call->is_urgent)
             (void)http_await_retry(&again.counts->answer, until_ms);
         failover_round_fini(&again);
     }
 }
 
-/* ---- a call ---------------------------------------------------------------------------------- */
+/* ---- a call ---- */
 
 static void failover_run(struct failover *failover, struct failover_round *round)
 {
@@ -438,7 +438,7 @@ static void failover_run(struct failover *failover, struct failover_round *round
         failover_round_fini(round);
         failover_try_all(failover, round);
     }
-    while (round->counts && !round->counts->error && !call->is_urgent &&
+    while (round->counts && round->counts->error == 0 && !call->is_urgent &&
            failover_can_send_again(call->upload) &&
            http_await_retry(&round->counts->answer, until_ms)) {
         failover_round_fini(round);

@@ -62,7 +62,7 @@ static int following_on_bytes(void *arg, struct slice bytes)
     if (error == E_TOO_LARGE)
         print_error("Error", "an event of %s is larger than %llu MiB", following->target->name,
                     FOLLOWING_FRAME_BYTES_MAX >> 20);
-    return print_finish() != 0 || error ? E_IO : 0;
+    return print_finish() != 0 || error != 0 ? E_IO : 0;
 }
 
 /* asked_ms: the interval of pings that the server has agreed to; UINT64_MAX: none. */
@@ -193,7 +193,7 @@ static int following_go_on(struct following *following)
 {
     struct client_attempt attempt;
     int error = following_pause(following);
-    if (error)
+    if (error != 0)
         return error;
     if (following_try(following, &attempt))
         error = following_report(following, &attempt, 1);
@@ -206,7 +206,7 @@ int following_run(struct following *following)
     following->next = following->client->first;
     sse_init(&following->sse, FOLLOWING_FRAME_BYTES_MAX, following->on_event, following->arg);
     int error = following_open(following);
-    while (!error)
+    while (error == 0)
         error = following_go_on(following);
     sse_fini(&following->sse);
     return error;

@@ -231,7 +231,7 @@ static void follow_take(struct follow *follow, struct slice bytes)
     CHECK(curl_easy_getinfo(follow->http->easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &length) ==
           CURLE_OK);
     follow->answer->length = length > 0 ? (uint64_t)length : 0;
-    if (!follow->error)
+    if (follow->error == 0)
         follow->error = stream->on_bytes(stream->arg, bytes);
     if (stream->pinged_silence_ms > 0)
         http_copy_header(follow->http, "Ping-Interval", interval, sizeof(interval));
@@ -254,7 +254,7 @@ static size_t follow_on_body(char *data, size_t size, size_t count, void *arg)
     if (!follow_begins(follow))
         return http_on_body(data, size, count, &follow->answer->body);
     follow_take(follow, slice_of(data, size * count));
-    return follow->error ? 0 : size * count;
+    return follow->error != 0 ? 0 : size * count;
 }
 
 /* Waits for data, the deadline, or the end of the reader. */
@@ -287,7 +287,7 @@ static CURLcode follow_perform(struct follow *follow)
     for (;;) {
         CHECK(curl_multi_perform(multi, &running) == CURLM_OK);
         follow_begins(follow);
-        if (!running || follow->error)
+        if (!running || follow->error != 0)
             break;
         follow_wait(follow, multi);
     }
@@ -302,13 +302,13 @@ static CURLcode follow_perform(struct follow *follow)
 static int follow_result(const struct follow *follow, int error)
 {
     struct http_answer *answer = follow->answer;
-    if (follow->error) {
+    if (follow->error != 0) {
         answer->status = 0; /* libcurl has seen no fault, but the response is not complete */
         return follow->error;
     }
-    if (follow->has_begun && !error)
+    if (follow->has_begun && error == 0)
         snprintf(answer->problem, sizeof(answer->problem), "the server ended the stream");
-    return follow->has_begun && !error ? E_PEER_DOWN : error;
+    return follow->has_begun && error == 0 ? E_PEER_DOWN : error;
 }
 
 /* ---- a request that keeps its place in a line ---- */

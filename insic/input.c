@@ -21,7 +21,7 @@ int input_read(struct buf *out, const char *path)
     if (error == E_TOO_LARGE)
         print_error("Error", "%s is larger than %zu MiB", from_stdin ? "stdin" : path,
                     out->max >> 20);
-    else if (error)
+    else if (error != 0)
         print_error("Error", "cannot read %s: %s", from_stdin ? "stdin" : path, strerror(errno));
     if (fd >= 0)
         close(fd);
@@ -89,9 +89,9 @@ int input_read_config(struct config *config, bool *found, const struct options *
         return 0;
     buf_init(&text, INPUT_CONFIG_BYTES_MAX);
     int error = input_read(&text, path);
-    if (!error)
+    if (error == 0)
         error = config_read(config, buf_slice(&text), path, &reading, input_report, NULL);
-    error = error ? error : input_check_secret(config, options);
+    error = error != 0 ? error : input_check_secret(config, options);
     if (text.data)
         explicit_bzero(text.data, text.cap);
     buf_fini(&text);

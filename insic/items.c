@@ -18,7 +18,7 @@
 #define ITEMS_JSON_FLAGS                                                                           \
     (JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK)
 
-/* ---- characters ------------------------------------------------------------------------------ */
+/* ---- characters ---- */
 
 static int items_take(struct items *items)
 {
@@ -55,7 +55,7 @@ static size_t items_feed(void *out, size_t len, void *arg)
     return byte != EOF;
 }
 
-/* ---- errors ---------------------------------------------------------------------------------- */
+/* ---- errors ---- */
 
 static const char *items_forms(const struct items *items)
 {
@@ -149,7 +149,7 @@ static int items_check(const struct items *items, json_t *item, uint64_t line)
     return error;
 }
 
-/* ---- items ----------------------------------------------------------------------------------- */
+/* ---- items ---- */
 
 int items_open(struct items *items, enum items_kind kind, const char *path, const char *name)
 {
@@ -206,7 +206,7 @@ int items_next(struct items *items, json_t **out)
     bool is_over;
     *out = NULL;
     int error = items_advance(items, &is_over);
-    if (error || is_over)
+    if (error != 0 || is_over)
         return error;
     uint64_t line = items->line, column = items->column;
     items->item_begin = items->bytes;
@@ -225,7 +225,7 @@ int items_next(struct items *items, json_t **out)
     }
     items->count++;
     error = items_check(items, item, line);
-    if (error)
+    if (error != 0)
         json_decref(item);
     else
         *out = item;

@@ -188,7 +188,7 @@ int json_text_compact(struct buf *out, struct slice text)
 {
     struct cursor cursor = {text.data, (const char *)text.data + text.len};
     int error = 0;
-    while (!error) {
+    while (error == 0) {
         cursor_skip_blanks(&cursor);
         const char *begin = cursor.at;
         if (begin == cursor.end)

@@ -43,7 +43,7 @@ static int lease_renew(struct lease *lease, bool is_urgent)
                               .is_urgent = is_urgent,
                               .refusal = &refusal};
     int error = client_call(lease->client, &call, &answer);
-    if (!error)
+    if (error == 0)
         atomic_store(&lease->end_ms, sent_ms + lease->ttl_ms);
     if (error == E_CONFLICT || client_refusal_is(refusal, "QUEUE_NOT_FOUND"))
         atomic_store(&lease->is_lost, true);

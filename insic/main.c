@@ -36,9 +36,9 @@ int main(int argc, char **argv)
     terminal_guard();
     CHECK(signal(SIGPIPE, SIG_IGN) != SIG_ERR);
     int error = insic_options_parse(&options, argc, argv);
-    if (!error && options.version)
+    if (error == 0 && options.version)
         puts("insic " INSI_VERSION);
-    else if (!error)
+    else if (error == 0)
         error = command_run(&options);
     options_fini(&options);
     int status = main_exit_status(error, &options);

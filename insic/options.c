@@ -143,7 +143,7 @@ int insic_options_parse(struct options *options, int argc, char **argv)
         bool command_follows = options->word_count == 0;
         if (flag && (command_follows || flag->anywhere)) {
             int error = options_take(options, flag, value, argc, argv, &i);
-            if (error)
+            if (error != 0)
                 return error;
         } else if (flags && strcmp(argv[i], "--") == 0) {
             flags = false;

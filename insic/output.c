@@ -125,7 +125,7 @@ static int output_open_file(struct output *output, const char *file, mode_t mode
 int output_open(struct output *output, const char *file, mode_t mode)
 {
     int error = output_open_file(output, file, mode);
-    if (!error && isatty(output->fd))
+    if (error == 0 && isatty(output->fd))
         output->terminal = terminal_open(output->fd);
     return error;
 }

@@ -67,7 +67,7 @@ static int sse_take_field(struct sse *sse, struct slice name, struct slice value
     if (slice_equal(name, slice_text("data"))) {
         sse->has_data = true;
         int error = buf_append(&sse->data, value.data, value.len);
-        return error ? error : buf_append_byte(&sse->data, '\n');
+        return error != 0 ? error : buf_append_byte(&sse->data, '\n');
     }
     if (slice_equal(name, slice_text("event")))
         return sse_set(&sse->type, value);
@@ -124,7 +124,7 @@ int sse_feed(struct sse *sse, struct slice bytes)
 {
     const char *text = bytes.data, *end = text + bytes.len;
     int error = sse_skip_mark(sse, &text, end);
-    while (!error && text < end) {
+    while (error == 0 && text < end) {
         if (sse->skips_lf && *text == '\n') {
             text++;
             sse->skips_lf = false;
@@ -138,7 +138,7 @@ int sse_feed(struct sse *sse, struct slice bytes)
             error = buf_append(&sse->line, text, len);
             line = buf_slice(&sse->line);
         }
-        if (error || !ends)
+        if (error != 0 || !ends)
             break;
         sse->skips_lf = text[len] == '\r';
         text += len + 1;

@@ -54,7 +54,7 @@ static int subscription_print_data(struct slice frame, struct slice data)
     }
     json_t *event = json_loadb(frame.data, frame.len, 0, NULL);
     int error = event && value_decode(event) ? 0 : client_refuse_answer();
-    if (!error)
+    if (error == 0)
         print_json_value(stdout, json_object_get(event, "data"));
     json_decref(event);
     return error;
@@ -115,7 +115,7 @@ static int subscription_take_frame(struct subscription *subscription, struct sli
         subscription_print_value(topic);
         fputs("': ", stdout);
         int error = subscription_print_data(frame, data);
-        if (error)
+        if (error != 0)
             return error;
         putchar('\n');
     }

@@ -89,7 +89,7 @@ static int target_from_endpoints(struct targets *targets, const char *endpoints)
     const char *origin = endpoints == getenv("INSI_ENDPOINT") ? "INSI_ENDPOINT" : "--endpoint";
     char *list = mem_copy_string(endpoints), *save = NULL, *one = strtok_r(list, ", ", &save);
     int error = one ? 0 : target_from_endpoint(targets, origin, "");
-    for (; one && !error; one = strtok_r(NULL, ", ", &save))
+    for (; one && error == 0; one = strtok_r(NULL, ", ", &save))
         error = target_from_endpoint(targets, origin, one);
     free(list);
     return error;
@@ -227,7 +227,7 @@ int target_token(char out[TARGET_TOKEN_BYTES], const struct options *options,
         return E_USAGE;
     }
     int error = target_token_check(token, options->key ? "--key" : "INSI_API_KEY");
-    if (!error)
+    if (error == 0)
         memcpy(out, token, strlen(token) + 1);
     return error;
 }

@@ -78,7 +78,7 @@ static ssize_t terminal_on_write(void *arg, const char *bytes, size_t len)
     buf_consume(&terminal->unread, terminal->unread.len - text.len);
     int error = terminal_write_raw(terminal->fd, buf_slice(&shown));
     buf_fini(&shown);
-    return error ? 0 : (ssize_t)len;
+    return error != 0 ? 0 : (ssize_t)len;
 }
 
 static int terminal_on_close(void *arg)

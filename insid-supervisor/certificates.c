@@ -76,8 +76,8 @@ static int certificates_check_files(const struct tls_files *files, struct certif
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
     CHECK(context);
     int error = tls_files_use_pair(context, files, &fault);
-    error = error ? error : tls_files_use_ca(context, files, &fault);
-    if (error)
+    error = error != 0 ? error : tls_files_use_ca(context, files, &fault);
+    if (error != 0)
         report(false, fault.text, arg);
     else
         certificates_judge(context, files, end, report, arg);

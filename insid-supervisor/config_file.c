@@ -68,7 +68,7 @@ static int config_file_load(struct config_file *file, struct buf *text)
     if (fd < 0)
         return E_IO;
     int error = fstat(fd, &info) == 0 ? file_read_from(text, fd) : E_IO;
-    if (!error && (!S_ISREG(info.st_mode) || strcmp(file->path, "-") == 0)) {
+    if (error == 0 && (!S_ISREG(info.st_mode) || strcmp(file->path, "-") == 0)) {
         int kept = config_file_seal(buf_slice(text));
         file->pipe_fd = kept > 0 ? kept : 0;
         error = kept < 0 ? E_IO : 0;
@@ -84,7 +84,7 @@ static int config_file_parse(struct config_file *file, struct buf *text, int err
                              config_error_fn *report, void *arg)
 {
     char message[CONFIG_FILE_MESSAGE_BYTES];
-    if (error) {
+    if (error != 0) {
         int saved = error == E_TOO_LARGE ? EFBIG : errno;
         snprintf(message, sizeof(message), "cannot read %s: %s", file->path, strerror(saved));
         report(message, arg);
@@ -94,7 +94,7 @@ static int config_file_parse(struct config_file *file, struct buf *text, int err
     }
     error = config_read(&file->config, buf_slice(text), file->path, &file->reading, report, arg);
     config_file_forget(text);
-    if (error)
+    if (error != 0)
         config_file_fini(file);
     else
         config_file_print(file);
@@ -109,7 +109,7 @@ int config_file_read_as(struct config_file *file, const char *path,
     *file = (struct config_file){.path = path, .reading = *reading};
     buf_init(&text, CONFIG_FILE_BYTES_MAX);
     int error = config_file_load(file, &text);
-    if (!error && choose) {
+    if (error == 0 && choose) {
         struct config places;
         config_find_places(&places, buf_slice(&text));
         file->reading.node = choose(&places);
@@ -143,7 +143,7 @@ int config_file_load_certificates(struct config_file *file, certificates_report_
                                   void *arg)
 {
     int error = certificates_load(&file->config, &file->certificates, report, arg);
-    if (!error)
+    if (error == 0)
         config_file_print(file);
     return error;
 }
@@ -162,12 +162,12 @@ int config_file_find_places(struct config_file *file, const char *path)
     buf_init(&text, CONFIG_FILE_BYTES_MAX);
     bool is_regular = stat(path, &info) == 0 && S_ISREG(info.st_mode); /* a pipe is used up */
     int error = is_regular ? file_read(&text, path) : E_IO;
-    if (!error) {
+    if (error == 0) {
         config_find_places(&file->config, buf_slice(&text));
         file->text = mem_copy_string(""); /* config_file_fini frees both */
     }
     config_file_forget(&text);
-    return error ? E_IO : 0;
+    return error != 0 ? E_IO : 0;
 }
 
 void config_file_fini(struct config_file *file)
@@ -209,11 +209,11 @@ int config_file_create(const char *path, enum config_template kind)
     }
     char *text = config_template(kind);
     int error = file_write(fd, slice_text(text));
-    if (!error && is_new && fsync(fd) != 0)
+    if (error == 0 && is_new && fsync(fd) != 0)
         error = E_IO;
-    if (error)
+    if (error != 0)
         fprintf(stderr, "insid: cannot write %s: %s\n", path, strerror(errno));
-    if (error && is_new)
+    if (error != 0 && is_new)
         unlink(path);
     close(fd);
     explicit_bzero(text, strlen(text));

@@ -347,7 +347,7 @@ int control_open(struct control **out, const struct control_options *options)
         control->clients[i].fd = -1;
     int error = control->epoll_fd >= 0 ? control_listen(control) : E_IO;
     int saved = errno;
-    if (error)
+    if (error != 0)
         control_close(&control);
     errno = saved;
     *out = control;

@@ -143,7 +143,7 @@ int ctl_run(const struct ctl_request *request)
     if (fd < 0)
         return fd == -2 ? E_USAGE : E_PEER_DOWN;
     int error = ctl_send_request(fd, request);
-    if (!error)
+    if (error == 0)
         error = ctl_print_answer(fd, strcmp(request->what, "stop") == 0);
     close(fd);
     return error;

@@ -22,19 +22,19 @@ static unsigned fit_note(struct fit_setting *out, const char *name, uint64_t con
     return configured > fitting;
 }
 
-unsigned fit_judge(const struct config *config, const struct room *room,
+unsigned fit_judge(const struct config *config, const struct tmpfs_budget *budget,
                    struct fit_setting out[FIT_SETTINGS])
 {
-    const struct room_retention retention = {config->events.retention_bytes,
-                                             config->watch.retention_bytes};
+    const struct tmpfs_retention retention = {config->events.retention_bytes,
+                                              config->watch.retention_bytes};
     unsigned count = 0;
 
     count += fit_note(&out[count], "cache.maxBytes", config->cache.max_bytes,
-                      room_cache_bytes(room, &retention));
+                      tmpfs_cache_bytes(budget, &retention));
     count += fit_note(&out[count], "events.retention", retention.events_bytes,
-                      room_fitting_retention_bytes(room));
+                      tmpfs_max_retention_bytes(budget));
     count += fit_note(&out[count], "limits.maxBody", config->limits.max_body_bytes,
-                      room_work_bytes(room->memory_bytes) / FIT_BODY_COPIES);
+                      tmpfs_work_bytes(budget->memory_bytes) / FIT_BODY_COPIES);
     return count;
 }
 
@@ -50,15 +50,16 @@ void fit_size(uint64_t bytes, char out[FIT_SIZE_BYTES])
     snprintf(out, FIT_SIZE_BYTES, "%llu%s", (unsigned long long)bytes, units[unit]);
 }
 
-static void fit_log(const struct fit_setting *setting, const struct room *room, const char *whose)
+static void fit_log(const struct fit_setting *setting, const struct tmpfs_budget *budget,
+                    const char *whose)
 {
     char configured[FIT_SIZE_BYTES], fits[FIT_SIZE_BYTES], tmpfs[FIT_SIZE_BYTES],
         memory[FIT_SIZE_BYTES];
 
     fit_size(setting->configured_bytes, configured);
     fit_size(setting->fitting_bytes, fits);
-    fit_size(fit_round(room->tmpfs_bytes), tmpfs);
-    fit_size(fit_round(room->memory_bytes), memory);
+    fit_size(fit_round(budget->tmpfs_bytes), tmpfs);
+    fit_size(fit_round(budget->memory_bytes), memory);
     LOG_WARN("setting_too_large", LOG_STR("setting", setting->name),
              LOG_STR("configured", configured), LOG_STR("fits", fits), LOG_STR("tmpfs", tmpfs),
              LOG_STR("memory", memory), LOG_STR("memory_of", whose));
@@ -67,15 +68,15 @@ static void fit_log(const struct fit_setting *setting, const struct room *room, 
 void fit_check(const struct config *config, const char *shm_folder)
 {
     struct fit_setting settings[FIT_SETTINGS];
-    struct room_place place = {0};
+    struct tmpfs_place place = {0};
     struct memory memory;
-    struct room room;
+    struct tmpfs_budget budget;
 
-    room_open(&place, shm_folder);
-    if (room_look(&place, &room) != 0)
+    tmpfs_budget_open(&place, shm_folder);
+    if (tmpfs_budget_measure(&place, &budget) != 0)
         return;
-    memory_look(&place.memory, &memory);
-    unsigned count = fit_judge(config, &room, settings);
+    memory_measure(&place.memory, &memory);
+    unsigned count = fit_judge(config, &budget, settings);
     for (unsigned i = 0; i < count; i++)
-        fit_log(&settings[i], &room, memory.limited_by[0] ? memory.limited_by : "the machine");
+        fit_log(&settings[i], &budget, memory.limited_by[0] ? memory.limited_by : "the machine");
 }

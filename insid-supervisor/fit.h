@@ -4,7 +4,7 @@
 #define INSI_SUPERVISOR_FIT_H
 
 #include "base/config/config.h"
-#include "base/room.h"
+#include "base/tmpfs_budget.h"
 
 #define FIT_BODY_COPIES 8 /* copies of a large request body in all processes that handle it */
 
@@ -15,7 +15,7 @@ struct fit_setting {
 #define FIT_SETTINGS 3
 
 /* Fills out with the settings that are too large and returns their number. */
-unsigned fit_judge(const struct config *config, const struct room *room,
+unsigned fit_judge(const struct config *config, const struct tmpfs_budget *budget,
                    struct fit_setting out[FIT_SETTINGS]);
 
 /* Formats a size as in a configuration file: "96MiB". */

@@ -104,7 +104,7 @@ int init_make_secrets(const char *folder)
     int error = 0, lock = init_lock(folder);
     if (lock < 0)
         return E_IO;
-    for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]) && !error; i++) {
+    for (unsigned i = 0; i < sizeof(names) / sizeof(names[0]) && error == 0; i++) {
         char *path, secret[TOKEN_SECRET_BYTES];
         CHECK(asprintf(&path, "%s/%s", folder, names[i]) > 0);
         token_secret_new(secret);

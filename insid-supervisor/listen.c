@@ -55,12 +55,12 @@ int listen_open(const struct config_address *binding, const char *key, int *fds,
         return E_IO;
     }
     int error = listen_probe(found);
-    for (unsigned i = 0; i < count && !error; i++) {
+    for (unsigned i = 0; i < count && error == 0; i++) {
         fds[i] = listen_bind(found, true);
         if (fds[i] < 0 || listen(fds[i], LISTEN_BACKLOG) != 0)
             error = E_IO;
     }
-    if (error) {
+    if (error != 0) {
         fprintf(stderr, "insid: %s: cannot listen on %s:%s: %s\n", key, binding->host, port,
                 strerror(errno));
         listen_close(fds, count);

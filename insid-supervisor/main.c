@@ -75,7 +75,7 @@ static int main_read_config(struct config_file *file, const struct insid_options
         choose = options->inits ? main_node_of_init : main_node_of_host;
     int error =
         config_file_read_as(file, options->config, &reading, choose, config_file_to_stderr, NULL);
-    return error ? E_INVALID : 0;
+    return error != 0 ? E_INVALID : 0;
 }
 
 static bool main_has_no_config(const struct insid_options *options)
@@ -109,12 +109,12 @@ static int main_read_nodes(struct config_file *file, const struct insid_options 
 {
     const char *path = options->config;
     int error = main_read_config(file, options, CONFIG_FOR_NODE);
-    if (error)
+    if (error != 0)
         return error;
-    for (unsigned i = 0; i < file->config.node_count && !error; i++)
+    for (unsigned i = 0; i < file->config.node_count && error == 0; i++)
         error = node_check_paths(&file->config, file->config.nodes[i].id, path);
-    error = error ? error : main_load_certificates(file);
-    if (error)
+    error = error != 0 ? error : main_load_certificates(file);
+    if (error != 0)
         config_file_fini(file);
     return error;
 }
@@ -280,7 +280,7 @@ static int main_run_ctl(struct insid_options *options)
     config_file_fini(&file);
     if (error == E_USAGE)
         return MAIN_MISUSED;
-    return error ? MAIN_FAILED : 0;
+    return error != 0 ? MAIN_FAILED : 0;
 }
 
 static int main_run_host(struct insid_options *options)

@@ -49,7 +49,7 @@ int node_check_paths(const struct config *config, const char *id, const char *co
     int error = path_of_node(&paths, config, id);
     if (error == E_IO)
         fprintf(stderr, "insid: cannot determine the working directory: %s\n", strerror(errno));
-    else if (error)
+    else if (error != 0)
         fprintf(stderr,
                 "insid: %s: dataDir, runDir or shmDir is too long: a path has at most %d bytes\n",
                 config_name, PATH_BYTES - 1);
@@ -85,7 +85,7 @@ static int node_make_folders(const struct node *node)
     const char *folders[] = {paths->log, paths->values, paths->snapshots,
                              paths->run, paths->shm,    paths->volatile_map};
     int error = 0;
-    for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]) && !error; i++)
+    for (unsigned i = 0; i < sizeof(folders) / sizeof(folders[0]) && error == 0; i++)
         error = node_make_private(folders[i]);
     path_write_in_place(paths->log);
     path_write_in_place(paths->values);
@@ -144,9 +144,9 @@ static int node_lock_shm(struct node *node)
 {
     const char *path = node->paths.shm;
     int error = node_make_private(path);
-    int fd = error ? -1 : open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
-    if (error || fd < 0)
-        return error ? error : node_refuse("cannot open", path);
+    int fd = error != 0 ? -1 : open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    if (error != 0 || fd < 0)
+        return error != 0 ? error : node_refuse("cannot open", path);
     if (node_wait_lock(fd, NODE_DYING_MS) != 0) {
         fprintf(stderr, "insid: another insid uses %s; set shmDir to a different folder\n", path);
         close(fd);
@@ -173,7 +173,7 @@ static int node_lock_own(struct node *node)
 {
     char pid[32];
     int error = node_open_lock(node, "lock", &node->lock_fd);
-    if (error)
+    if (error != 0)
         return error;
     if (node_wait_lock(node->lock_fd, NODE_DYING_MS) != 0) {
         node_report_busy(node);
@@ -190,7 +190,7 @@ static int node_lock_own(struct node *node)
 static int node_lock_workers(struct node *node)
 {
     int error = node_open_lock(node, "lock.workers", &node->workers_lock_fd);
-    if (!error && node_wait_lock(node->workers_lock_fd, NODE_LEFTOVER_MS) != 0) {
+    if (error == 0 && node_wait_lock(node->workers_lock_fd, NODE_LEFTOVER_MS) != 0) {
         fprintf(stderr, "insid: workers of a previous insid still use %s\n", node->paths.data);
         error = E_BUSY;
     }
@@ -222,9 +222,9 @@ int node_lock(struct node *node, const struct config *config, const char *id)
 {
     node_init(node, config, id);
     int error = node_make_private(node->paths.data);
-    error = error ? error : node_lock_own(node);
-    error = error ? error : node_lock_workers(node);
-    if (error)
+    error = error != 0 ? error : node_lock_own(node);
+    error = error != 0 ? error : node_lock_workers(node);
+    if (error != 0)
         node_unlock(node);
     return error;
 }
@@ -327,7 +327,7 @@ static int node_raise_limits(void)
 static int node_open_sockets(struct node *node)
 {
     int error = listen_open(&node->self->http, "httpBinding", node->http_fds, node->gateway_count);
-    if (!error && node->self->admin.host)
+    if (error == 0 && node->self->admin.host)
         error = listen_open(&node->self->admin, "adminBinding", &node->admin_fd, 1);
     return error;
 }
@@ -382,8 +382,8 @@ static int node_make_metrics(const struct node *node)
 {
     const char *path = node->paths.metrics;
     int error = metrics_create(path, node->gateway_count);
-    error = error ? error : metrics_join(path, PROC_SUPERVISOR, 0);
-    return error ? node_refuse("cannot create", path) : 0;
+    error = error != 0 ? error : metrics_join(path, PROC_SUPERVISOR, 0);
+    return error != 0 ? node_refuse("cannot create", path) : 0;
 }
 
 bool node_has_board(const struct node *node)
@@ -396,21 +396,21 @@ bool node_has_board(const struct node *node)
 int node_prepare_folder(const struct node *node)
 {
     int error = node_raise_limits();
-    return error ? error : node_mark_filled_in(node);
+    return error != 0 ? error : node_mark_filled_in(node);
 }
 
 int node_prepare(struct node *node)
 {
     disk_reserve_use(node->paths.disk_reserve);
     int error = node_prepare_folder(node);
-    error = error ? error : node_lock_shm(node);
-    error = error ? error : node_place_pages(node);
-    error = error ? error : node_make_folders(node);
-    error = error ? error : node_write_pid(node);
-    error = error ? error : node_make_board(node);
-    error = error ? error : node_make_metrics(node);
-    error = error ? error : node_open_sockets(node);
-    if (error)
+    error = error != 0 ? error : node_lock_shm(node);
+    error = error != 0 ? error : node_place_pages(node);
+    error = error != 0 ? error : node_make_folders(node);
+    error = error != 0 ? error : node_write_pid(node);
+    error = error != 0 ? error : node_make_board(node);
+    error = error != 0 ? error : node_make_metrics(node);
+    error = error != 0 ? error : node_open_sockets(node);
+    if (error != 0)
         node_release(node);
     else
         node_remove_sockets(node);

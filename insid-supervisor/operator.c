@@ -43,7 +43,7 @@ static void supervise_on_stop(void *arg)
 int supervise_reload(struct supervisor *supervisor, struct buf *errors)
 {
     int error = reload_file(supervisor->options.file, supervisor->options.node->self->id, errors);
-    if (error)
+    if (error != 0)
         return error;
     supervisor->certificates = (struct log_limit){0};
     int fd = config_file_share(supervisor->options.file);
@@ -100,7 +100,7 @@ static void supervise_print_load(struct buf *out, const struct node *node,
         uint64_t index = board_read_applied(board, (enum proc)(PROC_FIRST_WORKER + i));
         applied = index < applied ? index : applied;
     }
-    load_look(&load, metrics_page(), &node->paths);
+    load_measure(&load, metrics_page(), &node->paths);
     supervise_print_load_of(reads, &load.reads);
     supervise_print_load_of(writes, &load.writes);
     amount_print_size(memory, load.memory_bytes);

@@ -84,7 +84,7 @@ int reload_file(struct config_file *file, const char *node, struct buf *errors)
 {
     struct config_file fresh;
     int error = config_file_read_again(&fresh, file, reload_on_error, errors);
-    if (error) {
+    if (error != 0) {
         LOG_ERROR("config_reload_refused", LOG_STR("file", file->path), LOG_CAUSE(error, errno));
         return error;
     }

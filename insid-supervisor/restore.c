@@ -17,8 +17,7 @@
 
 #define RESTORE_MARK "restoring" /* node_paths.restoring */
 
-/* ---- the folder -------------------------------------------------------------------------------
- */
+/* ---- the folder ---- */
 
 /* Files that insid makes before the node has data. The mark is removed last. */
 static const char *const restore_own_files[] = {"lock", "lock.workers", PATH_FILLED_IN,
@@ -85,8 +84,7 @@ static void restore_tidy(const struct node_paths *paths, bool has_existed)
         (void)rmdir(paths->data);
 }
 
-/* ---- insi-raft --------------------------------------------------------------------------------
- */
+/* ---- insi-raft ---- */
 
 static void restore_set_arguments(struct node *node, const struct insid_options *options)
 {
@@ -138,21 +136,20 @@ static int restore_run_locked(struct node *node, const struct config_file *file,
     bool has_existed = access(node->paths.data, F_OK) == 0;
     int backup_fd = node->backup_fd;
     int error = node_lock(node, &file->config, options->node);
-    if (error)
+    if (error != 0)
         return error;
     node->backup_fd = backup_fd;
     if (options->restores) /* another insid may have filled the folder before the lock was free */
         error = restore_folder_is_free(&node->paths) ? restore_mark(&node->paths)
                                                      : restore_refuse_folder(&node->paths);
-    error = error ? error : node_prepare_folder(node);
-    error = error ? error : restore_run_raft(node, file, options, workers);
+    error = error != 0 ? error : node_prepare_folder(node);
+    error = error != 0 ? error : restore_run_raft(node, file, options, workers);
     restore_tidy(&node->paths, has_existed);
     node_unlock(node);
     return error;
 }
 
-/* ---- the backup -------------------------------------------------------------------------------
- */
+/* ---- the backup ---- */
 
 static int restore_open_backup(const char *name, int *out)
 {
@@ -189,7 +186,7 @@ static int restore_from_backup(struct node *node, const struct config_file *file
     if (!is_free && !options->exits)
         return restore_refuse_folder(&node->paths);
     int error = restore_open_backup(options->restores, &node->backup_fd);
-    if (error)
+    if (error != 0)
         return error;
     int fd = node->backup_fd;
     error = is_free ? restore_run_locked(node, file, options, workers)

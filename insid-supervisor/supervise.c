@@ -23,10 +23,9 @@
 #include "insid-supervisor/notify.h"
 #include "insid-supervisor/operator.h"
 
-/* ---- time ------------------------------------------------------------------------------------ */
+/* ---- time ---- */
 
-/* ---- events of the loop -------------------------------------------------------------------------
- */
+/* ---- events of the loop ---- */
 
 static void supervise_reap(struct supervisor *supervisor)
 {
@@ -130,8 +129,7 @@ static void supervise_turn(struct supervisor *supervisor)
         control_look(supervisor->control, supervisor->stopping);
 }
 
-/* ---- start and end ------------------------------------------------------------------------------
- */
+/* ---- start and end ---- */
 
 sigset_t supervise_signals(void)
 {

@@ -40,7 +40,7 @@ uint64_t supervise_now_ms(struct supervisor *supervisor)
     return now;
 }
 
-/* ---- events ---------------------------------------------------------------------------------- */
+/* ---- events ---- */
 
 /* Gateways tell clients which worker of this node cannot start. */
 static void supervise_show_broken(struct supervisor *supervisor)
@@ -261,10 +261,9 @@ void supervise_event(struct supervisor *supervisor, struct child *child, enum ch
     supervise_apply(supervisor, child, event, false);
 }
 
-/* ---- what workers report ----------------------------------------------------------------------
- */
+/* ---- what workers report ---- */
 
-/* ---- the planned stop ------------------------------------------------------------------------ */
+/* ---- the planned stop ---- */
 
 /* Raft first hands over leadership while all workers still serve. Then they stop in rounds. */
 
@@ -354,7 +353,7 @@ void supervise_continue_stop(struct supervisor *supervisor)
         supervise_next_round(supervisor);
 }
 
-/* ---- messages and ends of workers ------------------------------------------------------------ */
+/* ---- messages and ends of workers ---- */
 
 void supervise_hear(struct supervisor *supervisor, struct child *child)
 {
@@ -366,8 +365,7 @@ void supervise_hear(struct supervisor *supervisor, struct child *child)
     }
 }
 
-/* ---- the end of a process -----------------------------------------------------------------------
- */
+/* ---- the end of a process ---- */
 
 void supervise_ended(struct supervisor *supervisor, struct child *child, int status)
 {

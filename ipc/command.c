@@ -13,7 +13,7 @@
 #include "base/limits.h"
 #include "ipc/popped.h"
 
-/* ---- operands -------------------------------------------------------------------------------- */
+/* ---- operands ---- */
 
 /* X(name, kind, member of struct command, least, most). The bounds are those of the length of
  * BYTES, and of the number in a U64. They are a part of the log's format. */
@@ -134,7 +134,7 @@ static bool command_operand_fits(const struct command *command, enum operand_nam
     return size >= operand->least && size <= operand->most;
 }
 
-/* ---- rows ------------------------------------------------------------------------------------ */
+/* ---- rows ---- */
 
 #define FIRST_OF(first, ...) first
 #define COUNT_OF(...) (FIRST_OF(__VA_ARGS__, 0) == NOTHING ? 0 : sizeof((uint8_t[]){__VA_ARGS__}))
@@ -199,7 +199,7 @@ static uint32_t command_item_width(enum command_operation operation)
     return command_rows[operation].operands[0] == PAIRS ? 2 : 1;
 }
 
-/* ---- encoding -------------------------------------------------------------------------------- */
+/* ---- encoding ---- */
 
 static bool command_pack_operand(struct pack *pack, enum operand_name name,
                                  const struct command *command)
@@ -279,7 +279,7 @@ void command_batch_item(struct pack *pack, enum command_operation operation, str
         pack_bytes(pack, value);
 }
 
-/* ---- decoding -------------------------------------------------------------------------------- */
+/* ---- decoding ---- */
 
 /* Each entry comes here several times, so the usual beginning is read directly: msgpack's short
  * array, and a number of one byte. */
@@ -404,7 +404,7 @@ bool command_item(struct command *command, struct slice *key, struct slice *valu
     return true;
 }
 
-/* ---- replays --------------------------------------------------------------------------------- */
+/* ---- replays ---- */
 
 #define REPLAY_ELEMENTS 4
 

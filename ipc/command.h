@@ -38,7 +38,7 @@
  *     it;
  *   - E_BAD_COMMAND: `to` is the key.
  *
- * A QUEUE_POP or QUEUE_TAKE with wait_ms > 0 that finds no item results in E_QUEUE_WAITING. A later
+ * A QUEUE_POP or QUEUE_TAKE with wait_ms > 0 that finds no item results in E_WAITING. A later
  * entry replaces this once, by the deferred result (ipc/worker_gateway.h):
  *   - 0 and the item, from the push that feeds it: pops are served in the order of the log;
  *   - E_QUEUE_NOT_FOUND: the queue was deleted;

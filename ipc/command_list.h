@@ -29,7 +29,7 @@
  *           has the one operand KEYS or PAIRS.
  *
  * The worker holds each command that it applies against quota, watch and copies
- * (procs/worker/turn.h). command.h describes the results.
+ * (procs/worker/apply.h). command.h describes the results.
  */
 #ifndef INSI_IPC_COMMAND_LIST_H
 #define INSI_IPC_COMMAND_LIST_H

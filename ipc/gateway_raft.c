@@ -41,8 +41,7 @@ static void msg_read_index_reply_fields(const struct fields *fields,
 }
 LINK_MESSAGE(read_index_reply, MSG_READ_INDEX_REPLY)
 
-/* ---- /admin/cluster ---------------------------------------------------------------------------
- */
+/* ---- /admin/cluster ---- */
 
 static void msg_cluster_ask_fields(const struct fields *fields, struct msg_cluster_ask *msg)
 {
@@ -142,8 +141,7 @@ void msg_change_answer_fields(const struct fields *fields, struct msg_change_ans
 }
 LINK_MESSAGE(change_answer, MSG_CHANGE_ANSWER)
 
-/* ---- /admin/backup ----------------------------------------------------------------------------
- */
+/* ---- /admin/backup ---- */
 
 static void msg_backup_ask_fields(const struct fields *fields, struct msg_backup_ask *msg)
 {

@@ -556,7 +556,7 @@ int link_attach(struct link *link, struct loop *loop)
     return 0;
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 /* A turn's messages become one batch. The socket takes what it has space for; all other bytes wait
  * here, where they are counted and can be thrown away when the peer goes. Meanwhile the open batch

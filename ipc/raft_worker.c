@@ -77,8 +77,7 @@ static void msg_role_fields(const struct fields *fields, struct msg_role *msg)
 }
 LINK_MESSAGE(role, MSG_ROLE)
 
-/* ---- snapshots --------------------------------------------------------------------------------
- */
+/* ---- snapshots ---- */
 
 static void msg_snapshot_make_fields(const struct fields *fields, struct msg_snapshot_make *msg)
 {

@@ -12,7 +12,7 @@
  * a missing result with RECALL. It gets a RESULT at once if the entry was applied, and otherwise
  * when it is applied. RECALL makes a session known, as SESSION does.
  *
- * Waiting pops. A QUEUE_POP that waits has two results: E_QUEUE_WAITING when it was applied, and
+ * Waiting pops. A QUEUE_POP that waits has two results: E_WAITING when it was applied, and
  * later the deferred one, at a higher index. The worker then remembers only the deferred one.
  *
  * Waiting for the worker. With WAIT_APPLIED, the gateway asks the worker to report when its applied

@@ -15,7 +15,7 @@
 
 #define OPENAPI_FAIL(format, ...) errx(EXIT_FAILURE, "openapi.yaml: " format, __VA_ARGS__)
 
-/* ---- from YAML to JSON ----------------------------------------------------------------------- */
+/* ---- from YAML to JSON ---- */
 
 struct source {
     yaml_document_t document;
@@ -93,7 +93,7 @@ static json_t *read_yaml(FILE *file)
     return root;
 }
 
-/* ---- components ------------------------------------------------------------------------------ */
+/* ---- components ---- */
 
 /* Adds the schemas with a title, in or below this value, to `schemas`. */
 static void collect_titled(json_t *value, json_t *schemas)

@@ -27,7 +27,7 @@ enum apikey_offset {
 _Static_assert(APIKEY_AT_PREFIX + LIMIT_KEY_BYTES + LIMIT_APIKEY_NAME_BYTES == APIKEY_RECORD_BYTES,
                "the largest record fits");
 
-/* ---- records --------------------------------------------------------------------------------- */
+/* ---- records ---- */
 
 /* Returns where the name begins. */
 static size_t apikey_decode_more(const uint8_t *bytes, struct apikey_view *out)
@@ -187,7 +187,7 @@ int apikey_scan(MDB_txn *txn, MDB_dbi apikeys, const uint8_t *after, apikey_visi
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* ---- indexes --------------------------------------------------------------------------------- */
+/* ---- indexes ---- */
 
 int apikey_all_are_indexed(MDB_txn *txn, MDB_dbi apikeys, MDB_dbi scope_apikeys, bool *out)
 {

@@ -16,8 +16,8 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/version.h"
-#include "shm/page.h"
 #include "shm/sequence.h"
+#include "shm/shared_file.h"
 
 #define BOARD_MAGIC 0x44524f4249534e49ull /* "INSIBORD" as bytes */
 #define BOARD_LINE_BYTES 64
@@ -48,7 +48,7 @@ struct board_passed { /* raft writes it */
 };
 
 struct board_page {
-    struct page_head head;
+    struct shared_file_head head;
     /* raft: the lease */
     _Alignas(BOARD_LINE_BYTES) board_word sequence;
     board_word epoch, term, lease_end_ns, commit_index, role, standing;
@@ -84,15 +84,14 @@ struct board {
     board_word shown_ms; /* the latest cluster time that this process has seen */
 };
 
-/* --- the file ----------------------------------------------------------------------------------
- */
+/* ---- the file ---- */
 
-static const struct page_head board_head = {
+static const struct shared_file_head board_head = {
     .magic = BOARD_MAGIC, .version = BOARD_VERSION, .bytes = sizeof(struct board_page)};
 
 int board_create(const char *path)
 {
-    return page_create(path, &board_head);
+    return shared_file_create(path, &board_head);
 }
 
 int board_open(struct board **out, const char *path, bool writable)
@@ -100,7 +99,7 @@ int board_open(struct board **out, const char *path, bool writable)
     void *page;
 
     *out = NULL;
-    int error = page_open(&page, path, &board_head, writable);
+    int error = shared_file_open(&page, path, &board_head, writable);
     if (error != 0)
         return error;
     struct board *board = mem_alloc(sizeof(*board));
@@ -114,13 +113,12 @@ void board_close(struct board **board)
 {
     if (*board == NULL)
         return;
-    page_close((*board)->page);
+    shared_file_close((*board)->page);
     free(*board);
     *board = NULL;
 }
 
-/* --- for raft ----------------------------------------------------------------------------------
- */
+/* ---- for raft ---- */
 
 static void board_put(board_word *word, uint64_t value)
 {
@@ -244,7 +242,7 @@ bool board_read_absent(const struct board *board, char out[MISSING_LIST_BYTES])
     uint64_t words[BOARD_ABSENT_WORDS];
 
     for (unsigned tries = 0; tries < SEQUENCE_TRIES; tries++) {
-        uint64_t before = sequence_look(&board->page->absent_sequence);
+        uint64_t before = sequence_begin_read(&board->page->absent_sequence);
         for (unsigned i = 0; i < BOARD_ABSENT_WORDS; i++)
             words[i] = board_get(&board->page->absent[i]);
         if (!sequence_holds(&board->page->absent_sequence, before))
@@ -300,8 +298,7 @@ void board_write_date_shift(struct board *board, int64_t shift_ms)
     atomic_store_explicit(&board->page->has_date, 1, memory_order_release);
 }
 
-/* --- for state workers -------------------------------------------------------------------------
- */
+/* ---- for state workers ---- */
 
 static struct board_slot *board_slot(const struct board *board, enum proc worker)
 {
@@ -437,8 +434,7 @@ void board_write_node_limit(struct board *board, uint64_t limit_bytes)
     board_put(&board->page->node_limit, limit_bytes > 0 ? limit_bytes : 1);
 }
 
-/* --- all processes -----------------------------------------------------------------------------
- */
+/* ---- all processes ---- */
 
 static void board_copy_lease(const struct board_page *page, struct board_lease *out)
 {
@@ -465,7 +461,7 @@ int board_read_lease(const struct board *board, struct board_lease *out)
      * before the read. */
     atomic_thread_fence(memory_order_seq_cst);
     for (unsigned i = 0; i < SEQUENCE_TRIES; i++) {
-        uint64_t before = sequence_look(&page->sequence);
+        uint64_t before = sequence_begin_read(&page->sequence);
         board_copy_lease(page, out);
         if (sequence_holds(&page->sequence, before))
             return 0;
@@ -478,7 +474,7 @@ int board_read_lease(const struct board *board, struct board_lease *out)
 static uint64_t board_pass(const struct board_passed *passed, uint64_t applied)
 {
     for (unsigned i = 0; i < SEQUENCE_TRIES; i++) {
-        uint64_t before = sequence_look(&passed->sequence);
+        uint64_t before = sequence_begin_read(&passed->sequence);
         uint64_t from = board_get(&passed->from), to = board_get(&passed->to);
         if (sequence_holds(&passed->sequence, before))
             return applied >= from && applied < to ? to : applied;

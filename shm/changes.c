@@ -209,8 +209,7 @@ int changes_visit(const struct map *map, MDB_txn *txn, uint64_t after, change_vi
     return error == E_CLOSED ? 0 : error;
 }
 
-/* ---- the worker -------------------------------------------------------------------------------
- */
+/* ---- the worker ---- */
 
 /* The pending record lies in its buffer as in "meta". */
 

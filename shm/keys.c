@@ -25,8 +25,7 @@ size_t key_scoped(uint8_t out[KEY_SCOPED_BYTES], const struct scope *scope, stru
     return SCOPE_BYTES + key.len;
 }
 
-/* --- values ------------------------------------------------------------------------------------
- */
+/* ---- values ---- */
 
 static int value_view_of(const MDB_val *stored, struct value_view *out)
 {
@@ -242,8 +241,7 @@ int value_put(MDB_txn *txn, MDB_dbi values, const struct scope *scope, struct sl
     return 0;
 }
 
-/* --- atomics -----------------------------------------------------------------------------------
- */
+/* ---- atomics ---- */
 
 static int atomic_view_of(const struct value_view *value, struct atomic_view *out)
 {

@@ -17,7 +17,7 @@ static uint64_t load_memory_of(const struct metrics *process)
     return pid != 0 ? memory_of_process(pid) : 0;
 }
 
-void load_look(struct load *out, struct metrics_page *page, const struct node_paths *paths)
+void load_measure(struct load *out, struct metrics_page *page, const struct node_paths *paths)
 {
     struct recent_sum sum = {0};
     uint64_t now_ns = clock_boot_ns();

@@ -19,6 +19,6 @@ struct load {
 };
 
 /* Reads shared memory and a few small files of the kernel, which takes about 0.1 ms. */
-void load_look(struct load *out, struct metrics_page *page, const struct node_paths *paths);
+void load_measure(struct load *out, struct metrics_page *page, const struct node_paths *paths);
 
 #endif

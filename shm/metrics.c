@@ -36,8 +36,7 @@ static struct metrics_gateway *metrics_own_gateway =
 struct metrics *metrics =
     &((struct metrics_gateway *)(metrics_memory + sizeof(struct metrics_page)))->common;
 
-/* ---- counting ---------------------------------------------------------------------------------
- */
+/* ---- counting ---- */
 
 static void metric_observe(struct metric_histogram *histogram, const uint64_t *bounds,
                            uint64_t value)
@@ -85,8 +84,7 @@ void metrics_count_service(enum recent_service service, uint64_t now_ns)
     recent_count_service(&metrics_own_gateway->recent, service, now_ns);
 }
 
-/* ---- scopes -----------------------------------------------------------------------------------
- */
+/* ---- scopes ---- */
 
 /* The slot is free, and this scope may take it, unless METRICS_SCOPES have one. Returns whose it is
  * now; 0: nobody's. */
@@ -140,8 +138,7 @@ void metrics_count_scope(const struct scope *scope, uint64_t request_bytes, uint
     metric_add(&counters->response_bytes, response_bytes);
 }
 
-/* ---- peers ------------------------------------------------------------------------------------
- */
+/* ---- peers ---- */
 
 void metrics_show_peers(const struct metrics_peer *peers, unsigned count)
 {
@@ -162,7 +159,7 @@ unsigned metrics_peers(const struct metrics_page *page, struct metrics_peer out[
 {
     uint64_t words[METRICS_PEER_WORDS];
     for (unsigned tries = 0; tries < SEQUENCE_TRIES; tries++) {
-        uint64_t before = sequence_look(&page->peers_sequence);
+        uint64_t before = sequence_begin_read(&page->peers_sequence);
         uint64_t count = metric_get(&page->peer_count);
         for (unsigned i = 0; i < count && i < LIMIT_NODES; i++) {
             for (unsigned word = 0; word < METRICS_PEER_WORDS; word++)
@@ -175,11 +172,10 @@ unsigned metrics_peers(const struct metrics_page *page, struct metrics_peer out[
     return 0;
 }
 
-/* ---- the file ---------------------------------------------------------------------------------
- */
+/* ---- the file ---- */
 
 /* The version changes with the list, so nobody has to raise it. */
-static struct page_head metrics_head(void)
+static struct shared_file_head metrics_head(void)
 {
     static const char list[] =
 #define X(kind, of, name, help) #kind " " #name "\n"
@@ -187,18 +183,18 @@ static struct page_head metrics_head(void)
 #undef X
         ;
     const size_t sizes[] = {sizeof(struct metrics_page), sizeof(struct metrics_gateway)};
-    return (struct page_head){
+    return (struct shared_file_head){
         .magic = METRICS_MAGIC,
         .version = hash_crc32c(hash_crc32c(0, list, sizeof(list)), sizes, sizeof(sizes))};
 }
 
 int metrics_create(const char *path, unsigned gateway_count)
 {
-    struct page_head head = metrics_head();
+    struct shared_file_head head = metrics_head();
     CHECK(gateway_count <= LIMIT_GATEWAYS);
     head.bytes =
         (uint32_t)(sizeof(struct metrics_page) + gateway_count * sizeof(struct metrics_gateway));
-    return page_create(path, &head);
+    return shared_file_create(path, &head);
 }
 
 static void metrics_clear_gauges(void)
@@ -214,18 +210,18 @@ static void metrics_clear_gauges(void)
 
 int metrics_join(const char *path, enum proc proc, unsigned index)
 {
-    const struct page_head head = metrics_head();
+    const struct shared_file_head head = metrics_head();
     void *page;
-    int error = page_open(&page, path, &head, true);
+    int error = shared_file_open(&page, path, &head, true);
     if (error != 0)
         return error;
     struct metrics *own = proc != PROC_SUPERVISOR ? metrics_of(page, proc, index) : metrics;
     if (own == NULL) {
-        page_close(page);
+        shared_file_close(page);
         return E_VERSION;
     }
     if (metrics_joined != (struct metrics_page *)metrics_memory)
-        page_close(metrics_joined);
+        shared_file_close(metrics_joined);
     metrics_joined = page;
     metrics = own;
     metrics_clear_gauges();
@@ -235,8 +231,7 @@ int metrics_join(const char *path, enum proc proc, unsigned index)
     return 0;
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 struct metrics_page *metrics_page(void)
 {

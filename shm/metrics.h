@@ -26,8 +26,8 @@
 #include "base/proc.h"
 #include "base/token.h"
 #include "shm/metrics_bounds.h"
-#include "shm/page.h"
 #include "shm/recent.h"
+#include "shm/shared_file.h"
 
 /* X(kind, of, name, help). GET /metrics prints the name after "insi_". Names and units never
  * change, because dashboards rely on them: seconds, bytes, and _total at the end of a counter.
@@ -82,8 +82,7 @@
     X(GAUGE, NODE, queue_delayed_items, "Items that can be popped later.")                         \
     X(COUNTER, NODE, queue_dead_items_total, "Items that moved to a queue for dead ones.")
 
-/* ---- the layout -------------------------------------------------------------------------------
- */
+/* ---- the layout ---- */
 
 #define METRICS_BUCKETS 18 /* the last one has everything above the bounds */
 
@@ -162,7 +161,7 @@ struct metrics_peer {
 #define METRICS_PEER_WORDS (sizeof(struct metrics_peer) / sizeof(metric_word))
 
 struct metrics_page {
-    struct page_head head;
+    struct shared_file_head head;
     struct metrics workers[METRICS_WORKERS];
     metric_word peers_sequence; /* shm/sequence.h */
     metric_word peer_count;
@@ -172,8 +171,7 @@ struct metrics_page {
     struct metrics_gateway gateways[];
 };
 
-/* ---- counting ---------------------------------------------------------------------------------
- */
+/* ---- counting ---- */
 
 extern struct metrics *metrics; /* the part of this process; never NULL */
 
@@ -211,8 +209,7 @@ void metrics_count_service(enum recent_service service, uint64_t now_ns);
 /* For raft: replaces the list. */
 void metrics_show_peers(const struct metrics_peer *peers, unsigned count);
 
-/* ---- the file ---------------------------------------------------------------------------------
- */
+/* ---- the file ---- */
 
 /* For the supervisor, before it starts a worker. Returns E_IO with errno. */
 int metrics_create(const char *path, unsigned gateway_count);
@@ -222,8 +219,7 @@ int metrics_create(const char *path, unsigned gateway_count);
  * another release. */
 int metrics_join(const char *path, enum proc proc, unsigned index);
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 /* The HTTP statuses that are counted one by one. The last ones are 0: any other status. */
 extern const unsigned metric_statuses[METRICS_STATUSES];

@@ -24,7 +24,7 @@ static int queue_has_jobs(const struct map *map, MDB_txn *txn, bool *out)
     return error;
 }
 
-/* ---- one item -------------------------------------------------------------------------------- */
+/* ---- one item ---- */
 
 /* Reads what a search in "items" has found. E_NOT_FOUND: it is no item of this queue. */
 static int queue_read_ready(const struct queue_view *queue, const MDB_val *key,
@@ -150,7 +150,7 @@ int queue_find_job(const struct map *map, MDB_txn *txn, const struct queue_view 
     return error == 0 && !job_id_equal(&out->item.job, id) ? E_NOT_FOUND : error;
 }
 
-/* ---- lists ----------------------------------------------------------------------------------- */
+/* ---- lists ---- */
 
 struct queue_scan { /* each function returns E_NOT_FOUND at the end, and E_CLOSED before it */
     const struct map *map;

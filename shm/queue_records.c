@@ -29,7 +29,7 @@ enum record_held { /* the kind in "held" */
                    RECORD_HELD_OWN_LINE = 4
 };
 
-/* ---- an item, wherever it is ----------------------------------------------------------------- */
+/* ---- an item, wherever it is ---- */
 
 static uint8_t *record_put_number(uint8_t *out, uint64_t number, size_t len)
 {
@@ -154,7 +154,7 @@ static void record_unpack_attempts(struct queue_item *item, uint32_t stored)
     item->is_refunded = (stored & RECORD_REFUNDED) != 0;
 }
 
-/* ---- "items" --------------------------------------------------------------------------------- */
+/* ---- "items" ---- */
 
 MDB_val queue_item_key(uint8_t bytes[QUEUE_ITEM_KEY_BYTES], uint64_t queue_id,
                        const struct queue_item *item)
@@ -203,7 +203,7 @@ int queue_item_read(const MDB_val *key, const MDB_val *stored, struct queue_item
     return record_read(slice_of(stored->mv_data, stored->mv_size), 0, out);
 }
 
-/* ---- "later" --------------------------------------------------------------------------------- */
+/* ---- "later" ---- */
 
 MDB_val queue_timer_key(uint8_t bytes[QUEUE_TIMER_KEY_BYTES], uint64_t queue_id,
                         enum queue_line line, uint64_t time_ms, uint64_t number)
@@ -253,7 +253,7 @@ int queue_timer_read(const MDB_val *key, const MDB_val *stored, struct queue_tim
     return record_read(slice_of(record + 1, stored->mv_size - 1), 0, &out->item);
 }
 
-/* ---- "held" ---------------------------------------------------------------------------------- */
+/* ---- "held" ---- */
 
 static struct slice record_hash(const struct leased_item *leased)
 {
@@ -306,7 +306,7 @@ enum queue_line leased_item_line(const struct leased_item *leased)
     return leased->is_delayed ? QUEUE_LINE_DELAYS : QUEUE_LINE_LEASES;
 }
 
-/* ---- "jobs" ---------------------------------------------------------------------------------- */
+/* ---- "jobs" ---- */
 
 MDB_val queue_job_key(uint8_t bytes[QUEUE_JOB_KEY_BYTES], uint64_t queue_id,
                       const struct job_id *job)

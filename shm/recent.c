@@ -3,8 +3,7 @@
 
 #include "base/clock.h"
 
-/* ---- buckets ----------------------------------------------------------------------------------
- */
+/* ---- buckets ---- */
 
 /* Below 4 us each bucket is 1 us wide. */
 static unsigned recent_bucket(uint64_t us)
@@ -24,8 +23,7 @@ static uint64_t recent_end_us(unsigned bucket)
     return (uint64_t)(4 + bucket % 4 + 1) << (bucket / 4 - 1);
 }
 
-/* ---- counting ---------------------------------------------------------------------------------
- */
+/* ---- counting ---- */
 
 static void recent_begin(struct recent_second *slot, uint64_t second)
 {
@@ -64,8 +62,7 @@ void recent_count_service(struct recent *recent, enum recent_service service, ui
     recent_increment(&recent_slot(recent, now_ns)->requests[service]);
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 static void recent_add_second(struct recent_sum *sum, const struct recent_second *slot,
                               uint64_t second)

@@ -28,12 +28,12 @@ static inline void sequence_unlock(_Atomic uint64_t *word, uint64_t sequence)
 }
 
 /* To be called before the words are copied. */
-static inline uint64_t sequence_look(const _Atomic uint64_t *word)
+static inline uint64_t sequence_begin_read(const _Atomic uint64_t *word)
 {
     return atomic_load_explicit((_Atomic uint64_t *)word, memory_order_acquire);
 }
 
-/* Whether the words that were copied since sequence_look belong together. */
+/* Whether the words that were copied since sequence_begin_read belong together. */
 static inline bool sequence_holds(const _Atomic uint64_t *word, uint64_t before)
 {
     atomic_thread_fence(memory_order_acquire);

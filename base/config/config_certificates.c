@@ -26,12 +26,12 @@ static char *certificates_read(const char *path)
     buf_init(&text, CONFIG_PEM_BYTES_MAX + 1);
     int error = file_read(&text, path);
     int saved = error == E_TOO_LARGE ? EFBIG : errno;
-    if (!error) {
+    if (error == 0) {
         certificates_make_ascii((char *)text.data, text.len);
         error = buf_append_byte(&text, '\0');
         saved = EFBIG;
     }
-    if (!error)
+    if (error == 0)
         return (char *)text.data;
     if (text.data)
         explicit_bzero(text.data, text.cap);

@@ -20,11 +20,11 @@
 #define FILL_UPPER "ABCDEFGHIJKLMNOPQRSTUVWXYZ_"
 #define FILL_NAME FILL_UPPER "abcdefghijklmnopqrstuvwxyz0123456789"
 
-/* ---- objections ------------------------------------------------------------------------------ */
+/* ---- objections ---- */
 
-/* ---- characters that look like others -------------------------------------------------------- */
+/* ---- characters that look like others ---- */
 
-/* ---- placeholders ---------------------------------------------------------------------------- */
+/* ---- placeholders ---- */
 
 struct variable {
     char name[128];
@@ -203,7 +203,7 @@ char *config_fill(struct config_reader *reader, const struct setting *setting, u
     return is_good ? mem_copy_string(text) : NULL;
 }
 
-/* ---- files of secrets ------------------------------------------------------------------------ */
+/* ---- files of secrets ---- */
 
 /* Line ends and the mark that editors add do not belong to the secret. */
 static char *fill_read_secret(const char *file, const char **what)

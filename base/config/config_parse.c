@@ -399,7 +399,7 @@ static int config_load_bytes(struct config *config, struct slice bytes, const ch
     if (own)
         explicit_bzero(own, text.len);
     free(own);
-    if (error)
+    if (error != 0)
         config_fini(config);
     return error;
 }
@@ -412,7 +412,7 @@ int config_parse(struct config *config, struct slice text, const char *name,
     return config_load_bytes(config, text, name, &reading, report, arg);
 }
 
-/* ---- the file that people write -------------------------------------------------------------- */
+/* ---- the file that people write ---- */
 
 static void config_ignore(const char *message, void *arg)
 {

@@ -46,9 +46,9 @@ static void acked_write(uint8_t out[ACKED_ONE_BYTES], const struct lease_id *lea
     memcpy(out + 3, bytes, 6);
 }
 
-static uint64_t acked_until_ms(const struct worker_turn *turn)
+static uint64_t acked_until_ms(const struct apply_context *context)
 {
-    uint64_t until_ms = turn->stamp_ms + QUEUE_ACKED_MS + ACKED_ROUND_MS - 1;
+    uint64_t until_ms = context->stamp_ms + QUEUE_ACKED_MS + ACKED_ROUND_MS - 1;
 
     return until_ms - until_ms % ACKED_ROUND_MS;
 }
@@ -132,46 +132,46 @@ int acked_leave(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, const M
     return acked_release(cacheq, txn, key, stored, &was_listed);
 }
 
-int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct lease_id *lease)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES], record[ACKED_RECORD_BYTES];
-    const uint64_t block = lease->number / ACKED_ITEMS, until_ms = acked_until_ms(turn);
+    const uint64_t block = lease->number / ACKED_ITEMS, until_ms = acked_until_ms(context);
     MDB_val key = queue_part_key(key_bytes, queue->id, block);
     MDB_val old, stored = {ACKED_HEAD_BYTES, record};
-    bool is_listed = turn->level >= EVICTION_LEVEL;
+    bool is_listed = context->level >= EVICTION_LEVEL;
 
-    int error = acked_get(cacheq, turn->txn, queue->id, block, &old);
+    int error = acked_get(cacheq, context->txn, queue->id, block, &old);
     bool needs_timer = error == E_NOT_FOUND;
     if (error == 0) {
         if (old.mv_size == ACKED_RECORD_BYTES)
             return E_CORRUPT; /* an item is acked once */
         stored = (MDB_val){old.mv_size, memcpy(record, old.mv_data, old.mv_size)};
-        error = acked_release(cacheq, turn->txn, &key, &stored, &is_listed);
+        error = acked_release(cacheq, context->txn, &key, &stored, &is_listed);
         needs_timer = error == 0 && is_listed && bytes_get_u64(record) != until_ms;
         if (needs_timer)
-            error = acked_drop_timer(cacheq, turn->txn, queue->id, block, bytes_get_u64(record));
+            error = acked_drop_timer(cacheq, context->txn, queue->id, block, bytes_get_u64(record));
     }
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     bytes_put_u64(record, until_ms);
-    acked_write(record + stored.mv_size, lease, turn->index);
+    acked_write(record + stored.mv_size, lease, context->index);
     stored.mv_size += ACKED_ONE_BYTES;
-    error = acked_enter(cacheq, turn->txn, &key, &stored, is_listed);
+    error = acked_enter(cacheq, context->txn, &key, &stored, is_listed);
     if (error == 0)
-        error = map_put(turn->txn, cacheq->acked, &key, &stored, 0);
+        error = map_put(context->txn, cacheq->acked, &key, &stored, 0);
     if (error != 0 || !needs_timer)
         return error;
-    return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
+    return acked_forget_at(cacheq, context->txn, queue, block, until_ms);
 }
 
-int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
+int acked_find(const struct cacheq *cacheq, const struct apply_context *context,
                const struct lease_id *lease, uint64_t *index)
 {
     uint8_t wanted[ACKED_ONE_BYTES], bytes[8] = {0};
     MDB_val stored;
 
-    int error = acked_get(cacheq, turn->txn, lease->queue, lease->number / ACKED_ITEMS, &stored);
+    int error = acked_get(cacheq, context->txn, lease->queue, lease->number / ACKED_ITEMS, &stored);
     if (error != 0)
         return error;
     acked_write(wanted, lease, 0);
@@ -181,28 +181,28 @@ int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
             continue;
         memcpy(bytes, record + at + 3, 6);
         *index = bytes_get_u64(bytes);
-        if (turn->level >= ERAS_LEVEL)
-            *index = eras_complete_index(&cacheq->eras, turn->index, *index, ACKED_INDEX_MASK);
+        if (context->level >= ERAS_LEVEL)
+            *index = eras_complete_index(&cacheq->eras, context->index, *index, ACKED_INDEX_MASK);
         return 0;
     }
     return E_NOT_FOUND;
 }
 
-int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 uint64_t number)
+int acked_forget(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, uint64_t number)
 {
     uint8_t key_bytes[QUEUE_PART_BYTES];
     const uint64_t block = number & ~ACKED_NUMBER;
     MDB_val key = queue_part_key(key_bytes, queue->id, block), stored;
 
-    int error = acked_get(cacheq, turn->txn, queue->id, block, &stored);
+    int error = acked_get(cacheq, context->txn, queue->id, block, &stored);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     uint64_t until_ms = bytes_get_u64(stored.mv_data);
-    if (until_ms > turn->stamp_ms)
-        return acked_forget_at(cacheq, turn->txn, queue, block, until_ms);
-    error = acked_leave(cacheq, turn->txn, &key, &stored);
-    return error != 0 ? error : map_delete(turn->txn, cacheq->acked, &key);
+    if (until_ms > context->stamp_ms)
+        return acked_forget_at(cacheq, context->txn, queue, block, until_ms);
+    error = acked_leave(cacheq, context->txn, &key, &stored);
+    return error != 0 ? error : map_delete(context->txn, cacheq->acked, &key);
 }
 
 int acked_forget_oldest(struct cacheq *cacheq, MDB_txn *txn)

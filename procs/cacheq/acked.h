@@ -5,13 +5,13 @@
 
 #include "procs/cacheq/state.h"
 
-int acked_add(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int acked_add(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct lease_id *lease);
-int acked_find(const struct cacheq *cacheq, const struct worker_turn *turn,
+int acked_find(const struct cacheq *cacheq, const struct apply_context *context,
                const struct lease_id *lease, uint64_t *index); /* E_NOT_FOUND */
 /* The time of QUEUE_TIMER_FORGET has come: forgets the block, unless a later ack is in it. */
-int acked_forget(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 uint64_t number);
+int acked_forget(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, uint64_t number);
 /* Forgets the block whose last ack is the oldest. Returns E_NOT_FOUND if acked_bytes is 0. */
 int acked_forget_oldest(struct cacheq *cacheq, MDB_txn *txn);
 /* Call before a record of "acked" is removed. It writes only to other databases. */

@@ -15,7 +15,7 @@
 #define CACHE_ROUND_EXPIRES 16 /* between two checks whether the write fits */
 #define CACHE_SEARCH_ENTRIES 16384
 
-/* ---- the scope's quota, which expired entries must not use up -------------------------------- */
+/* ---- the scope's quota, which expired entries must not use up ---- */
 
 /* A search for expired entries among those of one scope. */
 struct cache_search {
@@ -44,52 +44,54 @@ static int cache_search_visit(struct slice key, const MDB_val *stored, void *arg
 }
 
 /* Removes the scope's next expired entry. E_NOT_FOUND: the search is over. */
-static int cache_expire_own(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_expire_own(struct cacheq *cacheq, const struct apply_context *context,
                             const struct scope *scope, struct cache_search *scan)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     uint64_t due;
 
     scan->has_found = false;
-    int error = key_scan(turn->txn, cacheq->cache, scope, slice_of(NULL, 0),
+    int error = key_scan(context->txn, cacheq->cache, scope, slice_of(NULL, 0),
                          slice_of(scan->key, scan->key_len), cache_search_visit, scan);
     if (error != 0 || !scan->has_found)
         return error != 0 ? error : E_NOT_FOUND;
     const MDB_val key = {key_scoped(bytes, scope, slice_of(scan->key, scan->key_len)), bytes};
-    error = entries_remove(cacheq, turn->txn, &key, &due);
-    return error != 0 ? error : entries_changed(turn, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
+    error = entries_remove(cacheq, context->txn, &key, &due);
+    return error != 0 ? error
+                      : entries_changed(context, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
 }
 
-static int cache_ask_quota(const struct worker_turn *turn, const struct command *command,
+static int cache_ask_quota(const struct apply_context *context, const struct command *command,
                            struct worker_result *result)
 {
     worker_result_clear(result);
-    return usage_admit_put(turn, MAP_CACHE, command, CACHE_HEAD_BYTES + command->value.len, result);
+    return usage_admit_put(context, MAP_CACHE, command, CACHE_HEAD_BYTES + command->value.len,
+                           result);
 }
 
 /* Removes entries in the order of their deadlines until the write fits. Other scopes may have
  * millions that come first, so after some of them it searches the scope's own keys instead. */
-static int cache_free_quota(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_free_quota(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, struct worker_result *result)
 {
-    struct cache_search scan = {.now_ms = turn->stamp_ms, .left = CACHE_SEARCH_ENTRIES};
+    struct cache_search scan = {.now_ms = context->stamp_ms, .left = CACHE_SEARCH_ENTRIES};
     unsigned removed = 0, wanted = 0;
     int error = 0;
 
     while (error == 0 && result->error != 0 && removed == wanted) {
         if (wanted < EXPIRE_STEP_ENTRIES) {
             wanted += CACHE_ROUND_EXPIRES;
-            error = entries_expire(cacheq, turn, wanted, 0, &removed);
+            error = entries_expire(cacheq, context, wanted, 0, &removed);
         } else {
-            error = cache_expire_own(cacheq, turn, &command->scope, &scan);
+            error = cache_expire_own(cacheq, context, &command->scope, &scan);
         }
         if (error == 0)
-            error = cache_ask_quota(turn, command, result);
+            error = cache_ask_quota(context, command, result);
     }
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* ---- space for a write ----------------------------------------------------------------------- */
+/* ---- space for a write ---- */
 
 struct cache_plan {
     struct entries_record old;
@@ -118,23 +120,23 @@ static bool cache_can_free(const struct cache_plan *plan, uint64_t surcharge, ui
 
 /* Refuses the write unless its scope has quota left, or can evict enough. It first removes expired
  * entries, and the old entry may be one of them. */
-static int cache_plan_quota(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_plan_quota(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const MDB_val *key,
                             struct cache_plan *plan, struct worker_result *result)
 {
     uint64_t quota_left, own_bytes;
 
-    int error = cache_ask_quota(turn, command, result);
+    int error = cache_ask_quota(context, command, result);
     if (error != 0 || result->error == 0)
         return error;
-    error = cache_free_quota(cacheq, turn, command, result);
+    error = cache_free_quota(cacheq, context, command, result);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, key, &plan->old);
+        error = entries_look_up(cacheq, context->txn, key, &plan->old);
     if (error != 0 || result->error == 0)
         return error;
-    error = usage_room(turn, &command->scope, QUOTA_CACHE, &quota_left);
+    error = usage_room(context, &command->scope, QUOTA_CACHE, &quota_left);
     if (error == 0)
-        error = evictable_sum(cacheq, turn->txn, &command->scope, &own_bytes);
+        error = evictable_sum(cacheq, context->txn, &command->scope, &own_bytes);
     if (error != 0)
         return error;
     plan->own_need = cache_added(plan, 0) - quota_left;
@@ -144,7 +146,7 @@ static int cache_plan_quota(struct cacheq *cacheq, const struct worker_turn *tur
 }
 
 /* The same for the limit of the cache. */
-static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const MDB_val *key,
                             struct cache_plan *plan, struct worker_result *result)
 {
@@ -154,9 +156,9 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *tur
 
     if (eviction_need(cacheq, cache_added(plan, surcharge), limit_bytes) == 0)
         return 0;
-    int error = eviction_expire(cacheq, turn, bytes, limit_bytes);
+    int error = eviction_expire(cacheq, context, bytes, limit_bytes);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, key, &plan->old);
+        error = entries_look_up(cacheq, context->txn, key, &plan->old);
     plan->limit_need = eviction_need(cacheq, cache_added(plan, surcharge), limit_bytes);
     if (bytes > limit_bytes ||
         !cache_can_free(plan, surcharge, plan->limit_need, cacheq_spare_bytes(cacheq)))
@@ -166,21 +168,21 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct worker_turn *tur
 
 /* Nothing is evicted until both limits have accepted the write. What the scope evicts for its quota
  * also counts for the limit. */
-static int cache_carry_out(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_carry_out(struct cacheq *cacheq, const struct apply_context *context,
                            const struct command *command, MDB_val *key,
                            const struct cache_plan *plan)
 {
-    int error = entries_release(cacheq, turn->txn, key, &plan->old);
+    int error = entries_release(cacheq, context->txn, key, &plan->old);
     const uint64_t used_bytes = cacheq->used_bytes;
 
     if (error == 0)
-        error = eviction_free_own(cacheq, turn, &command->scope, plan->own_need);
+        error = eviction_free_own(cacheq, context, &command->scope, plan->own_need);
     if (error == 0)
-        error = eviction_free(cacheq, turn, used_bytes - plan->limit_need, command->limit_bytes);
-    return error != 0 ? error : entries_put(cacheq, turn, command, key, plan->is_evictable);
+        error = eviction_free(cacheq, context, used_bytes - plan->limit_need, command->limit_bytes);
+    return error != 0 ? error : entries_put(cacheq, context, command, key, plan->is_evictable);
 }
 
-/* ---- commands -------------------------------------------------------------------------------- */
+/* ---- commands ---- */
 
 static bool cache_is_bump(const struct command *command)
 {
@@ -191,7 +193,7 @@ static bool cache_is_bump(const struct command *command)
 /* Returns the error of the command, or 0 if its value is to be written. live is NULL if the entry
  * does not exist or has expired. A bump makes the sum its value, and keeps a live entry's
  * deadline. */
-static int cache_decide(const struct worker_turn *turn, struct command *command,
+static int cache_decide(const struct apply_context *context, struct command *command,
                         const struct entries_record *live, char sum[NUMBER_TEXT_BYTES])
 {
     int64_t number = 0;
@@ -200,7 +202,7 @@ static int cache_decide(const struct worker_turn *turn, struct command *command,
         command->operation == COMMAND_CACHE_SETNX_EVICTABLE)
         return live == NULL ? 0 : E_CONFLICT;
     if (command->operation == COMMAND_CACHE_CAS && live == NULL)
-        return worker_turn_missing(turn);
+        return apply_missing(context);
     if (command->operation == COMMAND_CACHE_CAS)
         return slice_equal(live->data, command->expected) ? 0 : E_CONFLICT;
     if (!cache_is_bump(command))
@@ -212,12 +214,12 @@ static int cache_decide(const struct worker_turn *turn, struct command *command,
     if (error != 0)
         return error;
     if (live != NULL)
-        command->ttl_ms = live->deadline_ms - turn->stamp_ms;
+        command->ttl_ms = live->deadline_ms - context->stamp_ms;
     command->value = number_format(number, sum);
     return 0;
 }
 
-static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_write(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
@@ -226,33 +228,33 @@ static int cache_write(struct cacheq *cacheq, const struct worker_turn *turn,
     struct cache_plan plan = {0};
     unsigned removed = 0;
 
-    int error = entries_expire(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
+    int error = entries_expire(cacheq, context, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, &key, &plan.old);
+        error = entries_look_up(cacheq, context->txn, &key, &plan.old);
     if (error != 0)
         return error;
-    const bool is_live = plan.old.deadline_ms > turn->stamp_ms;
+    const bool is_live = plan.old.deadline_ms > context->stamp_ms;
     plan.is_evictable = command->operation == COMMAND_CACHE_SET_EVICTABLE ||
                         command->operation == COMMAND_CACHE_SETNX_EVICTABLE ||
                         (cache_is_bump(command) && is_live && plan.old.is_evictable);
-    result->error = cache_decide(turn, command, is_live ? &plan.old : NULL, sum);
+    result->error = cache_decide(context, command, is_live ? &plan.old : NULL, sum);
     if (result->error != 0)
         return 0;
     plan.cost = entries_cost(command->key.len, command->value.len);
-    error = cache_plan_quota(cacheq, turn, command, &key, &plan, result);
+    error = cache_plan_quota(cacheq, context, command, &key, &plan, result);
     if (error == 0 && result->error == 0)
-        error = cache_plan_limit(cacheq, turn, command, &key, &plan, result);
+        error = cache_plan_limit(cacheq, context, command, &key, &plan, result);
     if (error != 0 || result->error != 0)
         return error;
     if (cache_is_bump(command)) {
         worker_result_add_u64(result, command->ttl_ms);
         worker_result_add(result, command->value);
     }
-    return cache_carry_out(cacheq, turn, command, &key, &plan);
+    return cache_carry_out(cacheq, context, command, &key, &plan);
 }
 
 /* The deadline is a part of the record, so the value is written again. */
-static int cache_touch(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_touch(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
@@ -260,68 +262,68 @@ static int cache_touch(struct cacheq *cacheq, const struct worker_turn *turn,
     struct entries_record old;
     unsigned removed = 0;
 
-    int error = entries_expire(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
+    int error = entries_expire(cacheq, context, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
-        error = entries_look_up(cacheq, turn->txn, &key, &old);
+        error = entries_look_up(cacheq, context->txn, &key, &old);
     if (error != 0)
         return error;
-    if (old.deadline_ms <= turn->stamp_ms) {
+    if (old.deadline_ms <= context->stamp_ms) {
         result->error = E_NOT_FOUND;
         return 0;
     }
     command->value = old.data;
-    worker_turn_move(turn, cacheq_empty_item(cacheq), &command->value);
-    worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
-    error = entries_release(cacheq, turn->txn, &key, &old);
-    return error != 0 ? error : entries_put(cacheq, turn, command, &key, old.is_evictable);
+    apply_move(context, cacheq_empty_item(cacheq), &command->value);
+    apply_keeps(context, QUEUE_MOVED_BYTES);
+    error = entries_release(cacheq, context->txn, &key, &old);
+    return error != 0 ? error : entries_put(cacheq, context, command, &key, old.is_evictable);
 }
 
 /* Implements prefix_remove_fn. */
-static int cache_delete_key(void *arg, const struct worker_turn *turn,
+static int cache_delete_key(void *arg, const struct apply_context *context,
                             const struct command *command, struct slice name, bool *was_live)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     const MDB_val key = {key_scoped(bytes, &command->scope, name), bytes};
     uint64_t due;
 
-    int error = entries_remove(arg, turn->txn, &key, &due);
-    *was_live = cache_due_deadline_ms(due) > turn->stamp_ms;
+    int error = entries_remove(arg, context->txn, &key, &due);
+    *was_live = cache_due_deadline_ms(due) > context->stamp_ms;
     if (error != 0 || due == 0)
         return error;
-    return entries_changed(turn, *was_live ? CHANGE_DELETED : CHANGE_EXPIRED, &key,
+    return entries_changed(context, *was_live ? CHANGE_DELETED : CHANGE_EXPIRED, &key,
                            slice_of(NULL, 0), due);
 }
 
-static int cache_delete(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_delete(struct cacheq *cacheq, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     unsigned removed = 0;
     bool was_live;
 
     (void)result;
-    int error = entries_expire(cacheq, turn, CACHE_WRITE_EXPIRES, 0, &removed);
-    return error != 0 ? error : cache_delete_key(cacheq, turn, command, command->key, &was_live);
+    int error = entries_expire(cacheq, context, CACHE_WRITE_EXPIRES, 0, &removed);
+    return error != 0 ? error : cache_delete_key(cacheq, context, command, command->key, &was_live);
 }
 
-static int cache_delete_prefix(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_delete_prefix(struct cacheq *cacheq, const struct apply_context *context,
                                struct command *command, struct worker_result *result)
 {
-    return prefix_delete(turn, command, cacheq->cache, cache_delete_key, cacheq, result);
+    return prefix_delete(context, command, cacheq->cache, cache_delete_key, cacheq, result);
 }
 
 /* A read or a check of a transaction. */
-static int cache_read(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cache_read(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct cache_view entry = {0};
 
-    int error =
-        cache_get(turn->txn, cacheq->cache, &command->scope, command->key, turn->stamp_ms, &entry);
+    int error = cache_get(context->txn, cacheq->cache, &command->scope, command->key,
+                          context->stamp_ms, &entry);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     const uint64_t mark = entry.is_evictable ? CACHE_EVICTABLE : 0;
-    const struct part_found found = {(entry.deadline_ms - turn->stamp_ms) | mark, entry.data};
-    part_answer(turn, command, error == 0 ? &found : NULL, result);
+    const struct part_found found = {(entry.deadline_ms - context->stamp_ms) | mark, entry.data};
+    part_answer(context, command, error == 0 ? &found : NULL, result);
     return 0;
 }
 

@@ -26,7 +26,7 @@ static const struct {
     {"acked_bytes", offsetof(struct cacheq, acked_bytes)},
 };
 
-/* ---- deleted scopes -------------------------------------------------------------------------- */
+/* ---- deleted scopes ---- */
 
 /* Removes keys of the scope until the step is over. It seeks the first key each time;
  * procs/worker/deleted_scopes.c explains why. */
@@ -72,25 +72,25 @@ static int cacheq_remove_some(void *arg, MDB_txn *txn, const struct scope *scope
 
 /* The first step that arrives marks the scope as deleted here, whoever proposed it
  * (deleted_scopes.h). */
-static int cacheq_purge(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cacheq_purge(struct cacheq *cacheq, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     unsigned removed;
 
     cacheq->purges++;
-    int error = deleted_scopes_add(&cacheq->deleted_scopes, turn->txn, &command->scope, turn->index,
-                                   turn->stamp_ms);
+    int error = deleted_scopes_add(&cacheq->deleted_scopes, context->txn, &command->scope,
+                                   context->index, context->stamp_ms);
     if (error == 0)
-        error = usage_remove_limits(turn, &command->scope);
+        error = usage_remove_limits(context, &command->scope);
     if (error == 0)
-        error = deleted_scopes_purge(&cacheq->deleted_scopes, turn->txn, &command->scope,
+        error = deleted_scopes_purge(&cacheq->deleted_scopes, context->txn, &command->scope,
                                      command->step, &removed);
     if (error == 0)
         worker_result_add_text(result, (int64_t)removed);
     return error;
 }
 
-/* ---- loading and storing --------------------------------------------------------------------- */
+/* ---- loading and storing ---- */
 
 static uint64_t *cacheq_number(struct cacheq *cacheq, unsigned which)
 {
@@ -195,27 +195,27 @@ void cacheq_free(struct cacheq *cacheq)
     *cacheq = (struct cacheq){0};
 }
 
-/* ---- applying -------------------------------------------------------------------------------- */
+/* ---- applying ---- */
 
-static int cacheq_expire(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cacheq_expire(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     unsigned entries = 0, waiters = 0;
 
     (void)command;
     cacheq->expiries++;
-    int error = entries_expire(cacheq, turn, EXPIRE_STEP_ENTRIES, 0, &entries);
+    int error = entries_expire(cacheq, context, EXPIRE_STEP_ENTRIES, 0, &entries);
     if (error == 0)
-        error = waiters_drop_dead(cacheq, turn, EXPIRE_STEP_WAITERS, &waiters);
+        error = waiters_drop_dead(cacheq, context, EXPIRE_STEP_WAITERS, &waiters);
     worker_result_add_text(result, (int64_t)entries + waiters);
     return error;
 }
 
-static int cacheq_set_limits(struct cacheq *cacheq, const struct worker_turn *turn,
+static int cacheq_set_limits(struct cacheq *cacheq, const struct apply_context *context,
                              struct command *command, struct worker_result *result)
 {
     (void)cacheq;
-    return usage_set_limits(turn, command, result);
+    return usage_set_limits(context, command, result);
 }
 
 static const struct cacheq_command cacheq_commands[] = {
@@ -240,7 +240,7 @@ static cacheq_apply_fn *cacheq_function(enum command_operation operation)
     return NULL;
 }
 
-int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int cacheq_apply(void *arg, const struct apply_context *context, struct command *command,
                  struct worker_result *result)
 {
     struct cacheq *cacheq = arg;
@@ -250,12 +250,12 @@ int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *comm
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    if (command->limit_bytes != 0 && turn->level >= JOB_ID_LEVEL)
+    if (command->limit_bytes != 0 && context->level >= JOB_ID_LEVEL)
         cacheq->limit_bytes = command->limit_bytes;
-    int error = deleted_scopes_admit(&cacheq->deleted_scopes, turn, command, result);
+    int error = deleted_scopes_admit(&cacheq->deleted_scopes, context, command, result);
     if (error != 0 || result->error != 0)
         return error;
     const uint64_t used_before = cacheq->used_bytes;
-    error = apply(cacheq, turn, command, result);
-    return error != 0 ? error : eviction_settle(cacheq, turn, used_before);
+    error = apply(cacheq, context, command, result);
+    return error != 0 ? error : eviction_settle(cacheq, context, used_before);
 }

@@ -8,7 +8,7 @@
 int cacheq_load(void *arg, const struct map *map, MDB_txn *txn);
 int cacheq_rewind(void *arg, const struct map *map, MDB_txn *txn);
 int cacheq_store(void *arg, const struct map *map, MDB_txn *txn);
-int cacheq_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int cacheq_apply(void *arg, const struct apply_context *context, struct command *command,
                  struct worker_result *result);
 
 void cacheq_free(struct cacheq *cacheq);

@@ -1,7 +1,7 @@
 /* cacheq_main.c - insi-cacheq: cache entries and queues in volatile.mdb, on tmpfs. */
 #include <stddef.h>
 
-#include "base/room.h"
+#include "base/tmpfs_budget.h"
 #include "procs/cacheq/cacheq.h"
 #include "procs/cacheq/pops.h"
 #include "procs/cacheq/state.h"
@@ -14,8 +14,8 @@
 #define CACHEQ_WAKE_PAUSE_MS 2
 
 static struct cacheq cacheq;
-static struct room_gauge gauge;
-static struct room_retention retention;
+static struct tmpfs_gauge gauge;
+static struct tmpfs_retention retention;
 
 static uint64_t cacheq_next_sweep(const void *state, struct command *command)
 {
@@ -48,22 +48,22 @@ static uint64_t cacheq_next_wake(const void *state, struct command *command)
 static void cacheq_configured(void *arg, const struct config *config)
 {
     (void)arg;
-    room_open(&gauge.place, config->shm_dir);
+    tmpfs_budget_open(&gauge.place, config->shm_dir);
     retention =
-        (struct room_retention){config->events.retention_bytes, config->watch.retention_bytes};
+        (struct tmpfs_retention){config->events.retention_bytes, config->watch.retention_bytes};
 }
 
 /* Shows how much cache and queues may hold on this node. An operator may resize the tmpfs or the
  * memory at any time, and even a refused write is a commit. */
 static void cacheq_on_committed(void *arg, struct worker *worker)
 {
-    const struct room *room = room_gauge_read(&gauge);
+    const struct tmpfs_budget *budget = tmpfs_gauge_read(&gauge);
 
     (void)arg;
-    if (room == NULL)
+    if (budget == NULL)
         return;
-    worker_set_retention(worker, room_changes_bytes(room, retention.watch_bytes));
-    board_write_node_limit(worker_board(worker), room_cache_bytes(room, &retention));
+    worker_set_retention(worker, tmpfs_changes_bytes(budget, retention.watch_bytes));
+    board_write_node_limit(worker_board(worker), tmpfs_cache_bytes(budget, &retention));
 }
 
 static const struct sweeper_job cacheq_sweepers[] = {

@@ -16,29 +16,29 @@ struct delivery_step {
     uint64_t bytes; /* of items; the last one may exceed it */
 };
 
-/* ---- items that arrive ----------------------------------------------------------------------- */
+/* ---- items that arrive ---- */
 
-int delivery_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                  const struct queue_item *item, bool *is_fed)
+int delivery_feed(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, const struct queue_item *item, bool *is_fed)
 {
     *is_fed = false;
     if (queue->is_paused || queue->head < queue->tail)
         return 0;
-    return waiters_feed(cacheq, turn, queue, item, is_fed);
+    return waiters_feed(cacheq, context, queue, item, is_fed);
 }
 
-int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                   const struct queue_item *item)
+int delivery_offer(struct cacheq *cacheq, const struct apply_context *context,
+                   struct queue_view *queue, const struct queue_item *item)
 {
     bool is_fed;
 
-    int error = delivery_feed(cacheq, turn, queue, item, &is_fed);
-    return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, item);
+    int error = delivery_feed(cacheq, context, queue, item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, item);
 }
 
 /* Tells a dead letter where it came from, if there is space. A retry needs that more than it needs
  * the error. */
-static int delivery_note_origin(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_note_origin(const struct cacheq *cacheq, const struct apply_context *context,
                                 const struct scope *scope, struct slice from,
                                 struct queue_item *item)
 {
@@ -46,10 +46,10 @@ static int delivery_note_origin(const struct cacheq *cacheq, const struct worker
     bool fits;
 
     noted.from = from;
-    int error = items_fit(cacheq, turn, scope, &noted, &fits);
+    int error = items_fit(cacheq, context, scope, &noted, &fits);
     if (error == 0 && !fits) {
         noted.error = slice_of(NULL, 0);
-        error = items_fit(cacheq, turn, scope, &noted, &fits);
+        error = items_fit(cacheq, context, scope, &noted, &fits);
     }
     if (fits)
         *item = noted;
@@ -59,7 +59,7 @@ static int delivery_note_origin(const struct cacheq *cacheq, const struct worker
 }
 
 /* Moves an item to the queue for dead ones. It needs no space. */
-static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_bury(struct cacheq *cacheq, const struct apply_context *context,
                          const struct scope *scope, const struct queue_view *queue,
                          const struct queue_item *item)
 {
@@ -67,21 +67,21 @@ static int delivery_bury(struct cacheq *cacheq, const struct worker_turn *turn,
     struct queue_item moved = *item;
     struct queue_view dead;
 
-    int error = queue_get(turn->txn, cacheq->queues, scope, key, &dead);
+    int error = queue_get(context->txn, cacheq->queues, scope, key, &dead);
     if (error == E_QUEUE_NOT_FOUND)
-        error = queues_create(cacheq, turn, scope, key.len, &dead);
+        error = queues_create(cacheq, context, scope, key.len, &dead);
     if (error != 0)
         return error;
-    moved.index = turn->index;
-    items_renumber(turn, &dead, &moved);
-    if (turn->level >= JOB_ID_LEVEL) {
+    moved.index = context->index;
+    items_renumber(context, &dead, &moved);
+    if (context->level >= JOB_ID_LEVEL) {
         moved.dead_attempts = item->attempts;
-        error = delivery_note_origin(cacheq, turn, scope, queue->key, &moved);
+        error = delivery_note_origin(cacheq, context, scope, queue->key, &moved);
     }
     cacheq->dead_items++;
     if (error == 0)
-        error = delivery_offer(cacheq, turn, &dead, &moved);
-    return error != 0 ? error : queues_put(cacheq, turn->txn, scope, key, &dead);
+        error = delivery_offer(cacheq, context, &dead, &moved);
+    return error != 0 ? error : queues_put(cacheq, context->txn, scope, key, &dead);
 }
 
 bool delivery_gives_up(const struct queue_view *queue, const struct queue_item *item)
@@ -90,46 +90,46 @@ bool delivery_gives_up(const struct queue_view *queue, const struct queue_item *
            item->attempts >= queue->max_attempts;
 }
 
-int delivery_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_take_back(struct cacheq *cacheq, const struct apply_context *context,
                        const struct scope *scope, struct queue_view *queue,
                        const struct queue_item *item)
 {
     if (!delivery_gives_up(queue, item))
-        return delivery_offer(cacheq, turn, queue, item);
-    return delivery_bury(cacheq, turn, scope, queue, item);
+        return delivery_offer(cacheq, context, queue, item);
+    return delivery_bury(cacheq, context, scope, queue, item);
 }
 
-/* ---- what is due ----------------------------------------------------------------------------- */
+/* ---- what is due ---- */
 
-static int delivery_end_delay(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_end_delay(struct cacheq *cacheq, const struct apply_context *context,
                               struct queue_view *queue, const struct queue_timer *timer)
 {
     struct queue_item item = timer->item;
 
-    items_keep(cacheq, turn, &item);
-    int error = queue_timers_drop_item(cacheq, turn->txn, queue, &item);
-    items_renumber(turn, queue, &item);
-    return error != 0 ? error : delivery_offer(cacheq, turn, queue, &item);
+    items_keep(cacheq, context, &item);
+    int error = queue_timers_drop_item(cacheq, context->txn, queue, &item);
+    items_renumber(context, queue, &item);
+    return error != 0 ? error : delivery_offer(cacheq, context, queue, &item);
 }
 
-static int delivery_end_lease(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_end_lease(struct cacheq *cacheq, const struct apply_context *context,
                               const struct scope *scope, struct queue_view *queue, uint64_t number,
                               uint64_t *bytes)
 {
     struct leased_item leased;
 
-    int error = leased_get(cacheq, turn->txn, queue, number, &leased);
+    int error = leased_get(cacheq, context->txn, queue, number, &leased);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     *bytes += leased.item.data.len;
-    error = leased_take(cacheq, turn, queue, &leased);
+    error = leased_take(cacheq, context, queue, &leased);
     if (error != 0)
         return error;
     if (leased.is_delayed)
-        return delivery_offer(cacheq, turn, queue, &leased.item);
+        return delivery_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
-    leased.item.has_lease_ended = turn->level >= JOB_ID_LEVEL;
-    return delivery_take_back(cacheq, turn, scope, queue, &leased.item);
+    leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
+    return delivery_take_back(cacheq, context, scope, queue, &leased.item);
 }
 
 static bool delivery_owes_waiters(const struct queue_view *queue)
@@ -138,36 +138,36 @@ static bool delivery_owes_waiters(const struct queue_view *queue)
 }
 
 /* Gives the first item to the first waiter. It stays if no waiter is left that takes it. */
-static int delivery_serve(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_serve(struct cacheq *cacheq, const struct apply_context *context,
                           struct queue_view *queue, uint64_t *bytes)
 {
     struct queue_item item;
     bool is_fed;
 
-    int error = items_take(cacheq, turn, queue, NULL, cacheq_empty_item(cacheq), &item);
+    int error = items_take(cacheq, context, queue, NULL, cacheq_empty_item(cacheq), &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     *bytes += item.data.len;
-    error = waiters_feed(cacheq, turn, queue, &item, &is_fed);
-    return error != 0 || is_fed ? error : items_put(cacheq, turn, queue, &item);
+    error = waiters_feed(cacheq, context, queue, &item, &is_fed);
+    return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
 }
 
-int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_is_behind(const struct cacheq *cacheq, const struct apply_context *context,
                        const struct queue_view *queue, bool *is_due)
 {
     struct queue_timer timer;
 
-    *is_due = queue_timers_is_due(queue, turn);
+    *is_due = queue_timers_is_due(queue, context);
     if (!*is_due)
         return 0;
-    int error = queue_timers_first(cacheq, turn->txn, queue, QUEUE_LINE_DELAYS, &timer);
-    *is_due = timer.time_ms <= turn->stamp_ms;
+    int error = queue_timers_first(cacheq, context->txn, queue, QUEUE_LINE_DELAYS, &timer);
+    *is_due = timer.time_ms <= context->stamp_ms;
     return error;
 }
 
 /* Does the first thing that is due in the queue. Returns E_NOT_FOUND, with the queue's next time,
  * if there is none. */
-static int delivery_do_first(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_do_first(struct cacheq *cacheq, const struct apply_context *context,
                              const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {
     static const enum queue_line lines[] = {QUEUE_LINE_DELAYS, QUEUE_LINE_SHARED, QUEUE_LINE_LEASES,
@@ -176,36 +176,36 @@ static int delivery_do_first(struct cacheq *cacheq, const struct worker_turn *tu
     uint64_t next_ms = UINT64_MAX;
 
     if (delivery_owes_waiters(queue))
-        return delivery_serve(cacheq, turn, queue, bytes);
-    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > turn->stamp_ms; i++) {
-        int error = queue_timers_first(cacheq, turn->txn, queue, lines[i], &timer);
+        return delivery_serve(cacheq, context, queue, bytes);
+    for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > context->stamp_ms; i++) {
+        int error = queue_timers_first(cacheq, context->txn, queue, lines[i], &timer);
         if (error != 0)
             return error;
         next_ms = timer.time_ms < next_ms ? timer.time_ms : next_ms;
     }
     queue->next_ms = next_ms == UINT64_MAX ? 0 : next_ms;
-    if (next_ms > turn->stamp_ms)
+    if (next_ms > context->stamp_ms)
         return E_NOT_FOUND;
     *bytes += queue_timer_len(&timer);
     if (timer.kind == QUEUE_TIMER_ITEM)
-        return delivery_end_delay(cacheq, turn, queue, &timer);
+        return delivery_end_delay(cacheq, context, queue, &timer);
     if (timer.kind == QUEUE_TIMER_RETURN)
-        return delivery_end_lease(cacheq, turn, scope, queue, timer.number, bytes);
+        return delivery_end_lease(cacheq, context, scope, queue, timer.number, bytes);
     int error =
-        queue_timers_drop(cacheq, turn->txn, queue, timer.line, timer.time_ms, timer.number);
-    return error != 0 ? error : acked_forget(cacheq, turn, queue, timer.number);
+        queue_timers_drop(cacheq, context->txn, queue, timer.line, timer.time_ms, timer.number);
+    return error != 0 ? error : acked_forget(cacheq, context, queue, timer.number);
 }
 
 /* Does what is due in a queue until the step is over. */
-static int delivery_run(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_run(struct cacheq *cacheq, const struct apply_context *context,
                         const struct scope *scope, struct queue_view *queue,
                         struct delivery_step *step)
 {
     int error = 0;
 
     while (error == 0 && step->parts > 0 && step->bytes < WAKE_STEP_BYTES &&
-           queue_timers_is_due(queue, turn)) {
-        error = delivery_do_first(cacheq, turn, scope, queue, &step->bytes);
+           queue_timers_is_due(queue, context)) {
+        error = delivery_do_first(cacheq, context, scope, queue, &step->bytes);
         step->parts -= error == 0;
     }
     return error == E_NOT_FOUND ? 0 : error;
@@ -213,18 +213,18 @@ static int delivery_run(struct cacheq *cacheq, const struct worker_turn *turn,
 
 /* If more is due, the queue keeps its turn among the others. Otherwise the turns of a few large
  * queues would come first as long as clients use them. */
-int delivery_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_catch_up(struct cacheq *cacheq, const struct apply_context *context,
                       const struct scope *scope, struct queue_view *queue)
 {
     struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
 
-    int error = delivery_run(cacheq, turn, scope, queue, &step);
-    if (queue_timers_is_due(queue, turn) && queue->next_ms < queue->wake_ms)
+    int error = delivery_run(cacheq, context, scope, queue, &step);
+    if (queue_timers_is_due(queue, context) && queue->next_ms < queue->wake_ms)
         queue->next_ms = queue->wake_ms;
     return error;
 }
 
-int delivery_resume(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_resume(struct cacheq *cacheq, const struct apply_context *context,
                     const struct scope *scope, struct queue_view *queue)
 {
     struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
@@ -232,15 +232,15 @@ int delivery_resume(struct cacheq *cacheq, const struct worker_turn *turn,
     queue->is_paused = false;
     if (!delivery_owes_waiters(queue))
         return 0;
-    queue_timers_wake_by(queue, turn->stamp_ms);
-    return delivery_run(cacheq, turn, scope, queue, &step);
+    queue_timers_wake_by(queue, context->stamp_ms);
+    return delivery_run(cacheq, context, scope, queue, &step);
 }
 
-/* ---- QUEUE_WAKE ------------------------------------------------------------------------------ */
+/* ---- QUEUE_WAKE ---- */
 
 /* Does a part of what is due in the first queue. Whatever is left has to wait until the other
  * queues had their turn. Returns E_NOT_FOUND if no queue has something due. */
-static int delivery_wake_first(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_wake_first(struct cacheq *cacheq, const struct apply_context *context,
                                struct delivery_step *step)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
@@ -251,29 +251,29 @@ static int delivery_wake_first(struct cacheq *cacheq, const struct worker_turn *
     MDB_val key, stored;
 
     cacheq->wake_ms = UINT64_MAX;
-    int error = key_seek(turn->txn, cacheq->wakes, MDB_FIRST, &key, &stored);
+    int error = key_seek(context->txn, cacheq->wakes, MDB_FIRST, &key, &stored);
     if (error != 0)
         return error;
     cacheq->wake_ms = bytes_get_key_u64(key.mv_data);
-    if (cacheq->wake_ms > turn->stamp_ms)
+    if (cacheq->wake_ms > context->stamp_ms)
         return E_NOT_FOUND;
     if (stored.mv_size <= SCOPE_BYTES || stored.mv_size > sizeof(bytes))
         return E_CORRUPT;
     memcpy(bytes, stored.mv_data, stored.mv_size);
     memcpy(scope.id, bytes, SCOPE_BYTES);
     const struct slice name = slice_of(bytes + SCOPE_BYTES, stored.mv_size - SCOPE_BYTES);
-    error = queue_get(turn->txn, cacheq->queues, &scope, name, &queue);
+    error = queue_get(context->txn, cacheq->queues, &scope, name, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    error = delivery_run(cacheq, turn, &scope, &queue, &part);
+    error = delivery_run(cacheq, context, &scope, &queue, &part);
     step->parts -= parts - part.parts;
     step->bytes = part.bytes;
-    if (queue_timers_is_due(&queue, turn))
-        queue.next_ms = turn->stamp_ms;
-    return error != 0 ? error : queues_put(cacheq, turn->txn, &scope, name, &queue);
+    if (queue_timers_is_due(&queue, context))
+        queue.next_ms = context->stamp_ms;
+    return error != 0 ? error : queues_put(cacheq, context->txn, &scope, name, &queue);
 }
 
-static int delivery_wake(struct cacheq *cacheq, const struct worker_turn *turn,
+static int delivery_wake(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct delivery_step step = {.parts = WAKE_STEP_PARTS};
@@ -284,7 +284,7 @@ static int delivery_wake(struct cacheq *cacheq, const struct worker_turn *turn,
     cacheq->wakings++;
     while (error == 0 && step.parts > 0 && step.bytes < WAKE_STEP_BYTES &&
            visits++ < WAKE_STEP_PARTS)
-        error = delivery_wake_first(cacheq, turn, &step);
+        error = delivery_wake_first(cacheq, context, &step);
     worker_result_add_text(result, (int64_t)(WAKE_STEP_PARTS - step.parts));
     return error == E_NOT_FOUND ? 0 : error;
 }

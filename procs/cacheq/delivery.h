@@ -17,26 +17,26 @@
 #include "procs/cacheq/items.h"
 
 /* Gives an item that is in no database to a waiter, if it is the next one to be popped. */
-int delivery_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                  const struct queue_item *item, bool *is_fed);
+int delivery_feed(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, const struct queue_item *item, bool *is_fed);
 /* The same, and otherwise makes it ready. */
-int delivery_offer(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                   const struct queue_item *item);
+int delivery_offer(struct cacheq *cacheq, const struct apply_context *context,
+                   struct queue_view *queue, const struct queue_item *item);
 /* Whether an item whose attempt has failed had as many as it may have. */
 bool delivery_gives_up(const struct queue_view *queue, const struct queue_item *item);
 /* An item comes back to its queue; after max_attempts it goes to the queue for dead items. */
-int delivery_take_back(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_take_back(struct cacheq *cacheq, const struct apply_context *context,
                        const struct scope *scope, struct queue_view *queue,
                        const struct queue_item *item);
 
 /* Does some of what is due in a queue, before a push, a pop or a read. */
-int delivery_catch_up(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_catch_up(struct cacheq *cacheq, const struct apply_context *context,
                       const struct scope *scope, struct queue_view *queue);
 /* Resumes a queue, and serves its first waiters. QUEUE_WAKE serves the others. */
-int delivery_resume(struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_resume(struct cacheq *cacheq, const struct apply_context *context,
                     const struct scope *scope, struct queue_view *queue);
 /* Whether a delayed item is due that catching up has not reached yet. */
-int delivery_is_behind(const struct cacheq *cacheq, const struct worker_turn *turn,
+int delivery_is_behind(const struct cacheq *cacheq, const struct apply_context *context,
                        const struct queue_view *queue, bool *is_due);
 
 #endif

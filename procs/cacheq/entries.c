@@ -13,7 +13,7 @@
 #define EXPIRY_DUE_BYTES 8
 #define EXPIRY_KEY_BYTES (EXPIRY_DUE_BYTES + KEY_SCOPED_BYTES)
 
-/* ---- deadlines ------------------------------------------------------------------------------- */
+/* ---- deadlines ---- */
 
 static MDB_val expiry_key(uint8_t bytes[EXPIRY_KEY_BYTES], uint64_t due, const MDB_val *key)
 {
@@ -80,7 +80,7 @@ static int expiry_drop(struct cacheq *cacheq, MDB_txn *txn, uint64_t due, const 
     return map_delete(txn, cacheq->deadlines, &where);
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
+/* ---- entries ---- */
 
 uint64_t entries_cost(size_t key_len, size_t value_len)
 {
@@ -163,14 +163,14 @@ static struct change entries_change(enum change_kind kind, const MDB_val *key)
     return change;
 }
 
-int entries_changed(const struct worker_turn *turn, enum change_kind kind, const MDB_val *key,
+int entries_changed(const struct apply_context *context, enum change_kind kind, const MDB_val *key,
                     struct slice value, uint64_t due)
 {
     struct change change = entries_change(kind, key);
 
     change.value = value;
     change.deadline_ms = kind != CHANGE_DELETED ? cache_due_deadline_ms(due) : 0;
-    return worker_turn_changed(turn, &change);
+    return apply_report_change(context, &change);
 }
 
 int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
@@ -185,14 +185,14 @@ int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
     return error;
 }
 
-int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
+int entries_put(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, MDB_val *key, bool is_evictable)
 {
     MDB_val stored = {CACHE_HEAD_BYTES + command->value.len, NULL};
-    const uint64_t due = cache_due(turn->stamp_ms + command->ttl_ms, turn->index);
+    const uint64_t due = cache_due(context->stamp_ms + command->ttl_ms, context->index);
     const uint64_t cost = entries_cost(command->key.len, command->value.len);
 
-    int error = map_put(turn->txn, cacheq->cache, key, &stored, MDB_RESERVE);
+    int error = map_put(context->txn, cacheq->cache, key, &stored, MDB_RESERVE);
     if (error != 0)
         return error;
     uint8_t *bytes = stored.mv_data;
@@ -200,36 +200,37 @@ int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
     if (command->value.len > 0)
         memcpy(bytes + CACHE_HEAD_BYTES, command->value.data, command->value.len);
     cacheq->used_bytes += cost;
-    error = expiry_add(cacheq, turn->txn, due, key);
+    error = expiry_add(cacheq, context->txn, due, key);
     if (error == 0 && is_evictable)
-        error = evictable_add(cacheq, turn->txn, key, due, cost);
-    return error != 0 ? error : entries_changed(turn, CHANGE_SET, key, command->value, due);
+        error = evictable_add(cacheq, context->txn, key, due, cost);
+    return error != 0 ? error : entries_changed(context, CHANGE_SET, key, command->value, due);
 }
 
-int entries_evict(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope)
+int entries_evict(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val key;
     uint64_t due;
 
-    int error = evictable_first(cacheq, turn->txn, scope, bytes, &key);
+    int error = evictable_first(cacheq, context->txn, scope, bytes, &key);
     if (error == 0)
-        error = entries_remove(cacheq, turn->txn, &key, &due);
+        error = entries_remove(cacheq, context->txn, &key, &due);
     if (error != 0 || due == 0)
         return error != 0 ? error : E_CORRUPT;
-    if (cache_due_deadline_ms(due) <= turn->stamp_ms)
-        return entries_changed(turn, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
+    if (cache_due_deadline_ms(due) <= context->stamp_ms)
+        return entries_changed(context, CHANGE_EXPIRED, &key, slice_of(NULL, 0), due);
     struct change change = entries_change(CHANGE_DELETED, &key);
     change.is_eviction = true;
     cacheq->evictions++;
-    return worker_turn_changed(turn, &change);
+    return apply_report_change(context, &change);
 }
 
-/* ---- expiry ---------------------------------------------------------------------------------- */
+/* ---- expiry ---- */
 
 /* Removes the first record and its entry if the entry is due and more than enough_bytes are used.
  * Returns E_NOT_FOUND if there is nothing more to remove. */
-static int expiry_remove_first(struct cacheq *cacheq, const struct worker_turn *turn,
+static int expiry_remove_first(struct cacheq *cacheq, const struct apply_context *context,
                                MDB_cursor *deadlines, MDB_cursor *cache, uint64_t enough_bytes)
 {
     MDB_val record, nothing, key;
@@ -247,7 +248,7 @@ static int expiry_remove_first(struct cacheq *cacheq, const struct worker_turn *
     if (error != 0)
         return error;
     cacheq->earliest_ms = cache_due_deadline_ms(due);
-    if (cacheq->earliest_ms > turn->stamp_ms || cacheq->used_bytes <= enough_bytes)
+    if (cacheq->earliest_ms > context->stamp_ms || cacheq->used_bytes <= enough_bytes)
         return E_NOT_FOUND;
     memcpy(bytes, key.mv_data, key.mv_size);
     key.mv_data = bytes;
@@ -256,29 +257,30 @@ static int expiry_remove_first(struct cacheq *cacheq, const struct worker_turn *
         return E_CORRUPT; /* a deadline without its entry */
     if (error == 0)
         error = map_delete_at(deadlines);
-    return error != 0 ? error
-                      : entries_changed(turn, CHANGE_EXPIRED, &key, slice_of(NULL, 0), entry_due);
+    return error != 0
+               ? error
+               : entries_changed(context, CHANGE_EXPIRED, &key, slice_of(NULL, 0), entry_due);
 }
 
 /* earliest_ms shows without a read that nothing is due. */
-int entries_expire(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
+int entries_expire(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                    uint64_t enough_bytes, unsigned *removed)
 {
     MDB_cursor *deadlines, *cache;
 
-    if (cacheq->earliest_ms > turn->stamp_ms)
+    if (cacheq->earliest_ms > context->stamp_ms)
         return 0;
-    int error =
-        map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->deadlines, &deadlines));
+    int error = map_error_unless_done("cursor",
+                                      mdb_cursor_open(context->txn, cacheq->deadlines, &deadlines));
     if (error != 0)
         return error;
-    error = map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->cache, &cache));
+    error = map_error_unless_done("cursor", mdb_cursor_open(context->txn, cacheq->cache, &cache));
     if (error != 0) {
         mdb_cursor_close(deadlines);
         return error;
     }
     while (error == 0 && *removed < limit) {
-        error = expiry_remove_first(cacheq, turn, deadlines, cache, enough_bytes);
+        error = expiry_remove_first(cacheq, context, deadlines, cache, enough_bytes);
         if (error == 0)
             ++*removed;
     }

@@ -23,20 +23,21 @@ int entries_look_up(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *ke
  * command's value with its time to live in its place, and tells watchers. */
 int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
                     const struct entries_record *old);
-int entries_put(struct cacheq *cacheq, const struct worker_turn *turn,
+int entries_put(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, MDB_val *key, bool is_evictable);
 /* Removes the entry with this database key and its deadline. *due: 0 if it does not exist. */
 int entries_remove(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key, uint64_t *due);
 /* Tells watchers that the entry with this database key was set or removed. */
-int entries_changed(const struct worker_turn *turn, enum change_kind kind, const MDB_val *key,
+int entries_changed(const struct apply_context *context, enum change_kind kind, const MDB_val *key,
                     struct slice value, uint64_t due);
 
 /* Removes entries that are due at the turn's stamp, earliest first. It stops when *removed reaches
  * limit or used_bytes is at most enough_bytes. Adds to *removed. */
-int entries_expire(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
+int entries_expire(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                    uint64_t enough_bytes, unsigned *removed);
 /* Removes the entry that evictable_first finds for this scope, or for NULL. Returns E_NOT_FOUND if
  * there is none. */
-int entries_evict(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope);
+int entries_evict(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope);
 
 #endif

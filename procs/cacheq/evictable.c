@@ -12,7 +12,7 @@
 #define EVICTABLE_KEY_BYTES (EVICTABLE_HEAD_BYTES + LIMIT_KEY_BYTES)
 #define EVICTABLE_RANK_BYTES (8 + SCOPE_BYTES)
 
-/* ---- the sums of scopes ---------------------------------------------------------------------- */
+/* ---- the sums of scopes ---- */
 
 int evictable_sum(const struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope,
                   uint64_t *bytes)
@@ -74,7 +74,7 @@ static int evictable_largest(const struct cacheq *cacheq, MDB_txn *txn, struct s
     return 0;
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
+/* ---- entries ---- */
 
 uint64_t evictable_surcharge(size_t key_len)
 {

@@ -19,24 +19,25 @@
 
 /* Sets *fits if a write may add `bytes`, and then frees what it needs. If it may not, only expired
  * entries were removed. */
-int eviction_make_space(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
+int eviction_make_space(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                         uint64_t limit_bytes, bool *fits);
 /* Call after a command that no limit can refuse, such as a lease. It frees what the command has
  * added beyond the limit, as far as possible. */
-int eviction_settle(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t used_before);
+int eviction_settle(struct cacheq *cacheq, const struct apply_context *context,
+                    uint64_t used_before);
 
 /* ---- the single steps, for a write that replaces an entry ---- */
 
 /* Removes expired entries until `bytes` more fit. */
-int eviction_expire(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t bytes,
+int eviction_expire(struct cacheq *cacheq, const struct apply_context *context, uint64_t bytes,
                     uint64_t limit_bytes);
 /* How much has to give way before a write adds `bytes`. */
 uint64_t eviction_need(const struct cacheq *cacheq, uint64_t bytes, uint64_t limit_bytes);
 /* Removes acks and evictable entries until used_bytes is at most enough_bytes, or none is left. */
-int eviction_free(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t enough_bytes,
+int eviction_free(struct cacheq *cacheq, const struct apply_context *context, uint64_t enough_bytes,
                   uint64_t limit_bytes);
 /* Evicts entries of this scope that take `bytes` of its quota, or all that it has. */
-int eviction_free_own(struct cacheq *cacheq, const struct worker_turn *turn,
+int eviction_free_own(struct cacheq *cacheq, const struct apply_context *context,
                       const struct scope *scope, uint64_t bytes);
 
 #endif

@@ -30,18 +30,18 @@ struct take_params handout_params(const struct command *command)
     return params;
 }
 
-int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
+int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result)
 {
     struct popped popped = {.lease_ms = params->lease_ms == QUEUE_LEASE_KEPT ? queue->lease_ms
                                                                              : params->lease_ms};
     struct leased_item leased = {.item = *item,
-                                 .until_ms = turn->stamp_ms + popped.lease_ms,
+                                 .until_ms = context->stamp_ms + popped.lease_ms,
                                  .is_idempotent = params->is_idempotent};
 
     leased.item.hand =
-        turn->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
+        context->level >= ERAS_LEVEL ? eras_next_hand(&cacheq->eras, item->hand) : item->hand + 1;
     leased.item.attempts++;
     leased.item.is_refunded = false;
     popped.id = handout_id(cacheq, queue->id, item->number, leased.item.hand);
@@ -51,24 +51,24 @@ int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
         return 0;
     }
     memcpy(leased.idempotency_hash, params->idempotency_hash, IDEMPOTENCY_HASH_BYTES);
-    int error = leased_put(cacheq, turn, queue, &leased); /* before the detail moves its data */
-    if (turn->level >= JOB_ID_LEVEL)
+    int error = leased_put(cacheq, context, queue, &leased); /* before the detail moves its data */
+    if (context->level >= JOB_ID_LEVEL)
         popped.job = item->job;
     CHECK(popped_end(&result->detail, place, &popped) == 0);
     CHECK(popped_begin(&result->brief, &place) == 0);
     CHECK(popped_end(&result->brief, place, &popped) == 0);
     return error != 0 || !params->is_idempotent
                ? error
-               : repeats_add(cacheq, turn, queue->id, item->number, params);
+               : repeats_add(cacheq, context, queue->id, item->number, params);
 }
 
-int handout_give(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 const struct queue_item *item, const struct take_params *params,
-                 struct worker_result *result)
+int handout_give(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, const struct queue_item *item,
+                 const struct take_params *params, struct worker_result *result)
 {
     size_t place;
 
     CHECK(popped_begin(&result->detail, &place) == 0);
     CHECK(buf_append(&result->detail, item->data.data, item->data.len) == 0);
-    return handout_complete(cacheq, turn, queue, item, params, place, result);
+    return handout_complete(cacheq, context, queue, item, params, place, result);
 }

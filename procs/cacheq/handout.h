@@ -19,11 +19,11 @@ struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint6
 struct lease_id handout_resolve(const struct cacheq *cacheq, struct lease_id id);
 
 /* Hands out an item that is in no database: adds it to the result, and leases it. */
-int handout_give(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 const struct queue_item *item, const struct take_params *params,
-                 struct worker_result *result);
+int handout_give(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, const struct queue_item *item,
+                 const struct take_params *params, struct worker_result *result);
 /* The same for an item whose data are in the result's detail, after popped_begin at this place. */
-int handout_complete(struct cacheq *cacheq, const struct worker_turn *turn,
+int handout_complete(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_item *item,
                      const struct take_params *params, size_t place, struct worker_result *result);
 

@@ -8,7 +8,7 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-/* ---- sizes ----------------------------------------------------------------------------------- */
+/* ---- sizes ---- */
 
 /* Every delayed item moves, and nobody can refuse that. So it pays from its push on, unless that
  * was below level 3. Such an item was accepted at its old size, and from level 4 on it keeps it. */
@@ -28,19 +28,19 @@ uint64_t items_quota_cost(const struct queue_item *item)
     return usage_cost(MAP_ITEMS, queue_item_key(bytes, 0, item).mv_size, queue_item_len(item));
 }
 
-int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
+int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
               const struct scope *scope, const struct queue_item *item, bool *fits)
 {
     const uint64_t kept_bytes = cacheq->used_bytes - cacheq_spare_bytes(cacheq);
     uint64_t room;
 
-    int error = usage_room(turn, scope, QUOTA_QUEUES, &room);
+    int error = usage_room(context, scope, QUOTA_QUEUES, &room);
     *fits = items_quota_cost(item) <= room &&
             (cacheq->limit_bytes == 0 || kept_bytes + items_cost(item) <= cacheq->limit_bytes);
     return error;
 }
 
-/* ---- places ---------------------------------------------------------------------------------- */
+/* ---- places ---- */
 
 uint64_t items_number(struct queue_view *queue)
 {
@@ -54,12 +54,12 @@ void items_forgo_number(struct queue_view *queue)
     queue->tail--;
 }
 
-void items_renumber(const struct worker_turn *turn, struct queue_view *queue,
+void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item)
 {
     item->number = items_number(queue);
-    item->keeps_cost = turn->level >= EVICTION_LEVEL && item->pushed_ms == 0;
-    item->is_moved = turn->level >= JOB_ID_LEVEL;
+    item->keeps_cost = context->level >= EVICTION_LEVEL && item->pushed_ms == 0;
+    item->is_moved = context->level >= JOB_ID_LEVEL;
     item->ready_ms = 0;
     item->hand = item->attempts = 0;
     item->is_refunded = false;
@@ -90,7 +90,7 @@ int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     return map_delete(txn, cacheq->jobs, &key);
 }
 
-/* ---- copies ---------------------------------------------------------------------------------- */
+/* ---- copies ---- */
 
 static void items_copy_note(uint8_t *to, struct slice *note)
 {
@@ -98,44 +98,44 @@ static void items_copy_note(uint8_t *to, struct slice *note)
         note->data = memmove(to, note->data, note->len);
 }
 
-void items_copy(struct cacheq *cacheq, const struct worker_turn *turn, struct buf *to,
+void items_copy(struct cacheq *cacheq, const struct apply_context *context, struct buf *to,
                 struct queue_item *item)
 {
-    worker_turn_move(turn, to, &item->data);
-    worker_turn_keeps(turn, QUEUE_MOVED_BYTES + item->error.len + item->from.len);
+    apply_move(context, to, &item->data);
+    apply_keeps(context, QUEUE_MOVED_BYTES + item->error.len + item->from.len);
     items_copy_note(cacheq->item_error, &item->error);
     items_copy_note(cacheq->item_from, &item->from);
 }
 
-void items_keep(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_item *item)
+void items_keep(struct cacheq *cacheq, const struct apply_context *context, struct queue_item *item)
 {
-    items_copy(cacheq, turn, cacheq_empty_item(cacheq), item);
+    items_copy(cacheq, context, cacheq_empty_item(cacheq), item);
 }
 
-/* ---- ready items ----------------------------------------------------------------------------- */
+/* ---- ready items ---- */
 
 /* The newest item of the newest queue with items is the last record of the database. MDB_APPEND
  * tells LMDB so, which then fills its pages. Other items lie between those of other queues. */
-int items_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item)
 {
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
     struct queue_item ready = *item;
     unsigned flags = MDB_RESERVE;
 
-    if (ready.ready_ms == 0 && turn->level >= JOB_ID_LEVEL)
-        ready.ready_ms = turn->stamp_ms;
+    if (ready.ready_ms == 0 && context->level >= JOB_ID_LEVEL)
+        ready.ready_ms = context->stamp_ms;
     if (queue->id >= cacheq->newest_queue) {
         cacheq->newest_queue = queue->id;
         flags |= item->number + 1 == queue->tail ? MDB_APPEND : 0;
     }
     MDB_val key = queue_item_key(bytes, queue->id, &ready), stored = {queue_item_len(&ready), NULL};
-    int error = map_put(turn->txn, cacheq->items, &key, &stored, flags);
+    int error = map_put(context->txn, cacheq->items, &key, &stored, flags);
     if (error != 0)
         return error;
     queue_item_write(stored.mv_data, &ready);
     queue->head--;
-    return items_enter(cacheq, turn->txn, queue->id, item);
+    return items_enter(cacheq, context->txn, queue->id, item);
 }
 
 /* Reads the first item from this number on. It is borrowed from the map. */
@@ -152,35 +152,36 @@ static int items_seek(MDB_cursor *cursor, const struct queue_view *queue, uint64
                       : queue_item_read(&key, &stored, out);
 }
 
-int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct lease_id *lease, struct buf *to, struct queue_item *out)
 {
     MDB_cursor *cursor;
 
-    int error = map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->items, &cursor));
+    int error =
+        map_error_unless_done("cursor", mdb_cursor_open(context->txn, cacheq->items, &cursor));
     if (error != 0)
         return error;
     error = items_seek(cursor, queue, lease != NULL ? lease->number : 0, out);
     if (error == 0 && lease != NULL && (out->number != lease->number || out->hand != lease->hand))
         error = E_NOT_FOUND;
     if (error == 0 && to != NULL) {
-        items_copy(cacheq, turn, to, out);
+        items_copy(cacheq, context, to, out);
         error = map_delete_at(cursor);
     }
     mdb_cursor_close(cursor);
     if (error != 0 || to == NULL)
         return error;
     queue->head++;
-    return items_leave(cacheq, turn->txn, queue->id, out);
+    return items_leave(cacheq, context->txn, queue->id, out);
 }
 
-int items_drop(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_drop(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct queue_item *item)
 {
     uint8_t bytes[QUEUE_ITEM_KEY_BYTES];
     MDB_val key = queue_item_key(bytes, queue->id, item);
 
     queue->head++;
-    int error = map_delete(turn->txn, cacheq->items, &key);
-    return error != 0 ? error : items_leave(cacheq, turn->txn, queue->id, item);
+    int error = map_delete(context->txn, cacheq->items, &key);
+    return error != 0 ? error : items_leave(cacheq, context->txn, queue->id, item);
 }

@@ -12,7 +12,7 @@ uint64_t items_cost(const struct queue_item *item);       /* as a part of used_b
 uint64_t items_quota_cost(const struct queue_item *item); /* of queue_bytes, while it is ready */
 /* Whether an item that is in no database is within the limit of the cache and its scope's quota.
  * What can give way does not count, because eviction_settle follows the command. */
-int items_fit(const struct cacheq *cacheq, const struct worker_turn *turn,
+int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
               const struct scope *scope, const struct queue_item *item, bool *fits);
 
 /* The number of a new item, which is in no database yet. */
@@ -22,7 +22,7 @@ uint64_t items_number(struct queue_view *queue);
  * numbers are a part of ids of leases. */
 void items_forgo_number(struct queue_view *queue);
 /* Gives an item that is in no database the last place of a queue, and no attempts. */
-void items_renumber(const struct worker_turn *turn, struct queue_view *queue,
+void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item);
 
 /* Call whenever an item enters or leaves "items" or "held". They count its bytes, and let its job
@@ -32,21 +32,22 @@ int items_enter(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 int items_leave(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
                 const struct queue_item *item);
 
-int items_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
               const struct queue_item *item);
 /* Moves a ready item to the end of a buffer: the one that came back from this lease, or for NULL
  * the first one. If `to` is NULL, it stays where it is. Returns E_NOT_FOUND if there is none. */
-int items_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_take(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct lease_id *lease, struct buf *to, struct queue_item *out);
 /* Removes a ready item that was read before. */
-int items_drop(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int items_drop(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                const struct queue_item *item);
 
 /* Replaces what an item borrows from the map by copies: its data at the end of the buffer, and the
  * rest in cacheq, until the next call. */
-void items_copy(struct cacheq *cacheq, const struct worker_turn *turn, struct buf *to,
+void items_copy(struct cacheq *cacheq, const struct apply_context *context, struct buf *to,
                 struct queue_item *item);
 /* The same with cacheq->item, which has nothing else then. */
-void items_keep(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_item *item);
+void items_keep(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_item *item);
 
 #endif

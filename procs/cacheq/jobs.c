@@ -8,22 +8,22 @@
 #include "procs/cacheq/state.h"
 
 /* Removes an item that was found. If it is neither ready nor in "held", its push has delayed it. */
-static int jobs_drop(struct cacheq *cacheq, const struct worker_turn *turn,
+static int jobs_drop(struct cacheq *cacheq, const struct apply_context *context,
                      struct queue_view *queue, const struct queue_job *job)
 {
     struct leased_item leased;
 
     if (job->state == QUEUE_READY)
-        return items_drop(cacheq, turn, queue, &job->item);
-    int error = leased_get(cacheq, turn->txn, queue, job->item.number, &leased);
+        return items_drop(cacheq, context, queue, &job->item);
+    int error = leased_get(cacheq, context->txn, queue, job->item.number, &leased);
     if (error == E_NOT_FOUND)
-        return queue_timers_drop_item(cacheq, turn->txn, queue, &job->item);
-    return error != 0 ? error : leased_drop(cacheq, turn, queue, &leased);
+        return queue_timers_drop_item(cacheq, context->txn, queue, &job->item);
+    return error != 0 ? error : leased_drop(cacheq, context, queue, &leased);
 }
 
-/* ---- QUEUE_REMOVE ---------------------------------------------------------------------------- */
+/* ---- QUEUE_REMOVE ---- */
 
-static int jobs_remove(struct cacheq *cacheq, const struct worker_turn *turn,
+static int jobs_remove(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct slice ids = command->jobs;
@@ -32,26 +32,26 @@ static int jobs_remove(struct cacheq *cacheq, const struct worker_turn *turn,
     uint64_t removed = 0;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
     while (job_id_next(&ids, &id)) {
         struct queue_job job;
-        worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
-        error = queue_find_job(cacheq->map, turn->txn, &queue, &id, &job);
+        apply_keeps(context, QUEUE_MOVED_BYTES);
+        error = queue_find_job(cacheq->map, context->txn, &queue, &id, &job);
         if (error == E_NOT_FOUND)
             continue;
         if (error == 0)
-            error = jobs_drop(cacheq, turn, &queue, &job);
+            error = jobs_drop(cacheq, context, &queue, &job);
         if (error != 0)
             return error;
         removed++;
     }
     worker_result_add_u64(result, removed);
-    return queues_save(cacheq, turn, command, &queue);
+    return queues_save(cacheq, context, command, &queue);
 }
 
-/* ---- QUEUE_MOVE ------------------------------------------------------------------------------ */
+/* ---- QUEUE_MOVE ---- */
 
 #define JOBS_SKIP_LEVEL 4    /* from which on a retry passes over items without `from` */
 #define JOBS_SKIPS_MAX 10000 /* for each command */
@@ -60,7 +60,7 @@ static int jobs_remove(struct cacheq *cacheq, const struct worker_turn *turn,
  * change nothing. */
 struct jobs_plan {
     const struct cacheq *cacheq;
-    const struct worker_turn *turn;
+    const struct apply_context *context;
     const struct command *command;
     struct worker_result *result; /* its error refuses the move */
     int error;                    /* of the map */
@@ -85,10 +85,10 @@ static int jobs_judge_target(struct jobs_plan *plan, struct slice key)
         return E_BAD_COMMAND;
     if (!slice_begins_with(key, command->prefix))
         return E_OUTSIDE_PREFIX;
-    int error = queue_get(plan->turn->txn, queues, &command->scope, key, &target);
+    int error = queue_get(plan->context->txn, queues, &command->scope, key, &target);
     if (error != 0 || command->prefix.len == 0)
         return error;
-    error = queue_check_chain(plan->turn->txn, queues, &command->scope, key, command->prefix,
+    error = queue_check_chain(plan->context->txn, queues, &command->scope, key, command->prefix,
                               &plan->queues_read);
     return error == E_TOO_LARGE ? E_OUTSIDE_PREFIX : error;
 }
@@ -114,7 +114,7 @@ static bool jobs_plan_one(const struct queue_job *job, void *arg)
     struct jobs_plan *plan = arg;
 
     if (plan->command->to.len == 0 && job->item.from.len == 0 &&
-        plan->turn->level >= JOBS_SKIP_LEVEL) {
+        plan->context->level >= JOBS_SKIP_LEVEL) {
         if (plan->skipped++ == 0)
             plan->first_skipped = job->item.job;
         return plan->skipped < JOBS_SKIPS_MAX;
@@ -139,12 +139,12 @@ static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
     if (plan->command->to.len > 0 && !jobs_check_target(plan, plan->command->to))
         return 0;
     if (ids.len == 0)
-        return queue_scan_items(map, plan->turn->txn, queue, QUEUE_READY, &place, jobs_plan_one,
+        return queue_scan_items(map, plan->context->txn, queue, QUEUE_READY, &place, jobs_plan_one,
                                 plan, &has_ended);
     while (job_id_next(&ids, &id)) {
         struct queue_job job;
-        worker_turn_keeps(plan->turn, QUEUE_MOVED_BYTES);
-        int error = queue_find_job(map, plan->turn->txn, queue, &id, &job);
+        apply_keeps(plan->context, QUEUE_MOVED_BYTES);
+        int error = queue_find_job(map, plan->context->txn, queue, &id, &job);
         if (error != E_NOT_FOUND && (error != 0 || !jobs_plan_one(&job, plan)))
             return error;
     }
@@ -152,29 +152,31 @@ static int jobs_plan_all(struct jobs_plan *plan, const struct queue_view *queue)
 }
 
 /* Returns E_NOT_FOUND for a job that the command has named before. */
-static int jobs_move_one(struct cacheq *cacheq, const struct worker_turn *turn,
+static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *context,
                          const struct command *command, struct queue_view *queue,
                          const struct job_id *id)
 {
     struct queue_view target;
     struct queue_job job;
 
-    int error = queue_find_job(cacheq->map, turn->txn, queue, id, &job);
+    int error = queue_find_job(cacheq->map, context->txn, queue, id, &job);
     if (error != 0)
         return error;
-    items_keep(cacheq, turn, &job.item);
-    error = jobs_drop(cacheq, turn, queue, &job);
+    items_keep(cacheq, context, &job.item);
+    error = jobs_drop(cacheq, context, queue, &job);
     if (error != 0)
         return error;
     const struct slice key = command->to.len > 0 ? command->to : job.item.from;
-    error = queue_get(turn->txn, cacheq->queues, &command->scope, key, &target);
+    error = queue_get(context->txn, cacheq->queues, &command->scope, key, &target);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    struct queue_item moved = {
-        .index = turn->index, .job = *id, .pushed_ms = job.item.pushed_ms, .data = job.item.data};
-    items_renumber(turn, &target, &moved);
-    error = delivery_offer(cacheq, turn, &target, &moved);
-    return error != 0 ? error : queues_put(cacheq, turn->txn, &command->scope, key, &target);
+    struct queue_item moved = {.index = context->index,
+                               .job = *id,
+                               .pushed_ms = job.item.pushed_ms,
+                               .data = job.item.data};
+    items_renumber(context, &target, &moved);
+    error = delivery_offer(cacheq, context, &target, &moved);
+    return error != 0 ? error : queues_put(cacheq, context->txn, &command->scope, key, &target);
 }
 
 static void jobs_add_skipped(const struct jobs_plan *plan)
@@ -185,15 +187,15 @@ static void jobs_add_skipped(const struct jobs_plan *plan)
     worker_result_add(plan->result, slice_of(id, job_id_put(id, &plan->first_skipped)));
 }
 
-static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
-                     struct worker_result *result)
+static int jobs_move(struct cacheq *cacheq, const struct apply_context *context,
+                     struct command *command, struct worker_result *result)
 {
-    struct jobs_plan plan = {cacheq, turn, command, .result = result};
+    struct jobs_plan plan = {cacheq, context, command, .result = result};
     struct queue_view queue;
     uint64_t moved = 0;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
     error = jobs_plan_all(&plan, &queue);
@@ -204,9 +206,9 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
         jobs_add_skipped(&plan);
         return 0;
     }
-    worker_turn_keeps(turn, (size_t)plan.queues_read * QUEUE_MOVED_BYTES);
+    apply_keeps(context, (size_t)plan.queues_read * QUEUE_MOVED_BYTES);
     for (unsigned i = 0; i < plan.count; i++) {
-        error = jobs_move_one(cacheq, turn, command, &queue, &plan.ids[i]);
+        error = jobs_move_one(cacheq, context, command, &queue, &plan.ids[i]);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
         moved += error == 0;
@@ -217,7 +219,7 @@ static int jobs_move(struct cacheq *cacheq, const struct worker_turn *turn, stru
     worker_result_add(result, slice_of(&has_more, 1));
     if (plan.skipped > 0)
         jobs_add_skipped(&plan);
-    return queues_save(cacheq, turn, command, &queue);
+    return queues_save(cacheq, context, command, &queue);
 }
 
 const struct cacheq_command jobs_commands[] = {

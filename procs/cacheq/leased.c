@@ -21,31 +21,31 @@ static uint64_t *leased_count(struct queue_view *queue, const struct leased_item
 }
 
 /* Writes the record, and the one that ends it. */
-static int leased_write(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leased_write(struct cacheq *cacheq, const struct apply_context *context,
                         struct queue_view *queue, struct leased_item *leased)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, leased->item.number);
     MDB_val stored = {leased_item_len(leased), NULL};
 
-    leased->has_own_line = turn->level >= JOB_ID_LEVEL;
-    int error = map_put(turn->txn, cacheq->leased, &key, &stored, MDB_RESERVE);
+    leased->has_own_line = context->level >= JOB_ID_LEVEL;
+    int error = map_put(context->txn, cacheq->leased, &key, &stored, MDB_RESERVE);
     if (error != 0)
         return error;
     leased_item_write(stored.mv_data, leased);
     const struct queue_timer timer = {QUEUE_TIMER_RETURN, leased_item_line(leased),
                                       leased->until_ms, .number = leased->item.number};
-    return queue_timers_put(cacheq, turn->txn, queue, &timer);
+    return queue_timers_put(cacheq, context->txn, queue, &timer);
 }
 
-int leased_put(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
+int leased_put(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
                struct leased_item *leased)
 {
     ++*leased_count(queue, leased);
     cacheq->leased_count += !leased->is_delayed;
     cacheq->used_bytes += leased_cost(leased);
-    int error = items_enter(cacheq, turn->txn, queue->id, &leased->item);
-    return error != 0 ? error : leased_write(cacheq, turn, queue, leased);
+    int error = items_enter(cacheq, context->txn, queue->id, &leased->item);
+    return error != 0 ? error : leased_write(cacheq, context, queue, leased);
 }
 
 int leased_get(const struct cacheq *cacheq, MDB_txn *txn, const struct queue_view *queue,
@@ -72,8 +72,8 @@ int leased_forget(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
     return repeats_drop(cacheq, txn, queue_id, leased->item.number, leased->idempotency_hash);
 }
 
-int leased_drop(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                const struct leased_item *leased)
+int leased_drop(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct leased_item *leased)
 {
     uint8_t bytes[QUEUE_PART_BYTES];
     MDB_val key = queue_part_key(bytes, queue->id, leased->item.number);
@@ -82,28 +82,28 @@ int leased_drop(struct cacheq *cacheq, const struct worker_turn *turn, struct qu
     if (*count == 0)
         return E_CORRUPT;
     --*count;
-    worker_turn_keeps(turn, QUEUE_MOVED_BYTES);
-    int error = leased_forget(cacheq, turn->txn, queue->id, leased);
+    apply_keeps(context, QUEUE_MOVED_BYTES);
+    int error = leased_forget(cacheq, context->txn, queue->id, leased);
     if (error == 0)
-        error = map_delete(turn->txn, cacheq->leased, &key);
+        error = map_delete(context->txn, cacheq->leased, &key);
     return error != 0 ? error
-                      : queue_timers_drop(cacheq, turn->txn, queue, leased_item_line(leased),
+                      : queue_timers_drop(cacheq, context->txn, queue, leased_item_line(leased),
                                           leased->until_ms, leased->item.number);
 }
 
-int leased_take(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                struct leased_item *leased)
+int leased_take(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, struct leased_item *leased)
 {
-    items_keep(cacheq, turn, &leased->item);
-    return leased_drop(cacheq, turn, queue, leased);
+    items_keep(cacheq, context, &leased->item);
+    return leased_drop(cacheq, context, queue, leased);
 }
 
-int leased_extend(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                  struct leased_item *leased, uint64_t until_ms)
+int leased_extend(struct cacheq *cacheq, const struct apply_context *context,
+                  struct queue_view *queue, struct leased_item *leased, uint64_t until_ms)
 {
-    items_keep(cacheq, turn, &leased->item);
-    int error = queue_timers_drop(cacheq, turn->txn, queue, leased_item_line(leased),
+    items_keep(cacheq, context, &leased->item);
+    int error = queue_timers_drop(cacheq, context->txn, queue, leased_item_line(leased),
                                   leased->until_ms, leased->item.number);
     leased->until_ms = until_ms;
-    return error != 0 ? error : leased_write(cacheq, turn, queue, leased);
+    return error != 0 ? error : leased_write(cacheq, context, queue, leased);
 }

@@ -14,21 +14,21 @@
 
 /* Does the command to one lease, whose id is resolved. Returns E_NOT_FOUND if it is lost. *index:
  * when it was done. */
-typedef int lease_fn(struct cacheq *cacheq, const struct worker_turn *turn,
+typedef int lease_fn(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index);
 
 /* Returns E_NOT_FOUND if the item is not leased since this lease. Then it may have come back. */
-static int leases_find_leased(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_find_leased(const struct cacheq *cacheq, const struct apply_context *context,
                               const struct queue_view *queue, const struct lease_id *lease,
                               struct leased_item *leased)
 {
-    int error = leased_get(cacheq, turn->txn, queue, lease->number, leased);
+    int error = leased_get(cacheq, context->txn, queue, lease->number, leased);
 
     return error == 0 && leased->item.hand != lease->hand ? E_NOT_FOUND : error;
 }
 
-static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
+static int lease_ack(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      const struct lease_id *lease, uint64_t *index)
 {
@@ -37,111 +37,111 @@ static int lease_ack(struct cacheq *cacheq, const struct worker_turn *turn,
     struct queue_item item;
 
     (void)command;
-    int error = leases_find_leased(cacheq, turn, queue, lease, &leased);
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == 0) {
-        error = leased_drop(cacheq, turn, queue, &leased);
+        error = leased_drop(cacheq, context, queue, &leased);
     } else if (error == E_NOT_FOUND) {
-        error = items_take(cacheq, turn, queue, lease, cacheq_empty_item(cacheq), &item);
+        error = items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &item);
     }
-    if (error == E_NOT_FOUND && !turn->is_transaction)
-        return acked_find(cacheq, turn, &id, index);
-    return error != 0 ? error : acked_add(cacheq, turn, queue, &id);
+    if (error == E_NOT_FOUND && !context->is_transaction)
+        return acked_find(cacheq, context, &id, index);
+    return error != 0 ? error : acked_add(cacheq, context, queue, &id);
 }
 
 /* Takes an item that has come back from this lease out of its queue, to hold it again. */
-static int leases_take_returned(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_take_returned(struct cacheq *cacheq, const struct apply_context *context,
                                 struct queue_view *queue, const struct lease_id *lease,
                                 struct leased_item *leased)
 {
     *leased = (struct leased_item){0};
-    return items_take(cacheq, turn, queue, lease, cacheq_empty_item(cacheq), &leased->item);
+    return items_take(cacheq, context, queue, lease, cacheq_empty_item(cacheq), &leased->item);
 }
 
 /* Gives an item that is in no database the error of the command, or none if that does not fit. */
-static int leases_note_error(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_note_error(const struct cacheq *cacheq, const struct apply_context *context,
                              const struct command *command, struct queue_item *item)
 {
     bool fits = true;
 
     item->has_lease_ended = false;
     item->error = command->error;
-    int error = item->error.len > 0 ? items_fit(cacheq, turn, &command->scope, item, &fits) : 0;
+    int error = item->error.len > 0 ? items_fit(cacheq, context, &command->scope, item, &fits) : 0;
     if (!fits)
         item->error = slice_of(NULL, 0);
     return error;
 }
 
 /* The attempt of an item that is in no database has failed. */
-static int leases_fail(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_fail(struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, struct queue_view *queue,
                        struct leased_item *leased)
 {
     if (command->delay_ms == 0 && leased->is_delayed)
-        return leased_put(cacheq, turn, queue, leased);
+        return leased_put(cacheq, context, queue, leased);
     if (command->delay_ms == 0 || delivery_gives_up(queue, &leased->item))
-        return delivery_take_back(cacheq, turn, &command->scope, queue, &leased->item);
+        return delivery_take_back(cacheq, context, &command->scope, queue, &leased->item);
     leased->is_delayed = true;
     leased->is_idempotent = false;
-    leased->until_ms = turn->stamp_ms + command->delay_ms;
-    return leased_put(cacheq, turn, queue, leased);
+    leased->until_ms = context->stamp_ms + command->delay_ms;
+    return leased_put(cacheq, context, queue, leased);
 }
 
 /* An item that came back already, or is delayed by an earlier nack, only takes a new delay or
  * error. One that a gateway returns because its client has left stays, if that client has asked
  * again. */
-static int lease_nack(struct cacheq *cacheq, const struct worker_turn *turn,
+static int lease_nack(struct cacheq *cacheq, const struct apply_context *context,
                       const struct command *command, struct queue_view *queue,
                       const struct lease_id *lease, uint64_t *index)
 {
     const bool has_error = command->error.len > 0;
     const bool acts_late =
-        has_error || (command->delay_ms > 0 && turn->level >= LEASES_LATE_NACK_LEVEL);
+        has_error || (command->delay_ms > 0 && context->level >= LEASES_LATE_NACK_LEVEL);
     struct leased_item leased;
     bool is_repeated = false;
 
     (void)index;
-    int error = leases_find_leased(cacheq, turn, queue, lease, &leased);
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == E_NOT_FOUND && !acts_late)
-        return items_take(cacheq, turn, queue, lease, NULL, &leased.item);
+        return items_take(cacheq, context, queue, lease, NULL, &leased.item);
     if (error == E_NOT_FOUND) {
-        error = leases_take_returned(cacheq, turn, queue, lease, &leased);
+        error = leases_take_returned(cacheq, context, queue, lease, &leased);
         if (error == 0 && has_error)
-            error = leases_note_error(cacheq, turn, command, &leased.item);
-        return error != 0 ? error : leases_fail(cacheq, turn, command, queue, &leased);
+            error = leases_note_error(cacheq, context, command, &leased.item);
+        return error != 0 ? error : leases_fail(cacheq, context, command, queue, &leased);
     }
     if (error == 0 && command->uncounted && leased.is_idempotent)
-        error = repeats_find(cacheq, turn->txn, queue->id, leased.item.number,
+        error = repeats_find(cacheq, context->txn, queue->id, leased.item.number,
                              leased.idempotency_hash, &is_repeated);
     if (error != 0 || (leased.is_delayed && !acts_late) || is_repeated)
         return error;
-    error = leased_take(cacheq, turn, queue, &leased);
+    error = leased_take(cacheq, context, queue, &leased);
     if (error == 0 && !command->uncounted && (has_error || !leased.is_delayed))
-        error = leases_note_error(cacheq, turn, command, &leased.item);
+        error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)
         return error;
     if (!command->uncounted)
-        return leases_fail(cacheq, turn, command, queue, &leased);
+        return leases_fail(cacheq, context, command, queue, &leased);
     if (!leased.item.is_refunded && leased.item.attempts > 0) /* 0: returned, and then extended */
         leased.item.attempts--;
-    return delivery_offer(cacheq, turn, queue, &leased.item);
+    return delivery_offer(cacheq, context, queue, &leased.item);
 }
 
 /* A nack that gives the attempt back, even if the lease has ended or another nack came first. The
  * item remembers that until it is handed out again, so it happens once. */
-static int lease_refund(struct cacheq *cacheq, const struct worker_turn *turn,
+static int lease_refund(struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, struct queue_view *queue,
                         const struct lease_id *lease, uint64_t *index)
 {
     struct leased_item leased;
 
     (void)index;
-    int error = leases_find_leased(cacheq, turn, queue, lease, &leased);
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == 0)
-        error = leased_take(cacheq, turn, queue, &leased);
+        error = leased_take(cacheq, context, queue, &leased);
     else if (error == E_NOT_FOUND)
-        error = leases_take_returned(cacheq, turn, queue, lease, &leased);
+        error = leases_take_returned(cacheq, context, queue, lease, &leased);
     if (error == 0 && command->error.len > 0)
-        error = leases_note_error(cacheq, turn, command, &leased.item);
+        error = leases_note_error(cacheq, context, command, &leased.item);
     if (error != 0)
         return error;
     if (!leased.item.is_refunded && leased.item.attempts > 0)
@@ -150,51 +150,51 @@ static int lease_refund(struct cacheq *cacheq, const struct worker_turn *turn,
     leased.is_idempotent = false;
     if (command->delay_ms > 0) {
         leased.is_delayed = true;
-        leased.until_ms = turn->stamp_ms + command->delay_ms;
+        leased.until_ms = context->stamp_ms + command->delay_ms;
     }
-    return leased.is_delayed ? leased_put(cacheq, turn, queue, &leased)
-                             : delivery_offer(cacheq, turn, queue, &leased.item);
+    return leased.is_delayed ? leased_put(cacheq, context, queue, &leased)
+                             : delivery_offer(cacheq, context, queue, &leased.item);
 }
 
 /* A lease that has ended begins again, if nobody else has got the item. */
-static int lease_extend(struct cacheq *cacheq, const struct worker_turn *turn,
+static int lease_extend(struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, struct queue_view *queue,
                         const struct lease_id *lease, uint64_t *index)
 {
     struct leased_item leased;
 
     (void)index;
-    int error = leases_find_leased(cacheq, turn, queue, lease, &leased);
+    int error = leases_find_leased(cacheq, context, queue, lease, &leased);
     if (error == 0 && leased.is_delayed)
         return E_NOT_FOUND;
-    const uint64_t until_ms = turn->stamp_ms + command->lease_ms;
+    const uint64_t until_ms = context->stamp_ms + command->lease_ms;
     if (error == 0)
-        return leased_extend(cacheq, turn, queue, &leased, until_ms);
+        return leased_extend(cacheq, context, queue, &leased, until_ms);
     if (error != E_NOT_FOUND)
         return error;
-    error = leases_take_returned(cacheq, turn, queue, lease, &leased);
+    error = leases_take_returned(cacheq, context, queue, lease, &leased);
     leased.until_ms = until_ms;
-    return error != 0 ? error : leased_put(cacheq, turn, queue, &leased);
+    return error != 0 ? error : leased_put(cacheq, context, queue, &leased);
 }
 
 /* A nack or an extend copies its items, and may give them to waiting pops. So it is refused if they
  * are more than one entry may handle. An id counts whatever its hand, because the command itself
  * may hand the item out again. */
-static int leases_check_size(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_check_size(const struct cacheq *cacheq, const struct apply_context *context,
                              const struct command *command, const struct queue_view *queue,
                              struct worker_result *result)
 {
     struct slice ids = command->leases;
     uint64_t bytes = 0, largest = 0;
 
-    if (turn->level < JOB_ID_LEVEL || command->operation == COMMAND_QUEUE_ACK ||
+    if (context->level < JOB_ID_LEVEL || command->operation == COMMAND_QUEUE_ACK ||
         ids.len == LEASE_ID_BYTES)
         return 0;
     while (ids.len > 0) {
         const struct lease_id lease =
             handout_resolve(cacheq, lease_id_get(slice_cut(&ids, LEASE_ID_BYTES).data));
         struct queue_job job;
-        int error = queue_find_number(cacheq->map, turn->txn, queue, lease.number, &job);
+        int error = queue_find_number(cacheq->map, context->txn, queue, lease.number, &job);
         if (error != 0 && error != E_NOT_FOUND)
             return error;
         if (error != 0 || lease.queue != queue->id)
@@ -207,26 +207,26 @@ static int leases_check_size(const struct cacheq *cacheq, const struct worker_tu
     return 0;
 }
 
-static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
-                     struct worker_result *result, lease_fn *function)
+static int leases_do(struct cacheq *cacheq, const struct apply_context *context,
+                     struct command *command, struct worker_result *result, lease_fn *function)
 {
     uint8_t bytes[LEASE_ID_BYTES];
     const struct slice ids = command->leases;
-    uint64_t first_index = turn->index;
+    uint64_t first_index = context->index;
     struct queue_view queue;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (found)
-        error = leases_check_size(cacheq, turn, command, &queue, result);
+        error = leases_check_size(cacheq, context, command, &queue, result);
     if (error != 0 || result->error != 0)
         return error;
     worker_result_add_u64(result, 0); /* for first_index */
     for (size_t at = 0; at < ids.len && error == 0; at += LEASE_ID_BYTES) {
         const struct lease_id id = lease_id_get((const uint8_t *)ids.data + at);
         const struct lease_id lease = handout_resolve(cacheq, id);
-        uint64_t index = turn->index;
-        error = lease.queue == queue.id ? function(cacheq, turn, command, &queue, &lease, &index)
+        uint64_t index = context->index;
+        error = lease.queue == queue.id ? function(cacheq, context, command, &queue, &lease, &index)
                                         : E_NOT_FOUND;
         first_index = index < first_index ? index : first_index;
         if (error != E_NOT_FOUND)
@@ -236,35 +236,36 @@ static int leases_do(struct cacheq *cacheq, const struct worker_turn *turn, stru
         error = 0;
     }
     bytes_put_u64(result->detail.data, first_index);
-    if (turn->is_transaction && result->detail.len > sizeof(first_index))
+    if (context->is_transaction && result->detail.len > sizeof(first_index))
         result->error = E_LEASE_LOST;
     return error != 0 ? error
-                      : queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
+                      : queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
 }
 
-static int leases_ack(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_ack(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
-    return leases_do(cacheq, turn, command, result, lease_ack);
+    return leases_do(cacheq, context, command, result, lease_ack);
 }
 
-static int leases_nack(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_nack(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
-    return leases_do(cacheq, turn, command, result, command->refunds ? lease_refund : lease_nack);
+    return leases_do(cacheq, context, command, result,
+                     command->refunds ? lease_refund : lease_nack);
 }
 
-static int leases_refund(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_refund(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
-    return leases_do(cacheq, turn, command, result, lease_refund);
+    return leases_do(cacheq, context, command, result, lease_refund);
 }
 
-static int leases_extend(struct cacheq *cacheq, const struct worker_turn *turn,
+static int leases_extend(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     if (command->lease_ms != 0 && command->lease_ms != QUEUE_LEASE_KEPT)
-        return leases_do(cacheq, turn, command, result, lease_extend);
+        return leases_do(cacheq, context, command, result, lease_extend);
     result->error = E_BAD_COMMAND;
     return 0;
 }

@@ -12,7 +12,7 @@
 #include "procs/cacheq/waiters.h"
 
 /* A pop has found no item: lets it wait, if it may. Stores the queue's record. */
-static int pops_wait(struct cacheq *cacheq, const struct worker_turn *turn,
+static int pops_wait(struct cacheq *cacheq, const struct apply_context *context,
                      const struct command *command, struct queue_view *queue,
                      struct worker_result *result)
 {
@@ -20,67 +20,67 @@ static int pops_wait(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = 0;
 
     /* Nobody could receive the result of a pop without a session later. */
-    if (command->wait_ms == 0 || turn->session == 0) {
+    if (command->wait_ms == 0 || context->session == 0) {
         result->error = E_QUEUE_EMPTY;
-        return queues_save(cacheq, turn, command, queue);
+        return queues_save(cacheq, context, command, queue);
     }
     if (queue->waiters >= QUEUE_WAITERS)
-        error = waiters_feed(cacheq, turn, queue, NULL, &is_fed);
-    result->error = queue->waiters < QUEUE_WAITERS ? E_QUEUE_WAITING : E_QUEUE_EMPTY;
-    if (error == 0 && result->error == E_QUEUE_WAITING)
-        error = waiters_add(cacheq, turn, command, queue);
-    return error != 0 ? error : queues_save(cacheq, turn, command, queue);
+        error = waiters_feed(cacheq, context, queue, NULL, &is_fed);
+    result->error = queue->waiters < QUEUE_WAITERS ? E_WAITING : E_QUEUE_EMPTY;
+    if (error == 0 && result->error == E_WAITING)
+        error = waiters_add(cacheq, context, command, queue);
+    return error != 0 ? error : queues_save(cacheq, context, command, queue);
 }
 
-static int pops_pop(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
-                    struct worker_result *result)
+static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
+                    struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
     struct queue_item item;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
     if (queue.lease_ms != 0) {
         result->error = E_LEASES_ONLY;
         return 0;
     }
-    error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
+    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
     if (error != 0)
         return error;
     if (!queue_can_pop(&queue))
-        return pops_wait(cacheq, turn, command, &queue, result);
-    error = items_take(cacheq, turn, &queue, NULL, &result->detail, &item);
+        return pops_wait(cacheq, context, command, &queue, result);
+    error = items_take(cacheq, context, &queue, NULL, &result->detail, &item);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return queues_save(cacheq, turn, command, &queue);
+    return queues_save(cacheq, context, command, &queue);
 }
 
-/* ---- a repeated pop -------------------------------------------------------------------------- */
+/* ---- a repeated pop ---- */
 
 /* Appends the item to the buffer, with the rest of its lease. */
-static int pops_append_repeated(struct cacheq *cacheq, const struct worker_turn *turn,
+static int pops_append_repeated(struct cacheq *cacheq, const struct apply_context *context,
                                 const struct queue_view *queue, uint64_t number, struct buf *out)
 {
     struct leased_item leased;
     size_t place;
 
-    int error = leased_get(cacheq, turn->txn, queue, number, &leased);
+    int error = leased_get(cacheq, context->txn, queue, number, &leased);
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
     const struct popped popped = {
         .id = handout_id(cacheq, queue->id, number, leased.item.hand),
         .attempt = leased.item.attempts,
-        .job = turn->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
-        .lease_ms = leased.until_ms > turn->stamp_ms ? leased.until_ms - turn->stamp_ms : 1};
+        .job = context->level >= JOB_ID_LEVEL ? leased.item.job : (struct job_id){0},
+        .lease_ms = leased.until_ms > context->stamp_ms ? leased.until_ms - context->stamp_ms : 1};
     CHECK(popped_begin(out, &place) == 0);
-    items_copy(cacheq, turn, out, &leased.item);
+    items_copy(cacheq, context, out, &leased.item);
     CHECK(popped_end(out, place, &popped) == 0);
     return 0;
 }
 
-static int pops_replay(struct cacheq *cacheq, const struct worker_turn *turn,
+static int pops_replay(struct cacheq *cacheq, const struct apply_context *context,
                        const struct queue_view *queue, const struct repeats_found *found,
                        struct worker_result *result)
 {
@@ -89,7 +89,7 @@ static int pops_replay(struct cacheq *cacheq, const struct worker_turn *turn,
 
     buf_init(&items, LIMIT_MESSAGE_BYTES);
     for (unsigned i = 0; i < found->count && error == 0; i++)
-        error = pops_append_repeated(cacheq, turn, queue, found->numbers[i], &items);
+        error = pops_append_repeated(cacheq, context, queue, found->numbers[i], &items);
     result->error = E_REPLAYED;
     replay_encode(&result->detail,
                   &(struct replay){.index = found->first_index, .detail = buf_slice(&items)});
@@ -100,7 +100,7 @@ static int pops_replay(struct cacheq *cacheq, const struct worker_turn *turn,
 /* Sets the result's error if the pop repeats one whose leases last, or may not be applied at
  * all. *is_waiting: it repeats one that waits. Then it takes that one's place, even if a queue that
  * was just resumed has items, because one key must not get items twice. */
-static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
+static int pops_repeat(struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, const struct queue_view *queue,
                        struct worker_result *result, bool *is_waiting)
 {
@@ -110,54 +110,54 @@ static int pops_repeat(struct cacheq *cacheq, const struct worker_turn *turn,
         result->error = E_LEASE_MISSING;
         return 0;
     }
-    int error = repeats_collect(cacheq, turn, command, queue, &found);
+    int error = repeats_collect(cacheq, context, command, queue, &found);
     *is_waiting = found.is_waiting;
     if (error == E_KEY_REUSED) {
         result->error = error;
         return 0;
     }
     return error != 0 || found.count == 0 ? error
-                                          : pops_replay(cacheq, turn, queue, &found, result);
+                                          : pops_replay(cacheq, context, queue, &found, result);
 }
 
-/* ---- pops with leases ------------------------------------------------------------------------ */
+/* ---- pops with leases ---- */
 
 #define POPS_HEADS_BYTES 1024 /* more than the last item's head and job, and those of a replay */
 _Static_assert(QUEUE_TAKE_BYTES + LIMIT_BODY_MAX + POPS_HEADS_BYTES <= LIMIT_RESULT_BYTES,
                "a pop can return all that it takes");
 
-static int pops_take(struct cacheq *cacheq, const struct worker_turn *turn, struct command *command,
-                     struct worker_result *result)
+static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
+                     struct command *command, struct worker_result *result)
 {
     const struct take_params params = handout_params(command);
     struct queue_view queue;
     bool found, is_waiting = false;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
-    error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
+    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
     if (error == 0 && params.is_idempotent)
-        error = pops_repeat(cacheq, turn, command, &queue, result, &is_waiting);
+        error = pops_repeat(cacheq, context, command, &queue, result, &is_waiting);
     if (error == 0 && result->error != 0)
-        return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
+        return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
     if (error != 0)
         return error;
     if (!queue_can_pop(&queue) || is_waiting)
-        return pops_wait(cacheq, turn, command, &queue, result);
+        return pops_wait(cacheq, context, command, &queue, result);
     for (uint64_t i = 0; i < command->count && error == 0 && queue.head < queue.tail &&
                          result->detail.len < QUEUE_TAKE_BYTES;
          i++) {
         struct queue_item item;
         size_t place;
         CHECK(popped_begin(&result->detail, &place) == 0);
-        error = items_take(cacheq, turn, &queue, NULL, &result->detail, &item);
+        error = items_take(cacheq, context, &queue, NULL, &result->detail, &item);
         if (error == 0)
-            error = handout_complete(cacheq, turn, &queue, &item, &params, place, result);
+            error = handout_complete(cacheq, context, &queue, &item, &params, place, result);
     }
     if (error != 0)
         return error == E_NOT_FOUND ? E_CORRUPT : error;
-    return queues_put(cacheq, turn->txn, &command->scope, command->key, &queue);
+    return queues_put(cacheq, context->txn, &command->scope, command->key, &queue);
 }
 
 /* A gateway asks again after a restart of this process, for example. An item that is no longer

@@ -12,55 +12,55 @@
 #include "procs/cacheq/state.h"
 #include "procs/worker/part.h"
 
-static int queues_find(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_find(const struct cacheq *cacheq, const struct apply_context *context,
                        const struct command *command, struct queue_view *out)
 {
-    return queue_get(turn->txn, cacheq->queues, &command->scope, command->key, out);
+    return queue_get(context->txn, cacheq->queues, &command->scope, command->key, out);
 }
 
-/* ---- new queues and their settings ----------------------------------------------------------- */
+/* ---- new queues and their settings ---- */
 
-static int queues_new(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_new(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct queue_view queue = {0};
     bool fits;
 
-    int error = queues_find(cacheq, turn, command, &queue);
+    int error = queues_find(cacheq, context, command, &queue);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    error = usage_admit_put(turn, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
+    error = usage_admit_put(context, MAP_QUEUES, command, QUEUE_HEAD_BYTES, result);
     if (error != 0 || result->error != 0)
         return error;
     uint64_t bytes = queues_cost(command->key.len, &queue);
-    error = eviction_make_space(cacheq, turn, bytes, command->limit_bytes, &fits);
+    error = eviction_make_space(cacheq, context, bytes, command->limit_bytes, &fits);
     if (error != 0)
         return error;
     if (!fits) {
         result->error = E_STORAGE_FULL;
         return 0;
     }
-    error = queues_create(cacheq, turn, &command->scope, command->key.len, &queue);
-    return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
+    error = queues_create(cacheq, context, &command->scope, command->key.len, &queue);
+    return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
 
 /* Creates the queue for dead items, if it is missing. */
-static int queues_prepare_dead(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_prepare_dead(struct cacheq *cacheq, const struct apply_context *context,
                                const struct command *command)
 {
     struct queue_view dead;
 
-    int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->dead, &dead);
+    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->dead, &dead);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
-    error = queues_create(cacheq, turn, &command->scope, command->dead.len, &dead);
+    error = queues_create(cacheq, context, &command->scope, command->dead.len, &dead);
     return error != 0 ? error
-                      : queues_put(cacheq, turn->txn, &command->scope, command->dead, &dead);
+                      : queues_put(cacheq, context->txn, &command->scope, command->dead, &dead);
 }
 
 /* How much space a QUEUE_SET needs: for the queue, if it is new, and for the name of its queue for
  * dead items, and that queue, if it is missing. */
-static int queues_growth(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_growth(const struct cacheq *cacheq, const struct apply_context *context,
                          const struct command *command, const struct queue_view *queue, bool is_new,
                          uint64_t *bytes)
 {
@@ -71,7 +71,7 @@ static int queues_growth(const struct cacheq *cacheq, const struct worker_turn *
     *bytes += len > queue->dead_len ? len - queue->dead_len : 0;
     if (len == 0)
         return 0;
-    int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->dead, &dead);
+    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->dead, &dead);
     if (error != E_QUEUE_NOT_FOUND)
         return error;
     *bytes += len + QUEUE_BYTES;
@@ -92,7 +92,7 @@ static void queues_configure(const struct command *command, struct queue_view *q
 
 /* Refuses a QUEUE_SET unless its scope has quota for the settings, and for the queues it
  * creates. */
-static int queues_admit_set(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_admit_set(const struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, const struct queue_view *queue,
                             bool is_new, struct worker_result *result)
 {
@@ -103,16 +103,16 @@ static int queues_admit_set(const struct cacheq *cacheq, const struct worker_tur
     queues_configure(command, &changed);
     uint64_t bytes = queues_quota_cost(command->key.len, &changed);
     if (command->dead.len > 0)
-        error = queue_get(turn->txn, cacheq->queues, &command->scope, command->dead, &dead);
+        error = queue_get(context->txn, cacheq->queues, &command->scope, command->dead, &dead);
     if (error == E_QUEUE_NOT_FOUND)
         bytes += queues_quota_cost(command->dead.len, &dead);
     else if (error != 0)
         return error;
-    return usage_admit(turn, &command->scope, QUOTA_QUEUES,
+    return usage_admit(context, &command->scope, QUOTA_QUEUES,
                        bytes > old_bytes ? bytes - old_bytes : 0, result);
 }
 
-static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_set(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct queue_view queue = {0};
@@ -123,7 +123,7 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = queues_find(cacheq, turn, command, &queue);
+    int error = queues_find(cacheq, context, command, &queue);
     bool is_new = error == E_QUEUE_NOT_FOUND;
     if (error != 0 && !is_new)
         return error;
@@ -131,18 +131,18 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
         result->error = E_QUEUE_NOT_FOUND;
         return 0;
     }
-    error = queues_admit_set(cacheq, turn, command, &queue, is_new, result);
+    error = queues_admit_set(cacheq, context, command, &queue, is_new, result);
     if (error != 0 || result->error != 0)
         return error;
-    error = queues_growth(cacheq, turn, command, &queue, is_new, &bytes);
+    error = queues_growth(cacheq, context, command, &queue, is_new, &bytes);
     if (error == 0 && bytes > 0)
-        error = eviction_make_space(cacheq, turn, bytes, command->limit_bytes, &fits);
+        error = eviction_make_space(cacheq, context, bytes, command->limit_bytes, &fits);
     if (error == 0 && !fits)
         result->error = E_STORAGE_FULL;
     if (error == 0 && fits && is_new)
-        error = queues_create(cacheq, turn, &command->scope, command->key.len, &queue);
+        error = queues_create(cacheq, context, &command->scope, command->key.len, &queue);
     if (error == 0 && fits && command->dead.len > 0)
-        error = queues_prepare_dead(cacheq, turn, command);
+        error = queues_prepare_dead(cacheq, context, command);
     if (error != 0 || !fits)
         return error;
     error = cacheq_give_back(cacheq, queue.dead_len);
@@ -150,15 +150,15 @@ static int queues_set(struct cacheq *cacheq, const struct worker_turn *turn,
     cacheq->used_bytes += queue.dead_len;
     queue.is_paused |= command->pause == COMMAND_PAUSE;
     if (error == 0 && command->pause == COMMAND_RESUME)
-        error = delivery_resume(cacheq, turn, &command->scope, &queue);
-    return error != 0 ? error : queues_save(cacheq, turn, command, &queue);
+        error = delivery_resume(cacheq, context, &command->scope, &queue);
+    return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
 
-/* ---- pushes ---------------------------------------------------------------------------------- */
+/* ---- pushes ---- */
 
 /* An item needs space even if a pop waits for it, because that pop may lease it. The first delayed
  * item also makes the queue's record longer. */
-static int queues_admit_item(const struct worker_turn *turn, const struct scope *scope,
+static int queues_admit_item(const struct apply_context *context, const struct scope *scope,
                              const struct queue_view *queue, const struct queue_timer *pushed,
                              bool is_delayed, struct worker_result *result)
 {
@@ -170,19 +170,19 @@ static int queues_admit_item(const struct worker_turn *turn, const struct scope 
         bytes = queue_timers_quota_cost(pushed) + queues_quota_cost(0, &changed) -
                 queues_quota_cost(0, queue);
     }
-    return usage_admit(turn, scope, QUOTA_QUEUES, bytes, result);
+    return usage_admit(context, scope, QUOTA_QUEUES, bytes, result);
 }
 
 /* The item of a push, with the timer that it has if it is delayed. It has the next number. */
-static struct queue_timer queues_make_item(const struct worker_turn *turn,
+static struct queue_timer queues_make_item(const struct apply_context *context,
                                            const struct command *command,
                                            const struct queue_view *queue, bool is_delayed)
 {
-    const uint64_t due_ms = is_delayed ? turn->stamp_ms + command->delay_ms : 0;
-    const uint64_t now_ms = turn->level >= JOB_ID_LEVEL ? turn->stamp_ms : 0;
+    const uint64_t due_ms = is_delayed ? context->stamp_ms + command->delay_ms : 0;
+    const uint64_t now_ms = context->level >= JOB_ID_LEVEL ? context->stamp_ms : 0;
     const struct queue_item item = {.number = queue->tail,
-                                    .index = turn->index,
-                                    .job = {queue->id, queue->tail, turn->index, due_ms},
+                                    .index = context->index,
+                                    .job = {queue->id, queue->tail, context->index, due_ms},
                                     .pushed_ms = now_ms,
                                     .ready_ms = is_delayed ? 0 : now_ms,
                                     .data = command->value};
@@ -192,28 +192,28 @@ static struct queue_timer queues_make_item(const struct worker_turn *turn,
 
 /* If delayed items are still due, more than this command could move, the item gets in line after
  * them. */
-static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_push_item(struct cacheq *cacheq, const struct apply_context *context,
                             const struct command *command, struct queue_view *queue,
                             struct worker_result *result, struct job_id *job)
 {
     bool is_delayed = command->delay_ms > 0, is_fed = false, fits;
-    int error = is_delayed ? 0 : delivery_is_behind(cacheq, turn, queue, &is_delayed);
-    const struct queue_timer pushed = queues_make_item(turn, command, queue, is_delayed);
+    int error = is_delayed ? 0 : delivery_is_behind(cacheq, context, queue, &is_delayed);
+    const struct queue_timer pushed = queues_make_item(context, command, queue, is_delayed);
 
     *job = pushed.item.job;
     if (error == 0)
-        error = queues_admit_item(turn, &command->scope, queue, &pushed, is_delayed, result);
+        error = queues_admit_item(context, &command->scope, queue, &pushed, is_delayed, result);
     if (error != 0 || result->error != 0)
         return error;
     (void)items_number(queue);
     if (!is_delayed)
-        error = delivery_feed(cacheq, turn, queue, &pushed.item, &is_fed);
-    if (error == 0 && is_fed && turn->level == 0)
+        error = delivery_feed(cacheq, context, queue, &pushed.item, &is_fed);
+    if (error == 0 && is_fed && context->level == 0)
         items_forgo_number(queue);
     if (error != 0 || is_fed)
         return error;
     error =
-        eviction_make_space(cacheq, turn, items_cost(&pushed.item), command->limit_bytes, &fits);
+        eviction_make_space(cacheq, context, items_cost(&pushed.item), command->limit_bytes, &fits);
     if (error != 0)
         return error;
     if (!fits) {
@@ -221,11 +221,11 @@ static int queues_push_item(struct cacheq *cacheq, const struct worker_turn *tur
         result->error = E_STORAGE_FULL;
         return 0;
     }
-    return is_delayed ? queue_timers_put(cacheq, turn->txn, queue, &pushed)
-                      : items_put(cacheq, turn, queue, &pushed.item);
+    return is_delayed ? queue_timers_put(cacheq, context->txn, queue, &pushed)
+                      : items_put(cacheq, context, queue, &pushed.item);
 }
 
-static int queues_push(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_push(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     uint8_t job_bytes[1 + JOB_ID_BYTES] = {0};
@@ -233,67 +233,68 @@ static int queues_push(struct cacheq *cacheq, const struct worker_turn *turn,
     struct job_id job;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
-    error = delivery_catch_up(cacheq, turn, &command->scope, &queue);
+    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
     if (error == 0)
-        error = queues_push_item(cacheq, turn, command, &queue, result, &job);
+        error = queues_push_item(cacheq, context, command, &queue, result, &job);
     if (error != 0)
         return error;
     if (result->error == 0)
         worker_result_add_text(result, (int64_t)(queue.tail - queue.head));
-    if (result->error == 0 && turn->level >= JOB_ID_LEVEL)
+    if (result->error == 0 && context->level >= JOB_ID_LEVEL)
         worker_result_add(result, slice_of(job_bytes, 1 + job_id_put(job_bytes + 1, &job)));
-    return queues_save(cacheq, turn, command, &queue);
+    return queues_save(cacheq, context, command, &queue);
 }
 
-/* ---- reads of transactions ------------------------------------------------------------------- */
+/* ---- reads of transactions ---- */
 
 /* Does what is due first, as a pop does. So a pop takes the item that a peek before it saw. */
-static int queues_open_to_read(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_open_to_read(struct cacheq *cacheq, const struct apply_context *context,
                                const struct command *command, struct queue_view *queue)
 {
-    int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->key, queue);
-    if (error != 0 || !queue_timers_is_due(queue, turn))
+    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, queue);
+    if (error != 0 || !queue_timers_is_due(queue, context))
         return error;
-    error = delivery_catch_up(cacheq, turn, &command->scope, queue);
-    return error != 0 ? error : queues_put(cacheq, turn->txn, &command->scope, command->key, queue);
+    error = delivery_catch_up(cacheq, context, &command->scope, queue);
+    return error != 0 ? error
+                      : queues_put(cacheq, context->txn, &command->scope, command->key, queue);
 }
 
-static int queues_length(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_length(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
     uint8_t others[25];
     uint64_t since_ms;
 
-    int error = queues_open_to_read(cacheq, turn, command, &queue);
+    int error = queues_open_to_read(cacheq, context, command, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? 0 : error;
     bytes_put_u64(others, queue.leased);
     bytes_put_u64(others + 8, queue.delayed);
-    error = queue_ready_since(cacheq->map, turn->txn, &queue, &since_ms);
+    error = queue_ready_since(cacheq->map, context->txn, &queue, &since_ms);
     bytes_put_u64(others + 16,
-                  since_ms != 0 && since_ms < turn->stamp_ms ? turn->stamp_ms - since_ms : 0);
+                  since_ms != 0 && since_ms < context->stamp_ms ? context->stamp_ms - since_ms : 0);
     others[24] = queue.is_paused;
-    const size_t len = turn->level >= JOB_ID_LEVEL ? sizeof(others) : 16;
+    const size_t len = context->level >= JOB_ID_LEVEL ? sizeof(others) : 16;
     const struct part_found found = {queue.tail - queue.head, slice_of(others, len)};
-    part_answer(turn, command, &found, result);
+    part_answer(context, command, &found, result);
     return error;
 }
 
-static int queues_peek(struct cacheq *cacheq, const struct worker_turn *turn,
+static int queues_peek(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
     struct value_view item;
 
-    int error = queues_open_to_read(cacheq, turn, command, &queue);
+    int error = queues_open_to_read(cacheq, context, command, &queue);
     if (error == 0)
-        error = queue_peek(turn->txn, cacheq->items, &queue, &item);
+        error = queue_peek(context->txn, cacheq->items, &queue, &item);
     if (error == 0)
-        part_answer(turn, command, &(struct part_found){item.index, item.data}, result);
+        part_answer(context, command, &(struct part_found){item.index, item.data}, result);
     return error == E_QUEUE_NOT_FOUND || error == E_QUEUE_EMPTY ? 0 : error;
 }
 

@@ -7,7 +7,7 @@
 
 #define WAKE_KEY_BYTES 16
 
-/* ---- when queues have something to do -------------------------------------------------------- */
+/* ---- when queues have something to do ---- */
 
 int queue_timers_load(struct cacheq *cacheq, MDB_txn *txn)
 {
@@ -57,7 +57,7 @@ int queue_timers_stop(const struct cacheq *cacheq, MDB_txn *txn, struct queue_vi
     return error;
 }
 
-/* ---- the lines of a queue -------------------------------------------------------------------- */
+/* ---- the lines of a queue ---- */
 
 int queue_timers_put(struct cacheq *cacheq, MDB_txn *txn, struct queue_view *queue,
                      const struct queue_timer *timer)

@@ -41,9 +41,9 @@ static inline void queue_timers_wake_by(struct queue_view *queue, uint64_t time_
 }
 
 static inline bool queue_timers_is_due(const struct queue_view *queue,
-                                       const struct worker_turn *turn)
+                                       const struct apply_context *context)
 {
-    return queue->next_ms != 0 && queue->next_ms <= turn->stamp_ms;
+    return queue->next_ms != 0 && queue->next_ms <= context->stamp_ms;
 }
 
 #endif

@@ -22,11 +22,11 @@ int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, s
     return error != 0 ? error : map_put(txn, cacheq->queues, &where, &stored, 0);
 }
 
-int queues_open(const struct cacheq *cacheq, const struct worker_turn *turn,
+int queues_open(const struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue,
                 struct worker_result *result, bool *found)
 {
-    int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->key, queue);
+    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, queue);
 
     *found = error == 0;
     if (error != E_QUEUE_NOT_FOUND)
@@ -35,10 +35,10 @@ int queues_open(const struct cacheq *cacheq, const struct worker_turn *turn,
     return 0;
 }
 
-int queues_save(struct cacheq *cacheq, const struct worker_turn *turn,
+int queues_save(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, const struct queue_view *queue)
 {
-    return queues_put(cacheq, turn->txn, &command->scope, command->key, queue);
+    return queues_put(cacheq, context->txn, &command->scope, command->key, queue);
 }
 
 static int queues_load_newest(struct cacheq *cacheq, MDB_txn *txn)
@@ -65,12 +65,12 @@ int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn)
 
 /* An id that no other queue has, not even one that the same entry created. Only then it differs
  * from the index, and has to be remembered. */
-static int queues_new_id(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t *id)
+static int queues_new_id(struct cacheq *cacheq, const struct apply_context *context, uint64_t *id)
 {
-    bool is_first = turn->index > cacheq->last_queue;
+    bool is_first = context->index > cacheq->last_queue;
 
-    *id = cacheq->last_queue = is_first ? turn->index : cacheq->last_queue + 1;
-    return is_first ? 0 : map_meta_put(cacheq->map, turn->txn, queues_meta_last, *id);
+    *id = cacheq->last_queue = is_first ? context->index : cacheq->last_queue + 1;
+    return is_first ? 0 : map_meta_put(cacheq->map, context->txn, queues_meta_last, *id);
 }
 
 uint64_t queues_cost(size_t key_len, const struct queue_view *queue)
@@ -85,14 +85,14 @@ uint64_t queues_quota_cost(size_t key_len, const struct queue_view *queue)
     return usage_cost(MAP_QUEUES, SCOPE_BYTES + key_len, queue_record(bytes, queue));
 }
 
-int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-                  size_t key_len, struct queue_view *queue)
+int queues_create(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope, size_t key_len, struct queue_view *queue)
 {
     *queue = (struct queue_view){0};
     cacheq->used_bytes += queues_cost(key_len, queue);
-    int error = queues_new_id(cacheq, turn, &queue->id);
+    int error = queues_new_id(cacheq, context, &queue->id);
     queue->line = queue->id;
-    return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
+    return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }
 
 /* Gives up the id of a queue. Everything with it is left to QUEUE_SWEEP. */
@@ -128,13 +128,13 @@ int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key)
 }
 
 /* The numbers continue, so a place in a list of items stays valid. */
-int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-                 struct queue_view *queue)
+int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
+                 const struct scope *scope, struct queue_view *queue)
 {
-    int error = queues_abandon(cacheq, turn->txn, queue, QUEUES_NO_LINE);
+    int error = queues_abandon(cacheq, context->txn, queue, QUEUES_NO_LINE);
     if (error == 0)
-        error = queues_new_id(cacheq, turn, &queue->id);
+        error = queues_new_id(cacheq, context, &queue->id);
     queue->head = queue->tail;
     queue->leased = queue->delayed = 0;
-    return error != 0 ? error : usage_add_queue(turn, queue->id, scope);
+    return error != 0 ? error : usage_add_queue(context, queue->id, scope);
 }

@@ -6,25 +6,25 @@
 
 int queues_load(struct cacheq *cacheq, const struct map *map, MDB_txn *txn);
 /* Reads the queue of a command. If there is none, that becomes the result, and *found is false. */
-int queues_open(const struct cacheq *cacheq, const struct worker_turn *turn,
+int queues_open(const struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue,
                 struct worker_result *result, bool *found);
 /* Writes the queue's record, and the one that says when it needs a QUEUE_WAKE. */
 int queues_put(struct cacheq *cacheq, MDB_txn *txn, const struct scope *scope, struct slice key,
                const struct queue_view *queue);
 /* The same for the queue of a command. */
-int queues_save(struct cacheq *cacheq, const struct worker_turn *turn,
+int queues_save(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, const struct queue_view *queue);
 
 /* Gives a new queue its id, and counts its bytes. The caller stores it. */
-int queues_create(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-                  size_t key_len, struct queue_view *queue);
+int queues_create(struct cacheq *cacheq, const struct apply_context *context,
+                  const struct scope *scope, size_t key_len, struct queue_view *queue);
 /* Deletes the queue with this database key. Its items and waiters are removed in steps. */
 int queues_mark_deleted(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key);
 /* Gives a queue another id, and with it no items. The old ones are removed in steps. The caller
  * stores it. */
-int queues_empty(struct cacheq *cacheq, const struct worker_turn *turn, const struct scope *scope,
-                 struct queue_view *queue);
+int queues_empty(struct cacheq *cacheq, const struct apply_context *context,
+                 const struct scope *scope, struct queue_view *queue);
 
 #define QUEUES_NO_LINE 0 /* no waiter is in it */
 

@@ -35,13 +35,13 @@ static int repeats_put(const struct cacheq *cacheq, MDB_txn *txn, MDB_val *key, 
     return map_put(txn, cacheq->taken, key, &stored, 0);
 }
 
-int repeats_add(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
+int repeats_add(const struct cacheq *cacheq, const struct apply_context *context, uint64_t queue_id,
                 uint64_t number, const struct take_params *params)
 {
     uint8_t bytes[REPEATS_KEY_BYTES];
     MDB_val key = repeats_key(bytes, params->idempotency_hash, queue_id, number);
 
-    return repeats_put(cacheq, turn->txn, &key, turn->index, params->body_hash);
+    return repeats_put(cacheq, context->txn, &key, context->index, params->body_hash);
 }
 
 int repeats_find(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
@@ -64,12 +64,12 @@ int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, u
     return map_delete(txn, cacheq->taken, &key);
 }
 
-/* ---- a repeated pop -------------------------------------------------------------------------- */
+/* ---- a repeated pop ---- */
 
 /* Visits the records of the key. Returns E_KEY_REUSED if it came with another body before, maybe to
  * another queue. If a record of another queue has the same body, that queue had the same name and
  * was deleted, or it is this one before a purge. */
-static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int repeats_walk(const struct cacheq *cacheq, const struct apply_context *context,
                         const struct command *command, const struct queue_view *queue,
                         MDB_cursor *cursor, struct repeats_found *out)
 {
@@ -91,7 +91,7 @@ static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *t
             uint8_t item_bytes[REPEATS_KEY_BYTES];
             MDB_val item = {sizeof(item_bytes), memcpy(item_bytes, key.mv_data, key.mv_size)};
             out->first_index = bytes_get_u64(record) & ~REPEATS_AGAIN;
-            error = repeats_put(cacheq, turn->txn, &item, out->first_index | REPEATS_AGAIN,
+            error = repeats_put(cacheq, context->txn, &item, out->first_index | REPEATS_AGAIN,
                                 command->body_hash);
             if (out->count == LIMIT_BATCH_ITEMS)
                 return E_CORRUPT;
@@ -104,7 +104,7 @@ static int repeats_walk(const struct cacheq *cacheq, const struct worker_turn *t
                : map_error_unless_done("cursor", found);
 }
 
-int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
+int repeats_collect(const struct cacheq *cacheq, const struct apply_context *context,
                     const struct command *command, const struct queue_view *queue,
                     struct repeats_found *out)
 {
@@ -112,18 +112,19 @@ int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
 
     out->count = 0;
     out->is_waiting = false;
-    int error = map_error_unless_done("cursor", mdb_cursor_open(turn->txn, cacheq->taken, &cursor));
+    int error =
+        map_error_unless_done("cursor", mdb_cursor_open(context->txn, cacheq->taken, &cursor));
     if (error != 0)
         return error;
-    error = repeats_walk(cacheq, turn, command, queue, cursor, out);
+    error = repeats_walk(cacheq, context, command, queue, cursor, out);
     mdb_cursor_close(cursor);
     return error;
 }
 
-/* ---- a repeated pop that waits --------------------------------------------------------------- */
+/* ---- a repeated pop that waits ---- */
 
 /* Ends the pop that waits with the same key, and returns its place. */
-static int repeats_replace(struct cacheq *cacheq, const struct worker_turn *turn,
+static int repeats_replace(struct cacheq *cacheq, const struct apply_context *context,
                            struct queue_view *queue, const MDB_val *stored, uint64_t *number)
 {
     const uint8_t *record = stored->mv_data;
@@ -136,36 +137,36 @@ static int repeats_replace(struct cacheq *cacheq, const struct worker_turn *turn
                                  .number = bytes_get_u64(record + 16)};
     *number = first.number;
     queue->waiters--;
-    (void)worker_turn_finish(turn, first.session, first.sequence, E_CONFLICT, slice_of(NULL, 0));
-    return waiting_remove(&cacheq->waiting, turn->txn, &first);
+    (void)apply_finish(context, first.session, first.sequence, E_CONFLICT, slice_of(NULL, 0));
+    return waiting_remove(&cacheq->waiting, context->txn, &first);
 }
 
-int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
+int repeats_wait(struct cacheq *cacheq, const struct apply_context *context,
                  const struct take_params *params, struct queue_view *queue, uint64_t *number)
 {
     uint8_t key_bytes[REPEATS_KEY_BYTES];
     MDB_val key = repeats_key(key_bytes, params->idempotency_hash, queue->line, REPEATS_WAITER),
             stored;
 
-    int found = mdb_get(turn->txn, cacheq->taken, &key, &stored);
+    int found = mdb_get(context->txn, cacheq->taken, &key, &stored);
     int error = found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
     if (found == 0)
-        error = repeats_replace(cacheq, turn, queue, &stored, number);
-    return error != 0 ? error : repeats_put_waiter(cacheq, turn, queue->line, *number, params);
+        error = repeats_replace(cacheq, context, queue, &stored, number);
+    return error != 0 ? error : repeats_put_waiter(cacheq, context, queue->line, *number, params);
 }
 
-int repeats_put_waiter(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
-                       uint64_t number, const struct take_params *params)
+int repeats_put_waiter(const struct cacheq *cacheq, const struct apply_context *context,
+                       uint64_t line, uint64_t number, const struct take_params *params)
 {
     uint8_t key_bytes[REPEATS_KEY_BYTES], bytes[REPEATS_WAITER_BYTES];
     MDB_val key = repeats_key(key_bytes, params->idempotency_hash, line, REPEATS_WAITER);
     MDB_val stored = {sizeof(bytes), bytes};
 
-    bytes_put_u64(bytes, turn->session);
-    bytes_put_u64(bytes + 8, turn->sequence);
+    bytes_put_u64(bytes, context->session);
+    bytes_put_u64(bytes + 8, context->sequence);
     bytes_put_u64(bytes + 16, number);
     bytes_put_u64(bytes + 24, params->body_hash);
-    return map_put(turn->txn, cacheq->taken, &key, &stored, 0);
+    return map_put(context->txn, cacheq->taken, &key, &stored, 0);
 }
 
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t line,

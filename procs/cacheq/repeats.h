@@ -17,7 +17,7 @@ struct take_params {    /* what a QUEUE_TAKE asks for, as a waiter keeps it */
 };
 
 /* Remembers and forgets that the item is leased by the pop with this key. */
-int repeats_add(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t queue_id,
+int repeats_add(const struct cacheq *cacheq, const struct apply_context *context, uint64_t queue_id,
                 uint64_t number, const struct take_params *params);
 int repeats_drop(const struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id, uint64_t number,
                  const uint8_t idempotency_hash[IDEMPOTENCY_HASH_BYTES]);
@@ -32,17 +32,17 @@ struct repeats_found { /* the items that the first pop still has */
     uint64_t numbers[LIMIT_BATCH_ITEMS];
 };
 /* Finds them, and marks them as repeated. E_KEY_REUSED: the key came with another body before. */
-int repeats_collect(const struct cacheq *cacheq, const struct worker_turn *turn,
+int repeats_collect(const struct cacheq *cacheq, const struct apply_context *context,
                     const struct command *command, const struct queue_view *queue,
                     struct repeats_found *out);
 
 /* The pop of this turn waits at this place of its queue. If it repeats one that waits, it takes its
  * place, and the first one ends. */
-int repeats_wait(struct cacheq *cacheq, const struct worker_turn *turn,
+int repeats_wait(struct cacheq *cacheq, const struct apply_context *context,
                  const struct take_params *params, struct queue_view *queue, uint64_t *number);
 /* Notes that the command of this turn waits with this key, at this place. */
-int repeats_put_waiter(const struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
-                       uint64_t number, const struct take_params *params);
+int repeats_put_waiter(const struct cacheq *cacheq, const struct apply_context *context,
+                       uint64_t line, uint64_t number, const struct take_params *params);
 int repeats_end_wait(const struct cacheq *cacheq, MDB_txn *txn, uint64_t line,
                      const struct take_params *params);
 

@@ -86,7 +86,7 @@ struct cacheq {
     struct worker_result deferred; /* for the waiter that gets an item */
 };
 
-typedef int cacheq_apply_fn(struct cacheq *cacheq, const struct worker_turn *turn,
+typedef int cacheq_apply_fn(struct cacheq *cacheq, const struct apply_context *context,
                             struct command *command, struct worker_result *result);
 
 /* The commands that each file applies. A list ends with apply NULL. */

@@ -36,7 +36,7 @@ static bool sweep_is_over(const struct sweep_work *work)
     return work->removed >= SWEEP_STEP_PARTS || work->bytes >= SWEEP_STEP_BYTES;
 }
 
-/* ---- the line -------------------------------------------------------------------------------- */
+/* ---- the line ---- */
 
 static MDB_val sweep_key(uint8_t bytes[2 * sizeof(uint64_t)], const struct sweep_queue *queue)
 {
@@ -86,18 +86,18 @@ static int sweep_give_owner(const struct cacheq *cacheq, MDB_txn *txn, struct sw
 }
 
 /* Nothing is left of the queue. */
-static int sweep_end(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_end(struct cacheq *cacheq, const struct apply_context *context,
                      const struct sweep_queue *queue)
 {
     uint8_t bytes[2 * sizeof(uint64_t)];
     MDB_val key = sweep_key(bytes, queue);
 
     cacheq->deleted_count--;
-    int error = usage_remove_queue(turn, queue->id);
-    return error != 0 ? error : map_delete(turn->txn, cacheq->deleted, &key);
+    int error = usage_remove_queue(context, queue->id);
+    return error != 0 ? error : map_delete(context->txn, cacheq->deleted, &key);
 }
 
-/* ---- the records of a queue ------------------------------------------------------------------ */
+/* ---- the records of a queue ---- */
 
 /* Before a record is removed: does what else that takes. It writes only to other databases. */
 static int sweep_forget(struct cacheq *cacheq, MDB_txn *txn, MDB_dbi database, const MDB_val *key,
@@ -166,40 +166,40 @@ static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 
 /* Removes the next part of a queue. It begins with the waiters, so that they get their result
  * first. Returns E_NOT_FOUND if nothing is left. */
-static int sweep_part(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_part(struct cacheq *cacheq, const struct apply_context *context,
                       const struct sweep_queue *queue, struct sweep_work *work)
 {
-    int error = waiters_turn_away(cacheq, turn, queue->line, SWEEP_STEP_PARTS, &work->removed);
+    int error = waiters_turn_away(cacheq, context, queue->line, SWEEP_STEP_PARTS, &work->removed);
     while (error == 0 && !sweep_is_over(work))
-        error = sweep_next(cacheq, turn->txn, queue->id, work);
+        error = sweep_next(cacheq, context->txn, queue->id, work);
     return error;
 }
 
-/* ---- commands -------------------------------------------------------------------------------- */
+/* ---- commands ---- */
 
 /* A transaction leaves even the first part to QUEUE_SWEEP, because it may have a thousand calls. But
  * an empty queue counts for no limit, so it must not stay in line. */
-static int sweep_first_part(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_first_part(struct cacheq *cacheq, const struct apply_context *context,
                             const struct scope *scope, uint64_t id, uint64_t line)
 {
     const struct sweep_queue queue = {SWEEP_NO_OWNER, id, line};
-    const bool has_turns = turn->level >= SWEEP_TURNS_LEVEL;
+    const bool has_turns = context->level >= SWEEP_TURNS_LEVEL;
     struct waiter waiter;
     int error = 0;
 
-    if (!turn->is_transaction) {
-        error = sweep_part(cacheq, turn, &queue, &(struct sweep_work){0});
+    if (!context->is_transaction) {
+        error = sweep_part(cacheq, context, &queue, &(struct sweep_work){0});
     } else if (has_turns) {
-        error = waiting_first(&cacheq->waiting, turn->txn, line, &waiter);
+        error = waiting_first(&cacheq->waiting, context->txn, line, &waiter);
         if (error == E_NOT_FOUND)
-            error = sweep_next(cacheq, turn->txn, id, NULL);
+            error = sweep_next(cacheq, context->txn, id, NULL);
     }
     if (error == E_NOT_FOUND)
-        return sweep_end(cacheq, turn, &queue);
-    return error != 0 || !has_turns ? error : sweep_give_owner(cacheq, turn->txn, queue, scope);
+        return sweep_end(cacheq, context, &queue);
+    return error != 0 || !has_turns ? error : sweep_give_owner(cacheq, context->txn, queue, scope);
 }
 
-static int sweep_delete(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_delete(struct cacheq *cacheq, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
@@ -207,47 +207,47 @@ static int sweep_delete(struct cacheq *cacheq, const struct worker_turn *turn,
     struct queue_view queue;
 
     (void)result;
-    int error = queue_get(turn->txn, cacheq->queues, &command->scope, command->key, &queue);
+    int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, &queue);
     if (error == E_QUEUE_NOT_FOUND)
         return 0;
     if (error == 0)
-        error = queues_mark_deleted(cacheq, turn->txn, &key);
+        error = queues_mark_deleted(cacheq, context->txn, &key);
     return error != 0 ? error
-                      : sweep_first_part(cacheq, turn, &command->scope, queue.id, queue.line);
+                      : sweep_first_part(cacheq, context, &command->scope, queue.id, queue.line);
 }
 
-static int sweep_purge(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_purge(struct cacheq *cacheq, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct queue_view queue;
     bool found;
 
-    int error = queues_open(cacheq, turn, command, &queue, result, &found);
+    int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found || (queue.head == queue.tail && queue.leased == 0 && queue.delayed == 0))
         return error;
     const uint64_t old_id = queue.id;
-    error = queues_empty(cacheq, turn, &command->scope, &queue);
+    error = queues_empty(cacheq, context, &command->scope, &queue);
     if (error == 0)
-        error = queues_save(cacheq, turn, command, &queue);
+        error = queues_save(cacheq, context, command, &queue);
     return error != 0 ? error
-                      : sweep_first_part(cacheq, turn, &command->scope, old_id, QUEUES_NO_LINE);
+                      : sweep_first_part(cacheq, context, &command->scope, old_id, QUEUES_NO_LINE);
 }
 
 /* Finds the queue with which this step begins, and notes whose turn that is. E_NOT_FOUND. */
-static int sweep_begin_turn(const struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_begin_turn(const struct cacheq *cacheq, const struct apply_context *context,
                             struct sweep_queue *queue)
 {
     uint64_t last;
 
-    int error = map_meta_get(cacheq->map, turn->txn, sweep_meta_owner, &last);
+    int error = map_meta_get(cacheq->map, context->txn, sweep_meta_owner, &last);
     if (error == 0)
-        error = sweep_find(cacheq, turn->txn, last + 1, queue);
-    if (error != 0 || turn->level < SWEEP_TURNS_LEVEL)
+        error = sweep_find(cacheq, context->txn, last + 1, queue);
+    if (error != 0 || context->level < SWEEP_TURNS_LEVEL)
         return error;
-    return map_meta_put(cacheq->map, turn->txn, sweep_meta_owner, queue->owner);
+    return map_meta_put(cacheq->map, context->txn, sweep_meta_owner, queue->owner);
 }
 
-static int sweep_step(struct cacheq *cacheq, const struct worker_turn *turn,
+static int sweep_step(struct cacheq *cacheq, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct sweep_work work = {0};
@@ -255,15 +255,15 @@ static int sweep_step(struct cacheq *cacheq, const struct worker_turn *turn,
 
     (void)command;
     cacheq->sweeps++;
-    int error = sweep_begin_turn(cacheq, turn, &queue);
+    int error = sweep_begin_turn(cacheq, context, &queue);
     while (error == 0 && !sweep_is_over(&work)) {
-        error = sweep_part(cacheq, turn, &queue, &work);
+        error = sweep_part(cacheq, context, &queue, &work);
         if (error != E_NOT_FOUND)
             break;
-        error = sweep_end(cacheq, turn, &queue);
-        if (error != 0 || turn->level < SWEEP_TURNS_LEVEL)
+        error = sweep_end(cacheq, context, &queue);
+        if (error != 0 || context->level < SWEEP_TURNS_LEVEL)
             break;
-        error = sweep_find(cacheq, turn->txn, queue.owner, &queue);
+        error = sweep_find(cacheq, context->txn, queue.owner, &queue);
         work.removed += error == 0; /* so that empty queues end a step, too */
     }
     worker_result_add_text(result, (int64_t)work.removed);

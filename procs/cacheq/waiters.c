@@ -39,7 +39,7 @@ static struct take_params waiters_read_params(const uint8_t *bytes, size_t len)
     return params;
 }
 
-int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
+int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue)
 {
     const struct take_params take = handout_params(command);
@@ -48,25 +48,25 @@ int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
     int error = 0;
 
     if (command->operation == COMMAND_QUEUE_TAKE_IDEMPOTENT)
-        error = repeats_wait(cacheq, turn, &take, queue, &number);
+        error = repeats_wait(cacheq, context, &take, queue, &number);
     if (error != 0)
         return error;
     queue->waiters++;
     queue->next_waiter += number == queue->next_waiter;
-    return waiting_add(&cacheq->waiting, turn, command, queue->line, number,
+    return waiting_add(&cacheq->waiting, context, command, queue->line, number,
                        waiters_write_params(params, command));
 }
 
 /* Sets the deferred result of a waiter. Returns false if nobody waits for it any more. */
-static bool waiters_finish(const struct worker_turn *turn, const struct waiter *waiter, int error,
-                           struct slice detail)
+static bool waiters_finish(const struct apply_context *context, const struct waiter *waiter,
+                           int error, struct slice detail)
 {
-    return worker_turn_finish(turn, waiter->session, waiter->sequence, error, detail) == 0;
+    return apply_finish(context, waiter->session, waiter->sequence, error, detail) == 0;
 }
 
 /* Gives the item to a live waiter that was taken out of the line. A plain pop of a queue that got a
  * lease meanwhile ends without an item. Its gateway repeats it, and learns about the lease. */
-static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_give(struct cacheq *cacheq, const struct apply_context *context,
                         struct queue_view *queue, const struct waiter *waiter,
                         const struct queue_item *item, bool *is_fed)
 {
@@ -74,66 +74,66 @@ static int waiters_give(struct cacheq *cacheq, const struct worker_turn *turn,
     bool takes = waiter->params_len > 0;
 
     if (!takes && queue->lease_ms != 0) {
-        (void)waiters_finish(turn, waiter, E_QUEUE_EMPTY, slice_of(NULL, 0));
+        (void)waiters_finish(context, waiter, E_QUEUE_EMPTY, slice_of(NULL, 0));
         return 0;
     }
     *is_fed = true;
     if (!takes) {
-        CHECK(waiters_finish(turn, waiter, 0, item->data));
+        CHECK(waiters_finish(context, waiter, 0, item->data));
         return 0;
     }
     worker_result_clear(&cacheq->deferred);
-    int error = handout_give(cacheq, turn, queue, item, &params, &cacheq->deferred);
-    CHECK(worker_turn_finish_with(turn, waiter->session, waiter->sequence, &cacheq->deferred) == 0);
+    int error = handout_give(cacheq, context, queue, item, &params, &cacheq->deferred);
+    CHECK(apply_finish_with(context, waiter->session, waiter->sequence, &cacheq->deferred) == 0);
     return error;
 }
 
-static int waiters_remove(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_remove(struct cacheq *cacheq, const struct apply_context *context,
                           const struct waiter *waiter)
 {
     const struct take_params params = waiters_read_params(waiter->params, waiter->params_len);
 
-    int error = waiting_remove(&cacheq->waiting, turn->txn, waiter);
-    return error != 0 ? error : repeats_end_wait(cacheq, turn->txn, waiter->line, &params);
+    int error = waiting_remove(&cacheq->waiting, context->txn, waiter);
+    return error != 0 ? error : repeats_end_wait(cacheq, context->txn, waiter->line, &params);
 }
 
-int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 const struct queue_item *item, bool *is_fed)
+int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, const struct queue_item *item, bool *is_fed)
 {
     *is_fed = false;
     while (queue->waiters > 0 && !*is_fed) {
         struct waiter waiter = {0};
-        int error = waiting_first(&cacheq->waiting, turn->txn, queue->line, &waiter);
+        int error = waiting_first(&cacheq->waiting, context->txn, queue->line, &waiter);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
-        bool is_live = waiting_is_live(&cacheq->waiting, turn, &waiter);
+        bool is_live = waiting_is_live(&cacheq->waiting, context, &waiter);
         if (is_live && item == NULL)
             return 0;
-        error = waiters_remove(cacheq, turn, &waiter);
+        error = waiters_remove(cacheq, context, &waiter);
         if (error != 0)
             return error;
         queue->waiters--;
         if (is_live)
-            error = waiters_give(cacheq, turn, queue, &waiter, item, is_fed);
+            error = waiters_give(cacheq, context, queue, &waiter, item, is_fed);
         else
-            (void)waiters_finish(turn, &waiter, E_QUEUE_EMPTY, slice_of(NULL, 0));
+            (void)waiters_finish(context, &waiter, E_QUEUE_EMPTY, slice_of(NULL, 0));
         if (error != 0)
             return error;
     }
     return 0;
 }
 
-int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
+int waiters_turn_away(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
                       unsigned limit, unsigned *removed)
 {
     while (*removed < limit) {
         struct waiter waiter = {0};
-        int error = waiting_first(&cacheq->waiting, turn->txn, line, &waiter);
+        int error = waiting_first(&cacheq->waiting, context->txn, line, &waiter);
         if (error == 0)
-            error = waiters_remove(cacheq, turn, &waiter);
+            error = waiters_remove(cacheq, context, &waiter);
         if (error != 0)
             return error == E_NOT_FOUND ? 0 : error;
-        (void)waiters_finish(turn, &waiter, E_QUEUE_NOT_FOUND, slice_of(NULL, 0));
+        (void)waiters_finish(context, &waiter, E_QUEUE_NOT_FOUND, slice_of(NULL, 0));
         ++*removed;
     }
     return 0;
@@ -141,7 +141,7 @@ int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uin
 
 /* A waiter has left its line: subtracts it from the queue's record, and ends its wait. A deleted
  * queue no longer has a record. */
-static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_end(struct cacheq *cacheq, const struct apply_context *context,
                        const struct waiting_place *place)
 {
     const struct slice key = slice_of(place->key, place->key_len);
@@ -149,11 +149,11 @@ static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
         waiters_read_params(place->waiter.params, place->waiter.params_len);
     struct queue_view queue;
 
-    (void)worker_turn_finish(turn, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
-                             slice_of(NULL, 0));
-    int error = repeats_end_wait(cacheq, turn->txn, place->waiter.line, &params);
+    (void)apply_finish(context, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
+                       slice_of(NULL, 0));
+    int error = repeats_end_wait(cacheq, context->txn, place->waiter.line, &params);
     if (error == 0)
-        error = queue_get(turn->txn, cacheq->queues, &place->scope, key, &queue);
+        error = queue_get(context->txn, cacheq->queues, &place->scope, key, &queue);
     if (error == E_QUEUE_NOT_FOUND || (error == 0 && queue.line != place->waiter.line))
         return 0;
     if (error != 0)
@@ -161,48 +161,48 @@ static int waiters_end(struct cacheq *cacheq, const struct worker_turn *turn,
     if (queue.waiters == 0)
         return E_CORRUPT;
     queue.waiters--;
-    return queues_put(cacheq, turn->txn, &place->scope, key, &queue);
+    return queues_put(cacheq, context->txn, &place->scope, key, &queue);
 }
 
-static int waiters_cancel(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_cancel(struct cacheq *cacheq, const struct apply_context *context,
                           struct command *command, struct worker_result *result)
 {
     struct waiting_place place;
     bool has_left;
 
-    int error = waiting_cancel(&cacheq->waiting, turn, command, result, &place, &has_left);
-    return error != 0 || !has_left ? error : waiters_end(cacheq, turn, &place);
+    int error = waiting_cancel(&cacheq->waiting, context, command, result, &place, &has_left);
+    return error != 0 || !has_left ? error : waiters_end(cacheq, context, &place);
 }
 
-static int waiters_carry(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_carry(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct waiter waiter;
 
-    int error = waiting_carry(&cacheq->waiting, turn, command, result, &waiter);
-    if (error != 0 || result->error != E_QUEUE_WAITING)
+    int error = waiting_carry(&cacheq->waiting, context, command, result, &waiter);
+    if (error != 0 || result->error != E_WAITING)
         return error;
     const struct take_params params = waiters_read_params(waiter.params, waiter.params_len);
     return params.is_idempotent
-               ? repeats_put_waiter(cacheq, turn, waiter.line, waiter.number, &params)
+               ? repeats_put_waiter(cacheq, context, waiter.line, waiter.number, &params)
                : 0;
 }
 
-static int waiters_renew(struct cacheq *cacheq, const struct worker_turn *turn,
+static int waiters_renew(struct cacheq *cacheq, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     (void)command;
-    return waiting_renew(&cacheq->waiting, turn, result);
+    return waiting_renew(&cacheq->waiting, context, result);
 }
 
-int waiters_drop_dead(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
+int waiters_drop_dead(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                       unsigned *removed)
 {
     while (*removed < limit) {
         struct waiting_place place;
-        int error = waiting_remove_dead(&cacheq->waiting, turn, &place);
+        int error = waiting_remove_dead(&cacheq->waiting, context, &place);
         if (error == 0)
-            error = waiters_end(cacheq, turn, &place);
+            error = waiters_end(cacheq, context, &place);
         if (error != 0)
             return error == E_NOT_FOUND ? 0 : error;
         ++*removed;

@@ -5,17 +5,17 @@
 #include "procs/cacheq/items.h"
 
 /* Makes the pop of this turn wait. */
-int waiters_add(struct cacheq *cacheq, const struct worker_turn *turn,
+int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
                 const struct command *command, struct queue_view *queue);
 /* Gives the item to the first live waiter of the queue, with a lease if it wants one, and drops the
  * waiters before it. If item is NULL, it only drops those. */
-int waiters_feed(struct cacheq *cacheq, const struct worker_turn *turn, struct queue_view *queue,
-                 const struct queue_item *item, bool *is_fed);
+int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
+                 struct queue_view *queue, const struct queue_item *item, bool *is_fed);
 /* Ends waiters of a deleted queue with E_QUEUE_NOT_FOUND, until *removed reaches limit. */
-int waiters_turn_away(struct cacheq *cacheq, const struct worker_turn *turn, uint64_t line,
+int waiters_turn_away(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
                       unsigned limit, unsigned *removed);
 /* Ends waiters of sessions whose lease is over with E_QUEUE_EMPTY, until *removed reaches limit. */
-int waiters_drop_dead(struct cacheq *cacheq, const struct worker_turn *turn, unsigned limit,
+int waiters_drop_dead(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                       unsigned *removed);
 
 #endif

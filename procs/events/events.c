@@ -25,12 +25,12 @@ void events_configured(void *arg, const struct config *config)
 {
     struct events *events = arg;
 
-    room_open(&events->gauge.place, config->shm_dir);
+    tmpfs_budget_open(&events->gauge.place, config->shm_dir);
     events->retention_bytes = config->events.retention_bytes;
     events->is_shrinking = events->ring.bytes > events->retention_bytes;
 }
 
-/* ---- deleted scopes -------------------------------------------------------------------------- */
+/* ---- deleted scopes ---- */
 
 /* Their events are found by scanning the whole ring, in steps. */
 struct purge_walk {
@@ -123,12 +123,12 @@ static int events_on_drop(const struct ring_event *event, void *arg)
 /* Keeps the events of this transaction, because live subscribers must get them first. */
 static int events_drop(struct events *events, const struct map *map, MDB_txn *txn)
 {
-    const struct room *room = room_gauge_read(&events->gauge);
+    const struct tmpfs_budget *budget = tmpfs_gauge_read(&events->gauge);
     uint64_t limit_bytes = events->retention_bytes, map_bytes;
 
     int error = ring_map_bytes(&events->ring, txn, &map_bytes);
-    if (error == 0 && room != NULL)
-        limit_bytes = room_ring_bytes(room, limit_bytes, events->ring.bytes, map_bytes);
+    if (error == 0 && budget != NULL)
+        limit_bytes = tmpfs_ring_bytes(budget, limit_bytes, events->ring.bytes, map_bytes);
     if (error == 0)
         error = ring_drop(&events->ring, txn, limit_bytes, map_applied_index(map), EVENTS_DROP_STEP,
                           events_on_drop, events);
@@ -177,24 +177,25 @@ bool events_have_housework(const struct events *events)
 
 /* ---- applying ---- */
 
-static int events_publish(struct events *events, const struct worker_turn *turn,
+static int events_publish(struct events *events, const struct apply_context *context,
                           const struct command *command, struct worker_result *result)
 {
-    struct ring_event event = {.index = turn->index,
+    struct ring_event event = {.index = context->index,
                                .scope = command->scope,
                                .topic = command->key,
                                .data = command->value};
 
-    int error = deleted_scopes_admit(&events->deleted_scopes, turn, command, result);
+    int error = deleted_scopes_admit(&events->deleted_scopes, context, command, result);
     if (error != 0 || result->error != 0)
         return error;
     /* The later events of a transaction bring no date, so they get that of the first. */
-    uint64_t date_ms = turn->index == events->ring.appended_index ? 0 : command->created_ms;
-    event.emitted_ms = event_dates_next(&events->ring.dates, turn->index, turn->stamp_ms, date_ms);
-    return ring_append(&events->ring, turn->txn, &event);
+    uint64_t date_ms = context->index == events->ring.appended_index ? 0 : command->created_ms;
+    event.emitted_ms =
+        event_dates_next(&events->ring.dates, context->index, context->stamp_ms, date_ms);
+    return ring_append(&events->ring, context->txn, &event);
 }
 
-int events_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int events_apply(void *arg, const struct apply_context *context, struct command *command,
                  struct worker_result *result)
 {
     struct events *events = arg;
@@ -202,13 +203,13 @@ int events_apply(void *arg, const struct worker_turn *turn, struct command *comm
     switch (command->operation) {
     case COMMAND_EVENT_PUBLISH:
     case COMMAND_EVENT_PUBLISH_AT:
-        return events_publish(events, turn, command, result);
+        return events_publish(events, context, command, result);
     case COMMAND_QUOTA_SET: /* storage refuses the transaction if the scope is deleted */
         event_quota_on_limit(&events->quotas, &command->scope);
-        return usage_set_limits(turn, command, result);
+        return usage_set_limits(context, command, result);
     case COMMAND_SCOPE_PURGE: /* the first step marks the scope as deleted */
-        return deleted_scopes_add(&events->deleted_scopes, turn->txn, &command->scope, turn->index,
-                                  turn->stamp_ms);
+        return deleted_scopes_add(&events->deleted_scopes, context->txn, &command->scope,
+                                  context->index, context->stamp_ms);
     default:
         result->error = E_BAD_COMMAND;
         return 0;

@@ -11,7 +11,7 @@
 #ifndef INSI_PROCS_EVENTS_H
 #define INSI_PROCS_EVENTS_H
 
-#include "base/room.h"
+#include "base/tmpfs_budget.h"
 #include "procs/events/fanout.h"
 #include "procs/worker/deleted_scopes.h"
 #include "procs/worker/worker.h"
@@ -25,7 +25,7 @@ struct events {
     struct deleted_scopes deleted_scopes;
     struct position purge_after; /* up to here, no event of the first pending scope is left */
     uint64_t retention_bytes;    /* as configured */
-    struct room_gauge gauge;
+    struct tmpfs_gauge gauge;
     bool is_shrinking; /* the ring exceeds a retention that was reduced */
     struct fanout fanouts[LIMIT_GATEWAYS];
 };
@@ -38,7 +38,7 @@ void events_configured(void *arg, const struct config *config);
 int events_load(void *arg, const struct map *map, MDB_txn *txn);
 int events_rewind(void *arg, const struct map *map, MDB_txn *txn);
 int events_store(void *arg, const struct map *map, MDB_txn *txn);
-int events_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int events_apply(void *arg, const struct apply_context *context, struct command *command,
                  struct worker_result *result);
 
 /* Handles a message from a gateway. */

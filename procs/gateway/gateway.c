@@ -39,7 +39,7 @@ struct gateway {
     struct http http;
 };
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- turns ---- */
 
 static void gateway_on_alarm(h2o_socket_t *socket, const char *error)
 {
@@ -89,7 +89,7 @@ static void gateway_end_turn(struct gateway *gateway)
     gateway_set_alarm(gateway);
 }
 
-/* ---- clients --------------------------------------------------------------------------------- */
+/* ---- clients ---- */
 
 static void gateway_on_request(void *arg, h2o_req_t *http, enum http_port port)
 {
@@ -118,7 +118,7 @@ static void gateway_open_http(struct gateway *gateway)
     http_open(&gateway->http);
 }
 
-/* ---- the supervisor -------------------------------------------------------------------------- */
+/* ---- the supervisor ---- */
 
 static void gateway_on_stop(void *arg)
 {
@@ -159,7 +159,7 @@ static void gateway_watch_supervisor(struct gateway *gateway)
     process_set_hooks(process, &hooks);
 }
 
-/* ---- start ----------------------------------------------------------------------------------- */
+/* ---- start ---- */
 
 /* When the node was started: its supervisor is our parent. Boot time, from /proc/<pid>/stat, field
  * 22 (in clock ticks). */

@@ -21,7 +21,7 @@ struct link *links_find(const struct links *links, enum proc peer)
     return peer == PROC_RAFT ? links->raft.link : links->workers[PROC_WORKER_SLOT(peer)].link;
 }
 
-/* ---- the wire of proposals ------------------------------------------------------------------- */
+/* ---- the wire of proposals ---- */
 
 static int links_send_proposal(void *arg, struct slice entry)
 {
@@ -85,7 +85,7 @@ static uint64_t links_count_bulk(void *arg, size_t bytes)
                            clock_boot_ns());
 }
 
-/* ---- the wire of reads; its arg is the worker's host ----------------------------------------- */
+/* ---- the wire of reads; its arg is the worker's host ---- */
 
 /* The reads of each worker number their own questions. Raft needs ids that are unique for all. */
 static int links_send_question(void *arg, uint64_t question)
@@ -107,7 +107,7 @@ static int links_send_damage(void *arg, uint64_t generation)
     return msg_map_damaged_send(host->link, &(struct msg_map_damaged){generation});
 }
 
-/* ---- the wire of admin calls ----------------------------------------------------------------- */
+/* ---- the wire of admin calls ---- */
 
 static int links_send_call(void *arg, const struct admin_call *call, uint64_t id)
 {
@@ -128,7 +128,7 @@ static int links_send_call(void *arg, const struct admin_call *call, uint64_t id
     }
 }
 
-/* ---- what raft sends ------------------------------------------------------------------------- */
+/* ---- what raft sends ---- */
 
 /* Nothing else is sent until raft reports whether there is a leader, which it does on every
  * connect. */
@@ -234,7 +234,7 @@ static void links_on_raft_message(void *arg, enum msg type, struct unpack *body)
     }
 }
 
-/* ---- what only the events worker sends ------------------------------------------------------- */
+/* ---- what only the events worker sends ---- */
 
 static void links_on_place(struct subscribers *subscribers, struct unpack *body,
                            void (*on_place)(struct subscribers *, const struct msg_event_place *))
@@ -318,7 +318,7 @@ static bool links_on_events_message(struct request_shared *shared, enum msg type
     }
 }
 
-/* ---- what all state workers send ------------------------------------------------------------- */
+/* ---- what all state workers send ---- */
 
 /* NULL for the events worker. */
 static struct feed *links_feed(const struct link_host *host)
@@ -403,7 +403,7 @@ static void links_on_worker_batch_end(void *arg)
         feed_wake(links_feed(host));
 }
 
-/* ---- the links in the loop ------------------------------------------------------------------- */
+/* ---- the links in the loop ---- */
 
 /* Watches a duplicate, because h2o closes its descriptor, and this one has another owner. */
 h2o_socket_t *links_watch(h2o_loop_t *loop, int fd, h2o_socket_cb ready, void *data)
@@ -450,7 +450,7 @@ void links_flush(struct links *links)
         link_flush(links->workers[i].link);
 }
 
-/* ---- start ----------------------------------------------------------------------------------- */
+/* ---- start ---- */
 
 static void links_open_one(struct link_host *host, struct process *process, h2o_loop_t *loop)
 {

@@ -27,7 +27,7 @@ static struct feed *subscriber_source_feed(const struct subscriber_source *sourc
     return source->shared->feeds[PROC_WORKER_SLOT(source->worker)];
 }
 
-/* ---- a node that is cut off ------------------------------------------------------------------ */
+/* ---- a node that is cut off ---- */
 
 /* Long polls wait for changes in storage's map. NULL for other workers. */
 static struct polls *subscriber_source_polls(const struct subscriber_source *source)
@@ -112,7 +112,7 @@ static void subscriber_source_on_probe_timer(void *arg)
     }
 }
 
-/* ---- the wire to the events worker ----------------------------------------------------------- */
+/* ---- the wire to the events worker ---- */
 
 static struct link *subscriber_source_link(const struct subscriber_source *source)
 {
@@ -135,7 +135,7 @@ static int subscriber_source_send_credit(void *arg, uint64_t number, uint64_t by
                                  &(struct msg_event_credit){number, bytes});
 }
 
-/* ---- the wire to a feed ---------------------------------------------------------------------- */
+/* ---- the wire to a feed ---- */
 
 static int subscriber_source_subscribe(void *arg, const struct msg_subscribe *msg)
 {
@@ -159,7 +159,7 @@ static int subscriber_source_wait_applied(void *arg, uint64_t index)
     return msg_wait_applied_send(subscriber_source_link(arg), &(struct msg_wait_applied){index});
 }
 
-/* ---- both ------------------------------------------------------------------------------------ */
+/* ---- both ---- */
 
 static bool subscriber_source_check_apikeys(void *arg, struct apikey_refs *keys)
 {

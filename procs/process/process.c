@@ -41,8 +41,7 @@
 #define PROCESS_EXIT_USAGE 2  /* started by hand */
 #define PROCESS_GIVES_WAY 100 /* outweighs a tenth of the memory */
 
-/* ---- start ------------------------------------------------------------------------------------
- */
+/* ---- start ---- */
 
 static _Noreturn void process_refuse(enum proc proc)
 {
@@ -171,8 +170,7 @@ static void process_keep_descriptors(struct process *process)
     process->control_fd = PROC_FD_CONTROL;
 }
 
-/* ---- configuration ----------------------------------------------------------------------------
- */
+/* ---- configuration ---- */
 
 static void process_on_config_error(const char *message, void *arg)
 {
@@ -228,9 +226,9 @@ static void process_load_config(struct process *process)
 {
     struct config config;
     int error = process_parse_config(&config, PROC_FD_CONFIG, process->config_name);
-    error = error ? error : process_use_config(process, &config);
-    error = error ? error : path_of_node(&process->paths, &process->config, process->node);
-    if (error) {
+    error = error != 0 ? error : process_use_config(process, &config);
+    error = error != 0 ? error : path_of_node(&process->paths, &process->config, process->node);
+    if (error != 0) {
         LOG_ERROR("worker_start_failed", LOG_STR("reason", "configuration"),
                   LOG_CAUSE(error, errno));
         process_exit(process, 1);
@@ -258,7 +256,7 @@ static void process_check_release(struct process *process)
 static void process_join_metrics(const struct process *process)
 {
     int error = metrics_join(process->paths.metrics, process->proc, process->index);
-    if (error)
+    if (error != 0)
         LOG_WARN("metrics_not_shared", LOG_STR("path", process->paths.metrics),
                  LOG_CAUSE(error, errno));
 }
@@ -283,8 +281,7 @@ void process_start(struct process *process, enum proc proc, int argc, char **arg
         token_random(&process->start_id, sizeof(process->start_id));
 }
 
-/* ---- the supervisor's messages ----------------------------------------------------------------
- */
+/* ---- the supervisor's messages ---- */
 
 static void process_send(struct process *process, enum proc_control what)
 {
@@ -329,12 +326,12 @@ static void process_reload(struct process *process, int fd)
 {
     struct config fresh, old = process->config;
     int error = fd < 0 ? E_INVALID : process_parse_config(&fresh, fd, "reloaded configuration");
-    if (!error) {
+    if (error == 0) {
         error = process_use_config(process, &fresh);
-        if (error)
+        if (error != 0)
             config_fini(&fresh);
     }
-    if (error) {
+    if (error != 0) {
         LOG_ERROR("reload_failed", LOG_CAUSE(error, errno));
         return;
     }

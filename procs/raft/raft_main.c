@@ -43,7 +43,7 @@ static _Noreturn void raft_prepare(struct process *process)
 {
     int error = process->founding.backup ? recovery_from_backup(process, PROC_FD_BACKUP)
                                          : recovery_prepare_log(process);
-    _exit(error ? 1 : 0);
+    _exit(error != 0 ? 1 : 0);
 }
 
 int main(int argc, char **argv)
@@ -57,7 +57,7 @@ int main(int argc, char **argv)
     mallopt(M_MMAP_THRESHOLD, RAFT_MMAP_BYTES);
     mallopt(M_TRIM_THRESHOLD, RAFT_KEEP_BYTES);
     int error = board_open(&raft.board, process->paths.board, true);
-    if (error) {
+    if (error != 0) {
         LOG_ERROR("board_open_failed", LOG_STR("path", process->paths.board),
                   LOG_CAUSE(error, errno));
         process_exit(process, 1);

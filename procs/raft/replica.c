@@ -28,7 +28,7 @@ static void replica_open_links(struct replica *replica, const struct wal_state *
     snapshots_start(&replica->snapshots, replica->loop, &replica->streams);
     gateways_init(&replica->gateways, &gateways);
     int error = replica_open_peers(replica);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
     const struct cluster_time_options time = {.peers = replica->peers,
                                               .loop = replica->loop,
@@ -43,8 +43,8 @@ static void replica_open_links(struct replica *replica, const struct wal_state *
     CHECK(loop_add_runner(replica->loop, replica_on_turn_end, replica) == 0);
     CHECK(loop_add_fd(replica->loop, wal_fd(replica->wal), replica_on_durable, replica) == 0);
     error = worker_streams_open(&replica->streams, &streams);
-    error = error ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
-    if (error)
+    error = error != 0 ? error : gateways_open(&replica->gateways, &gateways, replica->loop);
+    if (error != 0)
         replica_give_up(replica, error);
     if (replica->group.is_sealed)
         snapshots_want(&replica->snapshots);

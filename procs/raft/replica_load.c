@@ -22,8 +22,7 @@
 
 #define REPLICA_LOAD_BYTES (4u << 20) /* between two looks at the supervisor's messages */
 
-/* ---- the log ----------------------------------------------------------------------------------
- */
+/* ---- the log ---- */
 
 /* Answers the supervisor, which would otherwise take a long recovery for a hang. */
 static void replica_on_progress(void *arg)
@@ -39,9 +38,9 @@ static int replica_make_folder(const struct node_paths *paths)
     if (access(paths->log, F_OK) == 0)
         return 0;
     int error = path_make_folder(paths->log);
-    error = error ? error : path_sync_folder(paths->data);
+    error = error != 0 ? error : path_sync_folder(paths->data);
     snprintf(parent, sizeof(parent), "%s", paths->data);
-    return error ? error : path_sync_folder(dirname(parent));
+    return error != 0 ? error : path_sync_folder(dirname(parent));
 }
 
 static void replica_open_log(struct replica *replica, struct wal_state *state)
@@ -56,12 +55,11 @@ static void replica_open_log(struct replica *replica, struct wal_state *state)
         replica_give_up(replica, E_IO);
     }
     int error = wal_open(&replica->wal, &options, state);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
 }
 
-/* ---- the cluster ------------------------------------------------------------------------------
- */
+/* ---- the cluster ---- */
 
 /* A crash may have come after a new cluster got its id and before its first entry was written. No
  * other node belongs to it then (admission.c), so this node belongs to none. It keeps the id for
@@ -127,7 +125,7 @@ static uint64_t replica_log_term(struct replica *replica, const struct wal_state
     if (index < state->base_index || index > state->last_index)
         return 0;
     int error = wal_read(replica->wal, index, 1, replica_take_term, &term);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
     return term;
 }
@@ -210,8 +208,7 @@ static void replica_find_base(struct replica *replica, struct wal_state *state,
     level_note(&replica->level, oldest->index, oldest->level);
 }
 
-/* ---- the core ---------------------------------------------------------------------------------
- */
+/* ---- the core ---- */
 
 static void replica_open_snapshots(struct replica *replica, const struct wal_state *state)
 {
@@ -220,7 +217,7 @@ static void replica_open_snapshots(struct replica *replica, const struct wal_sta
                                             replica->process->config.raft.snapshot_log_bytes};
     replica_hook_snapshots(replica, &options.hooks);
     int error = snapshots_open(&replica->snapshots, &options, state->identity.cluster);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
 }
 
@@ -243,14 +240,14 @@ static int replica_load_entry(struct replica_loader *loader, const struct wal_en
         return E_CORRUPT;
     if (from->kind == WAL_CONFIG) {
         int error = members_decode(&loader->found, from->payload);
-        if (error)
+        if (error != 0)
             return error;
         replica->group.members = loader->found;
         members_to_config(&replica->group.members, &config);
         entry.config = &config;
     } else if (from->kind == WAL_COMMAND) {
         int error = entry_stamp(from->payload, &stamp_ms);
-        if (error)
+        if (error != 0)
             return error;
         cluster_time_note(&replica->time, stamp_ms);
         level_note(&replica->level, from->index, entry_level(from->payload));
@@ -267,7 +264,7 @@ static bool replica_load_visit(const struct wal_entry *from, void *arg)
 {
     struct replica_loader *loader = arg;
     loader->error = replica_load_entry(loader, from);
-    if (loader->error)
+    if (loader->error != 0)
         LOG_ERROR("log_refused",
                   LOG_STR("reason", loader->error == E_VERSION
                                         ? "written by a newer release; install it again"
@@ -287,14 +284,14 @@ static void replica_load_entries(struct replica *replica, const struct wal_state
                                       .term = base->term,
                                       .max_term = state->term};
     int error = 0;
-    while (loader->next_index <= state->last_index && !error) {
+    while (loader->next_index <= state->last_index && error == 0) {
         error = wal_read(replica->wal, loader->next_index, REPLICA_LOAD_BYTES, replica_load_visit,
                          loader);
-        error = error ? error : loader->error ? E_CORRUPT : 0;
+        error = error != 0 ? error : loader->error != 0 ? E_CORRUPT : 0;
         replica_on_progress(replica);
     }
     free(loader);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
 }
 
@@ -338,8 +335,8 @@ static void replica_make_cluster(struct replica *replica)
     else
         token_random(replica->group.cluster, sizeof(replica->group.cluster));
     FAILPOINT("cluster_unnamed");
-    error = error ? error : wal_set_cluster(replica->wal, replica->group.cluster, true);
-    if (error)
+    error = error != 0 ? error : wal_set_cluster(replica->wal, replica->group.cluster, true);
+    if (error != 0)
         replica_give_up(replica, error);
     hash_hex(replica->group.cluster, WAL_CLUSTER_BYTES, id);
     LOG_INFO(is_resumed ? "cluster_founding_resumed" : "cluster_founded", LOG_STR("cluster", id));
@@ -379,8 +376,8 @@ bool replica_load(struct replica *replica, struct wal_state *state)
     const uint64_t begin_ns = clock_boot_ns();
     struct replica_base base;
     int error = discard_finish(&process->paths);
-    error = error ? error : recovery_finish(&process->paths);
-    if (error)
+    error = error != 0 ? error : recovery_finish(&process->paths);
+    if (error != 0)
         replica_give_up(replica, error);
     if (survivors_have_agreed(process) || seal_exists(&process->paths))
         replica_recover(replica);

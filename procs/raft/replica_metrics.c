@@ -10,8 +10,7 @@
 
 #define REPLICA_METRICS_NS NS_PER_S
 
-/* ---- commits ----------------------------------------------------------------------------------
- */
+/* ---- commits ---- */
 
 /* Measures one batch of proposals at a time. That is enough, and needs no queue. */
 void replica_time_commit(struct replica *replica, const struct raft_update *update)
@@ -41,8 +40,7 @@ void replica_count_leader(struct replica *replica, const struct raft_update *upd
     replica->led_term = update->term;
 }
 
-/* ---- once a second ----------------------------------------------------------------------------
- */
+/* ---- once a second ---- */
 
 static uint64_t replica_lag(const struct replica *replica, const struct raft_peer_status *peer)
 {
@@ -122,7 +120,7 @@ void replica_read_figures(void *arg, struct msg_figures *out)
     uint64_t age_ms = snapshots_age_ms(&replica->snapshots);
     struct load load;
     _Static_assert(LOAD_UNKNOWN == MSG_FIGURE_UNKNOWN, "latencies are passed on as they are");
-    load_look(&load, metrics_page(), &replica->process->paths);
+    load_measure(&load, metrics_page(), &replica->process->paths);
     *out = (struct msg_figures){.data_bytes = replica_known(data_bytes, data_bytes > 0),
                                 .snapshot_age_seconds =
                                     replica_known(age_ms / 1000, age_ms != UINT64_MAX),

@@ -6,15 +6,14 @@
 #include "procs/raft/recovery/replaced.h"
 #include "procs/raft/replica_state.h"
 
-/* ---- joining ----------------------------------------------------------------------------------
- */
+/* ---- joining ---- */
 
 static void replica_enter(void *arg, const uint8_t cluster[WAL_CLUSTER_BYTES])
 {
     struct replica *replica = arg;
     char id[2 * WAL_CLUSTER_BYTES + 1];
     int error = wal_set_cluster(replica->wal, cluster, false);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
     memcpy(replica->group.cluster, cluster, WAL_CLUSTER_BYTES);
     hash_hex(cluster, WAL_CLUSTER_BYTES, id);
@@ -110,8 +109,7 @@ static void replica_make_survivors(struct replica *replica, bool has_log)
     survivors_init(&replica->survivors, &options);
 }
 
-/* ---- requests of operators --------------------------------------------------------------------
- */
+/* ---- requests of operators ---- */
 
 static bool replica_can_take_over(void *arg, uint64_t id)
 {
@@ -143,8 +141,7 @@ static void replica_make_admin(struct replica *replica)
     admin_changes_init(&replica->changes, &changes);
 }
 
-/* ---- handing over -----------------------------------------------------------------------------
- */
+/* ---- handing over ---- */
 
 static void replica_on_handover_ended(void *arg, bool then_stop)
 {
@@ -166,8 +163,7 @@ static void replica_make_handover(struct replica *replica)
     handover_init(&replica->handover, &options);
 }
 
-/* ---- all parts --------------------------------------------------------------------------------
- */
+/* ---- all parts ---- */
 
 static void replica_take_forwarded(void *arg, const struct proposal_origin *origin,
                                    struct slice entry)

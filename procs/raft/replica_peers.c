@@ -9,8 +9,7 @@
 
 #define REPLICA_TICK_NS NS_PER_S
 
-/* ---- receiving --------------------------------------------------------------------------------
- */
+/* ---- receiving ---- */
 
 static void replica_on_raft_message(struct replica *replica, struct peer *from,
                                     enum peer_message number, struct unpack *body)
@@ -23,7 +22,7 @@ static void replica_on_raft_message(struct replica *replica, struct peer *from,
     } else {
         error = peer_raft_decode(message, number, body);
     }
-    if (error)
+    if (error != 0)
         return; /* the connection ends */
     message->from = peer_info(from)->id;
     message->to = replica->group.raft_id;
@@ -109,8 +108,7 @@ static void replica_on_peer_message(void *arg, struct peer *from, enum peer_mess
     loop_run_again(replica->loop); /* the message may have arrived while a turn ended */
 }
 
-/* ---- connections ------------------------------------------------------------------------------
- */
+/* ---- connections ---- */
 
 static void replica_tell_core(struct replica *replica, const struct peer *peer, bool up)
 {

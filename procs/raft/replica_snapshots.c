@@ -7,8 +7,7 @@
 #include "base/log.h"
 #include "procs/raft/replica_state.h"
 
-/* ---- making -----------------------------------------------------------------------------------
- */
+/* ---- making ---- */
 
 static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
 {
@@ -28,14 +27,13 @@ static bool replica_on_snapshot_begins(void *arg, struct snapshot *out)
     (void)raft_config_at(replica->raft, index, &out->config_index);
     int error = out->term != 0 ? replica_members_at(replica, out->config_index, &out->members)
                                : E_NOT_FOUND;
-    if (error)
+    if (error != 0)
         LOG_WARN("snapshot_not_begun", LOG_U64("index", index), LOG_STR("error", error_text(error)),
                  LOG_STR("reason", "the member list at this index is unknown"));
     return error == 0;
 }
 
-/* ---- cutting the log --------------------------------------------------------------------------
- */
+/* ---- cutting the log ---- */
 
 /* The log keeps entries that an active peer still lacks. Otherwise the peer would need one snapshot
  * after another. But it keeps only a limited number of bytes, because a very slow peer would fill
@@ -112,8 +110,7 @@ void replica_hook_snapshots(struct replica *replica, struct snapshots_hooks *hoo
                                       .arg = replica};
 }
 
-/* ---- when, and the space for it ---------------------------------------------------------------
- */
+/* ---- when, and the space for it ---- */
 
 void replica_consider_snapshot(struct replica *replica)
 {
@@ -136,8 +133,7 @@ struct disk_needs replica_snapshot_needs(void *arg)
     return snapshots_needs(&replica->snapshots);
 }
 
-/* ---- workers load snapshots -------------------------------------------------------------------
- */
+/* ---- workers load snapshots ---- */
 
 /* No snapshot reaches the beginning of the log. A node that is alone cannot ask anybody. */
 static void replica_lack_snapshot(struct replica *replica, enum proc worker, uint64_t applied_index)

@@ -48,7 +48,7 @@ int replica_members_at(struct replica *replica, uint64_t config_index, struct me
     const struct snapshot *newest = snapshots_newest(&replica->snapshots);
     if (config_index >= wal_first_index(replica->wal)) {
         int error = wal_read(replica->wal, config_index, 1, replica_take_members, &read);
-        return error ? error : read.error;
+        return error != 0 ? error : read.error;
     }
     if (!newest || newest->config_index != config_index)
         return E_NOT_FOUND;
@@ -56,8 +56,7 @@ int replica_members_at(struct replica *replica, uint64_t config_index, struct me
     return 0;
 }
 
-/* ---- duty 2: the write ------------------------------------------------------------------------
- */
+/* ---- duty 2: the write ---- */
 
 static struct slice replica_config_payload(struct replica *replica,
                                            const struct raft_update *update)
@@ -157,8 +156,7 @@ static void replica_note_config(struct replica *replica, const struct raft_updat
         joining_note_member(&replica->joining);
 }
 
-/* ---- duty 3: the board ------------------------------------------------------------------------
- */
+/* ---- duty 3: the board ---- */
 
 static void replica_publish(struct replica *replica, const struct raft_update *update)
 {
@@ -177,8 +175,7 @@ static void replica_publish(struct replica *replica, const struct raft_update *u
     board_write_lease(replica->board, &lease);
 }
 
-/* ---- duties 4 and 6 ---------------------------------------------------------------------------
- */
+/* ---- duties 4 and 6 ---- */
 
 /* 0, or E_NOT_FOUND: the log was overridden in the meantime, and the message is void. */
 static int replica_pack(struct replica *replica, struct pack *pack,
@@ -189,7 +186,7 @@ static int replica_pack(struct replica *replica, struct pack *pack,
         return 0;
     }
     int error = peer_append_pack(pack, message, replica->wal);
-    if (error && error != E_NOT_FOUND)
+    if (error != 0 && error != E_NOT_FOUND)
         replica_give_up(replica, error);
     return error;
 }
@@ -332,8 +329,7 @@ static void replica_carry_out(struct replica *replica, const struct raft_update 
         replica_give_up(replica, E_CORRUPT);
 }
 
-/* ---- steps ------------------------------------------------------------------------------------
- */
+/* ---- steps ---- */
 
 enum raft_refusal replica_step(struct replica *replica, struct raft_event *event)
 {

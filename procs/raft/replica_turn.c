@@ -16,8 +16,7 @@
 #define REPLICA_STOP_LOOK_NS NS_PER_MS      /* between two looks at what is still unsent */
 #define REPLICA_STOP_WAIT_NS (NS_PER_S / 2) /* for workers that do not apply */
 
-/* ---- proposals --------------------------------------------------------------------------------
- */
+/* ---- proposals ---- */
 
 static int replica_refusal_error(enum raft_refusal refusal)
 {
@@ -120,8 +119,7 @@ static void replica_on_worker_proposes(void *arg, enum proc worker, struct slice
                  LOG_STR("error", error_text(error)));
 }
 
-/* ---- read-index requests ----------------------------------------------------------------------
- */
+/* ---- read-index requests ---- */
 
 static void replica_on_gateway_asks(void *arg, const struct request_origin *origin)
 {
@@ -141,8 +139,7 @@ static void replica_ask(struct replica *replica)
         replica_answer_reads(replica, read_id, E_NO_LEADER, 0);
 }
 
-/* ---- workers ----------------------------------------------------------------------------------
- */
+/* ---- workers ---- */
 
 static void replica_on_applied(void *arg, uint64_t index)
 {
@@ -210,8 +207,7 @@ void replica_hook_workers(struct replica *replica, struct worker_streams_hooks *
                                            .arg = replica};
 }
 
-/* ---- the end of a turn ------------------------------------------------------------------------
- */
+/* ---- the end of a turn ---- */
 
 /* After many writes and a quiet second, returns the memory that malloc keeps. */
 void replica_on_trim_timer(void *arg)
@@ -241,7 +237,7 @@ static void replica_watch_memory(struct replica *replica)
 static _Noreturn void replica_discard_log(struct replica *replica)
 {
     int error = discard_mark(&replica->process->paths);
-    if (error)
+    if (error != 0)
         replica_give_up(replica, error);
     LOG_WARN("node_begins_anew", LOG_U64("raft_id", replica->group.raft_id),
              LOG_U64("last_index", raft_last_index(replica->raft)));
@@ -296,8 +292,7 @@ void replica_on_turn_end(void *arg)
     replica_watch_memory(replica);
 }
 
-/* ---- the stop ---------------------------------------------------------------------------------
- */
+/* ---- the stop ---- */
 
 static _Noreturn void replica_finish(struct replica *replica)
 {

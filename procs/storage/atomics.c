@@ -7,37 +7,38 @@
 #include "procs/worker/prefix.h"
 #include "shm/map/map_write.h"
 
-static int atomics_put(const struct storage *storage, const struct worker_turn *turn,
+static int atomics_put(const struct storage *storage, const struct apply_context *context,
                        const struct command *command, int64_t value, struct worker_result *result)
 {
-    const struct atomic_view atomic = {.value = value, .index = turn->index};
+    const struct atomic_view atomic = {.value = value, .index = context->index};
     uint8_t number[8];
 
     int error =
-        usage_admit_put(turn, MAP_ATOMICS, command, value_stored_len(sizeof(number)), result);
+        usage_admit_put(context, MAP_ATOMICS, command, value_stored_len(sizeof(number)), result);
     if (error != 0 || result->error != 0)
         return error;
-    error = atomic_put(turn->txn, storage->atomics, &command->scope, command->key, &atomic);
+    error = atomic_put(context->txn, storage->atomics, &command->scope, command->key, &atomic);
     if (error != 0)
         return error;
     bytes_put_u64(number, (uint64_t)value);
-    return worker_turn_changed(turn, &(struct change){.of = CHANGE_OF_ATOMICS,
-                                                      .scope = command->scope,
-                                                      .key = command->key,
-                                                      .value = slice_of(number, sizeof(number))});
+    return apply_report_change(context,
+                               &(struct change){.of = CHANGE_OF_ATOMICS,
+                                                .scope = command->scope,
+                                                .key = command->key,
+                                                .value = slice_of(number, sizeof(number))});
 }
 
 /* Reads a counter. If it does not exist, the value is 0 and *is_there is false. */
-static int atomics_find(const struct storage *storage, const struct worker_turn *turn,
+static int atomics_find(const struct storage *storage, const struct apply_context *context,
                         const struct command *command, struct atomic_view *out, bool *is_there)
 {
     *out = (struct atomic_view){0};
-    int error = atomic_get(turn->txn, storage->atomics, &command->scope, command->key, out);
+    int error = atomic_get(context->txn, storage->atomics, &command->scope, command->key, out);
     *is_there = error == 0;
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-static int atomics_new(struct storage *storage, const struct worker_turn *turn,
+static int atomics_new(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct atomic_view old;
@@ -47,24 +48,24 @@ static int atomics_new(struct storage *storage, const struct worker_turn *turn,
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = atomics_find(storage, turn, command, &old, &is_there);
+    int error = atomics_find(storage, context, command, &old, &is_there);
     if (error != 0)
         return error;
     if (is_there && !command->overwrite) {
         result->error = E_CONFLICT;
         return 0;
     }
-    return atomics_put(storage, turn, command, command->delta, result);
+    return atomics_put(storage, context, command, command->delta, result);
 }
 
-static int atomics_add(struct storage *storage, const struct worker_turn *turn,
+static int atomics_add(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct atomic_view atomic;
     bool is_there;
     int64_t value;
 
-    int error = atomics_find(storage, turn, command, &atomic, &is_there);
+    int error = atomics_find(storage, context, command, &atomic, &is_there);
     if (error != 0)
         return error;
     result->error = number_bump(atomic.value, command->delta,
@@ -72,53 +73,53 @@ static int atomics_add(struct storage *storage, const struct worker_turn *turn,
     if (result->error != 0)
         return 0;
     worker_result_add_text(result, value);
-    return atomics_put(storage, turn, command, value, result);
+    return atomics_put(storage, context, command, value, result);
 }
 
 /* Implements prefix_remove_fn. */
-static int atomics_remove(void *arg, const struct worker_turn *turn, const struct command *command,
-                          struct slice key, bool *was_there)
+static int atomics_remove(void *arg, const struct apply_context *context,
+                          const struct command *command, struct slice key, bool *was_there)
 {
     const struct storage *storage = arg;
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val where = {key_scoped(bytes, &command->scope, key), bytes};
 
-    int error = map_delete_found(turn->txn, storage->atomics, &where, was_there);
+    int error = map_delete_found(context->txn, storage->atomics, &where, was_there);
     if (error != 0 || !*was_there)
         return error;
-    return worker_turn_changed(turn, &(struct change){.of = CHANGE_OF_ATOMICS,
-                                                      .kind = CHANGE_DELETED,
-                                                      .scope = command->scope,
-                                                      .key = key});
+    return apply_report_change(context, &(struct change){.of = CHANGE_OF_ATOMICS,
+                                                         .kind = CHANGE_DELETED,
+                                                         .scope = command->scope,
+                                                         .key = key});
 }
 
-static int atomics_delete(struct storage *storage, const struct worker_turn *turn,
+static int atomics_delete(struct storage *storage, const struct apply_context *context,
                           struct command *command, struct worker_result *result)
 {
     bool was_there;
 
     (void)result;
-    return atomics_remove(storage, turn, command, command->key, &was_there);
+    return atomics_remove(storage, context, command, command->key, &was_there);
 }
 
-static int atomics_delete_prefix(struct storage *storage, const struct worker_turn *turn,
+static int atomics_delete_prefix(struct storage *storage, const struct apply_context *context,
                                  struct command *command, struct worker_result *result)
 {
-    return prefix_delete(turn, command, storage->atomics, atomics_remove, storage, result);
+    return prefix_delete(context, command, storage->atomics, atomics_remove, storage, result);
 }
 
 /* A read or a check of a transaction. */
-static int atomics_read(struct storage *storage, const struct worker_turn *turn,
+static int atomics_read(struct storage *storage, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     struct atomic_view atomic = {0};
     char text[NUMBER_TEXT_BYTES];
 
-    int error = atomic_get(turn->txn, storage->atomics, &command->scope, command->key, &atomic);
+    int error = atomic_get(context->txn, storage->atomics, &command->scope, command->key, &atomic);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     const struct part_found found = {atomic.index, number_format(atomic.value, text)};
-    part_answer(turn, command, error == 0 ? &found : NULL, result);
+    part_answer(context, command, error == 0 ? &found : NULL, result);
     return 0;
 }
 

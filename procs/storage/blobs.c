@@ -18,17 +18,17 @@
 #define BLOBS_RECORD_BYTES 160 /* for its records; part of the replicated state */
 
 /* Changes what a scope is charged. E_QUOTA_EXCEEDED: nothing was changed. */
-static int blobs_charge(const struct worker_turn *turn, const struct scope *scope,
+static int blobs_charge(const struct apply_context *context, const struct scope *scope,
                         uint64_t old_bytes, uint64_t new_bytes)
 {
     uint64_t room;
 
     if (new_bytes <= old_bytes)
-        return usage_refund(turn, scope, QUOTA_BLOBS, old_bytes - new_bytes);
-    int error = usage_room(turn, scope, QUOTA_BLOBS, &room);
+        return usage_refund(context, scope, QUOTA_BLOBS, old_bytes - new_bytes);
+    int error = usage_room(context, scope, QUOTA_BLOBS, &room);
     if (error == 0 && new_bytes - old_bytes > room)
         return E_QUOTA_EXCEEDED;
-    return error != 0 ? error : usage_charge(turn, scope, QUOTA_BLOBS, new_bytes - old_bytes);
+    return error != 0 ? error : usage_charge(context, scope, QUOTA_BLOBS, new_bytes - old_bytes);
 }
 
 /* What a blob counts for its scope's limit. */
@@ -39,10 +39,10 @@ static uint64_t blobs_cost(struct slice key, const struct blob_view *blob)
 }
 
 /* The blob that the command would store. */
-static struct blob_view blobs_describe(const struct worker_turn *turn,
+static struct blob_view blobs_describe(const struct apply_context *context,
                                        const struct command *command, uint64_t content)
 {
-    return (struct blob_view){.index = turn->index,
+    return (struct blob_view){.index = context->index,
                               .content = content,
                               .bytes = command->blob_bytes,
                               .type = command->content_type,
@@ -78,117 +78,117 @@ static int blobs_find_upload(const struct storage *storage, MDB_txn *txn,
     return error;
 }
 
-static int blobs_begin(struct storage *storage, const struct worker_turn *turn,
+static int blobs_begin(struct storage *storage, const struct apply_context *context,
                        const struct command *command)
 {
-    const struct blob_view blob = blobs_describe(turn, command, turn->index);
-    const struct loose upload = {.content = {command->scope, turn->index},
+    const struct blob_view blob = blobs_describe(context, command, context->index);
+    const struct loose upload = {.content = {command->scope, context->index},
                                  .state = LOOSE_UPLOAD,
-                                 .due_ms = turn->stamp_ms + command->ttl_ms,
+                                 .due_ms = context->stamp_ms + command->ttl_ms,
                                  .charged_bytes = blobs_cost(command->key, &blob)};
     struct blob_view old;
 
-    int error = blobs_find_old(storage, turn->txn, command, &old);
+    int error = blobs_find_old(storage, context->txn, command, &old);
     if (error == 0)
-        error = blobs_charge(turn, &command->scope, 0, upload.charged_bytes);
-    return error != 0 ? error : loose_add(storage, turn->txn, &upload);
+        error = blobs_charge(context, &command->scope, 0, upload.charged_bytes);
+    return error != 0 ? error : loose_add(storage, context->txn, &upload);
 }
 
-static int blobs_add_piece(struct storage *storage, const struct worker_turn *turn,
+static int blobs_add_piece(struct storage *storage, const struct apply_context *context,
                            const struct command *command)
 {
     struct loose upload;
 
-    int error = blobs_find_upload(storage, turn->txn, command, &upload);
+    int error = blobs_find_upload(storage, context->txn, command, &upload);
     if (error != 0)
         return error;
     struct loose grown = upload;
-    grown.due_ms = turn->stamp_ms + command->ttl_ms;
+    grown.due_ms = context->stamp_ms + command->ttl_ms;
     grown.bytes += command->value.len;
     if (grown.bytes > upload.charged_bytes) {
         grown.charged_bytes = grown.bytes;
-        error = blobs_charge(turn, &command->scope, upload.charged_bytes, grown.bytes);
+        error = blobs_charge(context, &command->scope, upload.charged_bytes, grown.bytes);
     }
     if (error == 0)
-        error = blob_piece_put(storage->map, turn->txn, &upload.content, command->blob_bytes,
+        error = blob_piece_put(storage->map, context->txn, &upload.content, command->blob_bytes,
                                command->value);
     if (error == 0)
-        error = loose_forget(storage, turn->txn, &upload);
-    return error != 0 ? error : loose_add(storage, turn->txn, &grown);
+        error = loose_forget(storage, context->txn, &upload);
+    return error != 0 ? error : loose_add(storage, context->txn, &grown);
 }
 
-static int blobs_put(struct storage *storage, const struct worker_turn *turn,
+static int blobs_put(struct storage *storage, const struct apply_context *context,
                      const struct command *command)
 {
-    struct loose upload = {.content = {command->scope, turn->index}};
+    struct loose upload = {.content = {command->scope, context->index}};
     struct blob_view old;
 
-    int error = blobs_find_old(storage, turn->txn, command, &old);
+    int error = blobs_find_old(storage, context->txn, command, &old);
     if (error == 0 && command->pieces != 0)
-        error = blobs_find_upload(storage, turn->txn, command, &upload);
+        error = blobs_find_upload(storage, context->txn, command, &upload);
     if (error != 0)
         return error;
     if (upload.bytes + command->value.len != command->blob_bytes)
         return E_PIECES_LOST;
-    const struct blob_view blob = blobs_describe(turn, command, upload.content.id);
+    const struct blob_view blob = blobs_describe(context, command, upload.content.id);
     const struct blob_content replaced = {command->scope, old.content};
-    error =
-        blobs_charge(turn, &command->scope, upload.charged_bytes + blobs_cost(command->key, &old),
-                     blobs_cost(command->key, &blob));
+    error = blobs_charge(context, &command->scope,
+                         upload.charged_bytes + blobs_cost(command->key, &old),
+                         blobs_cost(command->key, &blob));
     if (error == 0)
         error =
-            blob_piece_put(storage->map, turn->txn, &upload.content, blob.bytes, command->value);
+            blob_piece_put(storage->map, context->txn, &upload.content, blob.bytes, command->value);
     if (error == 0 && command->pieces != 0)
-        error = loose_forget(storage, turn->txn, &upload);
+        error = loose_forget(storage, context->txn, &upload);
     if (error == 0 && old.index != 0)
-        error = loose_adopt(storage, turn, &replaced, old.bytes, true);
+        error = loose_adopt(storage, context, &replaced, old.bytes, true);
     return error != 0 ? error
-                      : blob_put(storage->map, turn->txn, &command->scope, command->key, &blob);
+                      : blob_put(storage->map, context->txn, &command->scope, command->key, &blob);
 }
 
-static int blobs_drop(struct storage *storage, const struct worker_turn *turn,
+static int blobs_drop(struct storage *storage, const struct apply_context *context,
                       const struct command *command)
 {
     struct loose upload;
 
-    int error = blobs_find_upload(storage, turn->txn, command, &upload);
-    return error != 0 ? error : loose_discard(storage, turn, &upload);
+    int error = blobs_find_upload(storage, context->txn, command, &upload);
+    return error != 0 ? error : loose_discard(storage, context, &upload);
 }
 
-static int blobs_delete(struct storage *storage, const struct worker_turn *turn,
+static int blobs_delete(struct storage *storage, const struct apply_context *context,
                         const struct command *command)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val key = {key_scoped(bytes, &command->scope, command->key), bytes};
     struct blob_view old;
 
-    int error = blobs_find_old(storage, turn->txn, command, &old);
+    int error = blobs_find_old(storage, context->txn, command, &old);
     if (error != 0 || old.index == 0)
         return error;
     const struct blob_content deleted = {command->scope, old.content};
-    error = blobs_charge(turn, &command->scope, blobs_cost(command->key, &old), 0);
+    error = blobs_charge(context, &command->scope, blobs_cost(command->key, &old), 0);
     if (error == 0)
-        error = map_delete(turn->txn, map_database(storage->map, MAP_BLOBS), &key);
-    return error != 0 ? error : loose_adopt(storage, turn, &deleted, old.bytes, false);
+        error = map_delete(context->txn, map_database(storage->map, MAP_BLOBS), &key);
+    return error != 0 ? error : loose_adopt(storage, context, &deleted, old.bytes, false);
 }
 
 /* Returns the command's outcome, or an error of the map. */
-static int blobs_run(struct storage *storage, const struct worker_turn *turn,
+static int blobs_run(struct storage *storage, const struct apply_context *context,
                      const struct command *command)
 {
     switch (command->operation) {
     case COMMAND_BLOB_BEGIN:
     case COMMAND_BLOB_BEGIN_HEADERS:
-        return blobs_begin(storage, turn, command);
+        return blobs_begin(storage, context, command);
     case COMMAND_BLOB_PIECE:
-        return blobs_add_piece(storage, turn, command);
+        return blobs_add_piece(storage, context, command);
     case COMMAND_BLOB_PUT:
     case COMMAND_BLOB_PUT_HEADERS:
-        return blobs_put(storage, turn, command);
+        return blobs_put(storage, context, command);
     case COMMAND_BLOB_DROP:
-        return blobs_drop(storage, turn, command);
+        return blobs_drop(storage, context, command);
     case COMMAND_BLOB_DELETE:
-        return blobs_delete(storage, turn, command);
+        return blobs_delete(storage, context, command);
     default:
         storage->blob_sweeps++;
         return 0;
@@ -196,16 +196,16 @@ static int blobs_run(struct storage *storage, const struct worker_turn *turn,
 }
 
 /* Every command also sweeps more than it can add, so garbage cannot pile up under load. */
-static int blobs_apply(struct storage *storage, const struct worker_turn *turn,
+static int blobs_apply(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
-    int error = blobs_run(storage, turn, command);
+    int error = blobs_run(storage, context, command);
     if (error == E_IO || error == E_CORRUPT)
         return error;
     result->error = error;
     if (error == E_QUOTA_EXCEEDED)
         usage_refuse(QUOTA_BLOBS, result);
-    return loose_sweep(storage, turn);
+    return loose_sweep(storage, context);
 }
 
 const struct storage_command blobs_commands[] = {

@@ -103,26 +103,26 @@ int loose_forget(struct storage *storage, MDB_txn *txn, const struct loose *loos
 }
 
 /* Refunds the quota that a content was charged. */
-static int loose_refund(const struct storage *storage, const struct worker_turn *turn,
+static int loose_refund(const struct storage *storage, const struct apply_context *context,
                         const struct loose *loose)
 {
     uint64_t kept_bytes;
 
     if (loose->state == LOOSE_UPLOAD)
-        return usage_refund(turn, &loose->content.scope, QUOTA_BLOBS, loose->charged_bytes);
-    int error = map_meta_get(storage->map, turn->txn, LOOSE_META_KEPT, &kept_bytes);
+        return usage_refund(context, &loose->content.scope, QUOTA_BLOBS, loose->charged_bytes);
+    int error = map_meta_get(storage->map, context->txn, LOOSE_META_KEPT, &kept_bytes);
     if (error != 0)
         return error;
-    return map_meta_put(storage->map, turn->txn, LOOSE_META_KEPT, kept_bytes - loose->bytes);
+    return map_meta_put(storage->map, context->txn, LOOSE_META_KEPT, kept_bytes - loose->bytes);
 }
 
-int loose_discard(struct storage *storage, const struct worker_turn *turn, struct loose *loose)
+int loose_discard(struct storage *storage, const struct apply_context *context, struct loose *loose)
 {
-    int error = loose_refund(storage, turn, loose);
+    int error = loose_refund(storage, context, loose);
     if (error == 0)
-        error = loose_forget(storage, turn->txn, loose);
+        error = loose_forget(storage, context->txn, loose);
     *loose = (struct loose){.content = loose->content, .state = LOOSE_GARBAGE};
-    return error != 0 ? error : loose_add(storage, turn->txn, loose);
+    return error != 0 ? error : loose_add(storage, context->txn, loose);
 }
 
 /* E_NOT_FOUND: the content has no more pieces. */
@@ -163,41 +163,42 @@ static int loose_count_scope(const struct storage *storage, MDB_txn *txn, const 
     return 0;
 }
 
-int loose_adopt(struct storage *storage, const struct worker_turn *turn,
+int loose_adopt(struct storage *storage, const struct apply_context *context,
                 const struct blob_content *content, uint64_t bytes, bool is_replaced)
 {
     struct loose loose = {.content = *content, .state = LOOSE_GARBAGE, .bytes = bytes};
-    const struct share share = turn->level >= LOOSE_SHARE_LEVEL
+    const struct share share = context->level >= LOOSE_SHARE_LEVEL
                                    ? share_of(LOOSE_KEPT_BYTES)
                                    : (struct share){.limit = LOOSE_KEPT_BYTES};
     const bool is_wanted = is_replaced && bytes > BLOB_READ_BYTES;
     uint64_t kept_bytes, scope_bytes = bytes;
 
-    int error = map_meta_get(storage->map, turn->txn, LOOSE_META_KEPT, &kept_bytes);
+    int error = map_meta_get(storage->map, context->txn, LOOSE_META_KEPT, &kept_bytes);
     if (error == 0 && is_wanted && kept_bytes + bytes > share.limit)
-        error = loose_count_scope(storage, turn->txn, &content->scope, share.little, &scope_bytes);
+        error =
+            loose_count_scope(storage, context->txn, &content->scope, share.little, &scope_bytes);
     if (error == 0 && is_wanted && share_admits(share, kept_bytes + bytes, scope_bytes)) {
         loose.state = LOOSE_KEPT;
-        loose.due_ms = turn->stamp_ms + LOOSE_KEPT_MS;
-        error = map_meta_put(storage->map, turn->txn, LOOSE_META_KEPT, kept_bytes + bytes);
+        loose.due_ms = context->stamp_ms + LOOSE_KEPT_MS;
+        error = map_meta_put(storage->map, context->txn, LOOSE_META_KEPT, kept_bytes + bytes);
     }
-    return error != 0 ? error : loose_add(storage, turn->txn, &loose);
+    return error != 0 ? error : loose_add(storage, context->txn, &loose);
 }
 
-int loose_sweep(struct storage *storage, const struct worker_turn *turn)
+int loose_sweep(struct storage *storage, const struct apply_context *context)
 {
     struct scope_purge step = {0};
     struct loose loose;
     int error = 0;
 
-    while (error == 0 && storage->blob_due_ms <= turn->stamp_ms && !scope_purge_is_over(&step)) {
-        error = loose_first(storage, turn->txn, &loose);
+    while (error == 0 && storage->blob_due_ms <= context->stamp_ms && !scope_purge_is_over(&step)) {
+        error = loose_first(storage, context->txn, &loose);
         if (error == 0 && loose.state != LOOSE_GARBAGE)
-            error = loose_discard(storage, turn, &loose);
+            error = loose_discard(storage, context, &loose);
         if (error == 0)
-            error = loose_remove_pieces(storage, turn->txn, &loose.content, &step);
+            error = loose_remove_pieces(storage, context->txn, &loose.content, &step);
         if (error == E_NOT_FOUND)
-            error = loose_forget(storage, turn->txn, &loose);
+            error = loose_forget(storage, context->txn, &loose);
     }
     return error;
 }

@@ -33,12 +33,13 @@ int loose_add(struct storage *storage, MDB_txn *txn, const struct loose *loose);
 /* Removes only the record, which must be as it was stored. */
 int loose_forget(struct storage *storage, MDB_txn *txn, const struct loose *loose);
 /* Turns an upload or a kept content into garbage. */
-int loose_discard(struct storage *storage, const struct worker_turn *turn, struct loose *loose);
+int loose_discard(struct storage *storage, const struct apply_context *context,
+                  struct loose *loose);
 /* Takes the content of a blob that was replaced or deleted. */
-int loose_adopt(struct storage *storage, const struct worker_turn *turn,
+int loose_adopt(struct storage *storage, const struct apply_context *context,
                 const struct blob_content *content, uint64_t bytes, bool is_replaced);
 /* Removes as much of what is due as one step of a purge may. */
-int loose_sweep(struct storage *storage, const struct worker_turn *turn);
+int loose_sweep(struct storage *storage, const struct apply_context *context);
 /* Sets storage->blob_due_ms. */
 int loose_find_due(struct storage *storage, MDB_txn *txn);
 

@@ -7,7 +7,7 @@
 
 #define KEYRING_EXPIRY_BYTES (sizeof(uint64_t) + TOKEN_ID_BYTES)
 
-/* ---- the indexes ----------------------------------------------------------------------------- */
+/* ---- the indexes ---- */
 
 typedef int keyring_change_fn(MDB_txn *txn, MDB_dbi database, MDB_val *row);
 
@@ -74,7 +74,7 @@ int keyring_find_expiring(const struct keyring *ring, MDB_txn *txn, struct apike
     return keyring_get(ring, txn, token_id_of((uint8_t *)row.mv_data + sizeof(uint64_t)), out);
 }
 
-/* ---- scopes without keys --------------------------------------------------------------------- */
+/* ---- scopes without keys ---- */
 
 static int keyring_add_keyless(const struct keyring *ring, MDB_txn *txn,
                                const struct apikey_view *last)
@@ -104,7 +104,7 @@ static int keyring_remove_keyless(const struct keyring *ring, MDB_txn *txn,
     return error != 0 ? error : keyring_change_order(ring, txn, &rest, map_delete);
 }
 
-/* ---- keys ------------------------------------------------------------------------------------ */
+/* ---- keys ---- */
 
 int keyring_add(const struct keyring *ring, MDB_txn *txn, const struct apikey_view *key)
 {
@@ -170,7 +170,7 @@ int keyring_remove_some(const struct keyring *ring, MDB_txn *txn, const struct s
     }
 }
 
-/* ---- what is left to do ---------------------------------------------------------------------- */
+/* ---- what is left to do ---- */
 
 int keyring_plan(struct keyring *ring, MDB_txn *txn)
 {

@@ -53,17 +53,17 @@ static struct slice locks_detail(struct lock_detail *out, uint64_t ms, struct sl
 }
 
 /* The detail about the holder whose time ends first. Empty: nobody holds the lock. */
-static struct slice locks_describe(const struct storage *storage, const struct worker_turn *turn,
-                                   struct lock_detail *out)
+static struct slice locks_describe(const struct storage *storage,
+                                   const struct apply_context *context, struct lock_detail *out)
 {
     struct lock_holder first;
 
     if (!locks_find_first(storage, &first))
         return slice_of(NULL, 0);
-    return locks_detail(out, first.deadline_ms - turn->stamp_ms, first.owner);
+    return locks_detail(out, first.deadline_ms - context->stamp_ms, first.owner);
 }
 
-/* ---- waiters --------------------------------------------------------------------------------- */
+/* ---- waiters ---- */
 
 static struct lock_params locks_params(const struct command *command)
 {
@@ -115,11 +115,11 @@ static int locks_forget_idempotency(struct storage *storage, MDB_txn *txn, uint6
     return params->idempotency_len > 0 ? map_delete_any(txn, storage->waiting.waiters, &key) : 0;
 }
 
-static void locks_give(struct storage *storage, const struct worker_turn *turn, struct lock *lock,
-                       const struct lock_params *params)
+static void locks_give(struct storage *storage, const struct apply_context *context,
+                       struct lock *lock, const struct lock_params *params)
 {
-    const struct lock_holder holder = {.fence = turn->index,
-                                       .deadline_ms = turn->stamp_ms + params->ttl_ms,
+    const struct lock_holder holder = {.fence = context->index,
+                                       .deadline_ms = context->stamp_ms + params->ttl_ms,
                                        .limit = (uint32_t)params->limit,
                                        .owner = params->owner,
                                        .idempotency =
@@ -130,43 +130,44 @@ static void locks_give(struct storage *storage, const struct worker_turn *turn, 
 }
 
 /* Gives the lock to the first live waiter, if there is room, and drops those before it. */
-static int locks_serve(struct storage *storage, const struct worker_turn *turn, struct lock *lock)
+static int locks_serve(struct storage *storage, const struct apply_context *context,
+                       struct lock *lock)
 {
     lock->is_due = false;
     while (lock->view.waiters > 0) {
         struct waiter waiter;
         struct lock_params params;
         struct lock_detail bytes;
-        int error = waiting_first(&storage->waiting, turn->txn, lock->view.line, &waiter);
+        int error = waiting_first(&storage->waiting, context->txn, lock->view.line, &waiter);
         if (error == 0)
             error = locks_read_params(waiter.params, waiter.params_len, &params);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
-        bool is_live = waiting_is_live(&storage->waiting, turn, &waiter);
+        bool is_live = waiting_is_live(&storage->waiting, context, &waiter);
         if (is_live && (lock->is_given || !locks_has_room(storage, params.limit))) {
             lock->is_due = locks_has_room(storage, params.limit);
             return 0;
         }
-        error = waiting_remove(&storage->waiting, turn->txn, &waiter);
+        error = waiting_remove(&storage->waiting, context->txn, &waiter);
         if (error == 0)
-            error = locks_forget_idempotency(storage, turn->txn, waiter.line, &params);
+            error = locks_forget_idempotency(storage, context->txn, waiter.line, &params);
         if (error != 0)
             return error;
         lock->view.waiters--;
         if (is_live)
-            locks_give(storage, turn, lock, &params);
+            locks_give(storage, context, lock, &params);
         const struct slice detail = is_live ? locks_detail(&bytes, params.ttl_ms, slice_of(NULL, 0))
-                                            : locks_describe(storage, turn, &bytes);
+                                            : locks_describe(storage, context, &bytes);
         if (detail.len > 0)
             lock->served_ms = bytes_get_u64(detail.data);
-        (void)worker_turn_finish(turn, waiter.session, waiter.sequence, is_live ? 0 : E_QUEUE_EMPTY,
-                                 detail);
+        (void)apply_finish(context, waiter.session, waiter.sequence, is_live ? 0 : E_QUEUE_EMPTY,
+                           detail);
     }
     return 0;
 }
 
 /* number: its place in the line */
-static int locks_wait(struct storage *storage, const struct worker_turn *turn,
+static int locks_wait(struct storage *storage, const struct apply_context *context,
                       const struct command *command, const struct lock *lock, uint64_t number)
 {
     const struct lock_params params = locks_params(command);
@@ -181,7 +182,7 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
     if (params.owner.len > 0)
         memcpy(at, params.owner.data, params.owner.len);
     at += params.owner.len;
-    int error = waiting_add(&storage->waiting, turn, command, lock->view.line, number,
+    int error = waiting_add(&storage->waiting, context, command, lock->view.line, number,
                             slice_of(bytes, (size_t)(at - bytes)));
     if (error != 0 || params.idempotency_len == 0)
         return error;
@@ -189,12 +190,12 @@ static int locks_wait(struct storage *storage, const struct worker_turn *turn,
     MDB_val key = locks_idempotency_key(key_bytes, lock->view.line, &params);
     MDB_val stored = {sizeof(number_bytes), number_bytes};
     bytes_put_u64(number_bytes, number);
-    return map_put(turn->txn, storage->waiting.waiters, &key, &stored, 0);
+    return map_put(context->txn, storage->waiting.waiters, &key, &stored, 0);
 }
 
 /* A waiter has left the line: ends its wait, and serves those after it. If there is a result, it
  * gets the same detail as the waiter. */
-static int locks_end_wait(struct storage *storage, const struct worker_turn *turn,
+static int locks_end_wait(struct storage *storage, const struct apply_context *context,
                           const struct waiting_place *place, struct worker_result *result)
 {
     struct lock_detail bytes;
@@ -203,27 +204,27 @@ static int locks_end_wait(struct storage *storage, const struct worker_turn *tur
 
     int error = locks_read_params(place->waiter.params, place->waiter.params_len, &params);
     if (error == 0)
-        error = locks_forget_idempotency(storage, turn->txn, place->waiter.line, &params);
+        error = locks_forget_idempotency(storage, context->txn, place->waiter.line, &params);
     if (error == 0)
-        error =
-            locks_open(storage, turn, &place->scope, slice_of(place->key, place->key_len), &lock);
+        error = locks_open(storage, context, &place->scope, slice_of(place->key, place->key_len),
+                           &lock);
     if (error != 0)
         return error;
     if (lock.view.waiters == 0)
         return E_CORRUPT;
     lock.view.waiters--;
-    error = locks_serve(storage, turn, &lock);
+    error = locks_serve(storage, context, &lock);
     if (error != 0)
         return error;
-    const struct slice detail = locks_describe(storage, turn, &bytes);
+    const struct slice detail = locks_describe(storage, context, &bytes);
     if (result != NULL)
         worker_result_add(result, detail);
-    (void)worker_turn_finish(turn, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
-                             detail);
-    return locks_save(storage, turn, &lock);
+    (void)apply_finish(context, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
+                       detail);
+    return locks_save(storage, context, &lock);
 }
 
-/* ---- repeated acquisitions ------------------------------------------------------------------- */
+/* ---- repeated acquisitions ---- */
 
 /* Whether this is the same idempotency key. Sets *error if it came with another body. */
 static bool locks_is_same(const struct lock_params *params, struct slice idempotency, int *error)
@@ -238,7 +239,7 @@ static bool locks_is_same(const struct lock_params *params, struct slice idempot
 }
 
 /* If the first acquisition holds the lock, its fence is the result. */
-static bool locks_repeat_holder(struct storage *storage, const struct worker_turn *turn,
+static bool locks_repeat_holder(struct storage *storage, const struct apply_context *context,
                                 const struct lock_params *params, struct worker_result *result)
 {
     struct slice holders = locks_holders(storage);
@@ -252,7 +253,8 @@ static bool locks_repeat_holder(struct storage *storage, const struct worker_tur
             return true;
         const struct replay replay = {
             .index = holder.fence,
-            .detail = locks_detail(&bytes, holder.deadline_ms - turn->stamp_ms, slice_of(NULL, 0))};
+            .detail =
+                locks_detail(&bytes, holder.deadline_ms - context->stamp_ms, slice_of(NULL, 0))};
         replay_encode(&result->detail, &replay);
         result->error = E_REPLAYED;
         return true;
@@ -261,7 +263,7 @@ static bool locks_repeat_holder(struct storage *storage, const struct worker_tur
 }
 
 /* If the first acquisition waits, this one takes its place, and the first one ends. */
-static int locks_repeat_waiter(struct storage *storage, const struct worker_turn *turn,
+static int locks_repeat_waiter(struct storage *storage, const struct apply_context *context,
                                const struct command *command, const struct lock *lock,
                                struct worker_result *result, bool *is_done)
 {
@@ -272,13 +274,13 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
     struct lock_params other;
 
     *is_done = false;
-    if (params.idempotency_len == 0 || command->wait_ms == 0 || turn->session == 0 ||
+    if (params.idempotency_len == 0 || command->wait_ms == 0 || context->session == 0 ||
         lock->view.waiters == 0)
         return 0;
-    int found = mdb_get(turn->txn, storage->waiting.waiters, &key, &stored);
+    int found = mdb_get(context->txn, storage->waiting.waiters, &key, &stored);
     if (found != 0)
         return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
-    int error = waiting_from(&storage->waiting, turn->txn, lock->view.line,
+    int error = waiting_from(&storage->waiting, context->txn, lock->view.line,
                              bytes_get_u64(stored.mv_data), &waiter);
     if (error == 0)
         error = locks_read_params(waiter.params, waiter.params_len, &other);
@@ -288,18 +290,18 @@ static int locks_repeat_waiter(struct storage *storage, const struct worker_turn
         locks_is_same(&params, slice_of(other.idempotency, other.idempotency_len), &result->error);
     if (!*is_done || result->error != 0)
         return *is_done ? 0 : E_CORRUPT;
-    error = waiting_remove(&storage->waiting, turn->txn, &waiter);
+    error = waiting_remove(&storage->waiting, context->txn, &waiter);
     if (error != 0)
         return error;
-    (void)worker_turn_finish(turn, waiter.session, waiter.sequence, E_CONFLICT, slice_of(NULL, 0));
-    result->error = E_QUEUE_WAITING;
-    return locks_wait(storage, turn, command, lock, waiter.number);
+    (void)apply_finish(context, waiter.session, waiter.sequence, E_CONFLICT, slice_of(NULL, 0));
+    result->error = E_WAITING;
+    return locks_wait(storage, context, command, lock, waiter.number);
 }
 
-/* ---- commands -------------------------------------------------------------------------------- */
+/* ---- commands ---- */
 
 /* An acquisition that repeats no other one gets the lock, waits for it, or is refused. */
-static int locks_enter(struct storage *storage, const struct worker_turn *turn,
+static int locks_enter(struct storage *storage, const struct apply_context *context,
                        const struct command *command, struct lock *lock,
                        struct worker_result *result)
 {
@@ -309,55 +311,55 @@ static int locks_enter(struct storage *storage, const struct worker_turn *turn,
     bool is_free =
         !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, params.limit);
     bool may_wait =
-        command->wait_ms > 0 && turn->session != 0 && lock->view.waiters < LOCKS_WAITERS;
+        command->wait_ms > 0 && context->session != 0 && lock->view.waiters < LOCKS_WAITERS;
 
     if (!is_free && !may_wait) {
         struct lock_detail bytes;
         result->error = E_CONFLICT;
-        worker_result_add(result, locks_describe(storage, turn, &bytes));
+        worker_result_add(result, locks_describe(storage, context, &bytes));
         return 0;
     }
-    int error = usage_admit_put(turn, MAP_LOCKS, command, len, result);
+    int error = usage_admit_put(context, MAP_LOCKS, command, len, result);
     if (error != 0 || result->error != 0)
         return error;
     if (is_free) {
-        locks_give(storage, turn, lock, &params);
+        locks_give(storage, context, lock, &params);
         worker_result_add_u64(result, params.ttl_ms);
         return 0;
     }
-    result->error = E_QUEUE_WAITING;
+    result->error = E_WAITING;
     if (lock->view.waiters++ == 0) {
-        lock->view.line = turn->index;
+        lock->view.line = context->index;
         lock->is_due = locks_has_room(storage, params.limit); /* the entry served another one */
     }
-    return locks_wait(storage, turn, command, lock, turn->index);
+    return locks_wait(storage, context, command, lock, context->index);
 }
 
-static int locks_acquire(struct storage *storage, const struct worker_turn *turn,
+static int locks_acquire(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     const struct lock_params params = locks_params(command);
     struct lock lock;
     bool is_done = false;
 
-    int error = locks_open(storage, turn, &command->scope, command->key, &lock);
+    int error = locks_open(storage, context, &command->scope, command->key, &lock);
     if (error == 0)
-        error = locks_serve(storage, turn, &lock);
-    if (error == 0 && !locks_repeat_holder(storage, turn, &params, result))
-        error = locks_repeat_waiter(storage, turn, command, &lock, result, &is_done);
+        error = locks_serve(storage, context, &lock);
+    if (error == 0 && !locks_repeat_holder(storage, context, &params, result))
+        error = locks_repeat_waiter(storage, context, command, &lock, result, &is_done);
     if (error == 0 && !is_done && result->error == 0)
-        error = locks_enter(storage, turn, command, &lock, result);
-    return error != 0 ? error : locks_save(storage, turn, &lock);
+        error = locks_enter(storage, context, command, &lock, result);
+    return error != 0 ? error : locks_save(storage, context, &lock);
 }
 
-static int locks_renew(struct storage *storage, const struct worker_turn *turn,
+static int locks_renew(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct lock_holder holder;
     struct lock lock;
     size_t at;
 
-    int error = locks_open(storage, turn, &command->scope, command->key, &lock);
+    int error = locks_open(storage, context, &command->scope, command->key, &lock);
     if (error != 0)
         return error;
     if (!locks_find_holder(storage, command->fence, &at, &holder)) {
@@ -365,23 +367,23 @@ static int locks_renew(struct storage *storage, const struct worker_turn *turn,
         return 0;
     }
     bytes_put_u64(storage->record.data + at + sizeof(holder.fence),
-                  turn->stamp_ms + command->ttl_ms);
-    error = locks_serve(storage, turn, &lock);
+                  context->stamp_ms + command->ttl_ms);
+    error = locks_serve(storage, context, &lock);
     /* Earlier releases answer with the time of a waiter that they served, and the state hash has
      * it. */
-    const bool is_own = turn->level >= LOCKS_OWN_TTL_LEVEL || lock.served_ms == 0;
+    const bool is_own = context->level >= LOCKS_OWN_TTL_LEVEL || lock.served_ms == 0;
     worker_result_add_u64(result, is_own ? command->ttl_ms : lock.served_ms);
-    return error != 0 ? error : locks_save(storage, turn, &lock);
+    return error != 0 ? error : locks_save(storage, context, &lock);
 }
 
-static int locks_release(struct storage *storage, const struct worker_turn *turn,
+static int locks_release(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct lock_holder holder;
     struct lock lock;
     size_t at;
 
-    int error = locks_open(storage, turn, &command->scope, command->key, &lock);
+    int error = locks_open(storage, context, &command->scope, command->key, &lock);
     if (error != 0)
         return error;
     if (!locks_find_holder(storage, command->fence, &at, &holder)) {
@@ -391,55 +393,56 @@ static int locks_release(struct storage *storage, const struct worker_turn *turn
     size_t end = at + LOCK_HOLDER_BYTES + holder.owner.len + holder.idempotency.len;
     memmove(storage->record.data + at, storage->record.data + end, storage->record.len - end);
     storage->record.len -= end - at;
-    error = locks_serve(storage, turn, &lock);
-    return error != 0 ? error : locks_save(storage, turn, &lock);
+    error = locks_serve(storage, context, &lock);
+    return error != 0 ? error : locks_save(storage, context, &lock);
 }
 
-static int locks_check(struct storage *storage, const struct worker_turn *turn,
+static int locks_check(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct lock_holder holder;
     struct lock lock;
     size_t at;
 
-    int error = locks_open(storage, turn, &command->scope, command->key, &lock);
+    int error = locks_open(storage, context, &command->scope, command->key, &lock);
     if (error == 0 && !locks_find_holder(storage, command->fence, &at, &holder))
         result->error = E_LOCK_LOST;
     return error;
 }
 
-static int locks_wait_carry(struct storage *storage, const struct worker_turn *turn,
+static int locks_wait_carry(struct storage *storage, const struct apply_context *context,
                             struct command *command, struct worker_result *result)
 {
     struct waiter waiter;
 
-    return waiting_carry(&storage->waiting, turn, command, result, &waiter);
+    return waiting_carry(&storage->waiting, context, command, result, &waiter);
 }
 
-static int locks_cancel(struct storage *storage, const struct worker_turn *turn,
+static int locks_cancel(struct storage *storage, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     struct waiting_place place;
     bool has_left;
 
-    int error = waiting_cancel(&storage->waiting, turn, command, result, &place, &has_left);
+    int error = waiting_cancel(&storage->waiting, context, command, result, &place, &has_left);
     if (error != 0 || !has_left)
         return error;
-    return locks_end_wait(storage, turn, &place, result);
+    return locks_end_wait(storage, context, &place, result);
 }
 
-static int locks_wait_renew(struct storage *storage, const struct worker_turn *turn,
+static int locks_wait_renew(struct storage *storage, const struct apply_context *context,
                             struct command *command, struct worker_result *result)
 {
     (void)command;
-    return waiting_renew(&storage->waiting, turn, result);
+    return waiting_renew(&storage->waiting, context, result);
 }
 
-/* ---- what is due ----------------------------------------------------------------------------- */
+/* ---- what is due ---- */
 
 /* Handles the first lock that is due, from this record of lock_wakes on. Returns E_NOT_FOUND if
  * there is none. */
-static int locks_wake_first(struct storage *storage, const struct worker_turn *turn, uint64_t from)
+static int locks_wake_first(struct storage *storage, const struct apply_context *context,
+                            uint64_t from)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     uint64_t wake_ms;
@@ -447,30 +450,30 @@ static int locks_wake_first(struct storage *storage, const struct worker_turn *t
     struct lock lock;
     MDB_val key;
 
-    int error = locks_seek_wake(storage, turn->txn, from, &key, &wake_ms);
-    if (error != 0 || wake_ms > turn->stamp_ms)
+    int error = locks_seek_wake(storage, context->txn, from, &key, &wake_ms);
+    if (error != 0 || wake_ms > context->stamp_ms)
         return error != 0 ? error : E_NOT_FOUND;
     if (key.mv_size <= LOCKS_WAKE_BYTES + SCOPE_BYTES ||
         key.mv_size > LOCKS_WAKE_BYTES + KEY_SCOPED_BYTES)
         return E_CORRUPT;
     memcpy(bytes, (const uint8_t *)key.mv_data + LOCKS_WAKE_BYTES, key.mv_size - LOCKS_WAKE_BYTES);
     memcpy(scope.id, bytes, SCOPE_BYTES);
-    error = locks_open(storage, turn, &scope,
+    error = locks_open(storage, context, &scope,
                        slice_of(bytes + SCOPE_BYTES, key.mv_size - LOCKS_WAKE_BYTES - SCOPE_BYTES),
                        &lock);
     if (error == 0)
-        error = locks_serve(storage, turn, &lock);
-    return error != 0 ? error : locks_save(storage, turn, &lock);
+        error = locks_serve(storage, context, &lock);
+    return error != 0 ? error : locks_save(storage, context, &lock);
 }
 
-static int locks_wake_some(struct storage *storage, const struct worker_turn *turn, uint64_t from,
-                           unsigned *locks)
+static int locks_wake_some(struct storage *storage, const struct apply_context *context,
+                           uint64_t from, unsigned *locks)
 {
     size_t bytes = 0;
     int error = 0;
 
     while (error == 0 && *locks < LOCKS_WAKE_STEPS && bytes < LOCKS_WAKE_BYTES_MAX) {
-        error = locks_wake_first(storage, turn, from);
+        error = locks_wake_first(storage, context, from);
         *locks += error == 0;
         bytes += storage->record.len;
     }
@@ -478,7 +481,7 @@ static int locks_wake_some(struct storage *storage, const struct worker_turn *tu
 }
 
 /* First the locks that somebody waits for, then those that only have to be removed. */
-static int locks_wake(struct storage *storage, const struct worker_turn *turn,
+static int locks_wake(struct storage *storage, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct waiting_place place;
@@ -486,49 +489,49 @@ static int locks_wake(struct storage *storage, const struct worker_turn *turn,
 
     (void)command;
     storage->lock_wakings++;
-    int error = locks_wake_some(storage, turn, 0, &locks);
+    int error = locks_wake_some(storage, context, 0, &locks);
     if (error == 0)
-        error = locks_wake_some(storage, turn, LOCK_UNWANTED_BIT, &locks);
+        error = locks_wake_some(storage, context, LOCK_UNWANTED_BIT, &locks);
     if (error == 0)
-        error = locks_load_wake(storage, turn->txn);
+        error = locks_load_wake(storage, context->txn);
     while (error == 0 && waiters < LOCKS_WAKE_STEPS) {
-        error = waiting_remove_dead(&storage->waiting, turn, &place);
+        error = waiting_remove_dead(&storage->waiting, context, &place);
         if (error == 0)
-            error = locks_end_wait(storage, turn, &place, NULL);
+            error = locks_end_wait(storage, context, &place, NULL);
         waiters += error == 0;
     }
     worker_result_add_text(result, (int64_t)locks + waiters);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-/* ---- deleted scopes -------------------------------------------------------------------------- */
+/* ---- deleted scopes ---- */
 
 /* Removes a lock and its waiters, as far as the step allows. */
 static int locks_remove(struct storage *storage, struct lock *lock, struct scope_purge *step)
 {
-    const struct worker_turn *turn = storage->purge;
+    const struct apply_context *context = storage->purge;
     struct lock_params params;
     struct waiter waiter;
 
     while (lock->view.waiters > 0 && !scope_purge_is_over(step)) {
-        int error = waiting_first(&storage->waiting, turn->txn, lock->view.line, &waiter);
+        int error = waiting_first(&storage->waiting, context->txn, lock->view.line, &waiter);
         if (error == 0)
-            error = waiting_remove(&storage->waiting, turn->txn, &waiter);
+            error = waiting_remove(&storage->waiting, context->txn, &waiter);
         if (error == 0)
             error = locks_read_params(waiter.params, waiter.params_len, &params);
         if (error == 0)
-            error = locks_forget_idempotency(storage, turn->txn, waiter.line, &params);
+            error = locks_forget_idempotency(storage, context->txn, waiter.line, &params);
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
-        (void)worker_turn_finish(turn, waiter.session, waiter.sequence, E_SCOPE_GONE,
-                                 slice_of(NULL, 0));
+        (void)apply_finish(context, waiter.session, waiter.sequence, E_SCOPE_GONE,
+                           slice_of(NULL, 0));
         lock->view.waiters--;
         step->removed++;
     }
     step->removed++;
     step->bytes += storage->record.len;
     storage->record.len = LOCK_HEAD_BYTES;
-    return locks_save(storage, turn, lock);
+    return locks_save(storage, context, lock);
 }
 
 int locks_remove_some(struct storage *storage, MDB_txn *txn, const struct scope *scope,

@@ -8,15 +8,15 @@
 
 #define LOCKS_LATE_MS 1000 /* if nobody waits, an expired lock is removed this much later */
 
-/* ---- records --------------------------------------------------------------------------------- */
+/* ---- records ---- */
 
 struct slice locks_holders(const struct storage *storage)
 {
     return slice_of(storage->record.data + LOCK_HEAD_BYTES, storage->record.len - LOCK_HEAD_BYTES);
 }
 
-int locks_open(struct storage *storage, const struct worker_turn *turn, const struct scope *scope,
-               struct slice key, struct lock *lock)
+int locks_open(struct storage *storage, const struct apply_context *context,
+               const struct scope *scope, struct slice key, struct lock *lock)
 {
     static const uint8_t head[LOCK_HEAD_BYTES];
     struct lock_holder holder;
@@ -24,14 +24,14 @@ int locks_open(struct storage *storage, const struct worker_turn *turn, const st
     *lock = (struct lock){.scope = scope, .key = key};
     buf_clear(&storage->record);
     CHECK(buf_append(&storage->record, head, sizeof(head)) == 0);
-    int error = lock_get(turn->txn, storage->locks, scope, key, &lock->view);
+    int error = lock_get(context->txn, storage->locks, scope, key, &lock->view);
     if (error != 0)
         return error == E_NOT_FOUND ? 0 : error;
     lock->stored_wake_ms = lock->view.wake_ms;
     while (lock_holder_next(&lock->view.holders, &holder)) {
-        if (holder.deadline_ms > turn->stamp_ms)
+        if (holder.deadline_ms > context->stamp_ms)
             lock_holder_append(&storage->record, &holder);
-        lock->is_given = lock->is_given || holder.fence == turn->index;
+        lock->is_given = lock->is_given || holder.fence == context->index;
     }
     return 0;
 }
@@ -63,7 +63,7 @@ static int locks_set_wake(struct storage *storage, MDB_txn *txn, const struct lo
 }
 
 /* When the lock needs a LOCK_WAKE; 0: never, because nobody holds it or waits for it. */
-static uint64_t locks_find_wake(const struct storage *storage, const struct worker_turn *turn,
+static uint64_t locks_find_wake(const struct storage *storage, const struct apply_context *context,
                                 const struct lock *lock)
 {
     struct slice holders = locks_holders(storage);
@@ -73,7 +73,7 @@ static uint64_t locks_find_wake(const struct storage *storage, const struct work
     while (lock_holder_next(&holders, &holder))
         wake_ms = holder.deadline_ms < wake_ms ? holder.deadline_ms : wake_ms;
     if (lock->view.waiters > 0)
-        return lock->is_due || wake_ms == UINT64_MAX ? turn->stamp_ms + 1 : wake_ms;
+        return lock->is_due || wake_ms == UINT64_MAX ? context->stamp_ms + 1 : wake_ms;
     return wake_ms == UINT64_MAX ? 0 : (wake_ms + LOCKS_LATE_MS) | LOCK_UNWANTED_BIT;
 }
 
@@ -103,23 +103,23 @@ int locks_load_wake(struct storage *storage, MDB_txn *txn)
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-int locks_save(struct storage *storage, const struct worker_turn *turn, struct lock *lock)
+int locks_save(struct storage *storage, const struct apply_context *context, struct lock *lock)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val key = {key_scoped(bytes, lock->scope, lock->key), bytes};
 
-    lock->view.wake_ms = locks_find_wake(storage, turn, lock);
-    int error = locks_set_wake(storage, turn->txn, lock, lock->view.wake_ms);
+    lock->view.wake_ms = locks_find_wake(storage, context, lock);
+    int error = locks_set_wake(storage, context->txn, lock, lock->view.wake_ms);
     if (error != 0)
         return error;
     if (lock->view.wake_ms == 0)
-        return lock->stored_wake_ms != 0 ? map_delete(turn->txn, storage->locks, &key) : 0;
+        return lock->stored_wake_ms != 0 ? map_delete(context->txn, storage->locks, &key) : 0;
     lock_head_put(storage->record.data, &lock->view);
     MDB_val stored = {storage->record.len, storage->record.data};
-    return map_put(turn->txn, storage->locks, &key, &stored, 0);
+    return map_put(context->txn, storage->locks, &key, &stored, 0);
 }
 
-/* ---- holders --------------------------------------------------------------------------------- */
+/* ---- holders ---- */
 
 bool locks_has_room(const struct storage *storage, uint64_t limit)
 {

@@ -20,10 +20,10 @@ struct lock {
 };
 
 /* Reads a lock, without the holders whose time is over. */
-int locks_open(struct storage *storage, const struct worker_turn *turn, const struct scope *scope,
-               struct slice key, struct lock *lock);
+int locks_open(struct storage *storage, const struct apply_context *context,
+               const struct scope *scope, struct slice key, struct lock *lock);
 /* Writes it back, and the time at which it needs a LOCK_WAKE. */
-int locks_save(struct storage *storage, const struct worker_turn *turn, struct lock *lock);
+int locks_save(struct storage *storage, const struct apply_context *context, struct lock *lock);
 /* The first record of lock_wakes from this one on, and its time. E_NOT_FOUND. */
 int locks_seek_wake(const struct storage *storage, MDB_txn *txn, uint64_t from, MDB_val *key,
                     uint64_t *wake_ms);

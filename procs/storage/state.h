@@ -19,8 +19,8 @@ struct storage {
     MDB_dbi values, atomics;
     struct keyring keyring;
     struct deleted_scopes deleted_scopes;
-    uint64_t purge_steps;            /* how many SCOPE_PURGE were applied */
-    const struct worker_turn *purge; /* the one that is being applied */
+    uint64_t purge_steps;              /* how many SCOPE_PURGE were applied */
+    const struct apply_context *purge; /* the one that is being applied */
 
     MDB_dbi locks, lock_wakes;
     struct waiting waiting; /* acquisitions */
@@ -34,7 +34,7 @@ struct storage {
     uint64_t blob_sweeps; /* how many BLOB_SWEEP were applied */
 };
 
-typedef int storage_apply_fn(struct storage *storage, const struct worker_turn *turn,
+typedef int storage_apply_fn(struct storage *storage, const struct apply_context *context,
                              struct command *command, struct worker_result *result);
 
 /* The commands that each file applies. A list ends with apply NULL. */

@@ -57,14 +57,14 @@ void storage_free(struct storage *storage)
 }
 
 /* The result says how much was removed, so that the state hash tells nodes that differ. */
-static int storage_purge(struct storage *storage, const struct worker_turn *turn,
+static int storage_purge(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     unsigned removed;
 
-    storage->purge = turn;
+    storage->purge = context;
     storage->purge_steps++;
-    int error = deleted_scopes_purge(&storage->deleted_scopes, turn->txn, &command->scope,
+    int error = deleted_scopes_purge(&storage->deleted_scopes, context->txn, &command->scope,
                                      command->step, &removed);
     if (error == E_NOT_FOUND) {
         result->error = E_NOT_FOUND;
@@ -74,11 +74,11 @@ static int storage_purge(struct storage *storage, const struct worker_turn *turn
     return error;
 }
 
-static int storage_set_limits(struct storage *storage, const struct worker_turn *turn,
+static int storage_set_limits(struct storage *storage, const struct apply_context *context,
                               struct command *command, struct worker_result *result)
 {
     (void)storage;
-    return usage_set_limits(turn, command, result);
+    return usage_set_limits(context, command, result);
 }
 
 static const struct storage_command storage_commands[] = {
@@ -101,7 +101,7 @@ static storage_apply_fn *storage_function(enum command_operation operation)
     return NULL;
 }
 
-int storage_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int storage_apply(void *arg, const struct apply_context *context, struct command *command,
                   struct worker_result *result)
 {
     struct storage *storage = arg;
@@ -111,6 +111,6 @@ int storage_apply(void *arg, const struct worker_turn *turn, struct command *com
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = deleted_scopes_admit(&storage->deleted_scopes, turn, command, result);
-    return error != 0 || result->error != 0 ? error : apply(storage, turn, command, result);
+    int error = deleted_scopes_admit(&storage->deleted_scopes, context, command, result);
+    return error != 0 || result->error != 0 ? error : apply(storage, context, command, result);
 }

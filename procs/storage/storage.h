@@ -7,7 +7,7 @@
 
 int storage_load(void *arg, const struct map *map, MDB_txn *txn);
 int storage_rewind(void *arg, const struct map *map, MDB_txn *txn);
-int storage_apply(void *arg, const struct worker_turn *turn, struct command *command,
+int storage_apply(void *arg, const struct apply_context *context, struct command *command,
                   struct worker_result *result);
 
 void storage_free(struct storage *storage);

@@ -12,62 +12,62 @@
 #include "shm/map/map_ahead.h"
 #include "shm/map/map_write.h"
 
-static int values_put(const struct storage *storage, const struct worker_turn *turn,
+static int values_put(const struct storage *storage, const struct apply_context *context,
                       const struct scope *scope, struct slice key, struct slice value)
 {
-    const struct value_view view = {.data = value, .index = turn->index};
+    const struct value_view view = {.data = value, .index = context->index};
 
-    int error = value_put(turn->txn, storage->values, scope, key, &view, false);
+    int error = value_put(context->txn, storage->values, scope, key, &view, false);
     return error != 0 ? error
-                      : worker_turn_changed(
-                            turn, &(struct change){.scope = *scope, .key = key, .value = value});
+                      : apply_report_change(
+                            context, &(struct change){.scope = *scope, .key = key, .value = value});
 }
 
-static int values_admit(const struct worker_turn *turn, const struct command *command, size_t len,
-                        struct worker_result *result)
+static int values_admit(const struct apply_context *context, const struct command *command,
+                        size_t len, struct worker_result *result)
 {
-    return usage_admit_put(turn, MAP_VALUES_DB, command, value_stored_len(len), result);
+    return usage_admit_put(context, MAP_VALUES_DB, command, value_stored_len(len), result);
 }
 
 /* Sets the command's key, unless the value would exceed the scope's quota. */
-static int values_write(const struct storage *storage, const struct worker_turn *turn,
+static int values_write(const struct storage *storage, const struct apply_context *context,
                         const struct command *command, struct slice value,
                         struct worker_result *result)
 {
-    int error = values_admit(turn, command, value.len, result);
+    int error = values_admit(context, command, value.len, result);
     if (error != 0 || result->error != 0)
         return error;
-    return values_put(storage, turn, &command->scope, command->key, value);
+    return values_put(storage, context, &command->scope, command->key, value);
 }
 
-static int values_remove(const struct storage *storage, const struct worker_turn *turn,
+static int values_remove(const struct storage *storage, const struct apply_context *context,
                          const struct scope *scope, struct slice key)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val where = {key_scoped(bytes, scope, key), bytes};
     bool was_there;
 
-    int error = map_delete_found(turn->txn, storage->values, &where, &was_there);
+    int error = map_delete_found(context->txn, storage->values, &where, &was_there);
     if (error != 0 || !was_there)
         return error;
-    return worker_turn_changed(
-        turn, &(struct change){.kind = CHANGE_DELETED, .scope = *scope, .key = key});
+    return apply_report_change(
+        context, &(struct change){.kind = CHANGE_DELETED, .scope = *scope, .key = key});
 }
 
-static int values_set(struct storage *storage, const struct worker_turn *turn,
+static int values_set(struct storage *storage, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
-    return values_write(storage, turn, command, command->value, result);
+    return values_write(storage, context, command, command->value, result);
 }
 
-static int values_delete(struct storage *storage, const struct worker_turn *turn,
+static int values_delete(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     (void)result;
-    return values_remove(storage, turn, &command->scope, command->key);
+    return values_remove(storage, context, &command->scope, command->key);
 }
 
-/* ---- batches --------------------------------------------------------------------------------- */
+/* ---- batches ---- */
 
 struct batch_item {
     struct slice key; /* in the command, so the address tells which item comes later */
@@ -113,14 +113,14 @@ static int batch_growth(const struct storage *storage, MDB_txn *txn, const struc
 }
 
 /* Refuses a batch unless the quota allows what it leaves in the end. */
-static int batch_admit(const struct storage *storage, const struct worker_turn *turn,
+static int batch_admit(const struct storage *storage, const struct apply_context *context,
                        const struct command *command, struct worker_result *result)
 {
     struct command walk = *command;
     struct slice key, value;
     uint64_t room, bytes = 0;
 
-    int error = usage_room(turn, &command->scope, QUOTA_VALUES, &room);
+    int error = usage_room(context, &command->scope, QUOTA_VALUES, &room);
     if (error != 0 || room == QUOTA_NONE || command->item_count == 0)
         return error;
     struct batch_item *items = mem_alloc(command->item_count * sizeof(*items));
@@ -129,7 +129,7 @@ static int batch_admit(const struct storage *storage, const struct worker_turn *
         bytes += items[i].bytes;
     }
     if (bytes > room)
-        error = batch_growth(storage, turn->txn, command, items, &bytes);
+        error = batch_growth(storage, context->txn, command, items, &bytes);
     if (bytes > room)
         usage_refuse(QUOTA_VALUES, result);
     free(items);
@@ -137,18 +137,18 @@ static int batch_admit(const struct storage *storage, const struct worker_turn *
 }
 
 /* One after the other, so the last of several values for one key stays. */
-static int values_batch_set(struct storage *storage, const struct worker_turn *turn,
+static int values_batch_set(struct storage *storage, const struct apply_context *context,
                             struct command *command, struct worker_result *result)
 {
     struct slice key, value;
 
-    int error = batch_admit(storage, turn, command, result);
+    int error = batch_admit(storage, context, command, result);
     while (error == 0 && result->error == 0 && command_item(command, &key, &value))
-        error = values_put(storage, turn, &command->scope, key, value);
+        error = values_put(storage, context, &command->scope, key, value);
     return error;
 }
 
-static int values_batch_delete(struct storage *storage, const struct worker_turn *turn,
+static int values_batch_delete(struct storage *storage, const struct apply_context *context,
                                struct command *command, struct worker_result *result)
 {
     struct slice key, value;
@@ -156,62 +156,62 @@ static int values_batch_delete(struct storage *storage, const struct worker_turn
 
     (void)result;
     while (error == 0 && command_item(command, &key, &value))
-        error = values_remove(storage, turn, &command->scope, key);
+        error = values_remove(storage, context, &command->scope, key);
     return error;
 }
 
 /* Implements prefix_remove_fn. */
-static int values_remove_found(void *arg, const struct worker_turn *turn,
+static int values_remove_found(void *arg, const struct apply_context *context,
                                const struct command *command, struct slice key, bool *counts)
 {
     *counts = true;
-    return values_remove(arg, turn, &command->scope, key);
+    return values_remove(arg, context, &command->scope, key);
 }
 
-static int values_delete_prefix(struct storage *storage, const struct worker_turn *turn,
+static int values_delete_prefix(struct storage *storage, const struct apply_context *context,
                                 struct command *command, struct worker_result *result)
 {
-    return prefix_delete(turn, command, storage->values, values_remove_found, storage, result);
+    return prefix_delete(context, command, storage->values, values_remove_found, storage, result);
 }
 
-/* ---- writes that depend on the old value ----------------------------------------------------- */
+/* ---- writes that depend on the old value ---- */
 
-static int values_setnx(struct storage *storage, const struct worker_turn *turn,
+static int values_setnx(struct storage *storage, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     struct value_view old;
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &old);
     if (error == E_NOT_FOUND)
-        return values_write(storage, turn, command, command->value, result);
+        return values_write(storage, context, command, command->value, result);
     result->error = E_CONFLICT;
     return error;
 }
 
-static int values_cas(struct storage *storage, const struct worker_turn *turn,
+static int values_cas(struct storage *storage, const struct apply_context *context,
                       struct command *command, struct worker_result *result)
 {
     struct value_view old;
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &old);
     if (error == 0)
         map_ahead_value(old.data.data, old.data.len);
     if (error == E_NOT_FOUND || (error == 0 && !slice_equal(old.data, command->expected))) {
-        result->error = error == 0 ? E_CONFLICT : worker_turn_missing(turn);
+        result->error = error == 0 ? E_CONFLICT : apply_missing(context);
         return 0;
     }
-    return error != 0 ? error : values_write(storage, turn, command, command->value, result);
+    return error != 0 ? error : values_write(storage, context, command, command->value, result);
 }
 
 /* An absent value counts as 0. Whatever cannot be done leaves the value as it is. */
-static int values_bump(struct storage *storage, const struct worker_turn *turn,
+static int values_bump(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct value_view old;
     char text[NUMBER_TEXT_BYTES];
     int64_t number = 0;
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &old);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     if (error == 0)
@@ -223,58 +223,58 @@ static int values_bump(struct storage *storage, const struct worker_turn *turn,
         return 0;
     const struct slice sum = number_format(number, text);
     worker_result_add(result, sum);
-    return values_write(storage, turn, command, sum, result);
+    return values_write(storage, context, command, sum, result);
 }
 
 /* An absent value counts as empty. What is written must not lie in the map, so it is joined
  * outside. */
-static int values_append(struct storage *storage, const struct worker_turn *turn,
+static int values_append(struct storage *storage, const struct apply_context *context,
                          struct command *command, struct worker_result *result)
 {
     struct value_view old = {0};
     struct buf joined;
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &old);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &old);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     if (old.data.len + command->value.len > command->limit_bytes) {
         result->error = E_VALUE_TOO_LARGE;
         return 0;
     }
-    error = values_admit(turn, command, old.data.len + command->value.len, result);
+    error = values_admit(context, command, old.data.len + command->value.len, result);
     if (error != 0 || result->error != 0)
         return error;
     buf_init(&joined, command->limit_bytes);
     buf_reserve(&joined, old.data.len + command->value.len);
-    worker_turn_move(turn, &joined, &old.data);
+    apply_move(context, &joined, &old.data);
     buf_append(&joined, command->value.data, command->value.len);
     worker_result_add_text(result, (int64_t)joined.len);
-    error = values_put(storage, turn, &command->scope, command->key, buf_slice(&joined));
+    error = values_put(storage, context, &command->scope, command->key, buf_slice(&joined));
     buf_fini(&joined);
     return error;
 }
 
-/* ---- reads and checks of transactions -------------------------------------------------------- */
+/* ---- reads and checks of transactions ---- */
 
-static int values_read(struct storage *storage, const struct worker_turn *turn,
+static int values_read(struct storage *storage, const struct apply_context *context,
                        struct command *command, struct worker_result *result)
 {
     struct value_view value = {0};
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &value);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &value);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     const struct part_found found = {value.index, value.data};
-    part_answer(turn, command, error == 0 ? &found : NULL, result);
+    part_answer(context, command, error == 0 ? &found : NULL, result);
     return 0;
 }
 
-static int values_match(struct storage *storage, const struct worker_turn *turn,
+static int values_match(struct storage *storage, const struct apply_context *context,
                         struct command *command, struct worker_result *result)
 {
     struct value_view value = {0};
 
-    int error = value_get(turn->txn, storage->values, &command->scope, command->key, &value);
+    int error = value_get(context->txn, storage->values, &command->scope, command->key, &value);
     if (error != 0 && error != E_NOT_FOUND)
         return error;
     result->error = blobs_check_tags(command, value.index);

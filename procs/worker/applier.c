@@ -89,7 +89,7 @@ int applier_open(struct applier *applier, struct map *map, const struct worker_k
     MDB_txn *txn;
 
     *applier = (struct applier){.map = map, .kind = kind, .last_index = map_applied_index(map)};
-    turn_effects_init(&applier->effects);
+    apply_effects_init(&applier->effects);
     worker_result_init(&applier->result);
     part_init(&applier->part);
     int error = map_write_begin(map, &txn);
@@ -112,7 +112,7 @@ void applier_close(struct applier *applier)
     changes_free(&applier->changes);
     backlog_clear(&applier->redo);
     part_free(&applier->part);
-    turn_effects_free(&applier->effects);
+    apply_effects_free(&applier->effects);
     worker_result_free(&applier->result);
 }
 
@@ -124,8 +124,7 @@ void applier_set_lineage(struct applier *applier, const uint8_t lineage[RAFT_LIN
     applier->lineage_changed = true;
 }
 
-/* ---- entries ----------------------------------------------------------------------------------
- */
+/* ---- entries ---- */
 
 static uint64_t applier_fold_bytes(uint64_t hash, struct slice bytes)
 {
@@ -135,10 +134,10 @@ static uint64_t applier_fold_bytes(uint64_t hash, struct slice bytes)
 void applier_deferred(const struct applier *applier, unsigned number, uint64_t *session,
                       uint64_t *sequence, struct session_result *result)
 {
-    const struct turn_effects *effects = &applier->effects;
+    const struct apply_effects *effects = &applier->effects;
 
     CHECK(number < effects->deferred_count);
-    const struct turn_deferred *deferred = &effects->deferred[number];
+    const struct apply_deferred *deferred = &effects->deferred[number];
     *session = deferred->session;
     *sequence = deferred->sequence;
     *result = (struct session_result){.index = applier->last_index, .error = deferred->error};
@@ -195,31 +194,32 @@ static int applier_run(struct applier *applier, const struct msg_apply *entry,
                        struct command *command, struct session_result *result)
 {
     const struct worker_kind *kind = applier->kind;
-    const struct worker_turn turn = {.txn = applier->txn,
-                                     .index = entry->index,
-                                     .stamp_ms = entry->stamp_ms,
-                                     .level = applier->level,
-                                     .session = entry->session,
-                                     .sequence = entry->sequence,
-                                     .is_transaction = command->operation == COMMAND_TRANSACTION,
-                                     .sessions = applier->sessions,
-                                     .changes = &applier->changes,
-                                     .usage = &applier->usage,
-                                     .effects = &applier->effects,
-                                     .board = applier->board,
-                                     .proc = kind->proc};
+    const struct apply_context context = {.txn = applier->txn,
+                                          .index = entry->index,
+                                          .stamp_ms = entry->stamp_ms,
+                                          .level = applier->level,
+                                          .session = entry->session,
+                                          .sequence = entry->sequence,
+                                          .is_transaction =
+                                              command->operation == COMMAND_TRANSACTION,
+                                          .sessions = applier->sessions,
+                                          .changes = &applier->changes,
+                                          .usage = &applier->usage,
+                                          .effects = &applier->effects,
+                                          .board = applier->board,
+                                          .proc = kind->proc};
 
-    if (kind->apply == NULL || (entry->workers != 0 && !turn.is_transaction)) {
+    if (kind->apply == NULL || (entry->workers != 0 && !context.is_transaction)) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    if (turn.is_transaction) {
-        int error = part_apply(&applier->part, kind, &turn, command);
+    if (context.is_transaction) {
+        int error = part_apply(&applier->part, kind, &context, command);
         result->error = applier->part.error;
         result->detail = buf_slice(&applier->part.detail);
         return error;
     }
-    int error = worker_turn_apply(&turn, kind->apply, kind->arg, command, &applier->result);
+    int error = apply_command(&context, kind->apply, kind->arg, command, &applier->result);
     result->error = applier->result.error;
     result->detail = buf_slice(&applier->result.detail);
     return error;
@@ -382,7 +382,7 @@ static int applier_try(struct applier *applier, const struct msg_apply *entry,
 {
     *result = (struct session_result){0};
     pieces_release(&applier->pieces);
-    turn_effects_clear(&applier->effects);
+    apply_effects_clear(&applier->effects);
     if (entry->index <= applier->last_index)
         return 0;
     int error = applier->txn == NULL ? applier_begin(applier) : 0;
@@ -416,7 +416,7 @@ bool applier_is_full(const struct applier *applier, uint64_t weight)
             weight >= APPLIER_LARGE_BYTES);
 }
 
-/* ---- refused parts --------------------------------------------------------------------------- */
+/* ---- refused parts ---- */
 
 /* LMDB can only abort a whole transaction. That restores the map, and what the worker keeps in
  * memory is loaded from there, as after a restart. Then the earlier entries of the batch are

@@ -74,7 +74,7 @@ struct applier {
     uint8_t lineage[RAFT_LINEAGE_BYTES]; /* zeros: none yet */
     bool lineage_changed;
     struct worker_result result; /* of the last command */
-    struct turn_effects effects;
+    struct apply_effects effects;
     unsigned entries; /* in the open transaction */
     uint64_t began_ns;
     struct applier_mark began;

@@ -38,7 +38,7 @@ void worker_apply(struct worker *worker, const struct msg_apply *entry, bool is_
     worker_note_deferred(worker);
 }
 
-/* ---- after a commit -------------------------------------------------------------------------- */
+/* ---- after a commit ---- */
 
 /* A worker that has no space for an entry applies nothing after it, not even a delete. So the
  * leader must know before it accepts the entry that applies a large command. */
@@ -126,7 +126,7 @@ static void worker_continue_copy(struct worker *worker)
         loop_timer_set(worker->loop, &making->timer, loop_now_ns(worker->loop));
 }
 
-/* ---- committing ------------------------------------------------------------------------------ */
+/* ---- committing ---- */
 
 /* LMDB uses the pages that a transaction has freed again in the next but one. If those were many,
  * the next command may need them, because a tmpfs can be small. So there is one in between. */

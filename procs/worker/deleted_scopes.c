@@ -58,8 +58,7 @@ static int scopes_put(const struct deleted_scopes *scopes, MDB_txn *txn, const s
     return map_put(txn, scopes->database, &key, &stored, 0);
 }
 
-/* ---- scopes that are not empty ----------------------------------------------------------------
- */
+/* ---- scopes that are not empty ---- */
 
 static void scopes_push(struct deleted_scopes *scopes, const struct scope *scope, uint64_t steps)
 {
@@ -147,12 +146,12 @@ int deleted_scopes_check(struct deleted_scopes *scopes, MDB_txn *txn, const stru
     return scopes->checked_is_deleted ? E_SCOPE_GONE : 0;
 }
 
-int deleted_scopes_admit(struct deleted_scopes *scopes, const struct worker_turn *turn,
+int deleted_scopes_admit(struct deleted_scopes *scopes, const struct apply_context *context,
                          const struct command *command, struct worker_result *result)
 {
     if (command_row((int)command->operation)->scope != COMMAND_SCOPE_LIVE)
         return 0;
-    int error = deleted_scopes_check(scopes, turn->txn, &command->scope);
+    int error = deleted_scopes_check(scopes, context->txn, &command->scope);
     if (error != E_SCOPE_GONE)
         return error;
     result->error = error;

@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "procs/worker/turn.h"
+#include "procs/worker/apply.h"
 
 #define SCOPE_PURGE_KEYS 256
 #define SCOPE_PURGE_BYTES (1u << 20) /* keys and values; the last value may exceed it */
@@ -63,7 +63,7 @@ void deleted_scopes_free(struct deleted_scopes *scopes);
 int deleted_scopes_check(struct deleted_scopes *scopes, MDB_txn *txn, const struct scope *scope);
 
 /* Refuses a command whose row needs a LIVE scope with E_SCOPE_GONE, if the scope was deleted. */
-int deleted_scopes_admit(struct deleted_scopes *scopes, const struct worker_turn *turn,
+int deleted_scopes_admit(struct deleted_scopes *scopes, const struct apply_context *context,
                          const struct command *command, struct worker_result *result);
 
 /* For a sweeper_job over a struct deleted_scopes: the next step of the first pending scope. */

@@ -30,8 +30,7 @@ struct idempotency_holder {
     struct remembered_use use;
 };
 
-/* ---- the table in memory ----------------------------------------------------------------------
- */
+/* ---- the table in memory ---- */
 
 static struct idempotency_result *idempotency_at(const struct idempotency *idempotency,
                                                  uint64_t number)
@@ -194,8 +193,7 @@ struct remembered_uses idempotency_uses(struct idempotency *idempotency, uint32_
                                     found != NULL ? found->use : (struct remembered_use){0}};
 }
 
-/* ---- records of the map -----------------------------------------------------------------------
- */
+/* ---- records of the map ---- */
 
 struct idempotency_reader {
     struct unpack unpack;
@@ -381,8 +379,7 @@ int idempotency_put(struct idempotency *idempotency, MDB_txn *txn, struct slice 
                : 0;
 }
 
-/* ---- forgetting ------------------------------------------------------------------------------
- */
+/* ---- forgetting ---- */
 
 void idempotency_rewind(struct idempotency *idempotency, uint64_t applied_index)
 {

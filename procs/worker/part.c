@@ -47,27 +47,27 @@ void part_veto(struct part *part)
         part_refuse(part, E_ABORTED);
 }
 
-static int part_run_call(const struct worker_kind *kind, const struct worker_turn *turn,
+static int part_run_call(const struct worker_kind *kind, const struct apply_context *context,
                          const struct scope *scope, struct slice bytes,
                          struct worker_result *result)
 {
     struct command call;
 
     if (command_decode(&call, bytes) == 0 && transaction_allows((int)call.operation) &&
-        command_level((int)call.operation) <= turn->level && call.wait_ms == 0 &&
+        command_level((int)call.operation) <= context->level && call.wait_ms == 0 &&
         memcmp(&call.scope, scope, sizeof(*scope)) == 0)
-        return worker_turn_apply(turn, kind->apply, kind->arg, &call, result);
+        return apply_command(context, kind->apply, kind->arg, &call, result);
     worker_result_clear(result);
     result->error = E_BAD_COMMAND;
     return 0;
 }
 
-int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
-               const struct command *command)
+int part_apply(struct part *part, const struct worker_kind *kind,
+               const struct apply_context *context, const struct command *command)
 {
-    const struct turn_effects *effects = turn->effects;
+    const struct apply_effects *effects = context->effects;
     struct worker_result *result = &part->call;
-    const bool knows_conditions = turn->level >= TRANSACTION_CONDITIONS_LEVEL;
+    const bool knows_conditions = context->level >= TRANSACTION_CONDITIONS_LEVEL;
     const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
     const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
     struct slice calls = command->calls, call;
@@ -78,7 +78,7 @@ int part_apply(struct part *part, const struct worker_kind *kind, const struct w
     part->state = PART_ACCEPTED;
     pack_init(&details, &part->detail);
     for (unsigned place = 0; place < most_calls && transaction_next(&calls, &call); place++) {
-        int error = part_run_call(kind, turn, &command->scope, call, result);
+        int error = part_run_call(kind, context, &command->scope, call, result);
         if (error != 0)
             return error;
         size_t returned_bytes =
@@ -106,13 +106,13 @@ int part_apply(struct part *part, const struct worker_kind *kind, const struct w
 
 /* ---- reads and checks ---- */
 
-static int part_check(const struct worker_turn *turn, const struct command *check,
+static int part_check(const struct apply_context *context, const struct command *check,
                       const struct part_found *found)
 {
     const uint64_t conditions = check->conditions;
 
     if (found == NULL)
-        return conditions == COMMAND_IF_ABSENT ? 0 : worker_turn_missing(turn);
+        return conditions == COMMAND_IF_ABSENT ? 0 : apply_missing(context);
     bool passes =
         (conditions & COMMAND_IF_ABSENT) == 0 &&
         ((conditions & COMMAND_IF_INDEX) == 0 || found->number == check->index) &&
@@ -120,11 +120,11 @@ static int part_check(const struct worker_turn *turn, const struct command *chec
     return passes ? 0 : E_CONFLICT;
 }
 
-void part_answer(const struct worker_turn *turn, const struct command *command,
+void part_answer(const struct apply_context *context, const struct command *command,
                  const struct part_found *found, struct worker_result *result)
 {
     if (command->conditions != 0) {
-        result->error = part_check(turn, command, found);
+        result->error = part_check(context, command, found);
         return;
     }
     if (found == NULL)
@@ -133,7 +133,7 @@ void part_answer(const struct worker_turn *turn, const struct command *command,
         result->error = E_TRANSACTION_TOO_LARGE;
         return;
     }
-    worker_turn_copies(turn, found->value.len);
+    apply_copies(context, found->value.len);
     map_ahead_value(found->value.data, found->value.len);
     worker_result_add_u64(result, found->number);
     worker_result_add(result, found->value);

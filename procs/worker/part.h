@@ -28,8 +28,8 @@ void part_reset(struct part *part); /* before each entry */
 
 /* Applies a TRANSACTION command. Its result is the error and the detail of the part. E_IO,
  * E_CORRUPT. */
-int part_apply(struct part *part, const struct worker_kind *kind, const struct worker_turn *turn,
-               const struct command *command);
+int part_apply(struct part *part, const struct worker_kind *kind,
+               const struct apply_context *context, const struct command *command);
 /* Refuses the part as a whole, after its calls have run. */
 void part_refuse(struct part *part, int error);
 /* A sibling has refused its part. The worker's own refusal, if it has one, stays the result. */
@@ -40,7 +40,7 @@ struct part_found {
     struct slice value; /* may lie in the map */
 };
 /* For the kinds of workers: makes the result of a read or a check. NULL: it found nothing. */
-void part_answer(const struct worker_turn *turn, const struct command *command,
+void part_answer(const struct apply_context *context, const struct command *command,
                  const struct part_found *found, struct worker_result *result);
 
 #endif

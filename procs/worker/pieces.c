@@ -15,8 +15,7 @@
 #define PIECE_KEY_BYTES 16
 #define PIECES_HEAD_BYTES 24
 
-/* ---- records ---------------------------------------------------------------------------------
- */
+/* ---- records ---- */
 
 static MDB_val pieces_key(uint8_t bytes[PIECE_KEY_BYTES], uint64_t id, uint64_t offset)
 {
@@ -79,8 +78,7 @@ void pieces_free(struct pieces *pieces)
     pieces_release(pieces);
 }
 
-/* ---- commands that are not complete -----------------------------------------------------------
- */
+/* ---- commands that are not complete ---- */
 
 static struct pieces_command *pieces_find(struct pieces *pieces, uint64_t id)
 {
@@ -137,8 +135,7 @@ uint64_t pieces_needed_bytes(const struct pieces *pieces)
     return largest + largest / 8 + missing / 2;
 }
 
-/* ---- pieces ----------------------------------------------------------------------------------
- */
+/* ---- pieces ---- */
 
 /* All pieces except the last have the same length, so none overlaps another. */
 static bool pieces_is_whole(const struct command *piece)
@@ -205,8 +202,7 @@ int pieces_put(struct pieces *pieces, MDB_txn *txn, const struct command *piece,
     return pieces_store_head(pieces, txn, command);
 }
 
-/* ---- the joined command -----------------------------------------------------------------------
- */
+/* ---- the joined command ---- */
 
 static int pieces_read(struct pieces *pieces, MDB_txn *txn, const struct pieces_command *command,
                        uint8_t *out)

@@ -48,7 +48,7 @@ void place_open(struct worker *worker)
     const enum board_place shown = board_read_place(worker->board, worker->kind->proc);
     const char *return_ms = getenv("INSI_TEST_RETURN_MS");
 
-    room_open(&place->source, worker->process.paths.shm);
+    tmpfs_budget_open(&place->source, worker->process.paths.shm);
     place->return_ns = (return_ms ? strtoull(return_ms, NULL, 10) : PLACE_RETURN_MS) * NS_PER_MS;
     place->is_on_disk = place->was_on_disk = shown == BOARD_PLACE_DISK;
     worker->folder = place_folder(worker, place->is_on_disk);
@@ -107,7 +107,7 @@ bool place_has_memory(struct worker *worker, uint64_t bytes)
         return false;
     }
     if (now_ns >= place->measured_ns + PLACE_MEASURE_NS &&
-        room_look(&place->source, &place->room) == 0)
+        tmpfs_budget_measure(&place->source, &place->room) == 0)
         place->measured_ns = now_ns;
     if (place->room.lacks_memory && place->room.free_bytes * place->source.nodes < bytes) {
         place->reason = "memory is nearly exhausted";

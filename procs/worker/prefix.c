@@ -24,8 +24,9 @@ static int prefix_take_first(struct slice key, const MDB_val *stored, void *arg)
     return E_CLOSED;
 }
 
-int prefix_delete(const struct worker_turn *turn, const struct command *command, MDB_dbi database,
-                  prefix_remove_fn *remove, void *arg, struct worker_result *result)
+int prefix_delete(const struct apply_context *context, const struct command *command,
+                  MDB_dbi database, prefix_remove_fn *remove, void *arg,
+                  struct worker_result *result)
 {
     uint64_t deleted = 0, removed = 0, bytes = 0;
     struct prefix_first first;
@@ -33,21 +34,21 @@ int prefix_delete(const struct worker_turn *turn, const struct command *command,
     for (;; removed++) {
         bool counts = true;
         first.key_len = 0;
-        int error = key_scan(turn->txn, database, &command->scope, command->prefix,
+        int error = key_scan(context->txn, database, &command->scope, command->prefix,
                              slice_of(NULL, 0), prefix_take_first, &first);
         if (error != 0)
             return error;
         if (first.key_len == 0 || removed == PREFIX_STEP_KEYS || bytes >= PREFIX_STEP_BYTES)
             break;
         bytes += first.key_len + first.stored_len;
-        worker_turn_copies(turn, first.key_len + first.stored_len + PREFIX_KEY_COST_BYTES);
-        error = remove(arg, turn, command, slice_of(first.key, first.key_len), &counts);
+        apply_copies(context, first.key_len + first.stored_len + PREFIX_KEY_COST_BYTES);
+        error = remove(arg, context, command, slice_of(first.key, first.key_len), &counts);
         if (error != 0)
             return error;
         deleted += counts;
     }
-    worker_turn_keeps(turn, bytes + removed * PREFIX_KEY_COST_BYTES);
-    if (first.key_len > 0 && turn->is_transaction) {
+    apply_keeps(context, bytes + removed * PREFIX_KEY_COST_BYTES);
+    if (first.key_len > 0 && context->is_transaction) {
         result->error = E_TRANSACTION_TOO_LARGE;
         return 0;
     }

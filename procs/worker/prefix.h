@@ -6,7 +6,7 @@
 #ifndef INSI_PROCS_WORKER_PREFIX_H
 #define INSI_PROCS_WORKER_PREFIX_H
 
-#include "procs/worker/turn.h"
+#include "procs/worker/apply.h"
 
 #define PREFIX_STEP_KEYS 5000
 #define PREFIX_STEP_BYTES (8u << 20) /* of keys and values; the last value may exceed it */
@@ -14,12 +14,13 @@
 
 /* Removes the record of a key of the command's scope, and reports the change. *counts is false if
  * clients no longer saw the key. */
-typedef int prefix_remove_fn(void *arg, const struct worker_turn *turn,
+typedef int prefix_remove_fn(void *arg, const struct apply_context *context,
                              const struct command *command, struct slice key, bool *counts);
 
 /* Applies a ..._DELETE_PREFIX to a database. A call of
  * a transaction that would leave keys results in E_TRANSACTION_TOO_LARGE. E_IO, E_CORRUPT. */
-int prefix_delete(const struct worker_turn *turn, const struct command *command, MDB_dbi database,
-                  prefix_remove_fn *remove, void *arg, struct worker_result *result);
+int prefix_delete(const struct apply_context *context, const struct command *command,
+                  MDB_dbi database, prefix_remove_fn *remove, void *arg,
+                  struct worker_result *result);
 
 #endif

@@ -77,7 +77,7 @@ bool results_are_idle(struct worker *worker)
     return true;
 }
 
-/* ---- the applied index ----------------------------------------------------------------------- */
+/* ---- the applied index ---- */
 
 /* Sends the index that the board shows, because reads depend on the board. */
 static void gateway_tell_applied(struct worker_gateway *gateway)
@@ -110,7 +110,7 @@ void results_await(struct worker_gateway *gateway, uint64_t index)
         gateway->awaited_index = index;
 }
 
-/* ---- results of the open transaction --------------------------------------------------------- */
+/* ---- results of the open transaction ---- */
 
 void results_note(struct worker *worker, uint64_t session, uint64_t sequence,
                   const struct session_result *result)
@@ -154,7 +154,7 @@ void results_send(struct worker *worker)
     buf_shrink(&worker->details, DETAILS_KEEP_BYTES);
 }
 
-/* ---- earlier results ------------------------------------------------------------------------- */
+/* ---- earlier results ---- */
 
 struct results_recall { /* of one session */
     struct worker_gateway *gateway;

@@ -11,7 +11,7 @@
 #include "base/error.h"
 #include "base/failpoint.h"
 #include "base/log.h"
-#include "base/room.h"
+#include "base/tmpfs_budget.h"
 #include "procs/worker/applier.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/gateways.h"
@@ -32,7 +32,7 @@
 #define WORKER_STOP_LOOK_NS NS_PER_MS         /* between two looks at the links */
 #define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
 
-/* ---- stop ------------------------------------------------------------------------------------ */
+/* ---- stop ---- */
 
 static void worker_settle(struct worker *worker)
 {
@@ -89,7 +89,7 @@ static void worker_on_stop(void *arg)
     loop_timer_set(worker->loop, &worker->stop_timer, now_ns);
 }
 
-/* ---- timers and turns ------------------------------------------------------------------------ */
+/* ---- timers and turns ---- */
 
 /* Runs a second after the first commit since its last run. It also stores an applied index that
  * only moved past entries of other workers, so that a worker that is killed later does not ask for
@@ -148,7 +148,7 @@ static void worker_on_lasted_timer(void *arg)
     store_forget_crashes(worker->folder);
 }
 
-/* ---- start ----------------------------------------------------------------------------------- */
+/* ---- start ---- */
 
 static void worker_check_tmpfs(const struct worker *worker)
 {
@@ -288,7 +288,7 @@ static void worker_configure(void *arg)
     const struct config *config = &worker->process.config;
     uint64_t retention_bytes = config->watch.retention_bytes;
 
-    worker_set_retention(worker, worker->kind->is_volatile ? retention_bytes / ROOM_CHANGES_PART
+    worker_set_retention(worker, worker->kind->is_volatile ? retention_bytes / TMPFS_CHANGES_PART
                                                            : retention_bytes);
     if (worker->kind->configured != NULL)
         worker->kind->configured(worker->kind->arg, config);

@@ -85,7 +85,7 @@ static int session_slot_error(uint64_t slot)
     return (int)(slot & 0xff);
 }
 
-/* ---- sessions in memory ---------------------------------------------------------------------- */
+/* ---- sessions in memory ---- */
 
 static struct session *sessions_find(const struct sessions *sessions, uint64_t id)
 {
@@ -195,7 +195,7 @@ static void session_raise_floor(struct session *session, uint64_t floor)
     session->floor = floor;
 }
 
-/* ---- records in the map ---------------------------------------------------------------------- */
+/* ---- records in the map ---- */
 
 static MDB_dbi records_database(const struct sessions *sessions)
 {
@@ -421,7 +421,7 @@ static int session_erase(const struct sessions *sessions, const struct session *
                              : map_delete(txn, records_database(sessions), &key);
 }
 
-/* ---- loading --------------------------------------------------------------------------------- */
+/* ---- loading ---- */
 
 static int session_load_head(struct session *session, const MDB_val *value)
 {
@@ -562,7 +562,7 @@ int sessions_load(struct sessions **out, const struct map *map, MDB_txn *txn)
     return error;
 }
 
-/* ---- the rules ------------------------------------------------------------------------------- */
+/* ---- the rules ---- */
 
 static int sessions_forget_oldest(struct sessions *sessions, MDB_txn *txn)
 {
@@ -671,7 +671,7 @@ bool sessions_wait(const struct sessions *sessions, uint64_t session_id, uint64_
     const struct session *session = sessions_find(sessions, session_id);
 
     return session != NULL && session_in_window(session, sequence) &&
-           session_slot_error(session_peek(session, sequence)) == E_QUEUE_WAITING;
+           session_slot_error(session_peek(session, sequence)) == E_WAITING;
 }
 
 int sessions_finish(struct sessions *sessions, uint64_t session_id, uint64_t sequence,
@@ -682,7 +682,7 @@ int sessions_finish(struct sessions *sessions, uint64_t session_id, uint64_t seq
     if (session == NULL || !session_in_window(session, sequence))
         return E_NOT_FOUND;
     uint64_t *slot = session_slot_for(session, sequence);
-    if (*slot != 0 && session_slot_error(*slot) != E_QUEUE_WAITING)
+    if (*slot != 0 && session_slot_error(*slot) != E_WAITING)
         return E_EXISTS;
     sessions_mark_dirty(sessions, session);
     *slot = session_slot(result->index, result->error, result->detail.len > 0);

@@ -16,7 +16,7 @@
  *   5. There is room for LIMIT_SESSIONS. Opening one more forgets the session whose last entry is
  *      the oldest in the log.
  *   6. Opening a session that exists only counts as its use.
- *   7. The result E_QUEUE_WAITING is provisional: a later entry replaces it by the deferred result,
+ *   7. The result E_WAITING is provisional: a later entry replaces it by the deferred result,
  *      once. A sequence that was not applied yet can get a deferred result too, and is then not
  *      applied any more.
  *

@@ -66,7 +66,7 @@ static void stream_on_resume_ok(struct worker *worker, struct unpack *body)
     LOG_INFO("stream_resumed", LOG_U64("applied_index", applier->last_index));
 }
 
-/* ---- when space is lacking ------------------------------------------------------------------- */
+/* ---- when space is lacking ---- */
 
 /* Entries that arrived in the meantime were skipped, so the worker asks for them again. */
 static void stream_on_hold_over(void *arg)
@@ -114,7 +114,7 @@ static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
     return false;
 }
 
-/* ---- messages that must keep the order of the log -------------------------------------------- */
+/* ---- messages that must keep the order of the log ---- */
 
 static bool stream_is_shared(const struct worker *worker, const struct backlog_item *item)
 {
@@ -191,7 +191,7 @@ void stream_run_backlog(struct worker *worker)
     loop_run_again(worker->loop);
 }
 
-/* ---- reports and roles ----------------------------------------------------------------------- */
+/* ---- reports and roles ---- */
 
 /* What this turn has applied so far may not be committed yet. */
 static void stream_on_report_timer(void *arg)

@@ -26,7 +26,7 @@ static const struct usage_source {
     enum quota_kind kind;
     bool has_index;
     bool is_by_queue; /* keys begin with the id of a queue instead of a scope */
-    bool is_watched;  /* each write needs a worker_turn_changed */
+    bool is_watched;  /* each write needs a apply_report_change */
 } usage_sources[] = {
     {MAP_VALUES_DB, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
     {MAP_ATOMICS, MAP_VALUES, QUOTA_VALUES, .is_watched = true},
@@ -116,16 +116,16 @@ static int usage_book(struct usage *usage, MDB_txn *txn, const struct scope *sco
     return 0;
 }
 
-int usage_charge(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                 uint64_t bytes)
+int usage_charge(const struct apply_context *context, const struct scope *scope,
+                 enum quota_kind kind, uint64_t bytes)
 {
-    return usage_book(turn->usage, turn->txn, scope, kind, 0, bytes);
+    return usage_book(context->usage, context->txn, scope, kind, 0, bytes);
 }
 
-int usage_refund(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                 uint64_t bytes)
+int usage_refund(const struct apply_context *context, const struct scope *scope,
+                 enum quota_kind kind, uint64_t bytes)
 {
-    return usage_book(turn->usage, turn->txn, scope, kind, bytes, 0);
+    return usage_book(context->usage, context->txn, scope, kind, bytes, 0);
 }
 
 /* ---- owners of records ---- */
@@ -140,20 +140,20 @@ static int usage_put_owner(const struct usage *usage, MDB_txn *txn, uint64_t id,
     return map_put(txn, map_database(usage->map, MAP_OWNERS), &key, &stored, 0);
 }
 
-int usage_add_queue(const struct worker_turn *turn, uint64_t id, const struct scope *scope)
+int usage_add_queue(const struct apply_context *context, uint64_t id, const struct scope *scope)
 {
-    if (turn->level < command_level(COMMAND_QUOTA_COUNT))
+    if (context->level < command_level(COMMAND_QUOTA_COUNT))
         return 0;
-    return usage_put_owner(turn->usage, turn->txn, id, scope);
+    return usage_put_owner(context->usage, context->txn, id, scope);
 }
 
-int usage_remove_queue(const struct worker_turn *turn, uint64_t id)
+int usage_remove_queue(const struct apply_context *context, uint64_t id)
 {
     uint8_t bytes[USAGE_ID_BYTES];
     MDB_val key = {sizeof(bytes), bytes};
 
     bytes_put_key_u64(bytes, id);
-    return map_delete_any(turn->txn, map_database(turn->usage->map, MAP_OWNERS), &key);
+    return map_delete_any(context->txn, map_database(context->usage->map, MAP_OWNERS), &key);
 }
 
 /* E_NOT_FOUND: the record belongs to a queue that was deleted before the backfill found it. */
@@ -289,7 +289,7 @@ static int usage_on_resize(void *arg, MDB_txn *txn, enum map_database database, 
     return usage_book(usage, txn, &scope, source->kind, old_bytes, new_bytes);
 }
 
-int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_tally *tally)
+int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct apply_tally *tally)
 {
     uint64_t databases = 0;
 
@@ -318,13 +318,13 @@ int usage_store(struct usage *usage, MDB_txn *txn)
 
 /* ---- limits ---- */
 
-int usage_room(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
+int usage_room(const struct apply_context *context, const struct scope *scope, enum quota_kind kind,
                uint64_t *out)
 {
     struct quota *quota;
 
-    turn->usage->tally->has_asked_quota = true;
-    int error = usage_open(turn->usage, turn->txn, scope, &quota);
+    context->usage->tally->has_asked_quota = true;
+    int error = usage_open(context->usage, context->txn, scope, &quota);
     *out = quota->limit[kind];
     if (*out != QUOTA_NONE)
         *out = *out > quota->used[kind] ? *out - quota->used[kind] : 0;
@@ -338,18 +338,18 @@ void usage_refuse(enum quota_kind kind, struct worker_result *result)
     worker_result_add(result, slice_text(quota_name(kind)));
 }
 
-int usage_admit(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                uint64_t more_bytes, struct worker_result *result)
+int usage_admit(const struct apply_context *context, const struct scope *scope,
+                enum quota_kind kind, uint64_t more_bytes, struct worker_result *result)
 {
     uint64_t room;
 
-    int error = usage_room(turn, scope, kind, &room);
+    int error = usage_room(context, scope, kind, &room);
     if (error == 0 && more_bytes > room)
         usage_refuse(kind, result);
     return error;
 }
 
-int usage_admit_put(const struct worker_turn *turn, enum map_database database,
+int usage_admit_put(const struct apply_context *context, enum map_database database,
                     const struct command *command, size_t stored_len, struct worker_result *result)
 {
     const enum quota_kind kind = usage_source(database)->kind;
@@ -358,20 +358,20 @@ int usage_admit_put(const struct worker_turn *turn, enum map_database database,
     uint64_t room;
     MDB_val old;
 
-    int error = usage_room(turn, &command->scope, kind, &room);
+    int error = usage_room(context, &command->scope, kind, &room);
     if (error != 0 || bytes <= room)
         return error;
-    error = key_find(turn->txn, map_database(turn->usage->map, database), &command->scope,
+    error = key_find(context->txn, map_database(context->usage->map, database), &command->scope,
                      command->key, &old);
     if (error != 0 || bytes > room + usage_cost(database, key_len, old.mv_size))
         usage_refuse(kind, result);
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-int usage_set_limits(const struct worker_turn *turn, const struct command *command,
+int usage_set_limits(const struct apply_context *context, const struct command *command,
                      struct worker_result *result)
 {
-    struct usage *usage = turn->usage;
+    struct usage *usage = context->usage;
     const uint8_t *limits = command->limits.data;
     struct quota *quota;
 
@@ -379,7 +379,7 @@ int usage_set_limits(const struct worker_turn *turn, const struct command *comma
         result->error = E_QUOTA_COUNTING;
         return 0;
     }
-    int error = usage_open_to_change(usage, turn->txn, &command->scope, &quota);
+    int error = usage_open_to_change(usage, context->txn, &command->scope, &quota);
     for (unsigned kind = 0; kind < QUOTA_KINDS; kind++) {
         const uint64_t limit = bytes_get_u64(limits + kind * sizeof(limit));
         if (limit != QUOTA_KEPT)
@@ -388,11 +388,11 @@ int usage_set_limits(const struct worker_turn *turn, const struct command *comma
     return error;
 }
 
-int usage_remove_limits(const struct worker_turn *turn, const struct scope *scope)
+int usage_remove_limits(const struct apply_context *context, const struct scope *scope)
 {
     struct quota *quota;
 
-    int error = usage_open_to_change(turn->usage, turn->txn, scope, &quota);
+    int error = usage_open_to_change(context->usage, context->txn, scope, &quota);
     for (unsigned kind = 0; kind < QUOTA_KINDS; kind++)
         quota->limit[kind] = QUOTA_NONE;
     return error;

@@ -17,7 +17,7 @@
 #ifndef INSI_PROCS_WORKER_USAGE_H
 #define INSI_PROCS_WORKER_USAGE_H
 
-#include "procs/worker/turn.h"
+#include "procs/worker/apply.h"
 #include "shm/quota.h"
 
 #define USAGE_ACCOUNTS 64       /* in memory; each has a bit in `loaded` and `changed` */
@@ -30,7 +30,7 @@ struct usage_account {
 
 struct usage {
     const struct map *map;
-    struct turn_tally *tally; /* of the command that is being applied */
+    struct apply_tally *tally; /* of the command that is being applied */
     struct quota_backfill backfill;
     uint64_t steps; /* of the backfill, since the map was opened */
     uint64_t loaded, changed;
@@ -43,35 +43,35 @@ struct usage {
 uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_len);
 
 /* How many more bytes the scope may use. QUOTA_NONE: it has no limit. */
-int usage_room(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
+int usage_room(const struct apply_context *context, const struct scope *scope, enum quota_kind kind,
                uint64_t *out);
 /* Makes E_QUOTA_EXCEEDED the result, with the name of the limit as its detail. */
 void usage_refuse(enum quota_kind kind, struct worker_result *result);
 /* Refuses unless the scope has quota left for more_bytes. 0 bytes always fit. */
-int usage_admit(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                uint64_t more_bytes, struct worker_result *result);
+int usage_admit(const struct apply_context *context, const struct scope *scope,
+                enum quota_kind kind, uint64_t more_bytes, struct worker_result *result);
 /* The same for a record of stored_len bytes, which replaces the one with the command's key. */
-int usage_admit_put(const struct worker_turn *turn, enum map_database database,
+int usage_admit_put(const struct apply_context *context, enum map_database database,
                     const struct command *command, size_t stored_len, struct worker_result *result);
 
 /* For QUOTA_BLOBS. A deleted scope needs its refunds, too, or its record stays. */
-int usage_charge(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                 uint64_t bytes);
-int usage_refund(const struct worker_turn *turn, const struct scope *scope, enum quota_kind kind,
-                 uint64_t bytes);
+int usage_charge(const struct apply_context *context, const struct scope *scope,
+                 enum quota_kind kind, uint64_t bytes);
+int usage_refund(const struct apply_context *context, const struct scope *scope,
+                 enum quota_kind kind, uint64_t bytes);
 
 /* The keys of items name only their queue. Call these before its first item and after its last. */
-int usage_add_queue(const struct worker_turn *turn, uint64_t id, const struct scope *scope);
-int usage_remove_queue(const struct worker_turn *turn, uint64_t id);
+int usage_add_queue(const struct apply_context *context, uint64_t id, const struct scope *scope);
+int usage_remove_queue(const struct apply_context *context, uint64_t id);
 
 /* Applies a QUOTA_SET. During the backfill, the result is E_QUOTA_COUNTING. */
-int usage_set_limits(const struct worker_turn *turn, const struct command *command,
+int usage_set_limits(const struct apply_context *context, const struct command *command,
                      struct worker_result *result);
-int usage_remove_limits(const struct worker_turn *turn, const struct scope *scope);
+int usage_remove_limits(const struct apply_context *context, const struct scope *scope);
 
 /* ---- for the worker's library ---- */
 
-int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct turn_tally *tally);
+int usage_load(struct usage *usage, struct map *map, MDB_txn *txn, struct apply_tally *tally);
 void usage_rewind(struct usage *usage);
 int usage_store(struct usage *usage, MDB_txn *txn);
 

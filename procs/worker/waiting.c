@@ -47,15 +47,15 @@ static void waiting_remember(struct waiting *waiting, uint64_t session, uint64_t
     waiting->sessions[waiting->session_count++] = (struct waiting_session){session, renewed_ms};
 }
 
-static int waiting_store_renewal(struct waiting *waiting, const struct worker_turn *turn)
+static int waiting_store_renewal(struct waiting *waiting, const struct apply_context *context)
 {
     uint8_t key_bytes[WAITING_HEAD_BYTES], bytes[8];
     MDB_val key = {sizeof(key_bytes), key_bytes}, stored = {sizeof(bytes), bytes};
 
-    waiting_remember(waiting, turn->session, turn->stamp_ms);
-    bytes_put_key_u64(key_bytes, turn->session);
-    bytes_put_u64(bytes, turn->stamp_ms);
-    return map_put(turn->txn, waiting->waiting, &key, &stored, 0);
+    waiting_remember(waiting, context->session, context->stamp_ms);
+    bytes_put_key_u64(key_bytes, context->session);
+    bytes_put_u64(bytes, context->stamp_ms);
+    return map_put(context->txn, waiting->waiting, &key, &stored, 0);
 }
 
 /* Call after removing a waiter of the session: with its last waiter, the session is removed too. */
@@ -106,16 +106,16 @@ void waiting_free(struct waiting *waiting)
     *waiting = (struct waiting){0};
 }
 
-int waiting_renew(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_renew(struct waiting *waiting, const struct apply_context *context,
                   struct worker_result *result)
 {
-    if (turn->session == 0) {
+    if (context->session == 0) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    if (waiting_find(waiting, turn->session) == NULL)
+    if (waiting_find(waiting, context->session) == NULL)
         return 0;
-    return waiting_store_renewal(waiting, turn);
+    return waiting_store_renewal(waiting, context);
 }
 
 uint64_t waiting_lease_end_ms(const struct waiting *waiting)
@@ -131,51 +131,51 @@ uint64_t waiting_lease_end_ms(const struct waiting *waiting)
 
 /* ---- lines ---- */
 
-bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *turn,
+bool waiting_is_live(const struct waiting *waiting, const struct apply_context *context,
                      const struct waiter *waiter)
 {
     const struct waiting_session *session = waiting_find(waiting, waiter->session);
 
-    return waiter->deadline_ms > turn->stamp_ms && session != NULL &&
-           session->renewed_ms + QUEUE_WAIT_LEASE_MS > turn->stamp_ms &&
-           worker_turn_waits(turn, waiter->session, waiter->sequence);
+    return waiter->deadline_ms > context->stamp_ms && session != NULL &&
+           session->renewed_ms + QUEUE_WAIT_LEASE_MS > context->stamp_ms &&
+           apply_waits(context, waiter->session, waiter->sequence);
 }
 
 /* Stores the command of this turn as a waiter, with the place, deadline and params of this one. */
-static int waiting_put(struct waiting *waiting, const struct worker_turn *turn,
+static int waiting_put(struct waiting *waiting, const struct apply_context *context,
                        const struct waiter *waiter, const struct scope *scope, struct slice key)
 {
     uint8_t place[WAITER_KEY_BYTES + KEY_SCOPED_BYTES], by_session_bytes[WAITER_KEY_BYTES];
     uint8_t bytes[WAITER_HEAD_BYTES + WAITING_PARAMS_BYTES];
     MDB_val where = waiting_key(place, waiter->line, waiter->number);
-    MDB_val by_session = waiting_key(by_session_bytes, turn->session, turn->sequence);
+    MDB_val by_session = waiting_key(by_session_bytes, context->session, context->sequence);
     MDB_val stored = {WAITER_HEAD_BYTES + waiter->params_len, bytes};
 
-    bytes_put_u64(bytes, turn->session);
-    bytes_put_u64(bytes + 8, turn->sequence);
+    bytes_put_u64(bytes, context->session);
+    bytes_put_u64(bytes + 8, context->sequence);
     bytes_put_u64(bytes + 16, waiter->deadline_ms);
     memcpy(bytes + WAITER_HEAD_BYTES, waiter->params, waiter->params_len);
-    int error = map_put(turn->txn, waiting->waiters, &where, &stored, 0);
+    int error = map_put(context->txn, waiting->waiters, &where, &stored, 0);
     if (error != 0)
         return error;
     stored.mv_size = WAITER_KEY_BYTES + key_scoped(place + WAITER_KEY_BYTES, scope, key);
     stored.mv_data = place;
-    error = map_put(turn->txn, waiting->waiting, &by_session, &stored, 0);
-    return error != 0 ? error : waiting_store_renewal(waiting, turn);
+    error = map_put(context->txn, waiting->waiting, &by_session, &stored, 0);
+    return error != 0 ? error : waiting_store_renewal(waiting, context);
 }
 
-int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_add(struct waiting *waiting, const struct apply_context *context,
                 const struct command *command, uint64_t line, uint64_t number, struct slice params)
 {
     struct waiter waiter = {.line = line,
                             .number = number,
-                            .deadline_ms = turn->stamp_ms + command->wait_ms,
+                            .deadline_ms = context->stamp_ms + command->wait_ms,
                             .params_len = params.len};
 
     CHECK(params.len <= WAITING_PARAMS_BYTES);
     if (params.len > 0)
         memcpy(waiter.params, params.data, params.len);
-    return waiting_put(waiting, turn, &waiter, &command->scope, command->key);
+    return waiting_put(waiting, context, &waiter, &command->scope, command->key);
 }
 
 int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uint64_t number,
@@ -241,51 +241,51 @@ static int waiting_leave(struct waiting *waiting, MDB_txn *txn, const MDB_val *k
     return waiting_remove(waiting, txn, &place->waiter);
 }
 
-int waiting_carry(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_carry(struct waiting *waiting, const struct apply_context *context,
                   const struct command *command, struct worker_result *result, struct waiter *out)
 {
     uint8_t bytes[WAITER_KEY_BYTES];
-    MDB_val key = waiting_key(bytes, turn->session, command->sequence), stored;
+    MDB_val key = waiting_key(bytes, context->session, command->sequence), stored;
     struct waiting_place place;
 
-    int found = mdb_get(turn->txn, waiting->waiting, &key, &stored);
-    result->error = found == 0 ? E_QUEUE_WAITING : E_NOT_FOUND;
+    int found = mdb_get(context->txn, waiting->waiting, &key, &stored);
+    result->error = found == 0 ? E_WAITING : E_NOT_FOUND;
     if (found != 0)
         return found == MDB_NOTFOUND ? 0 : map_error_unless_done("get", found);
-    int error = waiting_leave(waiting, turn->txn, &key, &stored, &place);
+    int error = waiting_leave(waiting, context->txn, &key, &stored, &place);
     if (error != 0)
         return error;
     *out = place.waiter;
-    return waiting_put(waiting, turn, out, &place.scope, slice_of(place.key, place.key_len));
+    return waiting_put(waiting, context, out, &place.scope, slice_of(place.key, place.key_len));
 }
 
 /* A command cannot cancel itself, because it cannot set its own result. */
-int waiting_cancel(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_cancel(struct waiting *waiting, const struct apply_context *context,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left)
 {
     uint8_t bytes[WAITER_KEY_BYTES];
-    MDB_val key = waiting_key(bytes, turn->session, command->sequence), stored;
+    MDB_val key = waiting_key(bytes, context->session, command->sequence), stored;
 
     *has_left = false;
-    if (turn->session == 0 || command->sequence == turn->sequence) {
+    if (context->session == 0 || command->sequence == context->sequence) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int found = mdb_get(turn->txn, waiting->waiting, &key, &stored);
+    int found = mdb_get(context->txn, waiting->waiting, &key, &stored);
     *has_left = found == 0;
     if (found == 0)
-        return waiting_leave(waiting, turn->txn, &key, &stored, place);
+        return waiting_leave(waiting, context->txn, &key, &stored, place);
     if (found != MDB_NOTFOUND)
         return map_error_unless_done("get", found);
-    if (worker_turn_finish(turn, turn->session, command->sequence, E_QUEUE_EMPTY,
-                           slice_of(NULL, 0)) != 0)
+    if (apply_finish(context, context->session, command->sequence, E_QUEUE_EMPTY,
+                     slice_of(NULL, 0)) != 0)
         result->error = E_NOT_FOUND;
     return 0;
 }
 
 /* Finds the first waiter of a session whose lease is over. Returns E_NOT_FOUND if there is none. */
-static int waiting_find_dead(const struct worker_turn *turn, MDB_cursor *cursor, MDB_val *key,
+static int waiting_find_dead(const struct apply_context *context, MDB_cursor *cursor, MDB_val *key,
                              MDB_val *stored)
 {
     uint8_t bytes[WAITING_HEAD_BYTES];
@@ -296,7 +296,7 @@ static int waiting_find_dead(const struct worker_turn *turn, MDB_cursor *cursor,
         if (key->mv_size != WAITING_HEAD_BYTES || stored->mv_size != 8)
             return E_CORRUPT;
         uint64_t session = bytes_get_key_u64(key->mv_data);
-        if (bytes_get_u64(stored->mv_data) + QUEUE_WAIT_LEASE_MS <= turn->stamp_ms) {
+        if (bytes_get_u64(stored->mv_data) + QUEUE_WAIT_LEASE_MS <= context->stamp_ms) {
             found = mdb_cursor_get(cursor, key, stored, MDB_NEXT);
             return found == 0 && bytes_get_key_u64(key->mv_data) == session ? 0 : E_CORRUPT;
         }
@@ -309,19 +309,19 @@ static int waiting_find_dead(const struct worker_turn *turn, MDB_cursor *cursor,
     return found == MDB_NOTFOUND ? E_NOT_FOUND : map_error_unless_done("cursor", found);
 }
 
-int waiting_remove_dead(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_remove_dead(struct waiting *waiting, const struct apply_context *context,
                         struct waiting_place *place)
 {
     MDB_cursor *cursor;
     MDB_val key, stored;
 
-    if (waiting_lease_end_ms(waiting) > turn->stamp_ms)
+    if (waiting_lease_end_ms(waiting) > context->stamp_ms)
         return E_NOT_FOUND;
     int error =
-        map_error_unless_done("cursor", mdb_cursor_open(turn->txn, waiting->waiting, &cursor));
+        map_error_unless_done("cursor", mdb_cursor_open(context->txn, waiting->waiting, &cursor));
     if (error != 0)
         return error;
-    error = waiting_find_dead(turn, cursor, &key, &stored);
+    error = waiting_find_dead(context, cursor, &key, &stored);
     mdb_cursor_close(cursor);
-    return error != 0 ? error : waiting_leave(waiting, turn->txn, &key, &stored, place);
+    return error != 0 ? error : waiting_leave(waiting, context->txn, &key, &stored, place);
 }

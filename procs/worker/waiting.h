@@ -1,8 +1,8 @@
 /* waiting.h - commands that wait in line for something: pops for an item, acquisitions for a lock.
  *
- * A command that has to wait results in E_QUEUE_WAITING, and is added to a line. A command that
+ * A command that has to wait results in E_WAITING, and is added to a line. A command that
  * brings what the line waits for takes the first live waiter out of it, and gives it its deferred
- * result (worker_turn_finish). So waiters are served in the order of the log, whichever gateway
+ * result (apply_finish). So waiters are served in the order of the log, whichever gateway
  * they came through.
  *
  * A waiter is live while its deadline is after the stamp, its session's lease has not ended and its
@@ -16,7 +16,7 @@
 #ifndef INSI_PROCS_WORKER_WAITING_H
 #define INSI_PROCS_WORKER_WAITING_H
 
-#include "procs/worker/turn.h"
+#include "procs/worker/apply.h"
 #include "shm/keys.h"
 
 #define WAITING_PARAMS_BYTES 320
@@ -53,7 +53,7 @@ int waiting_load(struct waiting *waiting, const struct map *map, MDB_txn *txn);
 void waiting_free(struct waiting *waiting);
 
 /* Adds the command of this turn to a line. Numbers grow within a line. */
-int waiting_add(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_add(struct waiting *waiting, const struct apply_context *context,
                 const struct command *command, uint64_t line, uint64_t number, struct slice params);
 
 /* The first waiter of a line, live or not; E_NOT_FOUND. */
@@ -61,7 +61,7 @@ int waiting_first(const struct waiting *waiting, MDB_txn *txn, uint64_t line, st
 /* The same from this number on. */
 int waiting_from(const struct waiting *waiting, MDB_txn *txn, uint64_t line, uint64_t number,
                  struct waiter *out);
-bool waiting_is_live(const struct waiting *waiting, const struct worker_turn *turn,
+bool waiting_is_live(const struct waiting *waiting, const struct apply_context *context,
                      const struct waiter *waiter);
 /* Takes a waiter out of its line. The caller gives it its deferred result. */
 int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *waiter);
@@ -69,24 +69,24 @@ int waiting_remove(struct waiting *waiting, MDB_txn *txn, const struct waiter *w
 /* A command of the same session cancels another one, by command->sequence. If that one waited, it
  * is taken out of its line, and *has_left is true: the caller gives it its deferred result. If it
  * was not applied yet, it will not be. If it has a deferred result, that becomes E_NOT_FOUND. */
-int waiting_cancel(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_cancel(struct waiting *waiting, const struct apply_context *context,
                    const struct command *command, struct worker_result *result,
                    struct waiting_place *place, bool *has_left);
 
 /* The command of this turn takes the place of the one with command->sequence, and results in
- * E_QUEUE_WAITING; *out is the waiter then. It results in E_NOT_FOUND if that one does not wait. */
-int waiting_carry(struct waiting *waiting, const struct worker_turn *turn,
+ * E_WAITING; *out is the waiter then. It results in E_NOT_FOUND if that one does not wait. */
+int waiting_carry(struct waiting *waiting, const struct apply_context *context,
                   const struct command *command, struct worker_result *result, struct waiter *out);
 
 /* The commands of this turn's session wait on. */
-int waiting_renew(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_renew(struct waiting *waiting, const struct apply_context *context,
                   struct worker_result *result);
 
 /* When the first lease ends; UINT64_MAX if nobody waits. */
 uint64_t waiting_lease_end_ms(const struct waiting *waiting);
 /* Takes a waiter whose session has no lease out of its line. The caller gives it its deferred
  * result. E_NOT_FOUND: there is none. */
-int waiting_remove_dead(struct waiting *waiting, const struct worker_turn *turn,
+int waiting_remove_dead(struct waiting *waiting, const struct apply_context *context,
                         struct waiting_place *place);
 
 #endif

@@ -17,7 +17,7 @@
 #define WORKER_SMALL_BYTES (1u << 20) /* of commands; the disk reserve has space for their pages */
 #define WORKER_COMMAND_BYTES 128      /* of a command that a worker proposes */
 
-/* ---- how a worker ends ----------------------------------------------------------------------- */
+/* ---- how a worker ends ---- */
 
 /* A failing disk may keep the map and its mark, and reports a write error only once. Without the
  * token, the next process distrusts the map all the same. */
@@ -73,7 +73,7 @@ void worker_check_written(struct worker *worker)
         worker_fail(worker, "writeback", error);
 }
 
-/* ---- space ----------------------------------------------------------------------------------- */
+/* ---- space ---- */
 
 uint64_t worker_room_for_map(bool is_on_disk)
 {
@@ -103,7 +103,7 @@ bool worker_may_write(struct worker *worker, uint64_t bytes)
     const uint64_t needed_bytes = worker_needed_bytes(worker, bytes);
     if (worker->place.is_on_disk)
         return map_room_is_there() &&
-               (bytes <= WORKER_SMALL_BYTES || map_has_room(worker->map, needed_bytes));
+               (bytes <= WORKER_SMALL_BYTES || map_has_space(worker->map, needed_bytes));
     if (place_has_memory(worker, PLACE_RESERVE_BYTES + needed_bytes))
         return true;
     place_leave_memory(worker, 2 * bytes, worker->place.reason);
@@ -119,7 +119,7 @@ void worker_show_lack(struct worker *worker)
     board_write_lack(worker->board, worker->kind->proc, lack);
 }
 
-/* ---- the map --------------------------------------------------------------------------------- */
+/* ---- the map ---- */
 
 void worker_open_applier(struct worker *worker)
 {
@@ -169,7 +169,7 @@ uint64_t worker_applied_index(const struct worker *worker)
     return worker->applier.last_index;
 }
 
-/* ---- links ----------------------------------------------------------------------------------- */
+/* ---- links ---- */
 
 void worker_resume(struct worker *worker)
 {

@@ -58,7 +58,7 @@ static bool compaction_fits(struct worker *worker)
 
     if (!worker->place.is_on_disk)
         return place_fits_memory(worker, map_used_bytes(usage));
-    return map_has_room(worker->map, COMPACTION_RESERVE_BYTES + map_compaction_new_bytes(usage));
+    return map_has_space(worker->map, COMPACTION_RESERVE_BYTES + map_compaction_new_bytes(usage));
 }
 
 /* Whether there is still space for the compaction that is running. */
@@ -70,8 +70,8 @@ static bool compaction_has_room(struct worker *worker)
     if (!compaction->is_to_disk)
         return place_has_memory(worker, 2ull * PLACE_RESERVE_BYTES + missing_bytes);
     if (worker->place.is_leaving)
-        return map_room_is_there() && map_has_room(compaction->to, missing_bytes);
-    return map_has_room(compaction->to, COMPACTION_RESERVE_BYTES + missing_bytes);
+        return map_room_is_there() && map_has_space(compaction->to, missing_bytes);
+    return map_has_space(compaction->to, COMPACTION_RESERVE_BYTES + missing_bytes);
 }
 
 static const char *compaction_folder(const struct worker *worker)

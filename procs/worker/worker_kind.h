@@ -14,7 +14,7 @@
 #include "base/config/config.h"
 #include "base/proc.h"
 #include "ipc/link.h"
-#include "procs/worker/turn.h"
+#include "procs/worker/apply.h"
 
 struct worker;
 

@@ -10,8 +10,8 @@
 #include "base/buf.h"
 #include "base/limits.h"
 #include "base/log_limit.h"
-#include "base/room.h"
 #include "base/spool.h"
+#include "base/tmpfs_budget.h"
 #include "ipc/helper.h"
 #include "ipc/link.h"
 #include "ipc/worker_gateway.h"
@@ -54,8 +54,8 @@ struct worker_place { /* of the map (place.h) */
     bool was_on_disk;   /* until place_settle has reported the change */
     bool is_leaving;    /* the map moves to the disk, and nothing may be written to it */
     const char *reason; /* why memory was short the last time */
-    struct room_place source;
-    struct room room; /* at measured_ns */
+    struct tmpfs_place source;
+    struct tmpfs_budget budget; /* at measured_ns */
     uint64_t measured_ns;
     uint64_t retry_ns;      /* no move to the disk begins earlier */
     uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */

@@ -122,8 +122,7 @@ int map_error(const struct map *map, const char *what, int lmdb_error)
     return error;
 }
 
-/* --- meta --------------------------------------------------------------------------------------
- */
+/* ---- meta ---- */
 
 int map_meta_get_bytes(const struct map *map, MDB_txn *txn, const char *name, void *out, size_t len)
 {
@@ -187,8 +186,7 @@ static int map_meta_check(struct map *map, MDB_txn *txn)
     return format == map_formats[map->kind] ? 0 : E_VERSION;
 }
 
-/* --- opening -----------------------------------------------------------------------------------
- */
+/* ---- opening ---- */
 
 static const char *const map_file_names[] = {
     [MAP_VALUES] = "values.mdb",
@@ -400,8 +398,7 @@ MDB_dbi map_database(const struct map *map, enum map_database database)
     return map->databases[database];
 }
 
-/* --- readers -----------------------------------------------------------------------------------
- */
+/* ---- readers ---- */
 
 /* A reader that is stopped between number and roots can copy roots that the writer, two commits
  * later, is just overwriting. When the newest committed number is still ours afterwards, no such
@@ -450,8 +447,7 @@ int map_read_applied(const struct map *map, MDB_txn *txn, uint64_t *out)
     return map_meta_get(map, txn, map_meta_applied, out);
 }
 
-/* --- the writer --------------------------------------------------------------------------------
- */
+/* ---- the writer ---- */
 
 int map_write_begin(struct map *map, MDB_txn **out)
 {

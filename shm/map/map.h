@@ -79,7 +79,7 @@ int map_check_written(const struct map *map);
 uint64_t map_applied_index(const struct map *map); /* of the last committed transaction */
 /* Whether the map's file system has this many free bytes. Applying must not depend on it (I2): the
  * worker holds back a whole batch, and the leader refuses writes long before. */
-bool map_has_room(const struct map *map, uint64_t reserve_bytes);
+bool map_has_space(const struct map *map, uint64_t reserve_bytes);
 /* How much the map's file takes on its file system, and how much is free there. Other processes may
  * have the map open. E_IO. */
 int map_space(const struct map *map, uint64_t *file_bytes, uint64_t *free_bytes);

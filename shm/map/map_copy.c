@@ -74,7 +74,7 @@ static bool copy_has_room(struct map_copy *copy, uint64_t bytes)
     if (copy->kept_bytes - copy->looked_at + bytes < COPY_LOOK_BYTES)
         return true;
     copy->looked_at = copy->kept_bytes;
-    return map_has_room(copy->map, COPY_LEAVES_BYTES + copy->pinned.missing_bytes + bytes);
+    return map_has_space(copy->map, COPY_LEAVES_BYTES + copy->pinned.missing_bytes + bytes);
 }
 
 /* old: NULL if there was no record. */
@@ -142,7 +142,7 @@ uint64_t map_copy_missing_bytes(const struct map_copy *copy)
 void map_copy_continue(struct map_copy *copy)
 {
     CHECK(!copy->map->in_use);
-    if (!copy->is_lost && !map_has_room(copy->map, COPY_LEAVES_BYTES + MAP_GAP_BYTES))
+    if (!copy->is_lost && !map_has_space(copy->map, COPY_LEAVES_BYTES + MAP_GAP_BYTES))
         copy->is_lost = true;
     if (copy->is_lost)
         map_pinned_free(&copy->pinned);

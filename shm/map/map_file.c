@@ -12,9 +12,9 @@
 
 #define MAP_BLOCK_BYTES 512 /* what stat counts in */
 
-/* ---- sizes ----------------------------------------------------------------------------------- */
+/* ---- sizes ---- */
 
-bool map_has_room(const struct map *map, uint64_t reserve_bytes)
+bool map_has_space(const struct map *map, uint64_t reserve_bytes)
 {
     uint64_t free_bytes;
 
@@ -70,7 +70,7 @@ uint64_t map_end(const struct map *map)
     return (info.me_last_pgno + 1) * stat.ms_psize;
 }
 
-/* ---- moves ----------------------------------------------------------------------------------- */
+/* ---- moves ---- */
 
 /* The lock file first. is_begun: what is missing has been moved. */
 static int map_move_files(const char *from_folder, const char *to_folder, enum map_kind kind,

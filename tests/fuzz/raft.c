@@ -18,7 +18,7 @@ static const struct peer_sample *decode_message(union peer_any *message, struct 
     unpack_init(&body, bytes);
     uint32_t elements = unpack_array(&body);
     uint64_t number = unpack_u64(&body);
-    if (body.error || number > INT32_MAX ||
+    if (body.error != 0 || number > INT32_MAX ||
         elements != 1 + (uint32_t)peer_message_elements((int)number))
         return NULL;
     const struct peer_sample *sample = peer_sample_of((enum peer_message)number);

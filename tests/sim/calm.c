@@ -10,8 +10,7 @@
 #define CALM_LEADER_TIMEOUTS 10
 #define CALM_DONE_TIMEOUTS 40
 
-/* ---- who must do without whom -------------------------------------------------------------------
- */
+/* ---- who must do without whom ---- */
 
 bool sim_calm_is_learner(const struct sim_world *world, uint64_t id)
 {
@@ -187,8 +186,7 @@ void sim_calm_begin(struct sim_world *world)
             sim_calm_break(world, i);
 }
 
-/* ---- is all well? ------------------------------------------------------------------------------
- */
+/* ---- is all well? ---- */
 
 /* The leader of the newest term in the core. */
 static struct sim_node *sim_calm_leader(struct sim_world *world)

@@ -3,8 +3,7 @@
 #include "tests/sim/oracle.h"
 #include "tests/sim/sim.h"
 
-/* ---- the disk ---------------------------------------------------------------------------------
- */
+/* ---- the disk ---- */
 
 static struct sim_entry sim_carry_entry(struct sim_world *world, struct sim_node *node,
                                         const struct raft_update *update, uint64_t number,
@@ -127,8 +126,7 @@ void sim_carry_sync(struct sim_world *world, struct sim_node *node)
                                        .only_in = node->incarnation});
 }
 
-/* ---- what others see ---------------------------------------------------------------------------
- */
+/* ---- what others see ---- */
 
 static void sim_carry_marks(struct sim_world *world, const struct sim_node *node,
                             const struct raft_update *update)
@@ -229,8 +227,7 @@ static void sim_carry_timer(struct sim_world *world, struct sim_node *node, uint
                                        .a = ++node->timer});
 }
 
-/* ---- all of it --------------------------------------------------------------------------------
- */
+/* ---- all of it ---- */
 
 static void sim_carry_mix(struct sim_world *world, const struct raft_update *update)
 {

@@ -37,8 +37,7 @@
 
 #define COMMANDS_SETTLE_MAX 1000
 
-/* ---- the cluster -------------------------------------------------------------------------------
- */
+/* ---- the cluster ---- */
 
 static bool sim_script_cluster(struct sim_world *world, const struct script_line *line)
 {
@@ -167,8 +166,7 @@ static bool sim_script_elect(struct sim_world *world, struct sim_node *node,
     return node->role == RAFT_LEADER;
 }
 
-/* ---- a node ------------------------------------------------------------------------------------
- */
+/* ---- a node ---- */
 
 static void sim_script_refusal(struct sim_world *world, const struct sim_node *node,
                                enum raft_refusal refusal)
@@ -263,8 +261,7 @@ static bool sim_script_show(struct sim_world *world, const struct script_line *l
     return true;
 }
 
-/* ---- snapshots ---------------------------------------------------------------------------------
- */
+/* ---- snapshots ---- */
 
 static bool sim_script_snapshot(struct sim_world *world, struct sim_node *node,
                                 const struct script_line *line)
@@ -301,8 +298,7 @@ static bool sim_script_receive(struct sim_world *world, struct sim_node *node,
     return true;
 }
 
-/* ---- events that are one step ------------------------------------------------------------------
- */
+/* ---- events that are one step ---- */
 
 static bool sim_script_change_kind(const char *word, enum raft_change_kind *kind)
 {
@@ -365,8 +361,7 @@ static bool sim_script_one_step(struct sim_world *world, struct sim_node *node,
     return true;
 }
 
-/* ---- dispatch ----------------------------------------------------------------------------------
- */
+/* ---- dispatch ---- */
 
 static bool sim_script_of_node(struct sim_world *world, const struct script_line *line)
 {

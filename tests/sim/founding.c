@@ -71,8 +71,7 @@ struct founding_world {
     uint32_t letter_count;
 };
 
-/* ---- what founding.c asks of peers and group ---------------------------------------------------
- */
+/* ---- what founding.c asks of peers and group ---- */
 
 struct peer *peers_next(const struct peers *peers, const struct peer *peer)
 {
@@ -99,8 +98,7 @@ bool group_is_cluster(const uint8_t cluster[WAL_CLUSTER_BYTES])
     return cluster[0] != 0;
 }
 
-/* ---- letters ----------------------------------------------------------------------------------
- */
+/* ---- letters ---- */
 
 static void founding_send(struct founding_world *world, struct founding_letter letter)
 {
@@ -157,8 +155,7 @@ static void founding_receive(struct founding_world *world, const struct founding
     node->join_ns = world->now_ns + rng_below(&world->rng, FOUNDING_JOIN_NS);
 }
 
-/* ---- nodes ------------------------------------------------------------------------------------
- */
+/* ---- nodes ---- */
 
 static void founding_start(struct founding_world *world, uint32_t number)
 {
@@ -203,8 +200,7 @@ static void founding_turn(struct founding_world *world, uint32_t number)
     founding_send_all(world, number, LETTER_ASK);
 }
 
-/* ---- faults -----------------------------------------------------------------------------------
- */
+/* ---- faults ---- */
 
 static bool founding_can_lose(const struct founding_world *world, uint32_t number)
 {
@@ -241,8 +237,7 @@ static void founding_disturb(struct founding_world *world)
     }
 }
 
-/* ---- a seed -----------------------------------------------------------------------------------
- */
+/* ---- a seed ---- */
 
 /* The next one that has arrived; NULL: none. */
 static struct founding_letter *founding_next(struct founding_world *world)

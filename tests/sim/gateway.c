@@ -57,8 +57,7 @@ void sim_gateway_kill(struct sim_world *world, struct sim_node *node)
     node->open_count = 0;
 }
 
-/* ---- writes -----------------------------------------------------------------------------------
- */
+/* ---- writes ---- */
 
 static void sim_gateway_send(struct sim_world *world, const struct sim_node *node,
                              const struct sim_batch *batch)
@@ -186,8 +185,7 @@ void sim_gateway_results(struct sim_world *world, struct sim_node *node, uint32_
     }
 }
 
-/* ---- reads ------------------------------------------------------------------------------------
- */
+/* ---- reads ---- */
 
 static void sim_gateway_go_on(struct sim_world *world, const struct sim_node *node, uint32_t number,
                               enum sim_op_state state, uint64_t wait)

@@ -12,8 +12,7 @@ bool sim_node_leads(const struct sim_node *node)
     return node->raft && node->role == RAFT_LEADER;
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 void sim_node_init(struct sim_world *world, uint64_t id, const struct raft_config *genesis)
 {
@@ -157,8 +156,7 @@ void sim_node_kill_machine(struct sim_world *world, struct sim_node *node)
         node->workers[i].running = false;
 }
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 void sim_node_step(struct sim_world *world, struct sim_node *node, struct raft_event *event,
                    struct raft_update *update)

@@ -22,8 +22,7 @@ void sim_oracle_free(struct sim_oracle **oracle)
     free(old);
 }
 
-/* ---- log matching -----------------------------------------------------------------------------
- */
+/* ---- log matching ---- */
 
 static struct sim_slot *sim_slot_find(struct sim_oracle *oracle, uint64_t index, uint64_t term)
 {
@@ -71,8 +70,7 @@ void sim_check_entry(struct sim_world *world, const struct sim_node *node, uint6
                  slot->prev_term);
 }
 
-/* ---- deciding ---------------------------------------------------------------------------------
- */
+/* ---- deciding ---- */
 
 /* The highest index up to which a disk agrees with the leader's log. */
 static uint64_t sim_oracle_match(const struct sim_node *leader, const struct sim_node *node)
@@ -172,8 +170,7 @@ void sim_check_commit(struct sim_world *world, const struct sim_node *node,
     }
 }
 
-/* ---- membership --------------------------------------------------------------------------------
- */
+/* ---- membership ---- */
 
 static uint32_t sim_config_voters_missing(const struct raft_config *a, const struct raft_config *b)
 {
@@ -228,8 +225,7 @@ void sim_check_config(struct sim_world *world, const struct sim_node *node, uint
     sim_config_marks(world, node, before, after);
 }
 
-/* ---- state machines ----------------------------------------------------------------------------
- */
+/* ---- state machines ---- */
 
 void sim_check_applied(struct sim_world *world, const struct sim_node *node, uint64_t index)
 {

@@ -16,8 +16,7 @@
 #define SEED_JOBS_MAX 64
 #define SEED_FAILURES_MAX 3 /* of one process; then it stops */
 
-/* ---- one ---------------------------------------------------------------------------------------
- */
+/* ---- one ---- */
 
 static void sim_seed_genesis(struct sim_world *world)
 {
@@ -54,8 +53,7 @@ void sim_seed_run(uint64_t seed, struct sim_marks *marks, FILE *trace, FILE *err
     sim_world_fini(&world);
 }
 
-/* ---- many --------------------------------------------------------------------------------------
- */
+/* ---- many ---- */
 
 struct seed_job {  /* in shared memory */
     uint64_t seed; /* under way */

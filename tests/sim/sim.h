@@ -35,8 +35,7 @@
 #define SIM_MS 1000000ul
 #define SIM_NEVER UINT64_MAX
 
-/* ---- logs, disks, machines --------------------------------------------------------------------
- */
+/* ---- logs, disks, machines ---- */
 
 struct sim_entry {
     uint64_t term, command; /* command 0: none */
@@ -93,8 +92,7 @@ struct sim_disk {
     struct sim_clock_file clock;
 };
 
-/* ---- nodes ------------------------------------------------------------------------------------
- */
+/* ---- nodes ---- */
 
 struct sim_worker {
     struct sim_machine machine; /* the map: it outlives the worker, as LMDB's pages do */
@@ -182,8 +180,7 @@ struct sim_node {
     uint64_t retry_ns, retry_gap_ns; /* when open writes are proposed again at the latest */
 };
 
-/* ---- the network ------------------------------------------------------------------------------
- */
+/* ---- the network ---- */
 
 struct sim_message {
     struct raft_message raft;
@@ -196,8 +193,7 @@ struct sim_batch { /* commands on their way to a leader */
     uint64_t term; /* they were forwarded for; 0: not forwarded */
 };
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 enum sim_event_kind {
     /* for a raft process: they wait while it is stopped; those with an incarnation die with it */
@@ -238,8 +234,7 @@ struct sim_event {
     void *pointer;    /* owned */
 };
 
-/* ---- what a seed decides ----------------------------------------------------------------------
- */
+/* ---- what a seed decides ---- */
 
 #define SIM_FAULT_LIST(X)                                                                          \
     X(kill_raft)                                                                                   \
@@ -304,8 +299,7 @@ struct sim_profile {
     bool leave_some_broken; /* in the end, when faults are over for the others */
 };
 
-/* ---- what clients ask --------------------------------------------------------------------------
- */
+/* ---- what clients ask ---- */
 
 enum sim_op_state {
     SIM_OP_WRITE,
@@ -330,8 +324,7 @@ struct sim_op {
     uint32_t found_command, found_at; /* LOAD saw */
 };
 
-/* ---- the world --------------------------------------------------------------------------------
- */
+/* ---- the world ---- */
 
 struct sim_oracle;
 

@@ -9,8 +9,7 @@
 
 #define SNAPSHOT_LAG_MAX 500 /* entries that are kept for a living peer */
 
-/* ---- making -----------------------------------------------------------------------------------
- */
+/* ---- making ---- */
 
 uint64_t sim_snapshot_stop_at(const struct sim_node *node, uint32_t worker)
 {
@@ -110,8 +109,7 @@ void sim_snapshot_written(struct sim_world *world, struct sim_node *node,
     sim_log_cut_front(&node->disk.log, floor);
 }
 
-/* ---- handing over ------------------------------------------------------------------------------
- */
+/* ---- handing over ---- */
 
 void sim_snapshot_send(struct sim_world *world, struct sim_node *node, uint64_t peer)
 {

@@ -39,8 +39,7 @@ static void sim_time_wait(struct sim_world *world, struct sim_node *node, uint64
                                        .a = ++node->time.timer});
 }
 
-/* ---- what is remembered -----------------------------------------------------------------------
- */
+/* ---- what is remembered ---- */
 
 /* Does what clock_record_report() does. */
 static struct clock_report sim_time_own(const struct sim_world *world, const struct sim_node *node)
@@ -75,8 +74,7 @@ static void sim_time_show(struct sim_world *world, struct sim_node *node)
     sim_mix(world, (uint64_t)clock->offset_ms);
 }
 
-/* ---- asking -----------------------------------------------------------------------------------
- */
+/* ---- asking ---- */
 
 static void sim_time_ask(struct sim_world *world, const struct sim_node *node, uint64_t id)
 {
@@ -121,8 +119,7 @@ void sim_time_answer(struct sim_world *world, const struct sim_node *node,
                                            .pointer = mem_copy(&answer, sizeof(answer))});
 }
 
-/* ---- leading ----------------------------------------------------------------------------------
- */
+/* ---- leading ---- */
 
 static void sim_time_poll(const struct sim_world *world, const struct sim_node *node,
                           struct clock_electorate *electorate)
@@ -170,8 +167,7 @@ void sim_time_on_leader(struct sim_world *world, struct sim_node *node)
     sim_time_wait(world, node, node->time.ask_ns);
 }
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 void sim_time_hear(struct sim_world *world, struct sim_node *node,
                    const struct clock_answer *answer)
@@ -228,8 +224,7 @@ void sim_time_note(struct sim_world *world, struct sim_node *node, uint64_t stam
         sim_time_show(world, node);
 }
 
-/* ---- stamps -----------------------------------------------------------------------------------
- */
+/* ---- stamps ---- */
 
 /* The newest in the node's log, or in the snapshot before it. */
 static uint64_t sim_time_last_ms(const struct sim_node *node)
@@ -259,8 +254,7 @@ uint64_t sim_time_stamp(struct sim_world *world, struct sim_node *node)
     return stamp_ms;
 }
 
-/* ---- wrong wall clocks ------------------------------------------------------------------------
- */
+/* ---- wrong wall clocks ---- */
 
 /* Returns whether the node would find cluster time by its wall clock after a reboot. */
 static bool sim_time_is_right(const struct sim_node *node)

@@ -149,8 +149,7 @@ void sim_trace_update(struct sim_world *world, const struct sim_node *node,
         sim_trace_message(world, "->", &update->messages[i]);
 }
 
-/* ---- the state of everything -------------------------------------------------------------------
- */
+/* ---- the state of everything ---- */
 
 static void sim_dump_node(struct sim_world *world, const struct sim_node *node, FILE *out)
 {

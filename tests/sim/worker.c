@@ -20,8 +20,7 @@ uint64_t sim_worker_applied(const struct sim_node *node)
     return applied;
 }
 
-/* ---- applying ---------------------------------------------------------------------------------
- */
+/* ---- applying ---- */
 
 static void sim_worker_schedule(struct sim_world *world, struct sim_node *node, uint32_t number)
 {
@@ -114,8 +113,7 @@ void sim_worker_load(struct sim_world *world, struct sim_node *node, uint32_t nu
     sim_worker_publish(world, node, number);
 }
 
-/* ---- what raft hears ---------------------------------------------------------------------------
- */
+/* ---- what raft hears ---- */
 
 void sim_worker_tell_soon(struct sim_world *world, struct sim_node *node)
 {
@@ -150,8 +148,7 @@ void sim_worker_tell(struct sim_world *world, struct sim_node *node)
     sim_snapshot_begin(world, node);
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 void sim_worker_kill(struct sim_world *world, struct sim_node *node, uint32_t number)
 {

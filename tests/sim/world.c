@@ -9,8 +9,7 @@
 
 #define WORLD_STEPS_MAX 2000000 /* a seed that needs more is in a loop */
 
-/* ---- chance -----------------------------------------------------------------------------------
- */
+/* ---- chance ---- */
 
 bool sim_chance(struct sim_world *world, uint32_t permille)
 {
@@ -43,8 +42,7 @@ void sim_fail(struct sim_world *world, const char *rule, const char *format, ...
     longjmp(*world->failed, 1);
 }
 
-/* ---- the queue: a binary heap by time, then by order of arrival ---------------------------------
- */
+/* ---- the queue: a binary heap by time, then by order of arrival ---- */
 
 static bool sim_event_before(const struct sim_event *a, const struct sim_event *b)
 {
@@ -98,8 +96,7 @@ static void sim_event_free(struct sim_event *event)
     event->pointer = NULL;
 }
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 static void sim_dispatch_raft(struct sim_world *world, struct sim_node *node,
                               struct sim_event *event)
@@ -298,8 +295,7 @@ void sim_run(struct sim_world *world)
     }
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 static bool sim_config_equal(const struct raft_config *a, const struct raft_config *b)
 {

@@ -23,7 +23,7 @@
 #define API_KEYS_LOOK_KEYS 64 /* between two looks at the clock */
 #define API_KEYS_ROW_BYTES 8192u /* more than a row and the end of the answer take */
 
-/* ---- fields of requests ---------------------------------------------------------------------- */
+/* ---- fields of requests ---- */
 
 /* These functions return false after a refusal. What they take is in the request's memory. */
 
@@ -167,7 +167,7 @@ static bool api_keys_take_new(struct request *request, const struct body_value *
             params_seconds(request, body, &life, &command->lifetime_ms));
 }
 
-/* ---- new keys -------------------------------------------------------------------------------- */
+/* ---- new keys ---- */
 
 struct api_keys_new_key { /* between the request and its result */
     struct slice name;    /* in the body */
@@ -226,7 +226,7 @@ void call_api_keys_created(struct request *request, const struct inflight_outcom
     api_keys_show_key(request, out, "key", outcome->index);
 }
 
-/* ---- revoke and delete ----------------------------------------------------------------------- */
+/* ---- revoke and delete ---- */
 
 void call_api_keys_revoke(struct request *request)
 {
@@ -256,7 +256,7 @@ void call_api_keys_delete(struct request *request)
     write_propose(request, &command);
 }
 
-/* ---- aliases --------------------------------------------------------------------------------- */
+/* ---- aliases ---- */
 
 void call_alias_create(struct request *request)
 {
@@ -316,7 +316,7 @@ void call_alias_delete(struct request *request)
     write_propose(request, &command);
 }
 
-/* ---- sorting without an index: a heap, and heapsort ------------------------------------------ */
+/* ---- sorting without an index: a heap, and heapsort ---- */
 
 static bool apikey_is_before(const struct apikey_place *a, const struct apikey_place *b)
 {
@@ -392,7 +392,7 @@ bool apikey_sort_continue(struct apikey_sort *list)
     return list->unsorted <= 1;
 }
 
-/* ---- the list -------------------------------------------------------------------------------- */
+/* ---- the list ---- */
 
 /* The list is made in steps. So keys that come or go meanwhile may be in the list or not; a key
  * that exists all the time is.
@@ -421,7 +421,7 @@ struct api_keys_list {
     unsigned scanned, taken;
 };
 
-/* ---- the list: what is asked for ------------------------------------------------------------- */
+/* ---- the list: what is asked for ---- */
 
 /* "1795508130123-0d41...", as api_keys_put_next writes it. */
 static bool api_keys_parse_place(struct slice text, struct apikey_place *out)
@@ -488,7 +488,7 @@ static struct api_keys_list *api_keys_list_of(struct request *request)
     return list;
 }
 
-/* ---- the list: the answer -------------------------------------------------------------------- */
+/* ---- the list: the answer ---- */
 
 static void api_keys_put_date(struct buf *out, const char *name, uint64_t date_ms)
 {
@@ -544,7 +544,7 @@ static void api_keys_put_next(struct buf *out, const struct apikey_place *last,
     json_put_text(out, "next", text);
 }
 
-/* ---- the list: the steps --------------------------------------------------------------------- */
+/* ---- the list: the steps ---- */
 
 static bool api_keys_on_key(const uint8_t hash[SHA256_BYTES], const struct apikey_view *key,
                             void *arg)

@@ -52,7 +52,7 @@ static void source_free(struct backup_source *source)
     free(source);
 }
 
-/* ---- the thread ------------------------------------------------------------------------------ */
+/* ---- the thread ---- */
 
 static bool source_send_file(struct backup_source *source, unsigned number)
 {
@@ -98,7 +98,7 @@ static void *source_run(void *arg)
     return NULL;
 }
 
-/* ---- opening --------------------------------------------------------------------------------- */
+/* ---- opening ---- */
 
 /* All at once: a snapshot that is removed meanwhile can still be read to its end. */
 static int source_open_files(struct backup_source *source, const char *snapshots)
@@ -132,7 +132,7 @@ static int source_start(struct backup_source *source, int *out)
     }
     source->out = ends[1];
     int error = pthread_create(&thread, NULL, source_run, source);
-    if (error) {
+    if (error != 0) {
         LOG_ERROR("backup_not_read", LOG_ERRNO(error));
         close(ends[0]);
         return E_IO;
@@ -154,14 +154,14 @@ static int backup_source_open(const char *snapshots, uint64_t index, int *out, u
     for (unsigned i = 0; i < BACKUP_FILES; i++)
         source->files[i] = -1;
     int error = source_open_files(source, snapshots);
-    *bytes = error ? 0 : backup_bytes(&source->head);
-    error = error ? error : source_start(source, out);
-    if (error)
+    *bytes = error != 0 ? 0 : backup_bytes(&source->head);
+    error = error != 0 ? error : source_start(source, out);
+    if (error != 0)
         source_free(source);
     return error;
 }
 
-/* ---- asking raft ----------------------------------------------------------------------------- */
+/* ---- asking raft ---- */
 
 struct backup_stream { /* in the request's memory, and freed with it */
     struct response_stream response;
@@ -183,7 +183,7 @@ static uint64_t backup_index(const struct board *board)
     return index;
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 static void backup_stream_on_gone(void *memory)
 {
@@ -256,7 +256,7 @@ static void backup_stream_open(h2o_req_t *http, int source, uint64_t bytes, cons
     h2o_socket_read_start(stream->source, backup_stream_on_readable);
 }
 
-/* ---- raft's answer --------------------------------------------------------------------------- */
+/* ---- raft's answer ---- */
 
 static void backup_refuse(struct request *request, int error)
 {
@@ -277,7 +277,7 @@ static void backup_on_snapshot(struct request *request, const struct admin_resul
     const char *snapshots = request->shared->process->paths.snapshots;
     uint64_t bytes;
     int source, error = answer->error;
-    error = error ? error : backup_source_open(snapshots, answer->index, &source, &bytes);
+    error = error != 0 ? error : backup_source_open(snapshots, answer->index, &source, &bytes);
     if (error == E_NOT_FOUND) { /* two newer snapshots were made in the meantime */
         request_rpc(request, request->own, backup_on_snapshot);
         return;

@@ -36,7 +36,7 @@ static bool checks_has_only(struct request *request, const char *const *known, c
     return true;
 }
 
-/* ---- keys ------------------------------------------------------------------------------------ */
+/* ---- keys ---- */
 
 /* "value" in a /check, and "old_value" in a write. It follows the key in the row of a check. */
 static const char *checks_value_name(const struct route *check)
@@ -118,7 +118,7 @@ void call_check_failed(struct request *request, const struct inflight_outcome *o
                              "' does not have the expected value or index");
 }
 
-/* ---- locks ----------------------------------------------------------------------------------- */
+/* ---- locks ---- */
 
 void call_check_lock(struct request *request)
 {
@@ -127,7 +127,7 @@ void call_check_lock(struct request *request)
         write_call(request);
 }
 
-/* ---- the conditions of a write --------------------------------------------------------------- */
+/* ---- the conditions of a write ---- */
 
 static bool checks_names_lock(const struct request *request)
 {

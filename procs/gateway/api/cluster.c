@@ -13,7 +13,7 @@
 #include "procs/gateway/request/params.h"
 #include "shm/standing.h"
 
-/* ---- the cluster ----------------------------------------------------------------------------- */
+/* ---- the cluster ---- */
 
 /* Other nodes may send any bytes. */
 static void cluster_put_text(struct buf *out, const char *name, struct slice text)
@@ -126,7 +126,7 @@ void call_cluster_show(struct request *request)
     request_rpc(request, &(struct admin_call){.kind = ADMIN_CALL_CLUSTER}, cluster_on_members);
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- changes ---- */
 
 static enum reply_error cluster_error(int error, const char **message)
 {

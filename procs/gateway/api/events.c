@@ -10,7 +10,7 @@
 #include "procs/gateway/request/params.h"
 #include "procs/gateway/streams/websocket.h"
 
-/* ---- publishing ------------------------------------------------------------------------------ */
+/* ---- publishing ---- */
 
 static bool events_ends_in_star(struct slice topic)
 {
@@ -96,7 +96,7 @@ void call_events_publish(struct request *request)
     write_propose(request, &command);
 }
 
-/* ---- what a subscription asks for ------------------------------------------------------------ */
+/* ---- what a subscription asks for ---- */
 
 static bool events_narrow_pattern(struct request *request, struct slice *topic)
 {
@@ -172,7 +172,7 @@ static void events_subscribe(struct request *request, struct subscriber_params *
     subscribing_enter(request, PROC_EVENTS, params);
 }
 
-/* ---- WebSockets ------------------------------------------------------------------------------ */
+/* ---- WebSockets ---- */
 
 void call_events_subscribe(struct request *request)
 {
@@ -184,7 +184,7 @@ void call_events_subscribe(struct request *request)
     events_subscribe(request, &params);
 }
 
-/* ---- streams --------------------------------------------------------------------------------- */
+/* ---- streams ---- */
 
 void call_events_stream(struct request *request)
 {

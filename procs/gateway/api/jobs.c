@@ -17,7 +17,7 @@
 static const char *const jobs_states[] = {
     [QUEUE_READY] = "ready", [QUEUE_LEASED] = "leased", [QUEUE_DELAYED] = "delayed"};
 
-/* ---- GET /queue/items ------------------------------------------------------------------------ */
+/* ---- GET /queue/items ---- */
 
 struct jobs_list {
     struct page page;
@@ -178,7 +178,7 @@ int call_jobs_list(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&list.page, request, error);
 }
 
-/* ---- moving and removing --------------------------------------------------------------------- */
+/* ---- moving and removing ---- */
 
 static bool jobs_take_ids(struct request *request, struct slice *out)
 {

@@ -27,7 +27,7 @@ static struct limits_call *limits_begin(struct request *request)
     return call;
 }
 
-/* ---- the limits of the Go INSI (docs/reference/go.md) ---------------------------------------- */
+/* ---- the limits of the Go INSI (docs/reference/go.md) ---- */
 
 /* The Go INSI always has a limit, and its clients would crash on null. */
 #define GO_LIMITS_NONE INT64_MAX
@@ -125,7 +125,7 @@ static void go_limits_put(struct buf *out, const struct quota *quota)
     json_close_object(out);
 }
 
-/* ---- the scope ------------------------------------------------------------------------------- */
+/* ---- the scope ---- */
 
 /* E_NOT_FOUND: it does not exist. E_QUOTA_COUNTING: nobody can tell yet. */
 static int limits_check_scope(const struct map *map, MDB_txn *txn, const struct scope *scope)
@@ -168,7 +168,7 @@ int call_limits_find_scope(struct request *request, struct map *map, MDB_txn *tx
     return 0;
 }
 
-/* ---- POST /admin/limits ---------------------------------------------------------------------- */
+/* ---- POST /admin/limits ---- */
 
 static bool limits_take_one(struct request *request, const struct body_value *body,
                             enum quota_kind kind, uint64_t *out)
@@ -270,7 +270,7 @@ void call_limits_set(struct request *request)
         request_again(request);
 }
 
-/* ---- GET /limits ----------------------------------------------------------------------------- */
+/* ---- GET /limits ---- */
 
 void limits_put_account(struct buf *out, const struct request *request,
                         struct limits_account *account)

@@ -12,7 +12,7 @@
 
 #define LOCKS_WAITERS_SHOWN 100
 
-/* ---- reads: the worker removes what has ended a moment later, so they leave it out ----------- */
+/* ---- reads: the worker removes what has ended a moment later, so they leave it out ---- */
 
 struct locks_reading {
     struct waiters_reader reader;
@@ -133,7 +133,7 @@ int call_locks_list(struct request *request, struct map *map, MDB_txn *txn)
     return page_end(&list.page, request, error);
 }
 
-/* ---- writes ---------------------------------------------------------------------------------- */
+/* ---- writes ---- */
 
 /* A process that is to end lets nobody wait. */
 void call_locks_acquire(struct request *request)

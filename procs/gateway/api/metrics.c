@@ -25,7 +25,7 @@
 #define METRICS_LABELS_BYTES 192
 #define METRICS_WORDS (METRICS_BUCKETS + 1) /* of a histogram */
 
-/* ---- Prometheus' text format, version 0.0.4 -------------------------------------------------- */
+/* ---- Prometheus' text format, version 0.0.4 ---- */
 
 /* A family is a metric with all its lines. labels: "" or `worker="storage"`, without the braces.
  * The answer's buffer is large enough for all metrics, so no function returns an error. */
@@ -59,7 +59,7 @@ static void metrics_text_gauge(struct buf *out, const char *name, const char *he
     metrics_text_line(out, name, "", value);
 }
 
-/* ---- histograms ------------------------------------------------------------------------------ */
+/* ---- histograms ---- */
 
 /* Prometheus wants each bucket to contain the ones before it. scale: what one unit is divided
  * by. */
@@ -95,7 +95,7 @@ static void metrics_text_sizes(struct buf *out, const char *name, const char *la
     metrics_text_histogram(out, name, labels, words, metric_sizes_bounds, 1);
 }
 
-/* ---- the list -------------------------------------------------------------------------------- */
+/* ---- the list ---- */
 
 enum metric_kind { METRIC_COUNTER, METRIC_GAUGE, METRIC_SECONDS, METRIC_SIZES };
 enum metric_of { METRIC_OF_NODE, METRIC_OF_LATEST, METRIC_OF_WORKER, METRIC_OF_PROCESS };
@@ -203,7 +203,7 @@ static void metrics_print_refusals(struct buf *out, const struct metrics_page *p
         metrics_text_line(out, "shared_refusals_total", labels[i], counts[i]);
 }
 
-/* ---- requests -------------------------------------------------------------------------------- */
+/* ---- requests ---- */
 
 static void metrics_route_labels(char out[METRICS_LABELS_BYTES], unsigned route)
 {
@@ -261,7 +261,7 @@ static void metrics_print_requests(struct buf *out, const struct metrics_page *p
     metrics_print_duration(out, page, METRICS_NO_ROUTE);
 }
 
-/* ---- scopes ---------------------------------------------------------------------------------- */
+/* ---- scopes ---- */
 
 static const char *metrics_scope_name(char hex[2 * SCOPE_BYTES + 1], const void *id,
                                       const struct auth *auth)
@@ -309,7 +309,7 @@ static void metrics_print_scopes(struct buf *out, const struct metrics_page *pag
     }
 }
 
-/* ---- stored items ---------------------------------------------------------------------------- */
+/* ---- stored items ---- */
 
 /* All sizes are read in bounded time: LMDB counts the entries of each database, and file systems
  * know their free space. */
@@ -358,7 +358,7 @@ static int metrics_print_items(struct map *map, MDB_txn *txn, void *arg)
     return 0;
 }
 
-/* ---- scopes with limits ---------------------------------------------------------------------- */
+/* ---- scopes with limits ---- */
 
 struct metrics_quotas {
     struct buf *out;
@@ -409,7 +409,7 @@ static void metrics_print_quotas(struct buf *out, const struct request_shared *s
     }
 }
 
-/* ---- queues ---------------------------------------------------------------------------------- */
+/* ---- queues ---- */
 
 /* The lines of a family must stand together. So one walk fills a buffer for each family. */
 enum metrics_queue_family {
@@ -530,7 +530,7 @@ static void metrics_print_queues(struct buf *out, const struct request_shared *s
     }
 }
 
-/* ---- sizes ----------------------------------------------------------------------------------- */
+/* ---- sizes ---- */
 
 static void metrics_print_maps(struct buf *out, const struct node_paths *paths,
                                const struct board *board)
@@ -614,7 +614,7 @@ static void metrics_print_data(struct buf *out, const struct request_shared *sha
     }
 }
 
-/* ---- the board ------------------------------------------------------------------------------- */
+/* ---- the board ---- */
 
 static void metrics_print_info(struct buf *out, const struct request_shared *shared)
 {
@@ -664,7 +664,7 @@ static void metrics_print_workers(struct buf *out, const struct board *board, ui
     }
 }
 
-/* ---- peers ----------------------------------------------------------------------------------- */
+/* ---- peers ---- */
 
 static void metrics_peer_label(char out[METRICS_LABELS_BYTES], const struct metrics_peer *peer)
 {
@@ -690,7 +690,7 @@ static void metrics_print_peers(struct buf *out, const struct metrics_page *page
     }
 }
 
-/* ---- the call -------------------------------------------------------------------------------- */
+/* ---- the call ---- */
 
 void call_metrics(struct request *request)
 {

@@ -29,7 +29,7 @@ struct polls {
     struct timer turn_timer; /* serves the woken ones */
 };
 
-/* ---- waiting --------------------------------------------------------------------------------- */
+/* ---- waiting ---- */
 
 static void poll_leave(void *arg)
 {
@@ -80,7 +80,7 @@ static void poll_begin(struct request *request)
     request_start_probes(request->shared, request->route->worker);
 }
 
-/* ---- reading --------------------------------------------------------------------------------- */
+/* ---- reading ---- */
 
 bool poll_is_wanted(const struct request *request)
 {
@@ -149,7 +149,7 @@ bool poll_waits(struct request *request, const struct poll_finding *found)
     return true;
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- all of them ---- */
 
 void polls_cut_off(struct polls *polls, bool with_stale, const char *why)
 {

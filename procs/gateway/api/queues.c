@@ -17,7 +17,7 @@
 
 #define QUEUES_COUNTS_BYTES 24 /* of the detail of QUEUE_LENGTH: all of it below level 3 */
 
-/* ---- reads ----------------------------------------------------------------------------------- */
+/* ---- reads ---- */
 
 int queues_find(struct request *request, struct map *map, MDB_txn *txn, struct queue_view *queue,
                 bool *found)
@@ -223,7 +223,7 @@ void call_queues_peeked(struct request *request, const struct inflight_outcome *
     queues_answer_item(request, request->write.key, value, index);
 }
 
-/* ---- writes ---------------------------------------------------------------------------------- */
+/* ---- writes ---- */
 
 /* "paused" and "create" */
 static bool queues_take_flags(struct request *request, struct command *command)

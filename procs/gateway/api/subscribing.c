@@ -82,7 +82,7 @@ bool subscribing_take_last(struct request *request, bool is_of_events,
     return false;
 }
 
-/* ---- from a request to a subscriber ---------------------------------------------------------- */
+/* ---- from a request to a subscriber ---- */
 
 struct subscribing {  /* until the worker or the feed knows the subscriber */
     struct wait wait; /* without a deadline, because the subscriber has one */

@@ -57,7 +57,7 @@ struct transaction {                            /* request->own */
     struct transaction_command commands[];
 };
 
-/* ---- which result counts --------------------------------------------------------------------- */
+/* ---- which result counts ---- */
 
 /* What a worker says of its part. The first in this order decides the answer. */
 enum part_rank {
@@ -149,7 +149,7 @@ static bool transactions_is_certain(const struct part_result *results,
     return first->outcome.error != E_ABORTED;
 }
 
-/* ---- the answer ------------------------------------------------------------------------------ */
+/* ---- the answer ---- */
 
 /* Lets the row of the command at this place build its answer, in *call. */
 static void transactions_answer_call(struct request *call, const struct request *request,
@@ -278,7 +278,7 @@ static void transactions_answer(struct request *request, const struct inflight_o
 
 _Static_assert(LIMIT_BATCH_ITEMS == TRANSACTION_CALLS, "params_array bounds the calls");
 
-/* ---- the body -------------------------------------------------------------------------------- */
+/* ---- the body ---- */
 
 static void transactions_on_gone(void *memory)
 {
@@ -326,7 +326,7 @@ static struct transaction *transactions_parse(struct request *request)
                : NULL;
 }
 
-/* ---- the calls ------------------------------------------------------------------------------- */
+/* ---- the calls ---- */
 
 static const struct route *transactions_find_check(struct request *call)
 {
@@ -480,7 +480,7 @@ static bool transactions_may_copy(struct request *request, struct transaction *t
         &transaction->copying);
 }
 
-/* ---- the entry ------------------------------------------------------------------------------- */
+/* ---- the entry ---- */
 
 /* Replaces a list of calls with the command that holds it. */
 static void transactions_make_part(struct request *request, enum proc worker,

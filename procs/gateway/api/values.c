@@ -14,7 +14,7 @@
 #include "procs/gateway/request/unknown_fields.h"
 #include "shm/map/map_ahead.h"
 
-/* ---- single keys and lists ------------------------------------------------------------------- */
+/* ---- single keys and lists ---- */
 
 uint64_t values_split_result(struct slice detail, struct slice *value)
 {
@@ -101,7 +101,7 @@ void call_values_bump(struct request *request)
     write_propose(request, &command);
 }
 
-/* ---- batches: many values in one log entry --------------------------------------------------- */
+/* ---- batches: many values in one log entry ---- */
 
 static bool batch_item(struct request *request, const struct body_value *item,
                        enum command_operation operation, struct slice *key, struct slice *value)
@@ -166,7 +166,7 @@ void call_values_batchdelete(struct request *request)
     batch_propose(request, "keys");
 }
 
-/* ---- by prefix ------------------------------------------------------------------------------- */
+/* ---- by prefix ---- */
 
 static bool batch_take_prefix(struct request *request, const struct body_value *body,
                               struct slice *prefix)

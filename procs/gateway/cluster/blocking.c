@@ -85,7 +85,7 @@ static bool blocking_was_applied(int error)
     return error == 0 || error == E_NOT_FOUND;
 }
 
-/* ---- a session ------------------------------------------------------------------------------- */
+/* ---- a session ---- */
 
 /* As inflight_add, for one command. */
 static int session_propose(struct session *session, const struct command *command,
@@ -210,7 +210,7 @@ static void session_go(struct session *session)
         session_close(session);
 }
 
-/* ---- the session for the next waiter --------------------------------------------------------- */
+/* ---- the session for the next waiter ---- */
 
 static void session_on_review_timer(void *arg);
 
@@ -287,7 +287,7 @@ static struct session *blocking_choose_session(struct blocking *blocking)
     return &blocking->sessions[place];
 }
 
-/* ---- a waiter -------------------------------------------------------------------------------- */
+/* ---- a waiter ---- */
 
 static void waiter_set_state(struct waiter *waiter, enum waiter_state state)
 {
@@ -427,7 +427,7 @@ static void waiter_on_carried(void *arg, const struct inflight_outcome *outcome)
     waiter->ticket = waiter->cancel_ticket;
     waiter->cancel_ticket = 0;
     waiter_set_state(waiter, WAITER_PROPOSED);
-    if (outcome->error == E_QUEUE_WAITING)
+    if (outcome->error == E_WAITING)
         inflight_follow(session->inflight, waiter->ticket, waiter_on_outcome, waiter);
     waiter_on_outcome(waiter, outcome);
 }
@@ -487,7 +487,7 @@ static void waiter_on_waiting(struct waiter *waiter)
 static void waiter_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
     struct waiter *waiter = arg;
-    if (outcome->error == E_QUEUE_WAITING) {
+    if (outcome->error == E_WAITING) {
         waiter_on_waiting(waiter);
         return;
     }
@@ -517,7 +517,7 @@ static void session_on_review_timer(void *arg)
         session_go(session);
 }
 
-/* ---- its wait -------------------------------------------------------------------------------- */
+/* ---- its wait ---- */
 
 static void waiter_cancel(void *arg)
 {
@@ -576,7 +576,7 @@ int blocking_begin(struct blocking *blocking, const struct blocking_params *para
     return 0;
 }
 
-/* ---- what raft and the workers report -------------------------------------------------------- */
+/* ---- what raft and the workers report ---- */
 
 /* Returns the next session from *at on; NULL: there are no more. */
 static struct session *blocking_next(struct blocking *blocking, unsigned *at)
@@ -640,7 +640,7 @@ unsigned blocking_count(const struct blocking *blocking)
     return (unsigned)blocking->places.of_all;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 struct blocking *blocking_new(enum proc worker, const struct inflight_wire *wire)
 {

@@ -3,7 +3,7 @@
  * storage. What follows is true for both: read "lock" for "item", and LOCK_... for QUEUE_....
  *
  * Waiters are served in the order of the log. So a waiter is an entry like any other: the worker
- * remembers it (E_QUEUE_WAITING), and the push that serves it gives it its deferred result, on
+ * remembers it (E_WAITING), and the push that serves it gives it its deferred result, on
  * whichever node that push arrived. The gateway adds the following.
  *
  *   Sessions of their own. A waiter holds its sequence, and with it the floor of its session, for
@@ -67,7 +67,7 @@ struct blocking_params {
     uint64_t origin;     /* the client's connection */
     bool gives_back;     /* as in struct inflight_write */
     /* Called once, in the loop, but never from within blocking_begin: with the worker's final
-     * result, or with an error as in inflight.h, but never with E_QUEUE_WAITING. */
+     * result, or with an error as in inflight.h, but never with E_WAITING. */
     inflight_done_fn *done;
     void *arg;
 };

@@ -73,7 +73,7 @@ struct inflight {
     struct timer renewal_timer; /* replaces it, when nothing of it is under way any more */
 };
 
-/* ---- slots ----------------------------------------------------------------------------------- */
+/* ---- slots ---- */
 
 static unsigned inflight_worker_bit(enum proc worker)
 {
@@ -134,7 +134,7 @@ static int inflight_encode(struct inflight *inflight, const struct entry *entry,
     return error;
 }
 
-/* ---- the end of a proposal ------------------------------------------------------------------- */
+/* ---- the end of a proposal ---- */
 
 static void inflight_free_parts(struct inflight_outcome *parts)
 {
@@ -222,7 +222,7 @@ static void slot_cancel(void *arg)
 
 static const struct wait_kind slot_wait_kind = {.cancel = slot_cancel, .expire = slot_expire};
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 static bool inflight_may_send(const struct inflight *inflight, const struct slot *slot)
 {
@@ -303,7 +303,7 @@ static void inflight_on_retry_timer(void *arg)
     inflight_send_parked(arg, INFLIGHT_RETRY_BYTES);
 }
 
-/* ---- results that are overdue ---------------------------------------------------------------- */
+/* ---- results that are overdue ---- */
 
 static void slot_recall(struct inflight *inflight, const struct slot *slot, uint64_t sequence)
 {
@@ -334,7 +334,7 @@ static void inflight_on_recall_timer(void *arg)
     timer_set_in(&inflight->recall_timer, inflight->recall_interval_ms);
 }
 
-/* ---- the session ----------------------------------------------------------------------------- */
+/* ---- the session ---- */
 
 /* The workers that have not confirmed the session, as bits. */
 static unsigned inflight_unconfirmed(const struct inflight *inflight)
@@ -477,7 +477,7 @@ uint64_t inflight_session(const struct inflight *inflight)
     return inflight->session;
 }
 
-/* ---- proposals ------------------------------------------------------------------------------- */
+/* ---- proposals ---- */
 
 static uint16_t inflight_origin(uint64_t origin)
 {
@@ -628,7 +628,7 @@ unsigned inflight_open_count(const struct inflight *inflight)
     return (unsigned)inflight->places.of_all;
 }
 
-/* ---- what raft and the workers report -------------------------------------------------------- */
+/* ---- what raft and the workers report ---- */
 
 void inflight_on_leader(struct inflight *inflight, bool is_known)
 {
@@ -730,7 +730,7 @@ void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t se
         inflight_on_forgotten(inflight, slot, bit);
         return;
     }
-    if (outcome->error == E_QUEUE_WAITING && slot->may_wait) {
+    if (outcome->error == E_WAITING && slot->may_wait) {
         slot_begin_to_wait(inflight, slot, outcome);
         return;
     }
@@ -743,7 +743,7 @@ void inflight_on_result(struct inflight *inflight, enum proc worker, uint64_t se
         slot_finish(inflight, slot, slot->error, outcome->detail);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 struct inflight *inflight_new(uint64_t session, const struct inflight_wire *wire)
 {

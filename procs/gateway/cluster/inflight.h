@@ -43,7 +43,7 @@
  * sequence, and a worker applies nothing below the floor. So a copy that is still under way has no
  * effect after the next write of this session to the same worker.
  *
- * Waiters. E_QUEUE_WAITING is a first result of a pop or an acquisition. It was applied, and gets
+ * Waiters. E_WAITING is a first result of a pop or an acquisition. It was applied, and gets
  * its deferred result when it is served or cancelled (blocking.h). Until then it holds its
  * sequence, and with it the floor. So it does not belong in the session of other writes.
  *
@@ -91,7 +91,7 @@ struct inflight_outcome {
 };
 
 /* Called once, in the loop, but never from within inflight_add. It may call inflight_add. With
- * may_wait, any number of calls with E_QUEUE_WAITING may come before. */
+ * may_wait, any number of calls with E_WAITING may come before. */
 typedef void inflight_done_fn(void *arg, const struct inflight_outcome *outcome);
 
 struct inflight_wire {
@@ -115,7 +115,7 @@ struct inflight_write {
     uint64_t origin; /* the client's connection, or INFLIGHT_NO_ORIGIN */
     const struct scope *scope; /* for whose share it counts; NULL: the gateway's own */
     uint64_t deadline_ns;
-    bool may_wait;   /* E_QUEUE_WAITING is not final, and removes the deadline */
+    bool may_wait;   /* E_WAITING is not final, and removes the deadline */
     bool gives_back; /* its one command takes an item or a lock, which must not stay unclaimed */
     inflight_done_fn *done;
     void *arg;

@@ -61,7 +61,7 @@ static uint64_t piece_sender_now(const struct piece_sender *sender)
     return timers_now(sender->timer.timers);
 }
 
-/* ---- the beginning and the end of an upload -------------------------------------------------- */
+/* ---- the beginning and the end of an upload ---- */
 
 /* Its source has something new to send. */
 static void upload_wake(struct upload *upload)
@@ -118,7 +118,7 @@ static bool upload_retry(struct upload *upload, uint64_t tried_ns)
     return now_ns - upload->busy_ns < upload->owner.timeout_ms * NS_PER_MS;
 }
 
-/* ---- entries --------------------------------------------------------------------------------- */
+/* ---- entries ---- */
 
 static void upload_on_outcome(void *arg, const struct inflight_outcome *outcome)
 {
@@ -204,7 +204,7 @@ static void upload_propose_drop(struct upload *upload, enum proc worker, const s
     (void)upload_add(upload, &entry, NULL);
 }
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- turns ---- */
 
 /* If the time has not come, there will be a tick when it has. */
 static bool piece_sender_has_reached(struct piece_sender *sender, uint64_t now_ns, uint64_t due_ns)
@@ -279,7 +279,7 @@ void piece_sender_fini(struct piece_sender *sender)
     buf_fini(&sender->scratch);
 }
 
-/* ---- a large command: PIECE_PUTs, and then PIECE_RUN or PIECE_DROP --------------------------- */
+/* ---- a large command: PIECE_PUTs, and then PIECE_RUN or PIECE_DROP ---- */
 
 /* A large command is short compared with a blob, and holds its memory until it is applied. So it
  * may delay other writes by this much. */
@@ -460,7 +460,7 @@ int command_upload_begin(struct piece_sender *sender, const struct command_uploa
     return 0;
 }
 
-/* ---- a blob: BLOB_BEGIN, BLOB_PIECEs, and then BLOB_PUT or BLOB_DROP ------------------------- */
+/* ---- a blob: BLOB_BEGIN, BLOB_PIECEs, and then BLOB_PUT or BLOB_DROP ---- */
 
 struct blob_upload {
     struct upload super;

@@ -53,7 +53,7 @@ struct reads {
     struct timer await_pause; /* while it is set, no WAIT_APPLIED is sent */
 };
 
-/* ---- the map --------------------------------------------------------------------------------- */
+/* ---- the map ---- */
 
 /* Returns the error for the caller: E_BUSY if the map is going to be rebuilt. */
 static int reads_judge(struct reads *reads, int error)
@@ -140,7 +140,7 @@ static int reads_look(struct reads *reads, enum read_mode mode, uint64_t index, 
     return reads_judge(reads, error);
 }
 
-/* ---- the rule -------------------------------------------------------------------------------- */
+/* ---- the rule ---- */
 
 static bool reads_lease_holds(const struct reads *reads, const struct board_lease *lease)
 {
@@ -173,7 +173,7 @@ int read_now(struct reads *reads, enum read_mode mode, uint64_t index, read_look
     return reads_look(reads, mode, index, look, arg);
 }
 
-/* ---- waiting --------------------------------------------------------------------------------- */
+/* ---- waiting ---- */
 
 static void reads_set_state(struct reads *reads, struct read_wait *read, enum read_state state)
 {
@@ -293,7 +293,7 @@ static void reads_check_map(struct reads *reads)
     reads_wake(reads, read_has_index);
 }
 
-/* ---- raft ------------------------------------------------------------------------------------ */
+/* ---- raft ---- */
 
 /* Whether this node has a lease, so that reads can be tried at once. */
 static bool reads_has_lease(struct reads *reads)
@@ -381,7 +381,7 @@ static void reads_ask(struct reads *reads)
     }
 }
 
-/* ---- the worker ------------------------------------------------------------------------------ */
+/* ---- the worker ---- */
 
 void reads_on_worker_up(struct reads *reads)
 {
@@ -424,7 +424,7 @@ static void reads_await(struct reads *reads)
     reads->awaited_index = reads->wanted_index;
 }
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- turns ---- */
 
 /* A file that was replaced takes its space until every gateway has closed it, and the next read may
  * be far away. */
@@ -460,7 +460,7 @@ unsigned reads_waiting(const struct reads *reads)
     return count;
 }
 
-/* ---- why nothing came of it ------------------------------------------------------------------ */
+/* ---- why nothing came of it ---- */
 
 const char *read_broken(const struct board *board, enum proc worker)
 {
@@ -531,7 +531,7 @@ bool reads_leader_is_known(const struct reads *reads)
     return reads->leader_is_known;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 struct reads *reads_new(const struct board *board, const char *memory_folder,
                         const char *disk_folder, enum map_kind kind, enum proc worker,

@@ -22,7 +22,7 @@
 #define BODY_MEMORY_SMALL_BYTES (64u << 10)
 #define BODY_MEMORY_PARTS 200 /* the duty cycle of the checks */
 
-/* ---- refusing -------------------------------------------------------------------------------- */
+/* ---- refusing ---- */
 
 static void body_memory_on_refused(h2o_socket_t *socket, const char *error)
 {
@@ -51,7 +51,7 @@ static void body_memory_refuse(struct http *http, h2o_req_t *request)
     h2o_socket_write(socket, bytes, 2, body_memory_on_refused);
 }
 
-/* ---- checking -------------------------------------------------------------------------------- */
+/* ---- checking ---- */
 
 struct body_memory_sum {
     struct http *http;

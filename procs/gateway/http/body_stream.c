@@ -6,7 +6,7 @@
 
 #define BODY_STREAM_TOO_MANY "too many uploads are in progress"
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 static void body_stream_forget_early(struct body_stream *body_stream)
 {
@@ -91,7 +91,7 @@ void body_stream_register(h2o_pathconf_t *path)
     h2o_create_filter(path, sizeof(h2o_filter_t))->on_setup_ostream = body_stream_on_answer;
 }
 
-/* ---- for sources ----------------------------------------------------------------------------- */
+/* ---- for sources ---- */
 
 void body_stream_fail(struct body_stream *body_stream, enum reply_error error, const char *message)
 {
@@ -165,7 +165,7 @@ void body_stream_sweep(const h2o_req_t *request)
         body_stream_fail(body_stream, REPLY_BAD_REQUEST, HTTP_BODY_TOO_SLOW);
 }
 
-/* ---- for handlers ---------------------------------------------------------------------------- */
+/* ---- for handlers ---- */
 
 struct body_stream *body_stream_of(h2o_req_t *request)
 {

@@ -70,7 +70,7 @@ const struct body_stream_fault *body_stream_fault(const struct body_stream *body
 /* The size so far of the body of any request, streamed or not. */
 uint64_t body_stream_arrived_bytes(const h2o_req_t *request);
 
-/* ---- for the sources of bodies: http1.c and http2_stream.c ------------------------------- */
+/* ---- for the sources of bodies: http1.c and http2_stream.c ---- */
 
 struct body_stream_source {
     /* Lets the client send what fits. Called at the start, and when the handler has taken bytes. */

@@ -26,7 +26,7 @@ uint64_t http_memory_bytes(const struct http *http)
                MAX(HTTP_MEMORY_LARGE_BODIES * body_bytes, HTTP_MEMORY_BYTES));
 }
 
-/* ---- lingering ------------------------------------------------------------------------------- */
+/* ---- lingering ---- */
 
 struct http_linger {
     struct http *http;

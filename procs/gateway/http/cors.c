@@ -8,7 +8,7 @@
 
 #define CORS_MAX_AGE "7200" /* seconds; browsers remember an answer no longer */
 
-/* ---- origins --------------------------------------------------------------------------------- */
+/* ---- origins ---- */
 
 struct origin {
     struct slice scheme, authority; /* host[:port] */
@@ -91,7 +91,7 @@ bool origin_is_allowed(struct slice origin, struct slice host, const struct conf
     return host.len > 0 && origin_parse(origin, &parsed) && origin_same_host(&parsed, host);
 }
 
-/* ---- headers --------------------------------------------------------------------------------- */
+/* ---- headers ---- */
 
 struct slice cors_origin(const struct config *config, const h2o_req_t *http, bool is_stream)
 {

@@ -23,7 +23,7 @@ bool cors_is_preflight(const h2o_req_t *http);
  * NULL. Does nothing without an origin. */
 void cors_describe(h2o_req_t *http, struct slice origin, const char *methods);
 
-/* ---- origins --------------------------------------------------------------------------------- */
+/* ---- origins ---- */
 
 /* The Origin that browsers send (RFC 6454), and which pages may open a WebSocket.
  *

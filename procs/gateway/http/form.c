@@ -8,7 +8,7 @@
 /* A search ends here, because content that the caller leaves is searched again. */
 #define FORM_SEARCH_BYTES (32u << 10)
 
-/* ---- headers --------------------------------------------------------------------------------- */
+/* ---- headers ---- */
 
 /* Removes a parameter's value and the ';' after it. Returns it without quotes, but with escapes. */
 static struct slice form_cut_value(struct slice *text)
@@ -57,7 +57,7 @@ bool form_begin(struct form *form, struct slice content_type)
     return true;
 }
 
-/* ---- items ----------------------------------------------------------------------------------- */
+/* ---- items ---- */
 
 static struct form_item form_item_of(enum form_kind kind, size_t len)
 {

@@ -10,7 +10,7 @@
 #include "procs/gateway/http/h2o_private.h"
 #include "procs/gateway/http/http_request.h"
 
-/* ---- heads ----------------------------------------------------------------------------------- */
+/* ---- heads ---- */
 
 struct http_field {
     unsigned count;
@@ -108,7 +108,7 @@ void http_framing_hide_body(char *head, size_t len, struct http_framing *out)
         http_framing_zero(head, fields.expect.line, slice_text("x-expect:"));
 }
 
-/* ---- chunks ---------------------------------------------------------------------------------- */
+/* ---- chunks ---- */
 
 /* Skips a byte of a line, after which `next` follows. */
 static enum chunked_state chunked_skip(struct chunked *chunked, uint8_t byte,

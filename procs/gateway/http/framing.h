@@ -37,7 +37,7 @@ bool http_framing_target(struct slice head, struct slice *method, struct slice *
  * said before. A head without a body, or one that has to be refused, changes neither. */
 void http_framing_hide_body(char *head, size_t len, struct http_framing *out);
 
-/* ---- chunks ---------------------------------------------------------------------------------- */
+/* ---- chunks ---- */
 
 /* Decodes the chunked transfer coding (RFC 9112, section 7.1), in pieces of any size.
  *

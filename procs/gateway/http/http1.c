@@ -17,7 +17,7 @@
 #include "procs/gateway/http/tcp.h"
 #include "shm/metrics.h"
 
-/* ---- heads ----------------------------------------------------------------------------------- */
+/* ---- heads ---- */
 
 /* bytes: what has arrived of the connection's next request. */
 static void http1_look(struct http_connection *connection, char *bytes, size_t len)
@@ -88,7 +88,7 @@ void http1_end_turn(struct http *http)
     }
 }
 
-/* ---- streamed bodies ------------------------------------------------------------------------- */
+/* ---- streamed bodies ---- */
 
 /* The head stays at the front of the socket's buffer, because h2o removes it after the answer. The
  * body is cut out after it, so that the next request follows the head as h2o expects. */
@@ -227,7 +227,7 @@ static void http1_body_invite(struct body_stream *body_stream)
     http1_body_pace(body);
 }
 
-/* ---- the answer to a streamed body ----------------------------------------------------------- */
+/* ---- the answer to a streamed body ---- */
 
 /* One of h2o's sockets has one write at a time. */
 static void http1_body_hold(h2o_ostream_t *super, h2o_req_t *request, h2o_iovec_t *pieces,
@@ -278,7 +278,7 @@ void http1_body_open(h2o_req_t *request)
     connection->is_deaf = false;
 }
 
-/* ---- h2o's own errors ------------------------------------------------------------------------ */
+/* ---- h2o's own errors ---- */
 
 /* h2o answers a body that is too large, broken chunks, a broken Content-Length and an unknown
  * Expect by itself, as text. A filter puts our error body in their place. What is not HTTP at all
@@ -350,7 +350,7 @@ void http1_register(struct http *http, h2o_pathconf_t *path, h2o_pathconf_t *fal
     h2o_create_logger(fallback, sizeof(h2o_logger_t))->log_access = http1_on_request_end;
 }
 
-/* ---- time limits ----------------------------------------------------------------------------- */
+/* ---- time limits ---- */
 
 /* h2o's timestamps show what a request is doing. They are of the wall clock, so a clock that jumps
  * may cost a slow client its connection, or give it more time once. */

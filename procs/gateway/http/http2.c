@@ -22,7 +22,7 @@ static struct http2_session *http2_session_at(h2o_linklist_t *link)
     return H2O_STRUCT_FROM_MEMBER(struct http2_session, link, link);
 }
 
-/* ---- the end of streams and connections ------------------------------------------------------ */
+/* ---- the end of streams and connections ---- */
 
 static void http2_close(struct http2_session *session)
 {
@@ -112,7 +112,7 @@ static int http2_on_stream_closed(nghttp2_session *framing, int32_t id, uint32_t
     return 0;
 }
 
-/* ---- moving bytes ---------------------------------------------------------------------------- */
+/* ---- moving bytes ---- */
 
 /* Adds nghttp2's frames to the output: DATA as far as it fits, and all others. False: the
  * connection cannot continue. */
@@ -245,7 +245,7 @@ static void http2_on_written(h2o_socket_t *socket, const char *error)
         http2_wake(session);
 }
 
-/* ---- opening --------------------------------------------------------------------------------- */
+/* ---- opening ---- */
 
 static void http2_open_framing(struct http2_session *session)
 {
@@ -305,7 +305,7 @@ void http2_accept(h2o_accept_ctx_t *accept, h2o_socket_t *socket)
     http2_run(session);
 }
 
-/* ---- time limits ----------------------------------------------------------------------------- */
+/* ---- time limits ---- */
 
 /* An answer of unknown length may last, and its handler watches the client until its end. */
 static bool http2_answer_is_late(struct http2_stream *stream)

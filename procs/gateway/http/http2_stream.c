@@ -22,7 +22,7 @@
 #define HTTP2_CONNECTION_PART 4 /* of the memory of all bodies, for those of one connection */
 #define HTTP2_DROP_TIMES 2      /* the largest body: a refused one is dropped up to this length */
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 static struct http2_stream *http2_stream_new(struct http2_session *session, int32_t id)
 {
@@ -100,7 +100,7 @@ void http2_stream_reset(struct http2_stream *stream, nghttp2_error_code code)
     http2_wake(session);
 }
 
-/* ---- the head (RFC 9113, 8.2 and 8.3) -------------------------------------------------------- */
+/* ---- the head (RFC 9113, 8.2 and 8.3) ---- */
 
 /* nghttp2 can check fields and lengths itself, but it answers every fault with a bare reset. Our
  * clients get a 400 that names the cause where that is possible, as they do over HTTP/1.
@@ -222,7 +222,7 @@ static bool http2_head_allows_trailer(struct slice name)
     return name.len > 0 && *(const char *)name.data != ':';
 }
 
-/* ---- the answer: DATA frames ----------------------------------------------------------------- */
+/* ---- the answer: DATA frames ---- */
 
 /* The handler's pieces stay where they are until the client's windows and the socket take them. The
  * handler is asked for more when the last of them was written.
@@ -277,7 +277,7 @@ void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks)
     nghttp2_session_callbacks_set_send_data_callback(callbacks, http2_on_data_frame);
 }
 
-/* ---- the answer: h2o's side ------------------------------------------------------------------ */
+/* ---- the answer: h2o's side ---- */
 
 /* nghttp2 borrows both strings until it has made the frame. The name is in lower case. */
 static nghttp2_nv http2_field(const h2o_iovec_t *name, h2o_iovec_t value)
@@ -379,7 +379,7 @@ uint64_t http2_taken(h2o_req_t *request)
     return stream->taken;
 }
 
-/* ---- the request ----------------------------------------------------------------------------- */
+/* ---- the request ---- */
 
 /* An ordinary body is collected here. If it is too large, or does not fit in memory, the rest is
  * dropped and the complete request gets its answer. Clients take an earlier reset for a passing
@@ -427,7 +427,7 @@ static void http2_request_continue(struct http2_stream *stream)
     http2_wake(stream->session);
 }
 
-/* ---- refusing -------------------------------------------------------------------------------- */
+/* ---- refusing ---- */
 
 static void http2_request_refuse(struct http2_stream *stream, enum reply_error error,
                                  const char *message)
@@ -470,7 +470,7 @@ bool http2_answer_refused(struct http *http, h2o_req_t *request)
     return true;
 }
 
-/* ---- streamed bodies ------------------------------------------------------------------------- */
+/* ---- streamed bodies ---- */
 
 static void http2_request_invite(struct body_stream *body_stream)
 {
@@ -499,7 +499,7 @@ static void http2_request_open_body_stream(struct http2_stream *stream)
     stream->body_stream->wants_continue = http2_request_wants_continue(stream);
 }
 
-/* ---- ordinary bodies ------------------------------------------------------------------------- */
+/* ---- ordinary bodies ---- */
 
 uint64_t http2_body_bytes(const h2o_req_t *request)
 {
@@ -548,7 +548,7 @@ static void http2_request_collect(struct http2_stream *stream, struct slice byte
         http2_refuse(&stream->request);
 }
 
-/* ---- frames ---------------------------------------------------------------------------------- */
+/* ---- frames ---- */
 
 static void http2_request_on_head(struct http2_stream *stream, bool is_complete)
 {

@@ -97,7 +97,7 @@ static inline struct http2_stream *http2_stream_find(struct http2_session *sessi
     return nghttp2_session_get_stream_user_data(session->framing, id);
 }
 
-/* ---- for the connection ---------------------------------------------------------------------- */
+/* ---- for the connection ---- */
 
 void http2_request_set_callbacks(nghttp2_session_callbacks *callbacks);
 void http2_answer_set_callbacks(nghttp2_session_callbacks *callbacks);
@@ -115,7 +115,7 @@ void http2_stream_reset(struct http2_stream *stream, nghttp2_error_code code);
 /* Gives up a request in HTTP2_BODY: the client gets its refusal without sending the rest. */
 void http2_request_time_out(struct http2_stream *stream);
 
-/* ---- for any request over HTTP/2 ------------------------------------------------------------- */
+/* ---- for any request over HTTP/2 ---- */
 
 /* The bytes of a body that are in memory, unless it is streamed. */
 uint64_t http2_body_bytes(const h2o_req_t *request);

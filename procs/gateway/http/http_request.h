@@ -70,7 +70,7 @@ static inline void http_pieces(h2o_iovec_t *out, unsigned max, const struct slic
         out[i] = h2o_iovec_init(pieces[i].data, pieces[i].len);
 }
 
-/* ---- lines of headers ------------------------------------------------------------------------ */
+/* ---- lines of headers ---- */
 
 /* Compares without regard to letter case. The word is not empty. */
 static inline bool http_text_is(struct slice text, const char *word)

@@ -204,7 +204,7 @@ void reply_describe(const struct reply *reply, h2o_req_t *http)
                               at->value, strlen(at->value));
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 struct reply_pieces {
     struct response_stream stream;

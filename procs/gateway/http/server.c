@@ -29,7 +29,7 @@ struct http_handler {
     enum http_port port;
 };
 
-/* ---- requests -------------------------------------------------------------------------------- */
+/* ---- requests ---- */
 
 struct http_yielded { /* in the request's memory; goes with it */
     h2o_linklist_t link;
@@ -103,7 +103,7 @@ void http_end_turn(struct http *http)
     body_memory_check(http);
 }
 
-/* ---- connections ----------------------------------------------------------------------------- */
+/* ---- connections ---- */
 
 static void http_on_accept(h2o_socket_t *socket, const char *error);
 
@@ -245,7 +245,7 @@ static void http_on_sweep_timer(void *arg)
     timer_set_by(&http->sweep_timer, clock_boot_ns() + HTTP_SWEEP_MS * NS_PER_MS);
 }
 
-/* ---- opening --------------------------------------------------------------------------------- */
+/* ---- opening ---- */
 
 static const h2o_iovec_t http_alpn_1[] = {{(char *)"http/1.1", 8}, {NULL, 0}};
 static const h2o_iovec_t http_alpn_2_and_1[] = {
@@ -405,7 +405,7 @@ void http_reload(struct http *http)
     SSL_CTX_free(old); /* connections hold it as long as they need it */
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- the end ---- */
 
 static void http_close_listener(struct http_listener *listener)
 {

@@ -48,7 +48,7 @@ static inline void body_move(struct body *body, size_t len)
     body->at += len;
 }
 
-/* ---- strings: escapes ------------------------------------------------------------------------ */
+/* ---- strings: escapes ---- */
 
 static int body_hex_digit(char digit)
 {
@@ -165,7 +165,7 @@ static bool body_read_escape(struct body *body, bool is_raw)
     return true;
 }
 
-/* ---- strings: characters --------------------------------------------------------------------- */
+/* ---- strings: characters ---- */
 
 /* Characters beyond ASCII come in rows. */
 static bool body_read_foreign(struct body *body, const char *limit)
@@ -205,7 +205,7 @@ static bool body_read_string(struct body *body, const char *limit, bool is_raw)
     return false;
 }
 
-/* ---- duplicate names ------------------------------------------------------------------------- */
+/* ---- duplicate names ---- */
 
 /* The value is after its name, the next name after that. */
 static const struct body_value *body_next_name(const struct body_value *name)
@@ -247,7 +247,7 @@ static bool body_names_differ(const struct body_value *object)
                                    : body_many_differ(first, end, count);
 }
 
-/* ---- the beginning --------------------------------------------------------------------------- */
+/* ---- the beginning ---- */
 
 /* Some editors and clients of Windows put one before the text; it means nothing in UTF-8. */
 static const char body_mark[] = {'\xef', '\xbb', '\xbf'};
@@ -285,7 +285,7 @@ void body_keep_raw(struct body *body, const char *name, unsigned depth)
     body->kept_depth = depth;
 }
 
-/* ---- values ---------------------------------------------------------------------------------- */
+/* ---- values ---- */
 
 /* Whether what is read now stays as it was written: a value at raw_depth, and all that is in it. */
 static bool body_is_raw(const struct body *body)
@@ -332,7 +332,7 @@ static bool body_end_value(struct body *body)
     return true;
 }
 
-/* ---- brackets, commas and colons ------------------------------------------------------------- */
+/* ---- brackets, commas and colons ---- */
 
 static bool body_take_mark(struct body *body, enum body_expected next)
 {
@@ -388,7 +388,7 @@ static bool body_close(struct body *body)
     return body_end_value(body);
 }
 
-/* ---- strings, numbers and words -------------------------------------------------------------- */
+/* ---- strings, numbers and words ---- */
 
 static bool body_begin_string(struct body *body)
 {
@@ -502,7 +502,7 @@ static bool body_read_word(struct body *body, const char *word, enum body_kind k
     return body_end_value(body);
 }
 
-/* ---- the grammar ----------------------------------------------------------------------------- */
+/* ---- the grammar ---- */
 
 static bool body_read_value(struct body *body)
 {
@@ -608,7 +608,7 @@ bool body_is_wrong_in(const struct body *body, const char *name, unsigned *place
     return array->kind == BODY_ARRAY && slice_equal(array[-1].text, slice_text(name));
 }
 
-/* ---- what a body says ------------------------------------------------------------------------ */
+/* ---- what a body says ---- */
 
 const struct body_value *body_root(const struct body *body)
 {

@@ -15,7 +15,7 @@
 #define JSON_MS_PER_S 1000.0
 #define JSON_PIECE_BYTES (48u << 10) /* a multiple of 3, for base64 */
 
-/* ---- escapes --------------------------------------------------------------------------------- */
+/* ---- escapes ---- */
 
 /* What follows the backslash; 0: the byte is written as \u00xx, or as it is. */
 static const uint8_t json_shorts[256] = {['\b'] = 'b', ['\f'] = 'f', ['\n'] = 'n', ['\r'] = 'r',
@@ -95,7 +95,7 @@ static size_t json_escaped_len(struct slice text)
     return len;
 }
 
-/* ---- objects and arrays ---------------------------------------------------------------------- */
+/* ---- objects and arrays ---- */
 
 void json_begin(struct buf *out)
 {
@@ -139,7 +139,7 @@ void json_close_array(struct buf *out)
     buf_append_byte(out, ']');
 }
 
-/* ---- strings, numbers and words -------------------------------------------------------------- */
+/* ---- strings, numbers and words ---- */
 
 void json_put_raw(struct buf *out, const char *name, struct slice json)
 {
@@ -211,7 +211,7 @@ void json_put_null(struct buf *out, const char *name)
     json_put_raw(out, name, slice_text("null"));
 }
 
-/* ---- a client's value ------------------------------------------------------------------------ */
+/* ---- a client's value ---- */
 
 static const char *json_value_end(const struct json_pieces *pieces)
 {

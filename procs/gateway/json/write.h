@@ -47,7 +47,7 @@ void json_put_counter(struct buf *out, int64_t number);
 /* Writes only the comma and the name. The caller appends the value, now or while it sends. */
 void json_put_name(struct buf *out, const char *name);
 
-/* ---- a client's value, which may be any bytes ------------------------------------------------ */
+/* ---- a client's value, which may be any bytes ---- */
 
 /* UTF-8 text becomes a string. Other bytes become a string of base64, and the further member
  * "encoding":"base64". */

@@ -7,7 +7,7 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
-/* ---- the token ------------------------------------------------------------------------------- */
+/* ---- the token ---- */
 
 static bool admission_needs_token(const struct request *request)
 {
@@ -63,7 +63,7 @@ bool admission_knows_token(struct request *request)
     return true;
 }
 
-/* ---- rate limits ----------------------------------------------------------------------------- */
+/* ---- rate limits ---- */
 
 bool admission_pass_scope_limiter(struct request *request, unsigned calls, unsigned counted)
 {
@@ -107,7 +107,7 @@ bool admission_pass_limiter(struct request *request, enum rate_class class, unsi
     return false;
 }
 
-/* ---- rights ---------------------------------------------------------------------------------- */
+/* ---- rights ---- */
 
 static unsigned admission_needed_rights(enum route_right right)
 {
@@ -159,7 +159,7 @@ void admission_decide(struct request *request)
         admission_pass_limiter(request, (enum rate_class)request->route->rate_class, 1);
 }
 
-/* ---- copying: estimated from the maps, and counted while it is under way --------------------- */
+/* ---- copying: estimated from the maps, and counted while it is under way ---- */
 
 #define COPYING_FROM_BYTES (64u << 10)
 #define COPYING_BYTES (512ull << 20) /* of a node, in equal parts for its gateways */

@@ -56,7 +56,7 @@ bool request_put_read(struct request *request, struct buf *out, const char *name
     return true;
 }
 
-/* ---- refusals -------------------------------------------------------------------------------- */
+/* ---- refusals ---- */
 
 void request_refuse_about(struct request *request, enum reply_error error, const char *before,
                           struct slice about, const char *after)
@@ -185,7 +185,7 @@ bool request_is_of_outcast(struct request *request)
     return why != NULL;
 }
 
-/* ---- metrics --------------------------------------------------------------------------------- */
+/* ---- metrics ---- */
 
 /* For the rates and latencies that operators see at a glance: only what clients do with data. */
 static void request_count_recent(const struct request *request, uint64_t now_ns)
@@ -226,7 +226,7 @@ void request_count(const struct request *request, unsigned status, uint64_t resp
                             response_bytes);
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 bool request_is_for_stream(const struct request *request)
 {

@@ -32,7 +32,7 @@ struct apikeys *apikeys_new(struct inflight *inflight)
     return apikeys;
 }
 
-/* ---- the last use ---------------------------------------------------------------------------- */
+/* ---- the last use ---- */
 
 static void apikey_uses_on_outcome(void *arg, const struct inflight_outcome *outcome);
 
@@ -106,7 +106,7 @@ static void apikeys_note_hour(struct request *request)
         apikey_uses_note(&shared->apikeys->uses, token_id_of(request->token_hash), hour_ms);
 }
 
-/* ---- trust ----------------------------------------------------------------------------------- */
+/* ---- trust ---- */
 
 bool apikeys_are_trusted(const struct request *request)
 {
@@ -121,7 +121,7 @@ void apikeys_note_use(struct request *request)
     apikeys_note_hour(request);
 }
 
-/* ---- API keys that have ended ---------------------------------------------------------------- */
+/* ---- API keys that have ended ---- */
 
 static int apikeys_look_for_token(struct map *map, MDB_txn *txn, void *arg)
 {

@@ -13,7 +13,7 @@
 #include "procs/gateway/request/idempotency_key.h"
 #include "procs/gateway/request/write.h"
 
-/* ---- taking ---------------------------------------------------------------------------------- */
+/* ---- taking ---- */
 
 static void delivery_on_outcome_without_place(struct request *request,
                                               const struct inflight_outcome *outcome)
@@ -87,7 +87,7 @@ void delivery_take(struct request *request, const struct command *wanted)
     write_submit(request, request->route->worker);
 }
 
-/* ---- giving back ----------------------------------------------------------------------------- */
+/* ---- giving back ---- */
 
 struct delivery { /* in the request's memory, and freed with it */
     const struct request *request;

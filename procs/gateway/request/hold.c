@@ -22,7 +22,7 @@ struct long_waits {
     struct timer check_timer;
 };
 
-/* ---- long waits ------------------------------------------------------------------------------ */
+/* ---- long waits ---- */
 
 /* NULL while the request waits for something else, or for nothing. */
 static struct wait *hold_long_wait(const struct hold *hold)
@@ -113,7 +113,7 @@ void long_waits_stop(struct long_waits *waits)
     }
 }
 
-/* ---- any wait -------------------------------------------------------------------------------- */
+/* ---- any wait ---- */
 
 static void hold_on_freed(void *memory)
 {
@@ -144,7 +144,7 @@ void request_await(struct request *request, struct wait *wait)
         hold_begin_long_wait(request->hold);
 }
 
-/* ---- an answer that is delayed --------------------------------------------------------------- */
+/* ---- an answer that is delayed ---- */
 
 struct hold_delay {
     struct wait wait;
@@ -174,7 +174,7 @@ void request_send_at(struct request *request, uint64_t due_ns)
     request_await(request, &delay->wait);
 }
 
-/* ---- a call to raft or the events worker ----------------------------------------------------- */
+/* ---- a call to raft or the events worker ---- */
 
 struct hold_rpc {
     struct request *request;

@@ -38,7 +38,7 @@ struct long_answer {
     struct buf piece; /* h2o uses it until it asks for the next one */
 };
 
-/* ---- building -------------------------------------------------------------------------------- */
+/* ---- building ---- */
 
 static void long_answer_drop_first(struct long_answer *answer)
 {
@@ -157,7 +157,7 @@ bool long_answer_put_read(struct request *request, struct buf *out, const char *
     return true;
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 /* Adds the body up to the next value to the piece, and some of that value. True: that was all. */
 static bool long_answer_continue(struct long_answer *answer)

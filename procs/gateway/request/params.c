@@ -21,7 +21,7 @@
 /* Gateways of lower levels would put bytes that are not UTF-8 into their JSON as they are. */
 #define PARAMS_BYTES_LEVEL 2
 
-/* ---- the body -------------------------------------------------------------------------------- */
+/* ---- the body ---- */
 
 /* Parses as much as a step may take. */
 bool params_parse(struct request *request, enum reply_error too_many)
@@ -116,7 +116,7 @@ bool params_body_of(struct request *request, const struct body_value *body, enum
     return named == NULL || params_of(request, text, out);
 }
 
-/* ---- data keys, and the prefix of the API key ------------------------------------------------ */
+/* ---- data keys, and the prefix of the API key ---- */
 
 bool params_check_form(struct request *request, const char *name, struct slice key)
 {
@@ -237,7 +237,7 @@ bool params_check_dead(struct request *request, struct slice key)
     return false;
 }
 
-/* ---- durations and booleans ------------------------------------------------------------------ */
+/* ---- durations and booleans ---- */
 
 bool params_refuse_quoted(struct request *request, const struct body_value *value, const char *name,
                           const char *type)
@@ -331,7 +331,7 @@ bool params_bool(struct request *request, const struct body_value *object, const
     return false;
 }
 
-/* ---- values ---------------------------------------------------------------------------------- */
+/* ---- values ---- */
 
 static bool params_has_encoding(const struct body_value *encoding)
 {
@@ -432,7 +432,7 @@ bool params_check_value(struct request *request, const char *name, struct slice 
     return false;
 }
 
-/* ---- the query and the headers --------------------------------------------------------------- */
+/* ---- the query and the headers ---- */
 
 bool params_parse_number(struct slice text, uint64_t *out)
 {

@@ -128,7 +128,7 @@ void request_begin(struct request_shared *shared, h2o_req_t *http, enum http_por
     request_run(request);
 }
 
-/* ---- 1. CHECK -------------------------------------------------------------------------------- */
+/* ---- 1. CHECK ---- */
 
 static bool request_headers_fit(const h2o_req_t *http)
 {
@@ -246,7 +246,7 @@ static bool phase_check(struct request *request, const char *allow)
            idempotency_key_take(request);
 }
 
-/* ---- 2. READ --------------------------------------------------------------------------------- */
+/* ---- 2. READ ---- */
 
 static bool request_proposes(const struct request *request)
 {
@@ -387,7 +387,7 @@ static int phase_read(struct request *request)
     return error;
 }
 
-/* ---- 3. HANDLE ------------------------------------------------------------------------------- */
+/* ---- 3. HANDLE ---- */
 
 static void request_run_handler(struct request *request)
 {
@@ -406,7 +406,7 @@ static void phase_handle(struct request *request)
         request_run_handler(request);
 }
 
-/* ---- 4. WAIT --------------------------------------------------------------------------------- */
+/* ---- 4. WAIT ---- */
 
 struct request_retry { /* the two waits after which a request starts again at READ */
     struct read_wait read;
@@ -510,7 +510,7 @@ static void phase_wait_for_step(struct request *request)
     request_send(request);
 }
 
-/* ---- the calls of a transaction, which have only the phase HANDLE ---------------------------- */
+/* ---- the calls of a transaction, which have only the phase HANDLE ---- */
 
 void request_init_call(struct request *call, const struct request *request,
                        const struct route *route, const struct body_value *object)

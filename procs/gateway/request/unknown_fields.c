@@ -64,7 +64,7 @@ static bool unknown_fields_takes_value(const struct route *route)
     return route->command == COMMAND_VALUE_BATCH_SET;
 }
 
-/* ---- names that a call takes ----------------------------------------------------------------- */
+/* ---- names that a call takes ---- */
 
 struct unknown_fields_names {
     const char *names[UNKNOWN_FIELDS_NAMES_MAX]; /* ends with NULL */
@@ -248,7 +248,7 @@ bool unknown_fields_check_transaction(struct request *call, const struct request
     return unknown_fields_check_selection(call, transaction, UNKNOWN_FIELDS_LIST("dryrun"));
 }
 
-/* ---- fields and parameters ------------------------------------------------------------------- */
+/* ---- fields and parameters ---- */
 
 /* The closed list of unknown_fields.h, for a name that is not a field of the row. */
 static bool unknown_fields_check_mistake(struct request *request, struct slice name)
@@ -354,7 +354,7 @@ bool unknown_fields_check_query(struct request *request)
     return true;
 }
 
-/* ---- new API keys ---------------------------------------------------------------------------- */
+/* ---- new API keys ---- */
 
 static const struct unknown_fields_restriction {
     const char *field;

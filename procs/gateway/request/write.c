@@ -20,7 +20,7 @@
 #define WRITE_RESULTS_TMPFS_PART 16          /* of the limit of the cache, but at least ... */
 #define WRITE_RESULTS_TMPFS_BYTES (3u << 19) /* ... enough for 1 MiB, or a pop of 1000 items */
 
-/* ---- from JSON to a command ------------------------------------------------------------------ */
+/* ---- from JSON to a command ---- */
 
 static bool write_take_integer(struct request *request, const char *name,
                                const struct body_value *value, int64_t *out)
@@ -168,7 +168,7 @@ bool write_take(struct request *request, struct command *command)
     return false;
 }
 
-/* ---- to the log ------------------------------------------------------------------------------ */
+/* ---- to the log ---- */
 
 struct pack *write_pack(struct request *request)
 {
@@ -284,7 +284,7 @@ void write_call(struct request *request)
         write_propose(request, &command);
 }
 
-/* ---- from the outcome to the answer ---------------------------------------------------------- */
+/* ---- from the outcome to the answer ---- */
 
 void write_say_index(const struct request *request, struct buf *out, uint64_t index)
 {

@@ -33,7 +33,7 @@ struct frame {
 
 static const char frame_tail[] = "\n\n";
 
-/* ---- WebSocket header ------------------------------------------------------------------------ */
+/* ---- WebSocket header ---- */
 
 /* Writes the header so that it ends where the text begins. Returns its length. */
 static size_t frame_put_header(uint8_t *text, enum frame_opcode opcode, uint64_t len)
@@ -56,7 +56,7 @@ static size_t frame_put_header(uint8_t *text, enum frame_opcode opcode, uint64_t
     return count;
 }
 
-/* ---- building -------------------------------------------------------------------------------- */
+/* ---- building ---- */
 
 /* Writes the part before the JSON, and leaves a gap for the header. */
 static void frame_begin(struct buf *out, const char *id, size_t expected_len)
@@ -197,7 +197,7 @@ struct frame *frame_of_control(enum frame_opcode opcode, struct slice payload)
     return frame_end(&out, 0, opcode, 0);
 }
 
-/* ---- sharing --------------------------------------------------------------------------------- */
+/* ---- sharing ---- */
 
 struct frame *frame_ref(struct frame *frame)
 {
@@ -246,7 +246,7 @@ void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PI
     out[1] = slice_of(frame->bytes + frame->text_at, frame->text_len + sizeof(frame_tail) - 1);
 }
 
-/* ---- the outbox ------------------------------------------------------------------------------ */
+/* ---- the outbox ---- */
 
 static struct frame **outbox_at(const struct outbox *outbox, unsigned number)
 {

@@ -50,7 +50,7 @@ uint64_t frame_cost(const struct frame *frame);      /* event_cost; 0 of all but
 struct slice frame_of_websocket(const struct frame *frame);
 void frame_of_stream(const struct frame *frame, struct slice out[FRAME_STREAM_PIECES]);
 
-/* ---- the outbox ------------------------------------------------------------------------------ */
+/* ---- the outbox ---- */
 
 /* An outbox has the frames that wait for a subscriber's socket, and what they cost of its window.
  *

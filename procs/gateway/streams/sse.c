@@ -32,7 +32,7 @@ struct sse { /* in the request's memory, and freed with it */
     char note[SSE_NOTE_BYTES];     /* the first bytes, then the last ping */
 };
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- the end ---- */
 
 /* Bytes that h2o has cannot be taken back, so they are kept until the request is freed. */
 static void sse_cut(struct sse *stream)
@@ -67,7 +67,7 @@ static void sse_on_left(void *arg)
     subscriber_lost(subscriber);
 }
 
-/* ---- the subscriber's transport -------------------------------------------------------------- */
+/* ---- the subscriber's transport ---- */
 
 static void sse_write(struct subscriber *subscriber, const struct slice *pieces, unsigned count)
 {
@@ -109,7 +109,7 @@ static const struct subscriber_transport sse_transport = {.is_stream = true,
                                                           .abort = sse_abort,
                                                           .taken = sse_taken};
 
-/* ---- h2o's side ------------------------------------------------------------------------------ */
+/* ---- h2o's side ---- */
 
 static void sse_on_written(void *arg)
 {

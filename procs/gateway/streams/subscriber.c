@@ -40,7 +40,7 @@ static void subscriber_set_deadline(struct subscriber *subscriber, uint64_t ms)
     subscribers_look_by(subscribers, &subscribers->late_ns, subscriber->deadline_ns);
 }
 
-/* ---- places and counts ----------------------------------------------------------------------- */
+/* ---- places and counts ---- */
 
 static void subscribers_take_place(struct subscribers *subscribers, struct subscriber *subscriber)
 {
@@ -113,7 +113,7 @@ void subscriber_free(struct subscriber *subscriber)
     free(subscriber);
 }
 
-/* ---- the subscription ------------------------------------------------------------------------ */
+/* ---- the subscription ---- */
 
 void subscriber_subscribe(struct subscriber *subscriber)
 {
@@ -160,7 +160,7 @@ static void subscriber_pay(struct subscriber *subscriber)
         subscriber->outbox.due += bytes; /* it is sent after the next write */
 }
 
-/* ---- slow clients ---------------------------------------------------------------------------- */
+/* ---- slow clients ---- */
 
 static void subscriber_set_full(struct subscriber *subscriber, bool is_full)
 {
@@ -186,7 +186,7 @@ void subscriber_look_full(struct subscriber *subscriber)
                                         outbox_unpaid(&subscriber->outbox) >= subscriber->window);
 }
 
-/* ---- writing --------------------------------------------------------------------------------- */
+/* ---- writing ---- */
 
 static void subscriber_set_touched(struct subscriber *subscriber, bool is_touched)
 {
@@ -299,7 +299,7 @@ void subscriber_send_first(struct subscriber *subscriber, struct frame *frame)
     subscriber_pump(subscriber);
 }
 
-/* ---- its life -------------------------------------------------------------------------------- */
+/* ---- its life ---- */
 
 static struct subscriber *subscriber_new(struct subscribers *subscribers,
                                          const struct subscriber_params *params)
@@ -500,7 +500,7 @@ void subscriber_abort(struct subscriber *subscriber)
     subscriber_free(subscriber);
 }
 
-/* ---- signs of life --------------------------------------------------------------------------- */
+/* ---- signs of life ---- */
 
 void subscriber_heard(struct subscriber *subscriber)
 {

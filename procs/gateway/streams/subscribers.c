@@ -12,7 +12,7 @@
 #define SUBSCRIBERS_WINDOW_PARTS 4
 #define SUBSCRIBERS_LOOK 16 /* subscribers to serve before it looks at the clock again */
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- turns ---- */
 
 static void subscribers_begin_turn(struct subscribers *subscribers)
 {
@@ -56,7 +56,7 @@ static void subscribers_pump(struct subscribers *subscribers)
         subscribers_pay_link(subscribers);
 }
 
-/* ---- closing all ----------------------------------------------------------------------------- */
+/* ---- closing all ---- */
 
 /* call may free its subscriber, but no other one. */
 static void subscribers_each(struct subscribers *subscribers,
@@ -128,7 +128,7 @@ bool subscribers_are_behind(const struct subscribers *subscribers)
            first->outbox.queued >= first->window / SUBSCRIBERS_WINDOW_PARTS;
 }
 
-/* ---- times ----------------------------------------------------------------------------------- */
+/* ---- times ---- */
 
 static void subscriber_end_late(struct subscriber *subscriber)
 {
@@ -257,7 +257,7 @@ void subscribers_on_reload(struct subscribers *subscribers)
     timer_set_by(&subscribers->timer, subscribers_ping_due(subscribers));
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 struct subscribers *subscribers_new(const struct config *config,
                                     struct subscriber_count *node_count, struct timers *timers,
@@ -298,7 +298,7 @@ void subscribers_free(struct subscribers **subscribers)
     *subscribers = NULL;
 }
 
-/* ---- the link -------------------------------------------------------------------------------- */
+/* ---- the link ---- */
 
 static void subscribers_subscribe_all(struct subscriber_list *list)
 {
@@ -363,7 +363,7 @@ static struct subscriber *subscribers_find_subscribed(const struct subscribers *
     return subscriber != NULL && subscriber->is_subscribed ? subscriber : NULL;
 }
 
-/* ---- subscriptions --------------------------------------------------------------------------- */
+/* ---- subscriptions ---- */
 
 static void subscribers_on_refused(struct subscriber *subscriber)
 {
@@ -437,7 +437,7 @@ void subscribers_on_dismissed(struct subscribers *subscribers, const struct msg_
     subscriber_close_soon(subscriber, SUBSCRIBER_CODE_NORMAL);
 }
 
-/* ---- events ---------------------------------------------------------------------------------- */
+/* ---- events ---- */
 
 void subscribers_on_event(struct subscribers *subscribers, const struct msg_event *msg)
 {
@@ -480,7 +480,7 @@ void subscribers_on_batch_end(struct subscribers *subscribers)
     subscribers_pump(subscribers);
 }
 
-/* ---- how far it is --------------------------------------------------------------------------- */
+/* ---- how far it is ---- */
 
 void subscribers_on_reached(struct subscribers *subscribers, const struct msg_event_reached *msg)
 {

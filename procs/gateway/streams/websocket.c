@@ -44,7 +44,7 @@ struct websocket_in {
     struct websocket_news *news;
 };
 
-/* ---- parsing: wslay's callbacks -------------------------------------------------------------- */
+/* ---- parsing: wslay's callbacks ---- */
 
 static uint8_t websocket_in_next(struct websocket_in *in)
 {
@@ -174,7 +174,7 @@ static void websocket_in_on_message(wslay_event_context_ptr context,
         memcpy(in->news->ping, message->msg, message->msg_length);
 }
 
-/* ---- parsing: taking bytes ------------------------------------------------------------------- */
+/* ---- parsing: taking bytes ---- */
 
 static struct websocket_in *websocket_in_new(void)
 {
@@ -271,7 +271,7 @@ struct websocket {
     char *position;        /* the last ping that said one; NULL: none did */
 };
 
-/* ---- the handshake --------------------------------------------------------------------------- */
+/* ---- the handshake ---- */
 
 /* Whether the key has 22 digits of base64 and "==". */
 static bool websocket_is_key(struct slice key)
@@ -311,7 +311,7 @@ static void websocket_accept_key(char out[WEBSOCKET_ACCEPT_BYTES], struct slice 
     h2o_base64_encode(out, digest, WEBSOCKET_SHA1_BYTES, 0);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- the end ---- */
 
 static void websocket_free(struct websocket *websocket)
 {
@@ -340,7 +340,7 @@ static void websocket_abort(struct subscriber *subscriber)
         websocket_free(websocket);
 }
 
-/* ---- writing --------------------------------------------------------------------------------- */
+/* ---- writing ---- */
 
 static void websocket_on_written(h2o_socket_t *socket, const char *error)
 {
@@ -386,7 +386,7 @@ static uint64_t websocket_taken(struct subscriber *subscriber)
     return websocket->socket != NULL ? tcp_acknowledged(h2o_socket_get_fd(websocket->socket)) : 0;
 }
 
-/* ---- the goodbye ----------------------------------------------------------------------------- */
+/* ---- the goodbye ---- */
 
 /* Tells the client that nothing follows. The server still reads what the client sends, and discards
  * it. If it closed the socket with unread bytes, the connection would be reset, and the client
@@ -414,7 +414,7 @@ static void websocket_close(struct subscriber *subscriber, unsigned code)
     h2o_socket_write(websocket->socket, &out, 1, websocket_on_goodbye_written);
 }
 
-/* ---- reading --------------------------------------------------------------------------------- */
+/* ---- reading ---- */
 
 static void websocket_hear(struct websocket *websocket, struct slice bytes)
 {
@@ -448,7 +448,7 @@ static void websocket_on_read(h2o_socket_t *socket, const char *error)
         websocket_end(websocket);
 }
 
-/* ---- the beginning --------------------------------------------------------------------------- */
+/* ---- the beginning ---- */
 
 /* A program does not see pings, so its position comes as a text. */
 static struct slice websocket_ping_at(struct subscriber *subscriber, uint64_t index)

@@ -29,7 +29,7 @@ enum websocket_offer websocket_look(const h2o_req_t *http);
 /* Answers the handshake; the request's memory ends with that. The subscriber is OPENING. */
 void websocket_open(h2o_req_t *http, struct subscriber *subscriber);
 
-/* ---- what a client sends --------------------------------------------------------------------- */
+/* ---- what a client sends ---- */
 
 /* This part reads the frames that the client of a WebSocket sends, with wslay.
  *

@@ -8,7 +8,7 @@
 
 #define CHANGE_INDEX_BYTES 8 /* before each value and atomic */
 
-/* ---- records --------------------------------------------------------------------------------- */
+/* ---- records ---- */
 
 MDB_dbi change_database(const struct map *map, enum change_of of)
 {
@@ -84,7 +84,7 @@ int change_complete(const struct map *map, MDB_txn *txn, struct change *change)
     return 0;
 }
 
-/* ---- JSON ------------------------------------------------------------------------------------ */
+/* ---- JSON ---- */
 
 /* As /atomic/get, /get and /cache/get say it. */
 static int change_json_put_set(struct buf *out, const struct change *change, bool with_values,

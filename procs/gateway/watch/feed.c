@@ -16,7 +16,7 @@
 #define FEED_LOOK_NS 1000000ull /* between two looks at changes that concern nobody */
 #define FEED_KEEP_BYTES (64u << 10)
 
-/* ---- where watchers begin -------------------------------------------------------------------- */
+/* ---- where watchers begin ---- */
 
 /* Like a linearizable read (reads.h), a watcher begins with everything that anybody knew of when it
  * asked. All that arrive while one question is under way share the next one. */
@@ -116,7 +116,7 @@ static int feed_start(struct feed *feed, uint64_t until_ns)
     return 0;
 }
 
-/* ---- what there is to do --------------------------------------------------------------------- */
+/* ---- what there is to do ---- */
 
 static bool feed_has(const struct feed *feed, enum watcher_state state)
 {
@@ -186,7 +186,7 @@ static void feed_plan(struct feed *feed)
     timer_set_by(&feed->timer, feed_due_ns(feed));
 }
 
-/* ---- a turn ---------------------------------------------------------------------------------- */
+/* ---- a turn ---- */
 
 /* One step of each kind. Returns an error as read_now does. */
 static int feed_do_steps(struct feed *feed, uint64_t now_ns)
@@ -297,7 +297,7 @@ static void feed_on_timer(void *arg)
     timer_set(&feed->timer, feed_due_ns(feed));
 }
 
-/* ---- what the worker says -------------------------------------------------------------------- */
+/* ---- what the worker says ---- */
 
 void feed_on_worker_up(struct feed *feed)
 {
@@ -321,7 +321,7 @@ void feed_wake(struct feed *feed)
         feed_plan(feed);
 }
 
-/* ---- watchers -------------------------------------------------------------------------------- */
+/* ---- watchers ---- */
 
 int feed_subscribe(struct feed *feed, const struct msg_subscribe *msg)
 {
@@ -363,7 +363,7 @@ void feed_credit(struct feed *feed, uint64_t number, uint64_t bytes)
     feed_look_at_first_step(feed);
 }
 
-/* ---- long polls: watchers without a window, which the first change ends ---------------------- */
+/* ---- long polls: watchers without a window, which the first change ends ---- */
 
 void feed_poll_begin(struct feed *feed, struct feed_poll *poll)
 {
@@ -388,7 +388,7 @@ void feed_poll_end(struct feed *feed, struct feed_poll *poll)
     poll->watcher = NULL;
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- life ---- */
 
 struct feed *feed_new(enum proc worker, struct reads *reads, const struct board *board,
                       struct timers *timers, struct subscribers *watchers,

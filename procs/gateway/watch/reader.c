@@ -36,7 +36,7 @@ struct reading { /* a step of a reader */
     bool is_too_long; /* and that takes too long */
 };
 
-/* ---- collecting ------------------------------------------------------------------------------ */
+/* ---- collecting ---- */
 
 static void merge_add(struct reading *reading, struct group_part *part, struct slice key)
 {
@@ -119,7 +119,7 @@ static void reading_collect(struct reading *reading, struct group_part *part, ui
     reading->bytes += delivery->frame != NULL ? frame_cost(delivery->frame) : 0;
 }
 
-/* ---- merging --------------------------------------------------------------------------------- */
+/* ---- merging ---- */
 
 /* A change may say CHANGE_VALUE_IN_MAP, while the map has a later value.
  *
@@ -223,7 +223,7 @@ static int merge_end(struct reading *reading)
     return error;
 }
 
-/* ---- frames ---------------------------------------------------------------------------------- */
+/* ---- frames ---- */
 
 struct reading_run { /* the changes that concern a group */
     struct feed_match *matches;
@@ -355,7 +355,7 @@ static int reading_end_index(struct reading *reading)
     return error;
 }
 
-/* ---- cache entries that expire --------------------------------------------------------------- */
+/* ---- cache entries that expire ---- */
 
 /* The worker removes expired entries some time after their deadlines, which gives a CHANGE_EXPIRED.
  * Watchers are told at the deadline, so the feed goes through the map's database "deadlines" as
@@ -437,7 +437,7 @@ static int expiry_read(struct reading *reading)
     return reading_end_index(reading);
 }
 
-/* ---- changes --------------------------------------------------------------------------------- */
+/* ---- changes ---- */
 
 static int reading_begin_index(struct reading *reading, uint64_t index)
 {
@@ -525,7 +525,7 @@ static void reader_reset_lost(struct feed *feed, struct reader *reader, uint64_t
     reader->index = from;
 }
 
-/* ---- steps ----------------------------------------------------------------------------------- */
+/* ---- steps ---- */
 
 struct feed_seen {
     struct reading *reading;

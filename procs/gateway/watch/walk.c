@@ -23,7 +23,7 @@ struct walking { /* a step */
     bool is_cut;          /* there are further keys */
 };
 
-/* ---- reading --------------------------------------------------------------------------------- */
+/* ---- reading ---- */
 
 static int walking_on_key(struct slice key, const MDB_val *stored, void *arg)
 {
@@ -79,7 +79,7 @@ static int walking_look(const struct feed_state *state, void *arg)
     return error;
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 void feed_look_at_first_step(struct feed *feed)
 {

@@ -8,7 +8,7 @@
 
 #define EXPIRY_LAST_INDEX UINT16_MAX /* a due has 16 bits of an index */
 
-/* ---- reading the map ------------------------------------------------------------------------- */
+/* ---- reading the map ---- */
 
 uint64_t feed_cluster_time_ms(const struct feed *feed)
 {
@@ -69,7 +69,7 @@ uint64_t expiry_due_now(const struct feed *feed)
     return expiry_due_of(feed_cluster_time_ms(feed));
 }
 
-/* ---- positions ------------------------------------------------------------------------------- */
+/* ---- positions ---- */
 
 static struct reader *feed_reader(struct feed *feed, enum watcher_state state)
 {
@@ -84,7 +84,7 @@ uint64_t feed_place(const struct feed *feed, const struct watcher *watcher)
     return reader != NULL && reader->index > watcher->position ? reader->index : watcher->position;
 }
 
-/* ---- readers --------------------------------------------------------------------------------- */
+/* ---- readers ---- */
 
 static void feed_join_reader(struct reader *reader, struct watcher *watcher)
 {
@@ -104,7 +104,7 @@ static void feed_leave_reader(struct reader *reader, struct watcher *watcher)
     watcher->expired_due = reader->expired_due;
 }
 
-/* ---- states ---------------------------------------------------------------------------------- */
+/* ---- states ---- */
 
 void feed_set_state(struct feed *feed, struct watcher *watcher, enum watcher_state state,
                     uint64_t position)
@@ -240,7 +240,7 @@ void feed_remove(struct feed *feed, struct watcher *watcher)
     free(watcher);
 }
 
-/* ---- sending --------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 void feed_send(struct feed *feed, struct watcher *watcher, struct frame *frame, uint64_t index)
 {

@@ -14,8 +14,7 @@
 #define CHANGE_INVITE_NS (NS_PER_S / 2)
 #define CHANGE_WAIT_NS (RAFT_CHANGE_WAIT_MS * NS_PER_MS)
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void admin_changes_answer(struct admin_changes *changes,
                                  const struct admin_change_origin *origin, int error,
@@ -50,8 +49,7 @@ __attribute__((format(printf, 4, 5))) static void admin_changes_end(struct admin
     admin_changes_answer(changes, &change->origin, error, detail);
 }
 
-/* ---- joining ----------------------------------------------------------------------------------
- */
+/* ---- joining ---- */
 
 static struct peer *admin_changes_guest(const struct admin_changes *changes,
                                         const struct admin_change *change)
@@ -133,8 +131,7 @@ static void admin_changes_on_invite_answer(struct admin_changes *changes, const 
     }
 }
 
-/* ---- removing, handing over -------------------------------------------------------------------
- */
+/* ---- removing, handing over ---- */
 
 static bool admin_changes_is_refused(struct admin_changes *changes, struct admin_change *change,
                                      enum raft_refusal refusal)
@@ -236,8 +233,7 @@ static void admin_changes_serve_transfer(struct admin_changes *changes, struct a
                           change->name);
 }
 
-/* ---- all requests -----------------------------------------------------------------------------
- */
+/* ---- all requests ---- */
 
 static void admin_changes_end_late(struct admin_changes *changes, struct admin_change *change)
 {

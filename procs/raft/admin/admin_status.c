@@ -11,8 +11,7 @@
 #define STATUS_WAIT_NS ((RAFT_CLUSTER_WAIT_MS - 200) * NS_PER_MS)
 #define STATUS_HASH_BYTES 8
 
-/* ---- what this node knows ---------------------------------------------------------------------
- */
+/* ---- what this node knows ---- */
 
 static struct msg_cluster_member admin_status_of_member(const struct member *member)
 {
@@ -89,8 +88,7 @@ static void admin_status_show_members(const struct admin_status *admin, struct p
     }
 }
 
-/* ---- answers to gateways ----------------------------------------------------------------------
- */
+/* ---- answers to gateways ---- */
 
 static void admin_status_show_workers(const struct admin_status *admin,
                                       struct msg_cluster_answer *answer,
@@ -155,8 +153,7 @@ static void admin_status_answer_alone(struct admin_status *admin,
     admin_status_answer(admin, origin, &status, group_leads(admin->options.group));
 }
 
-/* ---- asking the leader ------------------------------------------------------------------------
- */
+/* ---- asking the leader ---- */
 
 static struct admin_status_ask *admin_status_find_ask(struct admin_status *admin, uint64_t id)
 {
@@ -205,8 +202,7 @@ static void admin_status_on_timer(void *arg)
         loop_timer_set(admin->options.loop, &admin->timer, due_ns);
 }
 
-/* ---- between nodes ----------------------------------------------------------------------------
- */
+/* ---- between nodes ---- */
 
 static void admin_status_on_ask(struct admin_status *admin, struct peer *from, struct unpack *body)
 {

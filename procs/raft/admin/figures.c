@@ -1,8 +1,7 @@
 /* figures.c - collects the members' figures for operators. */
 #include "procs/raft/admin/figures.h"
 
-/* ---- what is known ----------------------------------------------------------------------------
- */
+/* ---- what is known ---- */
 
 /* Also makes room for new members. */
 static void figures_forget_old(struct figures *figures)
@@ -46,8 +45,7 @@ void figures_read(struct figures *figures, struct slice name, struct msg_figures
             *out = figures->known.list[i].figures;
 }
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 static void figures_say(const struct peer_figures *what, struct peer *peer)
 {

@@ -12,8 +12,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 
-/* ---- the file ---------------------------------------------------------------------------------
- */
+/* ---- the file ---- */
 
 #define RECORD_MAGIC 0x0a314b4349534e49ull /* "INSICK1\n" */
 
@@ -68,8 +67,7 @@ struct clock_report clock_record_report(const struct clock_record *record, const
                                  .offset_ns = offset_ms * (int64_t)NS_PER_MS};
 }
 
-/* ---- updates ----------------------------------------------------------------------------------
- */
+/* ---- updates ---- */
 
 static void clock_memory_run(struct helper_job *job)
 {
@@ -83,7 +81,7 @@ static void clock_memory_done(struct helper_job *job)
     const struct clock_memory_job *storing = (struct clock_memory_job *)job;
     struct clock_memory *memory = storing->memory;
     memory->is_storing = false;
-    if (storing->error && !memory->is_told)
+    if (storing->error != 0 && !memory->is_told)
         LOG_WARN("clock_not_stored", LOG_STR("file", memory->path),
                  LOG_CAUSE(storing->error, storing->cause));
     memory->is_told = storing->error != 0;

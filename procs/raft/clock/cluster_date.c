@@ -11,8 +11,7 @@ void cluster_date_init(struct cluster_date *date, const struct group *group, str
     *date = (struct cluster_date){.group = group, .board = board};
 }
 
-/* ---- at the leader ----------------------------------------------------------------------------
- */
+/* ---- at the leader ---- */
 
 static void cluster_date_settle(struct cluster_date *date)
 {
@@ -52,8 +51,7 @@ bool cluster_date_is_news(struct cluster_date *date)
     return is_news;
 }
 
-/* ---- checks -----------------------------------------------------------------------------------
- */
+/* ---- checks ---- */
 
 /* Deadlines do not depend on the wall clock, but people should know that it is wrong. */
 static void cluster_date_judge_time(struct cluster_date *date)
@@ -93,8 +91,7 @@ void cluster_date_look(struct cluster_date *date)
     cluster_date_judge_clock(date);
 }
 
-/* ---- between nodes ----------------------------------------------------------------------------
- */
+/* ---- between nodes ---- */
 
 uint64_t cluster_date_report_ms(const struct cluster_date *date, uint64_t cluster_ns)
 {

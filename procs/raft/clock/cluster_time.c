@@ -39,8 +39,7 @@ static int64_t cluster_time_now_ns(const struct cluster_time *time)
     return (int64_t)clock_boot_ns() + time->clock.offset_ms * (int64_t)NS_PER_MS;
 }
 
-/* ---- requests ---------------------------------------------------------------------------------
- */
+/* ---- requests ---- */
 
 static bool cluster_time_understands(const struct peer *peer)
 {
@@ -87,8 +86,7 @@ static void cluster_time_tell_date(struct cluster_time *time)
             cluster_time_report(time, peer, 0);
 }
 
-/* ---- the board --------------------------------------------------------------------------------
- */
+/* ---- the board ---- */
 
 static void cluster_time_show(struct cluster_time *time)
 {
@@ -111,8 +109,7 @@ void cluster_time_look(struct cluster_time *time)
     cluster_time_tell_date(time);
 }
 
-/* ---- at the leader ----------------------------------------------------------------------------
- */
+/* ---- at the leader ---- */
 
 void cluster_time_note(struct cluster_time *time, uint64_t stamp_ms)
 {
@@ -184,8 +181,7 @@ static void cluster_time_decide(struct cluster_time *time)
     time->options.on_known(time->options.arg);
 }
 
-/* ---- while it is unknown ----------------------------------------------------------------------
- */
+/* ---- while it is unknown ---- */
 
 static void cluster_time_on_timer(void *arg)
 {
@@ -221,8 +217,7 @@ void cluster_time_on_peer(struct cluster_time *time, struct peer *peer)
     cluster_time_seek(time);
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void cluster_time_report(struct cluster_time *time, struct peer *to, uint64_t asked_ns)
 {

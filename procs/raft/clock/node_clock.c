@@ -58,8 +58,7 @@ void node_clock_note(struct node_clock *clock, uint64_t boot_ms, uint64_t stamp_
         clock->offset_ms = offset_ms;
 }
 
-/* ---- leading ----------------------------------------------------------------------------------
- */
+/* ---- leading ---- */
 
 static void node_clock_begin(struct node_clock *clock, uint64_t now_ns, int64_t offset_ms)
 {
@@ -92,8 +91,7 @@ void node_clock_lead(struct node_clock *clock, uint64_t now_ns,
         (void)node_clock_decide(clock, now_ns, electorate);
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 /* An answer of a node that knows cluster time, if it counts (rule 2). */
 static void node_clock_take(struct node_clock *clock, const struct clock_sample *sample,

@@ -25,8 +25,7 @@ void raft_append_wake_all(struct raft *raft)
     raft->heartbeat_deadline_ns = raft->now_ns + raft->options.heartbeat_ns;
 }
 
-/* ---- sending ----------------------------------------------------------------------------------
- */
+/* ---- sending ---- */
 
 static struct raft_message raft_append_message(const struct raft *raft,
                                                const struct raft_peer *peer, uint64_t prev,
@@ -135,8 +134,7 @@ void raft_append_flush(struct raft *raft)
         raft_append_flush_peer(raft, &raft->peers[i]);
 }
 
-/* ---- commit -----------------------------------------------------------------------------------
- */
+/* ---- commit ---- */
 
 static uint64_t raft_append_quorum_index(const struct raft *raft)
 {
@@ -163,8 +161,7 @@ void raft_append_advance_commit(struct raft *raft)
     raft->commit_index = index;
 }
 
-/* ---- proposals --------------------------------------------------------------------------------
- */
+/* ---- proposals ---- */
 
 static enum raft_refusal raft_append_refusal(const struct raft *raft,
                                              const struct raft_event *event)
@@ -192,8 +189,7 @@ void raft_append_on_propose(struct raft *raft, const struct raft_event *event)
         raft_write_local(raft, RAFT_APPEND_PROPOSED, event->propose.count, event->propose.bytes);
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void raft_append_on_ok(struct raft *raft, struct raft_peer *peer, uint64_t match)
 {

@@ -45,8 +45,7 @@
 #define RAFT_MEMBERS_MAX LIMIT_NODES
 #define RAFT_READS_MAX 4096 /* open read-index requests; more are refused */
 
-/* ---- members ----------------------------------------------------------------------------------
- */
+/* ---- members ---- */
 
 struct raft_member {
     uint64_t id; /* random, chosen once, never used again, not 0 */
@@ -65,8 +64,7 @@ enum raft_change_kind {
     RAFT_CHANGE_RENEW /* the same members, with a new address in the payload */
 };
 
-/* ---- start ------------------------------------------------------------------------------------
- */
+/* ---- start ---- */
 
 enum raft_reads { RAFT_READS_LEASE, RAFT_READS_INDEX };
 
@@ -100,8 +98,7 @@ struct raft_options {
     uint64_t config_index; /* the entry that config is from; 0: none */
 };
 
-/* ---- entries ----------------------------------------------------------------------------------
- */
+/* ---- entries ---- */
 
 struct raft_entry {
     uint64_t term;
@@ -109,8 +106,7 @@ struct raft_entry {
     const struct raft_config *config; /* what a config entry contains; NULL: not a config entry */
 };
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 enum raft_message_kind {
     RAFT_MESSAGE_VOTE, /* also pre-votes */
@@ -176,8 +172,7 @@ struct raft_message { /* all fields but the entries of an APPEND travel as they 
     };
 };
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 enum raft_event_kind {
     RAFT_EVENT_START,     /* once, as the first event, after all calls of raft_load */
@@ -242,8 +237,7 @@ struct raft_event {
     };
 };
 
-/* ---- updates ----------------------------------------------------------------------------------
- */
+/* ---- updates ---- */
 
 enum raft_role { RAFT_FOLLOWER, RAFT_PRE_CANDIDATE, RAFT_CANDIDATE, RAFT_LEADER };
 
@@ -332,8 +326,7 @@ struct raft_update {
     uint64_t next_deadline_ns; /* the next event must come by then; RAFT_NEVER: no need */
 };
 
-/* ---- calls ------------------------------------------------------------------------------------
- */
+/* ---- calls ---- */
 
 struct raft;
 

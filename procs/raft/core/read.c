@@ -46,8 +46,7 @@ void raft_read_on_message(struct raft *raft, const struct raft_message *message)
                       message->read.id); /* too many: the follower asks again */
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void raft_read_answer(struct raft *raft, const struct raft_read_request *request,
                              uint64_t index, bool refused)
@@ -86,8 +85,7 @@ void raft_read_on_reply(struct raft *raft, const struct raft_message *message)
     raft->request_count = kept;
 }
 
-/* ---- at the end of a step ---------------------------------------------------------------------
- */
+/* ---- at the end of a step ---- */
 
 static void raft_read_expire(struct raft *raft)
 {

@@ -171,8 +171,7 @@ struct raft {
     } settled;
 };
 
-/* ---- conf.c: members --------------------------------------------------------------------------
- */
+/* ---- conf.c: members ---- */
 const struct raft_conf *raft_conf(const struct raft *raft); /* in effect */
 bool raft_conf_is_committed(const struct raft *raft);
 const struct raft_member *raft_conf_find(const struct raft_config *config, uint64_t id);
@@ -187,8 +186,7 @@ void raft_conf_compact(struct raft *raft, uint64_t base);
 void raft_conf_reset(struct raft *raft, uint64_t index, const struct raft_config *config);
 const struct raft_conf *raft_conf_as_of(const struct raft *raft, uint64_t index);
 
-/* ---- write.c: what is on the disk -------------------------------------------------------------
- */
+/* ---- write.c: what is on the disk ---- */
 void raft_write_hard_state(struct raft *raft, uint64_t term, uint64_t vote);
 void raft_write_local(struct raft *raft, enum raft_append_kind kind, uint32_t count,
                       const uint32_t *bytes);
@@ -200,15 +198,13 @@ uint64_t raft_write_of(const struct raft *raft,
                        uint64_t index);                 /* the write that makes it durable */
 uint64_t raft_write_oldest_ns(const struct raft *raft); /* RAFT_NEVER: none */
 
-/* ---- send.c: messages -------------------------------------------------------------------------
- */
+/* ---- send.c: messages ---- */
 void raft_send(struct raft *raft, struct raft_message *message, uint64_t after_write);
 void raft_send_released(struct raft *raft);
 void raft_send_forget(struct raft *raft);                     /* parked messages of an old term */
 bool raft_send_acks(const struct raft *raft, uint64_t match); /* whether such a reply is parked */
 
-/* ---- role.c: changes of role ------------------------------------------------------------------
- */
+/* ---- role.c: changes of role ---- */
 void raft_role_follow(struct raft *raft, uint64_t term, uint64_t leader);
 void raft_role_pre_candidate(struct raft *raft);
 void raft_role_candidate(struct raft *raft);
@@ -218,8 +214,7 @@ void raft_role_retry_soon(struct raft *raft);
 void raft_role_elected(struct raft *raft);
 void raft_role_lose_lease(struct raft *raft); /* now; only new rounds can earn another */
 
-/* ---- lease.c: what the answers of peers prove -------------------------------------------------
- */
+/* ---- lease.c: what the answers of peers prove ---- */
 uint64_t raft_lease_end(const struct raft *raft); /* 0: none */
 bool raft_lease_ready(const struct raft *raft);   /* this term's first entry is committed */
 uint64_t raft_lease_confirmed_round(const struct raft *raft);
@@ -227,8 +222,7 @@ uint64_t raft_lease_quorum_heard_ns(const struct raft *raft);
 uint32_t raft_lease_active_voters(const struct raft *raft, const struct raft_config *config);
 bool raft_lease_is_active(const struct raft *raft, const struct raft_peer *peer);
 
-/* ---- progress.c: peers at the leader -----------------------------------------------------------
- */
+/* ---- progress.c: peers at the leader ---- */
 struct raft_peer *raft_peer_find(const struct raft *raft, uint64_t id);
 void raft_peer_sync(struct raft *raft); /* after the config in effect changed */
 void raft_peer_forget_all(struct raft *raft);
@@ -243,8 +237,7 @@ void raft_peer_time_begin(const struct raft *raft, struct raft_peer *peer);
 void raft_peer_time_end(const struct raft *raft, struct raft_peer *peer, uint64_t round,
                         uint64_t sent_ns);
 
-/* ---- append.c, follow.c: the log, at the leader and at followers -------------------------------
- */
+/* ---- append.c, follow.c: the log, at the leader and at followers ---- */
 void raft_append_wake_all(struct raft *raft); /* every peer gets an APPEND in this step */
 void raft_append_flush(struct raft *raft);
 void raft_append_advance_commit(struct raft *raft);
@@ -253,24 +246,21 @@ int raft_append_on_reply(struct raft *raft, const struct raft_message *message);
 int raft_follow_on_append(struct raft *raft, const struct raft_message *message);
 void raft_follow_hear(struct raft *raft, uint64_t leader, uint64_t term, uint64_t round_floor);
 
-/* ---- vote.c ------------------------------------------------------------------------------------
- */
+/* ---- vote.c ---- */
 void raft_vote_stand(struct raft *raft); /* pre-vote, or the election itself for a sole voter */
 void raft_vote_on_persisted(struct raft *raft);
 void raft_vote_on_request(struct raft *raft, const struct raft_message *message);
 void raft_vote_on_reply(struct raft *raft, const struct raft_message *message);
 void raft_vote_on_timeout_now(struct raft *raft, const struct raft_message *message);
 
-/* ---- read.c ------------------------------------------------------------------------------------
- */
+/* ---- read.c ---- */
 void raft_read_on_request(struct raft *raft, uint64_t id);
 void raft_read_on_message(struct raft *raft, const struct raft_message *message);
 void raft_read_on_reply(struct raft *raft, const struct raft_message *message);
 void raft_read_refuse_all(struct raft *raft);
 void raft_read_serve(struct raft *raft); /* answers what it can, and asks for the rest */
 
-/* ---- transfer.c, change.c, snap.c --------------------------------------------------------------
- */
+/* ---- transfer.c, change.c, snap.c ---- */
 enum raft_refusal raft_transfer_begin(struct raft *raft, uint64_t to);
 void raft_transfer_serve(struct raft *raft);
 void raft_transfer_end(struct raft *raft, enum raft_transfer_result result);
@@ -283,8 +273,7 @@ int raft_snap_on_received(struct raft *raft, const struct raft_event *event);
 void raft_snap_on_installed(struct raft *raft, uint64_t index);
 void raft_snap_want(struct raft *raft, struct raft_peer *peer);
 
-/* ---- check.c -----------------------------------------------------------------------------------
- */
+/* ---- check.c ---- */
 bool raft_check_message(const struct raft *raft, const struct raft_message *message);
 void raft_check_state(const struct raft *raft);
 

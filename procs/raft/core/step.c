@@ -15,8 +15,7 @@
 enum raft_mutation raft_mutation;
 #endif
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 static void raft_step_default(uint32_t *option, uint32_t value)
 {
@@ -94,8 +93,7 @@ void raft_load(struct raft *raft, uint64_t index, const struct raft_entry *entry
     raft->durable_index = index;
 }
 
-/* ---- events -----------------------------------------------------------------------------------
- */
+/* ---- events ---- */
 
 static void raft_step_start(struct raft *raft)
 {
@@ -231,8 +229,7 @@ static int raft_step_dispatch(struct raft *raft, const struct raft_event *event)
     return 0;
 }
 
-/* ---- the end of every step ---------------------------------------------------------------------
- */
+/* ---- the end of every step ---- */
 
 /* A leader that no majority has answered for T steps down (E7). This is only for liveness: the
  * lease has a stricter rule of its own. */
@@ -402,8 +399,7 @@ int raft_step(struct raft *raft, const struct raft_event *event, struct raft_upd
     return error;
 }
 
-/* ---- queries between steps --------------------------------------------------------------------
- */
+/* ---- queries between steps ---- */
 
 uint64_t raft_term_at(const struct raft *raft, uint64_t index)
 {

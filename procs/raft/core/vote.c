@@ -24,8 +24,7 @@
 #include "procs/raft/core/quorum.h"
 #include "procs/raft/core/state.h"
 
-/* ---- the candidate ----------------------------------------------------------------------------
- */
+/* ---- the candidate ---- */
 
 static void raft_vote_ask(struct raft *raft, bool pre, const struct raft_message *timeout_now)
 {
@@ -162,8 +161,7 @@ void raft_vote_on_timeout_now(struct raft *raft, const struct raft_message *mess
         raft_vote_elect(raft, message);
 }
 
-/* ---- the voter --------------------------------------------------------------------------------
- */
+/* ---- the voter ---- */
 
 static bool raft_vote_is_up_to_date(const struct raft *raft, const struct raft_message *message)
 {

@@ -4,8 +4,7 @@
 #include "base/error.h"
 #include "ipc/entry.h"
 
-/* ---- messages to gateways ---------------------------------------------------------------------
- */
+/* ---- messages to gateways ---- */
 
 static bool forwarding_reaches_leader(const struct forwarding *forwarding)
 {
@@ -30,8 +29,7 @@ void forwarding_tell_again(const struct forwarding *forwarding)
     forwarding_tell(forwarding);
 }
 
-/* ---- at a follower ----------------------------------------------------------------------------
- */
+/* ---- at a follower ---- */
 
 void forwarding_pass_on(const struct forwarding *forwarding, const struct proposal_origin *origin,
                         struct slice entry)
@@ -39,7 +37,7 @@ void forwarding_pass_on(const struct forwarding *forwarding, const struct propos
     const struct peer_forward forward = {forwarding->group->term, entry};
     struct peer *leader = peers_by_id(forwarding->peers, forwarding->group->leader);
     int error = peer_say_forward(leader, &forward);
-    if (error)
+    if (error != 0)
         gateways_refuse(forwarding->gateways, origin, error == E_BUSY ? E_BUSY : E_NO_LEADER);
 }
 
@@ -52,8 +50,7 @@ static void forwarding_on_refused(const struct forwarding *forwarding, struct un
     gateways_refuse_session(forwarding->gateways, &refuse);
 }
 
-/* ---- at the leader ----------------------------------------------------------------------------
- */
+/* ---- at the leader ---- */
 
 static void forwarding_refuse_peer(const struct forwarding *forwarding,
                                    const struct proposal_origin *origin, int error)

@@ -8,8 +8,7 @@
 #include "base/log.h"
 #include "ipc/entry.h"
 
-/* ---- messages of gateways ---------------------------------------------------------------------
- */
+/* ---- messages of gateways ---- */
 
 /* A gateway has several sessions, and gets new ones in time. A refusal of another node names only
  * the session. */
@@ -49,7 +48,7 @@ static void gateways_on_propose(struct gateways_link *from, struct unpack *body)
         return;
     }
     LOG_WARN("entry_refused", LOG_U64("gateway", origin.gateway),
-             LOG_STR("error", error_text(error ? error : E_INVALID)));
+             LOG_STR("error", error_text(error != 0 ? error : E_INVALID)));
     gateways_refuse(gateways, &origin, E_BAD_COMMAND);
 }
 
@@ -123,8 +122,7 @@ static void gateways_on_message(void *arg, enum msg type, struct unpack *body)
     }
 }
 
-/* ---- messages to gateways ---------------------------------------------------------------------
- */
+/* ---- messages to gateways ---- */
 
 /* A message may not be sent because the link is down or its queue is full. Then the gateway repeats
  * its request or times out. */
@@ -221,8 +219,7 @@ void gateways_answer_backup(struct gateways *gateways, const struct request_orig
         gateways_check_sent(msg_backup_answer_send(link, &answer));
 }
 
-/* ---- opening and closing ----------------------------------------------------------------------
- */
+/* ---- opening and closing ---- */
 
 void gateways_init(struct gateways *gateways, const struct gateways_options *options)
 {
@@ -236,7 +233,7 @@ int gateways_open(struct gateways *gateways, const struct gateways_options *opti
                   struct loop *loop)
 {
     int error = 0;
-    for (unsigned i = 0; i < gateways->count && !error; i++) {
+    for (unsigned i = 0; i < gateways->count && error == 0; i++) {
         struct gateways_link *link = &gateways->links[i];
         const struct link_options how = {
             .run_dir = options->run_dir,
@@ -248,7 +245,7 @@ int gateways_open(struct gateways *gateways, const struct gateways_options *opti
             .handlers = {.on_up = gateways_on_up, .on_message = gateways_on_message},
             .arg = link};
         error = link_open(&link->link, &how);
-        error = error ? error : link_attach(link->link, loop);
+        error = error != 0 ? error : link_attach(link->link, loop);
     }
     return error;
 }

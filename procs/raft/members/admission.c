@@ -7,8 +7,7 @@
 #include "base/log.h"
 #include "procs/raft/peers/peer_address.h"
 
-/* ---- new members ------------------------------------------------------------------------------
- */
+/* ---- new members ---- */
 
 /* The node has the name of a member. If that member is down, it has come back as a new node. */
 static enum peer_verdict admission_replace(const struct admission *admission,
@@ -80,8 +79,7 @@ static enum peer_verdict admission_judge(const struct admission *admission, cons
     return has_log ? PEER_VERDICT_REMOVED : admission_judge_new(admission, info);
 }
 
-/* ---- members that have moved ------------------------------------------------------------------
- */
+/* ---- members that have moved ---- */
 
 static bool admission_has_moved(const struct admission *admission, const struct member *member,
                                 struct member *now)
@@ -113,8 +111,7 @@ void admission_renew_addresses(const struct admission *admission)
     }
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static const char *admission_leader_address(const struct admission *admission)
 {

@@ -10,8 +10,7 @@
 
 #define FOUNDING_TELL_NS (60 * NS_PER_S)
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static bool founding_leaves_it_to_us(const struct founding *founding,
                                      const struct peer_join_answer *answer)
@@ -60,8 +59,7 @@ void founding_answer(const struct founding *founding, struct peer_join_answer *a
         slice_text(founding->is_forced ? founding->node : founding->config->default_leader);
 }
 
-/* ---- the verdict ------------------------------------------------------------------------------
- */
+/* ---- the verdict ---- */
 
 const struct peer *founding_member(const struct founding *founding)
 {

@@ -7,8 +7,7 @@
 #define HANDOVER_LOOK_NS (20 * NS_PER_MS)
 #define HANDOVER_DRIFT_PERCENT 15 /* more than the core's 10: this node saw the start later */
 
-/* ---- who can take over ------------------------------------------------------------------------
- */
+/* ---- who can take over ---- */
 
 static struct handover_life *handover_find_life(struct handover *handover, uint64_t id)
 {
@@ -65,8 +64,7 @@ static uint64_t handover_find_heir(struct handover *handover, bool *any)
     return heir;
 }
 
-/* ---- handing over -----------------------------------------------------------------------------
- */
+/* ---- handing over ---- */
 
 static void handover_end(struct handover *handover)
 {

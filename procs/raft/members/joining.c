@@ -20,8 +20,7 @@
 #define JOINING_NEWS_NS (10 * NS_PER_S) /* between two different log lines */
 #define JOINING_MEET_MS 10000           /* for a leader that another node named */
 
-/* ---- what this node is ------------------------------------------------------------------------
- */
+/* ---- what this node is ---- */
 
 static bool joining_is_new(const struct joining *joining)
 {
@@ -205,8 +204,7 @@ static void joining_hear_verdict(struct joining *joining, const struct peer *fro
     joining->said = answer->verdict;
 }
 
-/* ---- founding ---------------------------------------------------------------------------------
- */
+/* ---- founding ---- */
 
 /* Once, until that node is met without a cluster. */
 static void joining_log_cluster(struct joining *joining)
@@ -253,8 +251,7 @@ static bool joining_found(struct joining *joining)
     return true;
 }
 
-/* ---- requests ---------------------------------------------------------------------------------
- */
+/* ---- requests ---- */
 
 /* A node that is not connected is asked when it is. */
 static void joining_ask(const struct joining *joining, struct peer *peer)
@@ -313,8 +310,7 @@ void joining_on_up(struct joining *joining, struct peer *peer)
     }
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void joining_meet_leader(struct joining *joining, const struct peer_join_answer *answer)
 {
@@ -359,8 +355,7 @@ static void joining_on_answer(struct joining *joining, const struct peer *from, 
     joining_stand(joining);
 }
 
-/* ---- invitations ------------------------------------------------------------------------------
- */
+/* ---- invitations ---- */
 
 /* An operator has invited this node, through the leader. A removed node begins as a new one. A node
  * that believes to be a member first learns what it is. */
@@ -388,8 +383,7 @@ static void joining_on_invite(struct joining *joining, struct peer *from, struct
     (void)peer_say_invite_answer(from, joining_be_invited(joining, from));
 }
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 void joining_on_message(struct joining *joining, struct peer *from, enum peer_message number,
                         struct unpack *body)

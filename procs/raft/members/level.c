@@ -11,8 +11,7 @@
 /* A node that connected this recently may still join. */
 #define LEVEL_JOIN_NS (PEERS_LINGER_MS * NS_PER_MS)
 
-/* ---- rule 1 -----------------------------------------------------------------------------------
- */
+/* ---- rule 1 ---- */
 
 void level_note(struct level *level, uint64_t index, uint32_t to)
 {
@@ -37,8 +36,7 @@ uint32_t level_at(const struct level *level, uint64_t index)
     return at;
 }
 
-/* ---- rule 2 -----------------------------------------------------------------------------------
- */
+/* ---- rule 2 ---- */
 
 /* A new cluster begins with one member, and the others join a moment later. */
 static uint32_t level_of_newcomers(const struct level *level)
@@ -104,8 +102,7 @@ void level_look_again(struct level *level)
     loop_run_again(level->options.loop);
 }
 
-/* ---- both -------------------------------------------------------------------------------------
- */
+/* ---- both ---- */
 
 void level_turn(struct level *level, uint64_t commit_index)
 {

@@ -40,8 +40,7 @@ struct level { /* zeroed before first use */
     uint32_t told;                      /* of the last proposal in the log file */
 };
 
-/* ---- rule 1: every change of the log, from its loading on -------------------------------------
- */
+/* ---- rule 1: every change of the log, from its loading on ---- */
 
 /* The log has an entry of this level (usually 0), or continues from a snapshot of this level. */
 void level_note(struct level *level, uint64_t index, uint32_t to);
@@ -49,8 +48,7 @@ void level_note(struct level *level, uint64_t index, uint32_t to);
 void level_note_end(struct level *level, uint64_t last_index);
 uint32_t level_at(const struct level *level, uint64_t index);
 
-/* ---- rules 2 and 3 ----------------------------------------------------------------------------
- */
+/* ---- rules 2 and 3 ---- */
 
 /* has_log: without a log, the level on the board may belong to another cluster. */
 void level_start(struct level *level, const struct level_options *options, bool has_log);

@@ -47,7 +47,7 @@ static int peer_address_look_up(const char *address, int flags, struct peer_sock
     struct addrinfo *found = NULL;
     out->count = 0;
     int error = peer_address_split(address, host, port);
-    if (error)
+    if (error != 0)
         return error;
     if (getaddrinfo(host, port, &hints, &found) != 0)
         return E_NOT_FOUND;
@@ -107,7 +107,7 @@ int peer_address_replace_host(char out[MEMBER_ADDRESS_BYTES], const struct socka
     char host[PEER_HOST_BYTES], port[PEER_PORT_BYTES], number[INET6_ADDRSTRLEN];
     int error = peer_address_split(address, host, port);
     const char *name = peer_address_host(number, where);
-    if (error || !name)
+    if (error != 0 || !name)
         return E_INVALID;
     return config_print_address(out, MEMBER_ADDRESS_BYTES, name, (unsigned)strtoul(port, NULL, 10));
 }

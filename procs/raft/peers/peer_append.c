@@ -10,8 +10,7 @@
 
 #define APPEND_ROOM_MIN 64
 
-/* ---- fields -----------------------------------------------------------------------------------
- */
+/* ---- fields ---- */
 
 /* All fields except the entries. */
 FIELDS_HOT peer_append_fields(const struct fields *fields, struct raft_message *message)
@@ -36,8 +35,7 @@ FIELDS_HOT peer_append_entry_fields(const struct fields *fields, struct wal_entr
     field_bytes(fields, &entry->payload, 0, UINT32_MAX);
 }
 
-/* ---- packing ----------------------------------------------------------------------------------
- */
+/* ---- packing ---- */
 
 struct peer_append_copy {
     struct pack *pack;
@@ -68,13 +66,12 @@ int peer_append_pack(struct pack *pack, const struct raft_message *message, stru
     if (copy.left == 0)
         return 0;
     int error = wal_read(wal, first, SIZE_MAX, peer_append_copy_entry, &copy);
-    if (error)
+    if (error != 0)
         return error;
     return copy.left == 0 && copy.last_term == message->append.last_term ? 0 : E_NOT_FOUND;
 }
 
-/* ---- unpacking --------------------------------------------------------------------------------
- */
+/* ---- unpacking ---- */
 
 static void peer_append_make_room(struct peer_append *append, uint32_t count)
 {
@@ -96,7 +93,7 @@ static int peer_append_take_config(struct peer_append *append, struct slice payl
             mem_grow(append->configs, &append->config_room, sizeof(append->configs[0]), 1);
     struct members *members = mem_alloc(sizeof(*members));
     int error = members_decode(members, payload);
-    if (!error)
+    if (error == 0)
         members_to_config(members, &append->configs[append->config_count++]);
     free(members);
     return error;
@@ -128,7 +125,7 @@ static int peer_append_take_entry(struct peer_append *append, struct unpack *bod
     struct wal_entry *payload = &append->payloads[number];
     payload->index = 0;
     peer_append_entry_fields(&fields, payload);
-    if (body->error)
+    if (body->error != 0)
         return body->error;
     append->entries[number] =
         (struct raft_entry){.term = payload->term, .bytes = (uint32_t)payload->payload.len};
@@ -152,14 +149,14 @@ int peer_append_decode(struct peer_append *append, struct unpack *body)
     append->config_count = 0;
     append->last_stamp_ms = 0;
     peer_append_fields(&fields, message);
-    if (body->error)
+    if (body->error != 0)
         return body->error;
     uint32_t count = message->append.count;
     peer_append_make_room(append, count);
     message->append.entries = append->entries;
     for (uint32_t i = 0; i < count; i++) {
         int error = peer_append_take_entry(append, body, i);
-        if (error) {
+        if (error != 0) {
             unpack_refuse(body);
             return error;
         }

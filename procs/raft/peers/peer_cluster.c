@@ -7,11 +7,10 @@ static int peer_say_bare(struct peer *peer, enum peer_message number)
 {
     struct pack *pack;
     int error = peer_begin(peer, number, &pack);
-    return error ? error : peer_end(peer);
+    return error != 0 ? error : peer_end(peer);
 }
 
-/* ---- proposals --------------------------------------------------------------------------------
- */
+/* ---- proposals ---- */
 
 FIELDS_HOT peer_forward_fields(const struct fields *fields, struct peer_forward *forward)
 {
@@ -65,8 +64,7 @@ static void peer_limits_fields(const struct fields *fields, struct peer_limits *
 FIELDS_BOTH_WAYS(peer_limits, struct peer_limits, limits)
 PEER_SAY(limits, PEER_LIMITS, peer_limits_pack, const struct peer_limits *, limits)
 
-/* ---- joining ----------------------------------------------------------------------------------
- */
+/* ---- joining ---- */
 
 static void peer_join_fields(const struct fields *fields, bool *has_log)
 {
@@ -98,8 +96,7 @@ static void peer_invite_answer_fields(const struct fields *fields, enum peer_inv
 FIELDS_OF_VALUE(peer_invite_answer, enum peer_invited, answer)
 PEER_SAY(invite_answer, PEER_INVITE_ANSWER, peer_invite_answer_pack, enum peer_invited, answer)
 
-/* ---- operators --------------------------------------------------------------------------------
- */
+/* ---- operators ---- */
 
 static void peer_id_fields(const struct fields *fields, uint64_t *id)
 {
@@ -153,8 +150,7 @@ static void peer_figures_fields(const struct fields *fields, struct peer_figures
 FIELDS_BOTH_WAYS(peer_figures, struct peer_figures, figures)
 PEER_SAY(figures, PEER_FIGURES, peer_figures_pack, const struct peer_figures *, figures)
 
-/* ---- the cluster clock ------------------------------------------------------------------------
- */
+/* ---- the cluster clock ---- */
 
 static void peer_clock_answer_fields(const struct fields *fields, struct peer_clock *clock)
 {

@@ -12,8 +12,7 @@
 
 struct peer; /* peers.h */
 
-/* ---- proposals of a follower's gateways -------------------------------------------------------
- */
+/* ---- proposals of a follower's gateways ---- */
 
 struct peer_forward {
     uint64_t term;      /* of the leader that it is meant for (M6) */
@@ -55,8 +54,7 @@ void peer_limits_pack(struct pack *pack, const struct peer_limits *limits);
 int peer_limits_decode(struct peer_limits *limits, struct unpack *body);
 int peer_say_limits(struct peer *peer, const struct peer_limits *limits);
 
-/* ---- joining ----------------------------------------------------------------------------------
- */
+/* ---- joining ---- */
 
 /* "I belong to no cluster", or "I have a log but no leader": what am I? */
 void peer_join_pack(struct pack *pack, bool has_log);
@@ -103,8 +101,7 @@ void peer_invite_answer_pack(struct pack *pack, enum peer_invited answer);
 int peer_invite_answer_decode(enum peer_invited *answer, struct unpack *body);
 int peer_say_invite_answer(struct peer *peer, enum peer_invited answer);
 
-/* ---- requests of operators that arrived at a follower -----------------------------------------
- */
+/* ---- requests of operators that arrived at a follower ---- */
 
 void peer_id_pack(struct pack *pack, uint64_t id); /* STATUS_ASK */
 int peer_id_decode(uint64_t *id, struct unpack *body);
@@ -146,8 +143,7 @@ void peer_figures_pack(struct pack *pack, const struct peer_figures *figures);
 int peer_figures_decode(struct peer_figures *figures, struct unpack *body);
 int peer_say_figures(struct peer *peer, const struct peer_figures *figures);
 
-/* ---- the cluster clock ------------------------------------------------------------------------
- */
+/* ---- the cluster clock ---- */
 
 struct peer_clock {
     uint64_t asked_ns;   /* boot time of the node that asks, at its request */

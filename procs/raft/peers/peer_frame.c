@@ -57,8 +57,7 @@ struct hash_key *peer_frame_key(const char *instance_secret)
     return out;
 }
 
-/* ---- greetings --------------------------------------------------------------------------------
- */
+/* ---- greetings ---- */
 
 void peer_encode_greeting(uint8_t out[PEER_GREETING_BYTES], const uint8_t nonce[PEER_NONCE_BYTES])
 {
@@ -80,8 +79,7 @@ int peer_decode_greeting(const uint8_t bytes[PEER_GREETING_BYTES], uint8_t nonce
     return 0;
 }
 
-/* ---- frames -----------------------------------------------------------------------------------
- */
+/* ---- frames ---- */
 
 void peer_frame_begin(struct buf *out)
 {

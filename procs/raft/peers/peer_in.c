@@ -24,8 +24,7 @@
 
 static void peer_in_on_ready(void *arg);
 
-/* ---- the list ---------------------------------------------------------------------------------
- */
+/* ---- the list ---- */
 
 static void peer_in_name(const struct inbound *in, char out[MEMBER_ADDRESS_BYTES])
 {
@@ -104,8 +103,7 @@ static void peer_in_make_room(struct peers *peers)
         peer_in_fault(oldest, PEER_FAULT_CROWD, "too many unauthenticated connections");
 }
 
-/* ---- a frame ----------------------------------------------------------------------------------
- */
+/* ---- a frame ---- */
 
 static bool peer_in_is_of_cluster(const struct peers *peers, const struct peer_head *head)
 {
@@ -122,7 +120,7 @@ static bool peer_in_on_message(struct inbound *in, const struct peer_head *head,
     unpack_init(&body, bytes);
     uint32_t elements = unpack_array(&body);
     uint64_t number = unpack_u64(&body);
-    if (body.error || number > INT32_MAX ||
+    if (body.error != 0 || number > INT32_MAX ||
         elements != 1 + (uint32_t)peer_message_elements((int)number)) {
         peer_in_fault(in, PEER_FAULT_MALFORMED, "malformed message");
         return false;
@@ -163,12 +161,11 @@ static void peer_in_on_messages(struct inbound *in, const struct peer_head *head
         if (frame.error == 0 && !peer_in_on_message(in, head, bytes))
             return;
     }
-    if (frame.error)
+    if (frame.error != 0)
         peer_in_fault(in, PEER_FAULT_MALFORMED, "the frame does not contain messages");
 }
 
-/* ---- strangers --------------------------------------------------------------------------------
- */
+/* ---- strangers ---- */
 
 /* Short enough that an empty socket always takes all of it. */
 static bool peer_in_answer(struct inbound *in, const void *data, size_t len)
@@ -219,7 +216,7 @@ static int peer_in_decode_hello(struct slice messages, struct peer_hello *hello)
 {
     struct unpack body;
     int error = peer_message_single(messages, PEER_HELLO, &body);
-    return error ? error : peer_hello_decode(hello, &body);
+    return error != 0 ? error : peer_hello_decode(hello, &body);
 }
 
 /* The stranger has become a known peer. This connection replaces its earlier one. */
@@ -276,8 +273,7 @@ static void peer_in_on_hello(struct inbound *in, const struct peer_head *head,
         peer_in_welcome(in, &hello, peer->info.id);
 }
 
-/* ---- frames -----------------------------------------------------------------------------------
- */
+/* ---- frames ---- */
 
 static void peer_in_on_frame(struct inbound *in, struct slice frame)
 {
@@ -285,7 +281,7 @@ static void peer_in_on_frame(struct inbound *in, struct slice frame)
     struct peer_head head;
     struct slice messages;
     int error = peer_frame_open(frame, peers->key, &head, &messages);
-    if (error) {
+    if (error != 0) {
         peer_in_fault(in, error == E_VERSION ? PEER_FAULT_VERSION : PEER_FAULT_FORGED,
                       "authentication failed; is instanceSecret the same on both nodes?");
         return;
@@ -315,7 +311,7 @@ static bool peer_in_parse(struct inbound *in)
     uint32_t length;
     while (in->in.len - at >= PEER_LENGTH_BYTES) {
         int error = peer_frame_length(in->in.data + at, &length);
-        if (error || (!in->peer && length > PEER_STRANGER_BYTES)) {
+        if (error != 0 || (!in->peer && length > PEER_STRANGER_BYTES)) {
             peer_in_fault(in, PEER_FAULT_LENGTH, "frame too long");
             return false;
         }
@@ -331,8 +327,7 @@ static bool peer_in_parse(struct inbound *in)
     return true;
 }
 
-/* ---- the socket -------------------------------------------------------------------------------
- */
+/* ---- the socket ---- */
 
 /* Room for the rest of the current frame, or for the next read. */
 static size_t peer_in_room(const struct inbound *in)
@@ -358,7 +353,7 @@ static bool peer_in_read(struct inbound *in, size_t *bytes)
     if (room > IN_TURN_BYTES)
         room = IN_TURN_BYTES;
     int error = peer_socket_read(&in->socket, to, room, &done);
-    if (error) {
+    if (error != 0) {
         peer_in_close(in);
         return false;
     }
@@ -389,7 +384,7 @@ static void peer_in_shake(struct inbound *in)
         loop_watch_write(in->peers->loop, in->socket.fd, in->socket.wants_write);
         return;
     }
-    if (error) {
+    if (error != 0) {
         peer_tls_reason(in->socket.session, reason);
         peer_in_fault(in, PEER_FAULT_TLS, reason);
         return;
@@ -439,8 +434,7 @@ static void peer_in_on_timer(void *arg)
     peer_in_fault(arg, PEER_FAULT_SILENT, "no hello in time");
 }
 
-/* ---- listening --------------------------------------------------------------------------------
- */
+/* ---- listening ---- */
 
 static void peer_in_add(struct peers *peers, int fd, const struct sockaddr_storage *from)
 {
@@ -514,7 +508,7 @@ static int peer_in_listen_at(struct peers *peers, const struct peer_sockaddr *at
     struct peers_listener *listener = &peers->listeners[number];
     *listener = (struct peers_listener){.peers = peers, .fd = -1};
     int error = peer_socket_listen(at, &listener->fd);
-    if (error)
+    if (error != 0)
         return error;
     CHECK(loop_add_fd(peers->loop, listener->fd, peer_in_on_knock, listener) == 0);
     return 0;
@@ -532,12 +526,12 @@ void peer_in_listen(struct peers *peers)
     peers->listen_timer.arg = peers;
     peer_in_stop_listening(peers);
     int error = peer_address_resolve(peers->binding, true, &found);
-    errno = error ? EADDRNOTAVAIL : 0;
-    for (unsigned i = 0; i < found.count && !error; i++) {
+    errno = error != 0 ? EADDRNOTAVAIL : 0;
+    for (unsigned i = 0; i < found.count && error == 0; i++) {
         error = peer_in_listen_at(peers, &found.list[i], i);
         peers->listener_count = i + 1;
     }
-    if (!error) {
+    if (error == 0) {
         LOG_INFO("peers_listening", LOG_STR("address", peers->binding));
         peers->is_told = false;
         return;

@@ -7,8 +7,7 @@
 #include "base/log.h"
 #include "procs/raft/peers/peers_private.h"
 
-/* ---- faults -----------------------------------------------------------------------------------
- */
+/* ---- faults ---- */
 
 const char *peer_fault_name(enum peer_fault fault)
 {

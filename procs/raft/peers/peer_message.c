@@ -47,8 +47,7 @@ bool peer_message_is_for_members(int number)
     }
 }
 
-/* ---- in a frame -------------------------------------------------------------------------------
- */
+/* ---- in a frame ---- */
 
 void peer_message_begin(struct buf *out, struct pack *pack, enum peer_message number)
 {
@@ -71,7 +70,7 @@ int peer_message_single(struct slice messages, enum peer_message number, struct 
     unpack_init(&frame, messages);
     unpack_init(body, unpack_bytes(&frame));
     int error = unpack_end(&frame);
-    if (error)
+    if (error != 0)
         return error;
     unpack_array_of(body, 1 + (uint32_t)peer_message_elements((int)number));
     if (unpack_u64(body) != (uint64_t)number)
@@ -79,8 +78,7 @@ int peer_message_single(struct slice messages, enum peer_message number, struct 
     return body->error;
 }
 
-/* ---- connections ------------------------------------------------------------------------------
- */
+/* ---- connections ---- */
 
 static void peer_welcome_fields(const struct fields *fields, struct peer_hello *hello)
 {
@@ -98,8 +96,7 @@ static void peer_hello_fields(const struct fields *fields, struct peer_hello *he
 }
 FIELDS_BOTH_WAYS(peer_hello, struct peer_hello, hello)
 
-/* ---- the core's messages ----------------------------------------------------------------------
- */
+/* ---- the core's messages ---- */
 
 static const enum peer_message peer_raft_numbers[RAFT_MESSAGE_KINDS] = {
     [RAFT_MESSAGE_VOTE] = PEER_VOTE,

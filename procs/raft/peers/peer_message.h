@@ -72,8 +72,7 @@ void peer_message_end(struct buf *out, size_t begin);
  * E_INVALID, or another error of decoding. */
 int peer_message_single(struct slice messages, enum peer_message number, struct unpack *body);
 
-/* ---- connections ------------------------------------------------------------------------------
- */
+/* ---- connections ---- */
 
 struct peer_hello { /* also WELCOME, without the nonce */
     uint8_t nonce[PEER_NONCE_BYTES];
@@ -87,8 +86,7 @@ int peer_hello_decode(struct peer_hello *hello, struct unpack *body);
 void peer_welcome_pack(struct pack *pack, const struct peer_hello *hello);
 int peer_welcome_decode(struct peer_hello *hello, struct unpack *body);
 
-/* ---- the core's messages (core/raft.h), except APPEND (peer_append.h) -------------------------
- */
+/* ---- the core's messages (core/raft.h), except APPEND (peer_append.h) ---- */
 
 /* The number that stands for this kind in messages. */
 enum peer_message peer_raft_number(enum raft_message_kind kind);

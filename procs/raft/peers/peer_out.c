@@ -23,8 +23,7 @@
 static void peer_out_on_ready(void *arg);
 static void peer_out_on_timer(void *arg);
 
-/* ---- lines ------------------------------------------------------------------------------------
- */
+/* ---- lines ---- */
 
 static void peer_out_init(struct peer *peer)
 {
@@ -160,8 +159,7 @@ static void peer_out_fault(struct peer *peer, enum peer_fault fault, const char 
     peer_out_hang_up(peer, peer_fault_name(fault));
 }
 
-/* ---- dialing ----------------------------------------------------------------------------------
- */
+/* ---- dialing ---- */
 
 /* The peer's places in turn, each with all addresses of its name. NULL: no place is known. */
 static const char *peer_out_place(const struct peer *peer)
@@ -216,7 +214,7 @@ static void peer_out_on_found(struct helper_job *job)
         return;
     if (!is_right)
         peer_out_resolve(peer);
-    else if (error)
+    else if (error != 0)
         peer_out_hang_up(peer, error_text(error));
     else
         peer_out_connect(peer);
@@ -250,7 +248,7 @@ void peer_out_dial(struct peer *peer)
     int error = peer_address_read(out->address, &out->found);
     if (error == E_BUSY) {
         peer_out_resolve(peer);
-    } else if (error) {
+    } else if (error != 0) {
         peer_out_set_line(peer, PEER_LINE_RESOLVING);
         peer_out_hang_up(peer, error_text(error));
     } else {
@@ -338,8 +336,7 @@ struct peer *peers_introduce(struct peers *peers, const struct peer_head *head,
     return peer;
 }
 
-/* ---- identification ---------------------------------------------------------------------------
- */
+/* ---- identification ---- */
 
 static void peer_out_greet(struct peer *peer)
 {
@@ -364,7 +361,7 @@ static void peer_out_on_greeting(struct peer *peer)
         peer_out_fault(peer, PEER_FAULT_VERSION, "it uses a different protocol version");
         return;
     }
-    if (error) {
+    if (error != 0) {
         peer_out_fault(peer, PEER_FAULT_MALFORMED,
                        "invalid greeting; check whether that node has a tls section");
         return;
@@ -377,7 +374,7 @@ static int peer_out_decode_welcome(struct slice messages, struct peer_hello *hel
 {
     struct unpack body;
     int error = peer_message_single(messages, PEER_WELCOME, &body);
-    return error ? error : peer_welcome_decode(hello, &body);
+    return error != 0 ? error : peer_welcome_decode(hello, &body);
 }
 
 /* Whether this is the node that was dialed. */
@@ -426,7 +423,7 @@ static void peer_out_on_welcome(struct peer *peer, struct slice frame)
     struct peer_hello hello;
     struct slice messages;
     int error = peer_frame_open(frame, peer->peers->key, &head, &messages);
-    if (error) {
+    if (error != 0) {
         peer_out_fault(peer, error == E_VERSION ? PEER_FAULT_VERSION : PEER_FAULT_FORGED,
                        "authentication failed; is instanceSecret the same on both nodes?");
         return;
@@ -477,7 +474,7 @@ static void peer_out_read(struct peer *peer)
         peer_out_fault(peer, PEER_FAULT_TLS, reason);
         return;
     }
-    if (error) {
+    if (error != 0) {
         peer_out_hang_up(peer, error == E_CLOSED ? "it closed the connection"
                                                  : "the connection was lost");
         return;
@@ -492,8 +489,7 @@ static void peer_out_read(struct peer *peer)
     peer_out_on_input(peer);
 }
 
-/* ---- the socket -------------------------------------------------------------------------------
- */
+/* ---- the socket ---- */
 
 static void peer_out_shake(struct peer *peer)
 {
@@ -504,7 +500,7 @@ static void peer_out_shake(struct peer *peer)
         peer_out_watch(peer);
         return;
     }
-    if (error) {
+    if (error != 0) {
         peer_tls_reason(out->socket.session, reason);
         peer_out_fault(peer, PEER_FAULT_TLS, reason);
         return;

@@ -13,8 +13,7 @@
 
 #define SEND_COPY_BYTES 4096 /* smaller frames are copied, and the buffer is kept */
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 size_t peer_queued_bytes(const struct peer *peer)
 {
@@ -91,7 +90,7 @@ int peer_end(struct peer *peer)
 {
     struct peer_out *out = &peer->out;
     int error = pack_result(&out->pack);
-    if (error) { /* a bug, which must show even if the sender can do without its message */
+    if (error != 0) { /* a bug, which must show even if the sender can do without its message */
         LOG_ERROR("message_too_large", LOG_STR("peer", peer->info.name));
         peer_cancel(peer);
         return error;
@@ -106,8 +105,7 @@ int peer_end(struct peer *peer)
     return 0;
 }
 
-/* ---- sending ----------------------------------------------------------------------------------
- */
+/* ---- sending ---- */
 
 static void peer_out_note_progress(struct peer *peer, size_t done, bool is_blocked)
 {
@@ -126,7 +124,7 @@ static int peer_out_write(struct peer *peer, const uint8_t *data, size_t len, si
     while (*sent < len) {
         size_t done;
         int error = peer_socket_write(&out->socket, data + *sent, len - *sent, &done);
-        if (error)
+        if (error != 0)
             return E_IO;
         *sent += done;
         if (done == 0)
@@ -143,7 +141,7 @@ static int peer_out_write_chunks(struct peer *peer)
         struct peer_chunk *chunk = out->first;
         size_t before = chunk->sent;
         int error = peer_out_write(peer, chunk->data, chunk->len, &chunk->sent);
-        if (error)
+        if (error != 0)
             return error;
         out->chunk_bytes -= chunk->sent - before;
         if (chunk->sent < chunk->len)
@@ -163,7 +161,7 @@ static int peer_out_write_open(struct peer *peer)
     size_t sent = 0;
     peer_out_seal(peer);
     int error = peer_out_write(peer, out->open.data, out->open.len, &sent);
-    if (error)
+    if (error != 0)
         return error;
     if (sent < out->open.len)
         peer_out_close_frame(peer, sent);
@@ -177,7 +175,7 @@ int peer_out_write_all(struct peer *peer)
     struct peer_out *out = &peer->out;
     CHECK(!out->in_message);
     int error = peer_out_write_chunks(peer);
-    if (!error && !out->first && out->open.len > 0)
+    if (error == 0 && !out->first && out->open.len > 0)
         error = peer_out_write_open(peer);
     return error;
 }

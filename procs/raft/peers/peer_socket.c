@@ -63,7 +63,7 @@ int peer_socket_dialed(struct peer_socket *socket)
         error = errno;
     socket->wants_write = false;
     errno = error;
-    return error ? E_IO : 0;
+    return error != 0 ? E_IO : 0;
 }
 
 void peer_socket_adopt(struct peer_socket *socket, int fd)

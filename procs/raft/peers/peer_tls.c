@@ -76,8 +76,8 @@ int peer_tls_new(struct peer_tls **out, const struct tls_files *files)
     tls->dials = SSL_CTX_new(TLS_client_method());
     CHECK(tls->listens && tls->dials);
     int error = peer_tls_fill(tls->listens, files);
-    error = error ? error : peer_tls_fill(tls->dials, files);
-    if (error)
+    error = error != 0 ? error : peer_tls_fill(tls->dials, files);
+    if (error != 0)
         peer_tls_free(&tls);
     else
         metric_set(&metrics->peer_certificate_expiry_timestamp_seconds,

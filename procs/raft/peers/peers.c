@@ -89,8 +89,7 @@ void peers_set_cluster(struct peers *peers, const uint8_t cluster[WAL_CLUSTER_BY
     memcpy(peers->cluster, cluster, WAL_CLUSTER_BYTES);
 }
 
-/* ---- the end of a turn ------------------------------------------------------------------------
- */
+/* ---- the end of a turn ---- */
 
 void peers_flush(struct peers *peers)
 {
@@ -111,8 +110,7 @@ bool peers_are_idle(const struct peers *peers)
     return idle;
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 static int peers_load_tls(struct peer_tls **out, const struct config *config)
 {
@@ -132,7 +130,7 @@ int peers_reload(struct peers *peers, const struct config *config)
         return 0;
     }
     int error = peers_load_tls(&fresh, config);
-    if (error)
+    if (error != 0)
         return error;
     peer_tls_free(&peers->tls);
     peers->tls = fresh;
@@ -174,10 +172,10 @@ int peers_new(struct peers **out, const struct peers_options *options, struct lo
     token_random(&seed, sizeof(seed));
     rng_init(&peers->rng, seed);
     int error = member_print_address(peers->binding, &self->raft);
-    error = error ? error : member_print_address(peers->raft_address, &self->raft_address);
-    error = error ? error : member_print_address(peers->http_address, &self->http_address);
-    error = error ? error : peers_load_tls(&peers->tls, config);
-    if (error) {
+    error = error != 0 ? error : member_print_address(peers->raft_address, &self->raft_address);
+    error = error != 0 ? error : member_print_address(peers->http_address, &self->http_address);
+    error = error != 0 ? error : peers_load_tls(&peers->tls, config);
+    if (error != 0) {
         free(peers);
         return error;
     }

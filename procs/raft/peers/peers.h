@@ -122,8 +122,7 @@ void peers_seek(struct peers *peers, bool all);
 void peers_flush(struct peers *peers);
 bool peers_are_idle(const struct peers *peers); /* the kernel has all messages */
 
-/* ---- one peer ---------------------------------------------------------------------------------
- */
+/* ---- one peer ---- */
 
 struct peer *peers_by_id(const struct peers *peers, uint64_t raft_id);
 struct peer *peers_by_name(const struct peers *peers, struct slice name);
@@ -152,7 +151,7 @@ void peer_cancel(struct peer *peer);
     {                                                                                              \
         struct pack *pack;                                                                         \
         int error = peer_begin(peer, number, &pack);                                               \
-        if (error)                                                                                 \
+        if (error != 0)                                                                            \
             return error;                                                                          \
         pack_message(pack, what);                                                                  \
         return peer_end(peer);                                                                     \
@@ -160,8 +159,7 @@ void peer_cancel(struct peer *peer);
 
 size_t peer_queued_bytes(const struct peer *peer);
 
-/* ---- what was counted -------------------------------------------------------------------------
- */
+/* ---- what was counted ---- */
 
 const char *peer_fault_name(enum peer_fault fault);
 uint64_t peers_faults(const struct peers *peers, enum peer_fault fault);

@@ -54,14 +54,13 @@ int recovery_read_cluster(const struct process *process, uint8_t cluster[WAL_CLU
     return error;
 }
 
-/* ---- putting it in place ----------------------------------------------------------------------
- */
+/* ---- putting it in place ---- */
 
 static int recovery_replace(const struct node_paths *paths, const char *from, const char *to)
 {
     char path[PATH_BYTES];
     int error = recovery_path(path, paths, from);
-    if (error || access(path, F_OK) != 0)
+    if (error != 0 || access(path, F_OK) != 0)
         return error; /* it is in place */
     if (path_remove_tree(to) != 0 || rename(path, to) != 0)
         return recovery_failed(to, E_IO);
@@ -73,8 +72,8 @@ static int recovery_remove(const struct node_paths *paths)
 {
     char folder[PATH_BYTES], whole[PATH_BYTES];
     int error = recovery_path(folder, paths, RECOVERY_FOLDER);
-    error = error ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
-    if (error || access(folder, F_OK) != 0)
+    error = error != 0 ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
+    if (error != 0 || access(folder, F_OK) != 0)
         return error;
     bool is_unmarked = (unlink(whole) == 0 || errno == ENOENT) && path_sync_folder(folder) == 0;
     return is_unmarked && path_remove_tree(folder) == 0 ? 0 : recovery_failed(folder, E_IO);
@@ -84,14 +83,15 @@ int recovery_finish(const struct node_paths *paths)
 {
     char whole[PATH_BYTES];
     int error = recovery_path(whole, paths, RECOVERY_WHOLE);
-    if (!error && access(whole, F_OK) == 0) {
+    if (error == 0 && access(whole, F_OK) == 0) {
         error = recovery_replace(paths, RECOVERY_FOLDER "/log", paths->log);
         FAILPOINT("anew_log_replaced");
-        error =
-            error ? error : recovery_replace(paths, RECOVERY_FOLDER "/snapshots", paths->snapshots);
+        error = error != 0
+                    ? error
+                    : recovery_replace(paths, RECOVERY_FOLDER "/snapshots", paths->snapshots);
     }
-    error = error ? error : recovery_remove(paths);
-    if (!error && recovery_has_log(paths) && unlink(paths->restoring) != 0 && errno != ENOENT)
+    error = error != 0 ? error : recovery_remove(paths);
+    if (error == 0 && recovery_has_log(paths) && unlink(paths->restoring) != 0 && errno != ENOENT)
         error = recovery_failed(paths->restoring, E_IO);
     return error;
 }
@@ -100,8 +100,8 @@ static int recovery_mark_whole(const struct node_paths *paths)
 {
     char folder[PATH_BYTES], whole[PATH_BYTES];
     int error = recovery_path(folder, paths, RECOVERY_FOLDER);
-    error = error ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
-    if (error)
+    error = error != 0 ? error : recovery_path(whole, paths, RECOVERY_WHOLE);
+    if (error != 0)
         return error;
     FAILPOINT("anew_unmarked");
     int fd = open(whole, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
@@ -115,8 +115,7 @@ static int recovery_mark_whole(const struct node_paths *paths)
     return error;
 }
 
-/* ---- making it --------------------------------------------------------------------------------
- */
+/* ---- making it ---- */
 
 void recovery_progress(void *arg)
 {
@@ -132,7 +131,7 @@ static int recovery_open_log(struct recovery *recovery, uint64_t *raft_id)
     struct wal_state state;
     int error = wal_open(&recovery->wal, &options, &state);
     *raft_id = state.identity.raft_id;
-    return error ? error : wal_set_cluster(recovery->wal, recovery->to.cluster, true);
+    return error != 0 ? error : wal_set_cluster(recovery->wal, recovery->to.cluster, true);
 }
 
 uint64_t recovery_choose_index(const struct snapshot *from, uint64_t wall_ms, uint64_t random)
@@ -157,7 +156,8 @@ static int recovery_describe(struct recovery *recovery, const struct snapshot *f
     if (recovery->to.index == 0)
         return recovery_failed(recovery->log, E_TOO_LARGE);
     int error = recovery_open_log(recovery, &raft_id);
-    return error ? error : members_of_self(&recovery->to.members, raft_id, recovery->process->self);
+    return error != 0 ? error
+                      : members_of_self(&recovery->to.members, raft_id, recovery->process->self);
 }
 
 static int recovery_make_folders(struct recovery *recovery, const struct snapshot *from)
@@ -165,17 +165,18 @@ static int recovery_make_folders(struct recovery *recovery, const struct snapsho
     const struct node_paths *paths = &recovery->process->paths;
     char folder[PATH_BYTES];
     int error = recovery_path(folder, paths, RECOVERY_FOLDER);
-    error = error ? error : recovery_path(recovery->log, paths, RECOVERY_FOLDER "/log");
-    error = error ? error : recovery_path(recovery->snapshots, paths, RECOVERY_FOLDER "/snapshots");
-    error = error ? error : recovery_remove(paths);
-    if (error)
+    error = error != 0 ? error : recovery_path(recovery->log, paths, RECOVERY_FOLDER "/log");
+    error = error != 0 ? error
+                       : recovery_path(recovery->snapshots, paths, RECOVERY_FOLDER "/snapshots");
+    error = error != 0 ? error : recovery_remove(paths);
+    if (error != 0)
         return error;
     if (path_make_folder(recovery->log) != 0 || path_make_folder(recovery->snapshots) != 0)
         return recovery_failed(folder, E_IO);
     path_write_in_place(recovery->log);
     error = snapshot_store_begin(recovery->snapshots, SNAPSHOT_MAKING, snapshot_bytes(from),
                                  recovery->parts.reserve_bytes);
-    return error ? recovery_failed(folder, error) : 0;
+    return error != 0 ? recovery_failed(folder, error) : 0;
 }
 
 int recovery_begin(struct recovery *recovery, struct process *process, const struct snapshot *from,
@@ -190,7 +191,7 @@ int recovery_begin(struct recovery *recovery, struct process *process, const str
                                 .progress = recovery_progress,
                                 .arg = process};
     int error = recovery_make_folders(recovery, from);
-    return error ? error : recovery_describe(recovery, from, cluster);
+    return error != 0 ? error : recovery_describe(recovery, from, cluster);
 }
 
 /* wal_fd becomes readable when something is durable. */
@@ -211,7 +212,7 @@ static void recovery_sync_log(struct recovery *recovery)
 int recovery_begin_log(struct recovery *recovery, uint64_t term)
 {
     int error = snapshot_store_finish(recovery->snapshots, SNAPSHOT_MAKING, &recovery->to);
-    if (error)
+    if (error != 0)
         return error;
     wal_reset(recovery->wal, recovery->to.index, recovery->to.term);
     wal_flush(recovery->wal);
@@ -227,8 +228,8 @@ int recovery_begin_log(struct recovery *recovery, uint64_t term)
 int recovery_end(struct recovery *recovery, int error)
 {
     wal_close(&recovery->wal);
-    error = error ? error : recovery_mark_whole(&recovery->process->paths);
-    if (error)
+    error = error != 0 ? error : recovery_mark_whole(&recovery->process->paths);
+    if (error != 0)
         (void)recovery_remove(&recovery->process->paths); /* otherwise the next start does it */
     return error;
 }

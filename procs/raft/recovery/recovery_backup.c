@@ -46,8 +46,7 @@ static int backup_refuse(const struct backup_restore *restore, int error, const 
     return error;
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 static int backup_refuse_file(const struct backup_restore *restore, int error)
 {
@@ -63,7 +62,7 @@ static int backup_refuse_file(const struct backup_restore *restore, int error)
 static int backup_read(struct backup_restore *restore, uint8_t *out, size_t len)
 {
     int error = 0;
-    for (size_t at = 0; at < len && !error;) {
+    for (size_t at = 0; at < len && error == 0;) {
         ssize_t got = read(restore->fd, out + at, len - at);
         if (got < 0 && errno == EINTR)
             continue;
@@ -93,17 +92,17 @@ static int backup_read_manifest(struct backup_restore *restore)
     const struct backup_head *head = &restore->check.head;
     uint8_t bytes[BACKUP_HEAD_BYTES];
     int error = backup_read(restore, bytes, sizeof(bytes));
-    if (!error && head->files[0].bytes > SNAPSHOT_MANIFEST_BYTES)
+    if (error == 0 && head->files[0].bytes > SNAPSHOT_MANIFEST_BYTES)
         error = E_CORRUPT;
-    if (error)
+    if (error != 0)
         return backup_refuse_file(restore, error);
     uint8_t *manifest = mem_alloc(head->files[0].bytes);
     error = backup_read(restore, manifest, head->files[0].bytes);
-    if (!error)
+    if (error == 0)
         error = snapshot_decode(&restore->snapshot, slice_of(manifest, head->files[0].bytes));
-    if (!error && !backup_fits(head, &restore->snapshot))
+    if (error == 0 && !backup_fits(head, &restore->snapshot))
         error = E_CORRUPT;
-    if (error)
+    if (error != 0)
         (void)backup_refuse_file(restore, error);
     free(manifest);
     return error;
@@ -112,7 +111,7 @@ static int backup_read_manifest(struct backup_restore *restore)
 static int backup_read_rest(struct backup_restore *restore)
 {
     int error = backup_check_rest(&restore->check, restore->fd, NULL, NULL);
-    return error ? backup_refuse_file(restore, error) : 0;
+    return error != 0 ? backup_refuse_file(restore, error) : 0;
 }
 
 static int backup_read_parts(struct backup_restore *restore)
@@ -121,15 +120,14 @@ static int backup_read_parts(struct backup_restore *restore)
     restore->recovery.parts.check = &restore->check;
     restore->recovery.parts.root_scope = &restore->root_scope;
     token_root_scope(slice_text(restore->process->config.root_prefix), &restore->root_scope);
-    for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++)
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && error == 0; i++)
         error = recovery_parts_take(&restore->recovery.parts, SNAPSHOT_PROC(i), restore->fd);
     if (error == E_TRUNCATED || error == E_CORRUPT)
         return backup_refuse_file(restore, error);
-    return error ? error : backup_read_rest(restore);
+    return error != 0 ? error : backup_read_rest(restore);
 }
 
-/* ---- whether to restore -----------------------------------------------------------------------
- */
+/* ---- whether to restore ---- */
 
 static struct slice backup_origin(uint8_t out[BACKUP_ORIGIN_BYTES], const struct snapshot *snapshot)
 {
@@ -183,8 +181,7 @@ static int backup_respect_others(const struct backup_restore *restore)
                                                     : 0;
 }
 
-/* ---- restoring --------------------------------------------------------------------------------
- */
+/* ---- restoring ---- */
 
 static int backup_write_origin(const struct backup_restore *restore)
 {
@@ -229,17 +226,17 @@ static int backup_make_cluster(struct backup_restore *restore)
     memcpy(old, is_theirs ? restore->inquiry.cluster : restore->snapshot.cluster, sizeof(old));
     recovery_id_make(successor, old, clock_wall_ms() / 1000);
     int error = recovery_begin(&restore->recovery, process, &restore->snapshot, successor);
-    error = error ? error : backup_read_parts(restore);
-    error = error ? error : recovery_begin_log(&restore->recovery, restore->snapshot.term);
-    error = error ? error : backup_write_origin(restore);
-    if (!error && !process->founding.replaces_cluster &&
+    error = error != 0 ? error : backup_read_parts(restore);
+    error = error != 0 ? error : recovery_begin_log(&restore->recovery, restore->snapshot.term);
+    error = error != 0 ? error : backup_write_origin(restore);
+    if (error == 0 && !process->founding.replaces_cluster &&
         clock_boot_ns() - asked_ns > BACKUP_ASK_AGAIN_NS) {
         inquiry_run(&restore->inquiry, process);
         error = backup_respect_others(restore);
     }
     error = recovery_end(&restore->recovery, error);
-    error = error ? error : recovery_finish(&process->paths);
-    if (!error) {
+    error = error != 0 ? error : recovery_finish(&process->paths);
+    if (error == 0) {
         backup_write_root_scope(restore);
         backup_log_restored(restore, old);
     }
@@ -250,7 +247,7 @@ static int backup_restore(struct backup_restore *restore)
 {
     const struct process_founding *founding = &restore->process->founding;
     int error = backup_read_manifest(restore);
-    if (error)
+    if (error != 0)
         return error;
     if (founding->is_read_only && backup_is_restored_here(restore))
         return backup_skip(restore, "the node's folder holds the restored cluster already");
@@ -263,9 +260,9 @@ static int backup_restore(struct backup_restore *restore)
         return backup_skip(restore, "a restored cluster runs on the other nodes, and this node "
                                     "joins it; to restore again, stop them first");
     error = backup_respect_others(restore);
-    if (!error && founding->is_read_only)
+    if (error == 0 && founding->is_read_only)
         error = backup_refuse(restore, E_EXISTS, "the node's folder " PROC_NOT_EMPTY);
-    return error ? error : backup_make_cluster(restore);
+    return error != 0 ? error : backup_make_cluster(restore);
 }
 
 int recovery_from_backup(struct process *process, int fd)

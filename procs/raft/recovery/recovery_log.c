@@ -30,8 +30,7 @@ struct recovery_log { /* what the node has */
     const struct snapshot *from; /* NULL: the log has everything */
 };
 
-/* ---- where to begin ---------------------------------------------------------------------------
- */
+/* ---- where to begin ---- */
 
 static bool recovery_log_take_term(const struct wal_entry *entry, void *arg)
 {
@@ -82,22 +81,22 @@ static int recovery_log_open(struct recovery_log *old, struct process *process)
                                         .arg = process};
     *old = (struct recovery_log){.process = process};
     int error = wal_open(&old->wal, &options, &old->state);
-    if (!error && (!group_is_cluster(old->state.identity.cluster) || old->state.last_index == 0))
+    if (error == 0 &&
+        (!group_is_cluster(old->state.identity.cluster) || old->state.last_index == 0))
         error = E_NOT_FOUND;
-    error = error ? error
-                  : snapshot_store_open(process->paths.snapshots, old->state.identity.cluster,
-                                        &old->snapshots);
-    return error ? error : recovery_log_choose(old);
+    error = error != 0 ? error
+                       : snapshot_store_open(process->paths.snapshots, old->state.identity.cluster,
+                                             &old->snapshots);
+    return error != 0 ? error : recovery_log_choose(old);
 }
 
-/* ---- snapshot and clock -----------------------------------------------------------------------
- */
+/* ---- snapshot and clock ---- */
 
 static int recovery_log_take_parts(const struct recovery_log *old, struct recovery *recovery)
 {
     char path[SNAPSHOT_PATH_BYTES];
     int error = 0;
-    for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++) {
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && error == 0; i++) {
         snapshot_part_path(path, old->process->paths.snapshots, NULL, old->from->index,
                            SNAPSHOT_PROC(i));
         int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
@@ -124,14 +123,13 @@ static void recovery_log_copy_clock(const struct recovery_log *old, const struct
 static int recovery_log_make(const struct recovery_log *old, struct recovery *recovery)
 {
     int error = recovery_log_take_parts(old, recovery);
-    error = error ? error : recovery_begin_log(recovery, old->state.term);
-    if (!error)
+    error = error != 0 ? error : recovery_begin_log(recovery, old->state.term);
+    if (error == 0)
         recovery_log_copy_clock(old, recovery);
     return error;
 }
 
-/* ---- the whole --------------------------------------------------------------------------------
- */
+/* ---- the whole ---- */
 
 static void recovery_log_tell(const struct recovery_log *old, const struct recovery *recovery)
 {
@@ -156,13 +154,13 @@ static int recovery_log_replace(struct recovery_log *old,
     struct recovery *recovery = mem_alloc(sizeof(*recovery));
     wal_close(&old->wal);
     int error = recovery_begin(recovery, old->process, old->from, successor);
-    error = error ? error : recovery_log_make(old, recovery);
-    error = error ? error : survivors_note_used(old->process, successor);
+    error = error != 0 ? error : recovery_log_make(old, recovery);
+    error = error != 0 ? error : survivors_note_used(old->process, successor);
     error = recovery_end(recovery, error);
-    if (!error)
+    if (error == 0)
         recovery_log_tell(old, recovery);
     free(recovery);
-    return error ? error : recovery_finish(&old->process->paths);
+    return error != 0 ? error : recovery_finish(&old->process->paths);
 }
 
 int recovery_from_log(struct process *process)
@@ -170,10 +168,10 @@ int recovery_from_log(struct process *process)
     uint8_t successor[WAL_CLUSTER_BYTES];
     struct recovery_log *old = mem_alloc(sizeof(*old));
     int error = recovery_log_open(old, process);
-    error = error ? error : seal_mark(&process->paths, old->state.identity.cluster, successor);
-    if (!error && old->from && old->from->index == old->state.last_index)
+    error = error != 0 ? error : seal_mark(&process->paths, old->state.identity.cluster, successor);
+    if (error == 0 && old->from && old->from->index == old->state.last_index)
         error = recovery_log_replace(old, successor);
-    else if (!error)
+    else if (error == 0)
         error = seal_append(process, old->wal, &old->state);
     wal_close(&old->wal);
     snapshot_list_fini(&old->snapshots);
@@ -187,8 +185,8 @@ int recovery_prepare_log(struct process *process)
     uint8_t cluster[WAL_CLUSTER_BYTES];
     struct inquiry inquiry;
     int error = replaces ? recovery_finish(&process->paths) : 0;
-    error = error ? error : recovery_read_cluster(process, cluster);
-    if (error || survivors_is_used(process, cluster))
+    error = error != 0 ? error : recovery_read_cluster(process, cluster);
+    if (error != 0 || survivors_is_used(process, cluster))
         return error;
     inquiry_run(&inquiry, process);
     if (replaces && group_is_cluster(cluster)) {

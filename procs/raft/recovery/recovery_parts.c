@@ -44,15 +44,14 @@ static int parts_damaged(const struct recovery_parts *parts, const char *path, i
     return error;
 }
 
-/* ---- copying ----------------------------------------------------------------------------------
- */
+/* ---- copying ---- */
 
 static int parts_copy_bytes(const struct recovery_parts *parts, int fd, uint64_t left,
                             struct spool *spool, struct hash_sum *sum)
 {
     uint8_t *bytes = mem_alloc(PARTS_READ_BYTES);
     int error = 0;
-    while (left > 0 && !error) {
+    while (left > 0 && error == 0) {
         ssize_t got = read(fd, bytes, left < PARTS_READ_BYTES ? left : PARTS_READ_BYTES);
         if (got < 0 && errno == EINTR)
             continue;
@@ -80,18 +79,17 @@ static int parts_copy(const struct recovery_parts *parts, const struct snapshot_
     uint8_t found[SHA256_BYTES];
     struct spool spool;
     int error = spool_open(&spool, &options);
-    error = error ? error : parts_copy_bytes(parts, fd, part->bytes, &spool, sum);
+    error = error != 0 ? error : parts_copy_bytes(parts, fd, part->bytes, &spool, sum);
     spool_close(&spool);
     hash_sum_end(&sum, found);
     if (error == E_TRUNCATED)
         return parts_damaged(parts, path, error);
-    if (error)
+    if (error != 0)
         return parts_failed(path, error);
     return memcmp(found, part->sum, sizeof(found)) == 0 ? 0 : parts_damaged(parts, path, E_CORRUPT);
 }
 
-/* ---- the map ----------------------------------------------------------------------------------
- */
+/* ---- the map ---- */
 
 uint64_t recovery_parts_least_index(const struct snapshot *from)
 {
@@ -104,16 +102,16 @@ static int parts_shift_events(const struct recovery_parts *parts, struct map *ma
 {
     struct ring_shift shift = {.last_index = parts->from->index, .to_index = parts->to->index};
     int error = 0;
-    while (!error && !shift.is_done) {
+    while (error == 0 && !shift.is_done) {
         struct ring ring;
         MDB_txn *txn;
         error = map_write_begin(map, &txn);
-        if (error)
+        if (error != 0)
             return error;
         error = ring_load(&ring, map, txn);
-        error = error ? error : ring_shift(&ring, txn, &shift, PARTS_SHIFT_EVENTS);
-        error = error ? error : ring_store(&ring, map, txn);
-        if (error)
+        error = error != 0 ? error : ring_shift(&ring, txn, &shift, PARTS_SHIFT_EVENTS);
+        error = error != 0 ? error : ring_store(&ring, map, txn);
+        if (error != 0)
             map_write_abort(map);
         else
             error = map_write_commit(map, shift.last_index);
@@ -145,7 +143,7 @@ static void parts_find_root_scope(const struct map *map, MDB_txn *txn, struct sc
         return;
     for (size_t i = 0; i < sizeof(databases) / sizeof(databases[0]); i++) {
         const MDB_dbi database = map_database(map, databases[i]);
-        for (int error = key_next_scope(txn, database, NULL, &scope); !error;
+        for (int error = key_next_scope(txn, database, NULL, &scope); error == 0;
              error = key_next_scope(txn, database, &scope, &scope)) {
             if (memcmp(scope.id, root->id, SCOPE_BYTES) == 0)
                 return;
@@ -163,23 +161,23 @@ static int parts_write(const struct recovery_parts *parts, struct map *map,
     if (map_applied_index(map) != parts->from->index)
         return E_CORRUPT;
     int error = map_kind(map) == MAP_EVENTS ? parts_shift_events(parts, map) : 0;
-    error = error ? error : map_write_begin(map, &txn);
-    if (error)
+    error = error != 0 ? error : map_write_begin(map, &txn);
+    if (error != 0)
         return error;
     if (parts->root_scope && map_kind(map) == MAP_VALUES)
         parts_find_root_scope(map, txn, parts->root_scope);
     error = map_meta_get(map, txn, MAP_META_STATE_HASH, &to->state_hash);
-    error = error ? error
-                  : map_meta_put_bytes(map, txn, MAP_META_LINEAGE, parts->to->cluster,
-                                       sizeof(parts->to->cluster));
-    if (!error && map_kind(map) == MAP_VOLATILE)
+    error = error != 0 ? error
+                       : map_meta_put_bytes(map, txn, MAP_META_LINEAGE, parts->to->cluster,
+                                            sizeof(parts->to->cluster));
+    if (error == 0 && map_kind(map) == MAP_VOLATILE)
         error = eras_begin(map, txn, parts->from->index, parts->to->index);
-    if (error) {
+    if (error != 0) {
         map_write_abort(map);
         return error;
     }
     error = map_write_commit(map, parts->to->index);
-    return error ? error : map_sync(map);
+    return error != 0 ? error : map_sync(map);
 }
 
 /* end: how much of the file is in use. */
@@ -188,7 +186,7 @@ static int parts_convert(const struct recovery_parts *parts, const char *folder,
 {
     struct map *map;
     int error = map_open_writer(&map, folder, kind);
-    if (error)
+    if (error != 0)
         return error;
     error = parts_write(parts, map, to);
     *end = map_end(map);
@@ -196,8 +194,7 @@ static int parts_convert(const struct recovery_parts *parts, const char *folder,
     return error;
 }
 
-/* ---- the result -------------------------------------------------------------------------------
- */
+/* ---- the result ---- */
 
 /* An open map has its full size, most of which is a hole. */
 static int parts_cut(const struct recovery_parts *parts, const char *path, uint64_t end,
@@ -207,8 +204,8 @@ static int parts_cut(const struct recovery_parts *parts, const char *path, uint6
     if (fd < 0)
         return E_IO;
     int error = ftruncate(fd, (off_t)end) == 0 && fsync(fd) == 0 ? 0 : E_IO;
-    error =
-        error ? error : snapshot_store_sum(fd, &to->bytes, to->sum, parts->progress, parts->arg);
+    error = error != 0 ? error
+                       : snapshot_store_sum(fd, &to->bytes, to->sum, parts->progress, parts->arg);
     close(fd);
     return error;
 }
@@ -223,17 +220,17 @@ static int parts_make(const struct recovery_parts *parts, enum proc worker, int 
     if (map_file(path, sizeof(path), folder, kind) != 0)
         return E_TOO_LARGE;
     int error = parts_copy(parts, &parts->from->parts[PROC_WORKER_SLOT(worker)], fd, path);
-    if (error)
+    if (error != 0)
         return error;
     error = parts_convert(parts, folder, kind, to, &end);
     parts->progress(parts->arg);
-    if (!error && to->state_hash != parts->from->parts[PROC_WORKER_SLOT(worker)].state_hash)
+    if (error == 0 && to->state_hash != parts->from->parts[PROC_WORKER_SLOT(worker)].state_hash)
         error = E_CORRUPT;
-    error = error ? error : parts_cut(parts, path, end, to);
+    error = error != 0 ? error : parts_cut(parts, path, end, to);
     snapshot_part_path(named, parts->snapshots, SNAPSHOT_MAKING, 0, worker);
-    if (!error && rename(path, named) != 0)
+    if (error == 0 && rename(path, named) != 0)
         error = E_IO;
-    return error ? parts_failed(path, error) : 0;
+    return error != 0 ? parts_failed(path, error) : 0;
 }
 
 int recovery_parts_take(const struct recovery_parts *parts, enum proc worker, int fd)

@@ -36,7 +36,7 @@ static int seal_read(const char *path, const uint8_t cluster[WAL_CLUSTER_BYTES],
     struct buf id;
     buf_init(&id, WAL_CLUSTER_BYTES);
     int error = file_read(&id, path);
-    if (!error && id.len == WAL_CLUSTER_BYTES && recovery_id_replaces(id.data, cluster))
+    if (error == 0 && id.len == WAL_CLUSTER_BYTES && recovery_id_replaces(id.data, cluster))
         memcpy(successor, id.data, WAL_CLUSTER_BYTES);
     else if (error != E_IO)
         error = E_CORRUPT;
@@ -51,7 +51,7 @@ int seal_renew(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER
     seal_path(path, paths);
     recovery_id_make(successor, cluster, clock_wall_ms() / 1000);
     int error = file_replace_surely(path, slice_of(successor, WAL_CLUSTER_BYTES));
-    if (error)
+    if (error != 0)
         LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
     return error;
 }
@@ -61,11 +61,11 @@ int seal_mark(const struct node_paths *paths, const uint8_t cluster[WAL_CLUSTER_
 {
     char path[SEAL_PATH_BYTES];
     int error = seal_exists(paths) ? 0 : seal_renew(paths, cluster);
-    if (error)
+    if (error != 0)
         return error;
     seal_path(path, paths);
     error = seal_read(path, cluster, successor);
-    if (error)
+    if (error != 0)
         LOG_ERROR("anew_failed", LOG_STR("path", path), LOG_CAUSE(error, errno));
     return error;
 }
@@ -88,8 +88,8 @@ int seal_append(const struct process *process, struct wal *wal, const struct wal
     struct buf config;
     buf_init(&config, MEMBERS_BYTES);
     int error = members_of_self(members, state->identity.raft_id, process->self);
-    error = error ? error : members_encode(&config, members);
-    if (error)
+    error = error != 0 ? error : members_encode(&config, members);
+    if (error != 0)
         LOG_ERROR("anew_failed", LOG_STR("path", process->paths.log), LOG_CAUSE(error, errno));
     else
         seal_write(wal, state, buf_slice(&config));

@@ -19,8 +19,7 @@
 #define SURVIVORS_USED "found-anew-used"
 #define SURVIVORS_ID_BYTES (2ul * WAL_CLUSTER_BYTES)
 
-/* ---- files ------------------------------------------------------------------------------------
- */
+/* ---- files ---- */
 
 static void survivors_path(char out[SURVIVORS_PATH_BYTES], const struct process *process,
                            const char *name)
@@ -76,8 +75,7 @@ static void survivors_log_ignored(const struct survivors_options *options)
                                "without it, or remove the file if most nodes are lost again"));
 }
 
-/* ---- the decision -----------------------------------------------------------------------------
- */
+/* ---- the decision ---- */
 
 static const struct survivor *survivors_find(const struct survivors *survivors, uint64_t id)
 {

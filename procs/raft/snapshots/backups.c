@@ -28,7 +28,7 @@ static void backups_serve(struct backups *backups)
         const struct backup_params params = backups->waiting[i];
         if (backups_have(backups, params.index))
             backups_answer(backups, &params.origin, 0);
-        else if (error)
+        else if (error != 0)
             backups_answer(backups, &params.origin, error);
         else
             backups->waiting[left++] = params;

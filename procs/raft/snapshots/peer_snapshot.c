@@ -4,8 +4,7 @@
 #include "ipc/raft_worker.h"
 #include "procs/raft/peers/peers.h"
 
-/* ---- transfers --------------------------------------------------------------------------------
- */
+/* ---- transfers ---- */
 
 static void peer_snapshot_offer_fields(const struct fields *fields,
                                        struct peer_snapshot_offer *offer)
@@ -57,8 +56,7 @@ static void peer_snapshot_wanted_fields(const struct fields *fields, uint64_t *i
 FIELDS_OF_VALUE(peer_snapshot_wanted, uint64_t, index)
 PEER_SAY(snapshot_wanted, PEER_SNAPSHOT_WANTED, peer_snapshot_wanted_pack, uint64_t, index)
 
-/* ---- state hashes -----------------------------------------------------------------------------
- */
+/* ---- state hashes ---- */
 
 static void peer_state_hash_fields(const struct fields *fields, struct peer_state_hash *state)
 {

@@ -59,8 +59,7 @@ static int incoming_failed(struct incoming *incoming, const char *call, int erro
     return error;
 }
 
-/* ---- files of an earlier attempt --------------------------------------------------------------
- */
+/* ---- files of an earlier attempt ---- */
 
 static bool incoming_was_offered(const struct incoming *incoming, struct slice manifest)
 {
@@ -136,8 +135,7 @@ static void incoming_find(struct incoming *incoming)
     }
 }
 
-/* ---- beginning --------------------------------------------------------------------------------
- */
+/* ---- beginning ---- */
 
 static int incoming_open_part(struct incoming *incoming, uint64_t reserve_bytes)
 {
@@ -153,8 +151,8 @@ static int incoming_open_part(struct incoming *incoming, uint64_t reserve_bytes)
     int error = spool_open(&incoming->spool, &options);
     incoming->is_open = incoming->spool.fd >= 0;
     bool is_as_found =
-        !error && incoming->spool.end == incoming->position - incoming->part_position;
-    return error || is_as_found ? error : E_IO;
+        error == 0 && incoming->spool.end == incoming->position - incoming->part_position;
+    return error != 0 || is_as_found ? error : E_IO;
 }
 
 static int incoming_write_manifest(const struct incoming *incoming)
@@ -164,8 +162,9 @@ static int incoming_write_manifest(const struct incoming *incoming)
     snprintf(path, sizeof(path), "%s/" INCOMING_MANIFEST, incoming->folder);
     const struct spool_options options = {.path = path};
     int error = spool_open(&spool, &options);
-    error = error ? error : spool_write(&spool, incoming->manifest.data, incoming->manifest.len);
-    error = error ? error : spool_sync(&spool);
+    error =
+        error != 0 ? error : spool_write(&spool, incoming->manifest.data, incoming->manifest.len);
+    error = error != 0 ? error : spool_sync(&spool);
     spool_close(&spool);
     return error;
 }
@@ -184,20 +183,19 @@ int incoming_begin(struct incoming *incoming, struct slice manifest,
     if (!incoming_was_offered(incoming, manifest)) {
         error = snapshot_store_begin(incoming->folder, SNAPSHOT_INCOMING, snapshot_bytes(snapshot),
                                      reserve_bytes);
-        error = error ? error : incoming_write_manifest(incoming);
+        error = error != 0 ? error : incoming_write_manifest(incoming);
     }
-    if (error)
+    if (error != 0)
         return incoming_failed(incoming, "begin", error);
     FAILPOINT("incoming_begun");
     incoming_find(incoming);
     uint64_t missing = snapshot_bytes(snapshot) - incoming->position;
     error = spool_check_room(incoming->folder, missing, reserve_bytes);
-    error = error ? error : incoming_open_part(incoming, reserve_bytes);
-    return error ? incoming_failed(incoming, "open", error) : 0;
+    error = error != 0 ? error : incoming_open_part(incoming, reserve_bytes);
+    return error != 0 ? incoming_failed(incoming, "open", error) : 0;
 }
 
-/* ---- writing ----------------------------------------------------------------------------------
- */
+/* ---- writing ---- */
 
 /* The damage may come from the sender's disk, this disk or the network. The next attempt starts
  * from scratch. */
@@ -216,7 +214,7 @@ static int incoming_end_part(struct incoming *incoming)
     uint64_t reserve_bytes = incoming->spool.reserve_bytes;
     uint8_t found[SHA256_BYTES];
     int error = spool_sync(&incoming->spool);
-    if (error)
+    if (error != 0)
         return incoming_failed(incoming, "sync", error);
     hash_sum_end(&incoming->sum, found);
     incoming_close_part(incoming);
@@ -226,7 +224,7 @@ static int incoming_end_part(struct incoming *incoming)
     incoming->part++;
     incoming->part_position = incoming->position;
     error = incoming_open_part(incoming, reserve_bytes);
-    return error ? incoming_failed(incoming, "open", error) : 0;
+    return error != 0 ? incoming_failed(incoming, "open", error) : 0;
 }
 
 int incoming_write(struct incoming *incoming, uint64_t position, struct slice bytes)
@@ -239,7 +237,7 @@ int incoming_write(struct incoming *incoming, uint64_t position, struct slice by
         return E_INVALID;
     hash_sum_add(incoming->sum, bytes.data, bytes.len);
     int error = spool_write(&incoming->spool, bytes.data, bytes.len);
-    if (error)
+    if (error != 0)
         return incoming_failed(incoming, "write", error);
     incoming->position += bytes.len;
     FAILPOINT("incoming_written");
@@ -251,7 +249,7 @@ int incoming_finish(struct incoming *incoming)
     CHECK(incoming->snapshot && incoming->part == PROC_WORKER_COUNT);
     FAILPOINT("incoming_complete");
     int error = snapshot_store_name(incoming->folder, SNAPSHOT_INCOMING, incoming->snapshot);
-    if (error && error != E_EXISTS)
+    if (error != 0 && error != E_EXISTS)
         return incoming_failed(incoming, "finish", error);
     incoming_forget(incoming);
     return error;

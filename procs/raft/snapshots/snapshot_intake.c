@@ -7,8 +7,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 
-/* ---- messages to senders ----------------------------------------------------------------------
- */
+/* ---- messages to senders ---- */
 
 static void intake_on_acks(void *arg, uint64_t to, const struct peer_snapshot_ack *ack)
 {
@@ -24,8 +23,7 @@ static void intake_on_aborts(void *arg, uint64_t to, const struct peer_snapshot_
     loop_run_again(intake->options.loop);
 }
 
-/* ---- decisions --------------------------------------------------------------------------------
- */
+/* ---- decisions ---- */
 
 static bool intake_has_voter(const struct members *members)
 {
@@ -110,8 +108,7 @@ void snapshot_intake_on_newest(struct snapshot_intake *intake)
     snapshot_receive_clean(&intake->receive);
 }
 
-/* ---- messages of senders ----------------------------------------------------------------------
- */
+/* ---- messages of senders ---- */
 
 void snapshot_intake_on_offer(struct snapshot_intake *intake, uint64_t from,
                               const struct peer_snapshot_offer *offer)
@@ -137,8 +134,7 @@ void snapshot_intake_on_peer_gone(struct snapshot_intake *intake, uint64_t id)
     snapshot_receive_on_peer_gone(&intake->receive, id);
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 void snapshot_intake_init(struct snapshot_intake *intake,
                           const struct snapshot_intake_options *options)

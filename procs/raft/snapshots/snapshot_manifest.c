@@ -20,8 +20,7 @@
 #define MANIFEST_MAGIC_BYTES 8
 #define MANIFEST_HEAD_BYTES (MANIFEST_MAGIC_BYTES + 8)
 
-/* ---- writing ----------------------------------------------------------------------------------
- */
+/* ---- writing ---- */
 
 static void manifest_pack(struct buf *out, const struct snapshot *snapshot)
 {
@@ -66,8 +65,7 @@ void snapshot_encode(struct buf *out, const struct snapshot *snapshot)
     buf_fini(&body);
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 static void manifest_take(struct unpack *unpack, void *out, size_t len)
 {
@@ -104,7 +102,7 @@ static int manifest_unpack(struct snapshot *snapshot, struct slice body)
     if (snapshot->index == 0 || snapshot->term == 0 || snapshot->config_index > snapshot->index)
         unpack_refuse(&unpack);
     int error = unpack_end(&unpack);
-    return error ? error : members_decode(&snapshot->members, members);
+    return error != 0 ? error : members_decode(&snapshot->members, members);
 }
 
 int snapshot_decode(struct snapshot *snapshot, struct slice bytes)
@@ -146,8 +144,7 @@ unsigned snapshot_part_at(const struct snapshot *snapshot, uint64_t position, ui
     return part;
 }
 
-/* ---- names ------------------------------------------------------------------------------------
- */
+/* ---- names ---- */
 
 void snapshot_part_path(char out[SNAPSHOT_PATH_BYTES], const char *folder, const char *name,
                         uint64_t index, enum proc worker)

@@ -32,8 +32,7 @@ struct snapshot { /* the content of a manifest, and since when it is on this dis
     uint64_t since_ms; /* wall time; not in the manifest, but the time of its file */
 };
 
-/* ---- the manifest -----------------------------------------------------------------------------
- */
+/* ---- the manifest ---- */
 
 /* Appends to out. A valid snapshot fits into SNAPSHOT_MANIFEST_BYTES. */
 void snapshot_encode(struct buf *out, const struct snapshot *snapshot);
@@ -43,8 +42,7 @@ uint64_t snapshot_bytes(const struct snapshot *snapshot);           /* of all it
  * the part, or PROC_WORKER_COUNT at the end of the last file. */
 unsigned snapshot_part_at(const struct snapshot *snapshot, uint64_t position, uint64_t *offset);
 
-/* ---- names ------------------------------------------------------------------------------------
- */
+/* ---- names ---- */
 
 #define SNAPSHOT_MAKING "making"
 #define SNAPSHOT_INCOMING "incoming"

@@ -23,8 +23,7 @@ struct receive_job { /* belongs to the helper while it runs; freed afterwards */
 
 static void receive_on_timer(void *arg);
 
-/* ---- ending -----------------------------------------------------------------------------------
- */
+/* ---- ending ---- */
 
 /* Ends the transfer, but keeps its files. */
 static void receive_forget(struct snapshot_receive *receive)
@@ -64,8 +63,7 @@ static void receive_ack(struct snapshot_receive *receive, uint64_t position)
     receive->hooks.ack(receive->hooks.arg, receive->from, &ack);
 }
 
-/* ---- the helper's work ------------------------------------------------------------------------
- */
+/* ---- the helper's work ---- */
 
 static struct receive_job *receive_job_new(struct snapshot_receive *receive, struct slice bytes)
 {
@@ -109,7 +107,7 @@ static void receive_complete(struct receive_job *step)
     struct incoming *incoming = &step->receive->incoming;
     free(step->snapshot);
     step->snapshot = NULL;
-    if (step->error)
+    if (step->error != 0)
         return;
     step->position = incoming->position;
     if (incoming->part < PROC_WORKER_COUNT)
@@ -133,8 +131,7 @@ static void receive_run_write(struct helper_job *job)
     receive_complete(step);
 }
 
-/* ---- results of the helper --------------------------------------------------------------------
- */
+/* ---- results of the helper ---- */
 
 /* The snapshot is on the disk, even if the transfer has ended in the meantime. */
 static void receive_take(struct snapshot_receive *receive, struct receive_job *step)
@@ -173,7 +170,7 @@ static bool receive_goes_on(struct snapshot_receive *receive, struct receive_job
         receive_forget(receive);
         return false;
     }
-    if (is_wanted && step->error)
+    if (is_wanted && step->error != 0)
         receive_give_up(receive, step->error);
     return is_wanted && step->error == 0;
 }
@@ -182,7 +179,7 @@ static void receive_on_written(struct helper_job *job)
 {
     struct receive_job *step = (struct receive_job *)job;
     struct snapshot_receive *receive = step->receive;
-    if (!step->error && step->snapshot) {
+    if (step->error == 0 && step->snapshot) {
         receive_take(receive, step);
         return;
     }
@@ -197,7 +194,7 @@ static void receive_on_begun(struct helper_job *job)
 {
     struct receive_job *step = (struct receive_job *)job;
     struct snapshot_receive *receive = step->receive;
-    if (!step->error && step->snapshot) { /* every file was already complete */
+    if (step->error == 0 && step->snapshot) { /* every file was already complete */
         receive_take(receive, step);
         return;
     }
@@ -211,8 +208,7 @@ static void receive_on_begun(struct helper_job *job)
     receive_free_first(receive);
 }
 
-/* ---- offers -----------------------------------------------------------------------------------
- */
+/* ---- offers ---- */
 
 /* The current transfer gives way to a newer leader, and to a new offer of the same sender. */
 static bool receive_gives_way(struct snapshot_receive *receive, uint64_t from, uint64_t term)
@@ -252,13 +248,13 @@ void snapshot_receive_on_offer(struct snapshot_receive *receive, uint64_t from,
     const struct snapshot_receive_hooks *hooks = &receive->hooks;
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     int error = snapshot_decode(snapshot, offer->manifest);
-    if (!error && snapshot->term > offer->term)
+    if (error == 0 && snapshot->term > offer->term)
         error = E_INVALID;
-    if (!error)
+    if (error == 0)
         error = hooks->judge(hooks->arg, from, offer->term, snapshot);
-    if (!error && !receive_gives_way(receive, from, offer->term))
+    if (error == 0 && !receive_gives_way(receive, from, offer->term))
         error = E_BUSY;
-    if (!error) {
+    if (error == 0) {
         receive_begin(receive, from, offer, snapshot);
         return;
     }
@@ -273,8 +269,7 @@ void snapshot_receive_on_offer(struct snapshot_receive *receive, uint64_t from,
     free(snapshot);
 }
 
-/* ---- chunks -----------------------------------------------------------------------------------
- */
+/* ---- chunks ---- */
 
 int snapshot_receive_on_chunk(struct snapshot_receive *receive, uint64_t from,
                               const struct peer_snapshot_chunk *chunk)
@@ -321,8 +316,7 @@ static void receive_on_timer(void *arg)
     loop_timer_set(receive->loop, &receive->timer, now_ns + SNAPSHOT_RECEIVE_ACK_MS * NS_PER_MS);
 }
 
-/* ---- files that are no longer needed ----------------------------------------------------------
- */
+/* ---- files that are no longer needed ---- */
 
 static void receive_run_clean(struct helper_job *job)
 {
@@ -343,8 +337,7 @@ void snapshot_receive_clean(struct snapshot_receive *receive)
     receive_give(receive, step, receive_run_clean, receive_on_cleaned);
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 bool snapshot_receive_is_busy(const struct snapshot_receive *receive)
 {

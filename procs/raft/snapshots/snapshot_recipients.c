@@ -11,8 +11,7 @@
 #define RECIPIENT_DOUBLINGS 6       /* ... up to this often */
 #define RECIPIENT_DOWN_NS (NS_PER_S / 4)
 
-/* ---- the list ---------------------------------------------------------------------------------
- */
+/* ---- the list ---- */
 
 static struct snapshot_recipient *recipients_find(struct snapshot_recipients *recipients,
                                                   uint64_t id)
@@ -81,8 +80,7 @@ static void recipient_end(struct snapshot_recipient *recipient, int error)
     recipients_serve_soon(recipients, recipient->due_ns);
 }
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 static struct peer *recipient_peer(const struct snapshot_recipient *recipient)
 {
@@ -108,8 +106,7 @@ static int recipient_abort(void *arg, const struct peer_snapshot_abort *abort)
     return peer_say_snapshot_abort(recipient_peer(arg), abort);
 }
 
-/* ---- sending ----------------------------------------------------------------------------------
- */
+/* ---- sending ---- */
 
 struct recipients_doubt { /* whether the files are damaged here, or only at the recipient */
     struct helper_job job;
@@ -264,8 +261,7 @@ void snapshot_recipients_go_on(struct snapshot_recipients *recipients)
             snapshot_send_go_on(recipients->list[i].send);
 }
 
-/* ---- messages of recipients -------------------------------------------------------------------
- */
+/* ---- messages of recipients ---- */
 
 void snapshot_recipients_on_wanted(struct snapshot_recipients *recipients, uint64_t from,
                                    uint64_t index)
@@ -305,8 +301,7 @@ void snapshot_recipients_on_peer_gone(struct snapshot_recipients *recipients, ui
         recipient_end(recipient, E_PEER_DOWN);
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 void snapshot_recipients_init(struct snapshot_recipients *recipients,
                               const struct snapshot_recipients_options *options)

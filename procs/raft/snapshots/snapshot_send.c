@@ -49,8 +49,7 @@ struct snapshot_send {
     struct loop_timer silence;
 };
 
-/* ---- ending -----------------------------------------------------------------------------------
- */
+/* ---- ending ---- */
 
 void snapshot_send_free(struct snapshot_send **send_pointer)
 {
@@ -92,7 +91,7 @@ static void send_end(struct snapshot_send *send, int error)
         return;
     send->state = SEND_OVER;
     loop_timer_clear(send->options.loop, &send->silence);
-    if (error)
+    if (error != 0)
         LOG_WARN("snapshot_not_sent", LOG_U64("index", send->snapshot->index),
                  LOG_U64("transfer", send->options.transfer), LOG_U64("position", send->acked),
                  LOG_STR("error", error_text(error)));
@@ -104,8 +103,7 @@ static void send_end(struct snapshot_send *send, int error)
     hooks->ended(hooks->arg, error);
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 static void send_give(struct snapshot_send *send, void (*run)(struct helper_job *),
                       void (*done)(struct helper_job *))
@@ -151,7 +149,7 @@ static void send_on_read(struct helper_job *job)
     struct snapshot_send *send = ((struct send_job *)job)->send;
     if (!send_is_wanted(send) || send->state != SEND_FLOWING)
         return;
-    if (send->step.error) {
+    if (send->step.error != 0) {
         send_end(send, send->step.error);
         return;
     }
@@ -169,8 +167,7 @@ static void send_read(struct snapshot_send *send)
     send_give(send, send_run_read, send_on_read);
 }
 
-/* ---- sending ----------------------------------------------------------------------------------
- */
+/* ---- sending ---- */
 
 static void send_say_chunk(struct snapshot_send *send)
 {
@@ -181,7 +178,7 @@ static void send_say_chunk(struct snapshot_send *send)
     int error = hooks->chunk(hooks->arg, &chunk);
     if (error == E_BUSY)
         return;
-    if (error) {
+    if (error != 0) {
         send_end(send, error);
         return;
     }
@@ -215,8 +212,7 @@ void snapshot_send_go_on(struct snapshot_send *send)
         send_say_chunk(send);
 }
 
-/* ---- answers ----------------------------------------------------------------------------------
- */
+/* ---- answers ---- */
 
 static void send_measure(struct snapshot_send *send)
 {
@@ -290,8 +286,7 @@ static void send_on_silence(void *arg)
     loop_timer_set(send->options.loop, &send->silence, due_ns);
 }
 
-/* ---- beginning --------------------------------------------------------------------------------
- */
+/* ---- beginning ---- */
 
 static void send_run_open(struct helper_job *job)
 {
@@ -318,7 +313,7 @@ static void send_on_opened(struct helper_job *job)
     struct snapshot_send *send = ((struct send_job *)job)->send;
     if (!send_is_wanted(send) || send->state != SEND_OPENING)
         return;
-    if (send->step.error) {
+    if (send->step.error != 0) {
         send_end(send, send->step.error);
         return;
     }

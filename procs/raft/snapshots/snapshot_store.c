@@ -45,8 +45,7 @@ static int snapshot_store_error(void)
     return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 /* Also returns when the file was written. E_CORRUPT: the manifest is missing or incomplete. */
 static int snapshot_store_read_manifest(const char *path, struct buf *out, uint64_t *written_ms)
@@ -88,16 +87,15 @@ static int snapshot_store_load(const char *folder, uint64_t index, struct snapsh
     snapshot_store_index_path(path, folder, index, "/" SNAPSHOT_MANIFEST);
     buf_init(&bytes, SNAPSHOT_MANIFEST_BYTES);
     int error = snapshot_store_read_manifest(path, &bytes, &since_ms);
-    error = error ? error : snapshot_decode(snapshot, buf_slice(&bytes));
-    if (!error && (snapshot->index != index || !snapshot_store_has_files(folder, snapshot)))
+    error = error != 0 ? error : snapshot_decode(snapshot, buf_slice(&bytes));
+    if (error == 0 && (snapshot->index != index || !snapshot_store_has_files(folder, snapshot)))
         error = E_CORRUPT;
     snapshot->since_ms = since_ms;
     buf_fini(&bytes);
     return error;
 }
 
-/* ---- opening ----------------------------------------------------------------------------------
- */
+/* ---- opening ---- */
 
 static void snapshot_store_list_add(struct snapshot_list *list, struct snapshot *snapshot)
 {
@@ -114,9 +112,9 @@ static int snapshot_store_take(const char *folder, const uint8_t cluster[WAL_CLU
     char path[SNAPSHOT_PATH_BYTES];
     struct snapshot *snapshot = mem_alloc(sizeof(*snapshot));
     int error = snapshot_store_load(folder, index, snapshot);
-    if (!error && memcmp(snapshot->cluster, cluster, WAL_CLUSTER_BYTES) != 0)
+    if (error == 0 && memcmp(snapshot->cluster, cluster, WAL_CLUSTER_BYTES) != 0)
         error = E_FOREIGN;
-    if (!error) {
+    if (error == 0) {
         snapshot_store_list_add(list, snapshot);
         return 0;
     }
@@ -154,7 +152,7 @@ static int snapshot_store_scan(const char *folder, const uint8_t cluster[WAL_CLU
     int error = 0;
     if (!stream)
         return snapshot_store_failed("snapshots_not_readable", folder, E_IO);
-    for (struct dirent *entry; !error && (entry = readdir(stream));) {
+    for (struct dirent *entry; error == 0 && (entry = readdir(stream));) {
         uint64_t index;
         if (snapshot_store_is_damaged(entry->d_name)) {
             list->damaged++;
@@ -174,8 +172,8 @@ int snapshot_store_open(const char *folder, const uint8_t cluster[WAL_CLUSTER_BY
     if (path_make_folder(folder) != 0)
         return snapshot_store_failed("snapshots_not_made", folder, E_IO);
     int error = snapshot_store_forget(folder, STORE_REMOVED);
-    error = error ? error : snapshot_store_forget(folder, SNAPSHOT_MAKING);
-    return error ? error : snapshot_store_scan(folder, cluster, list);
+    error = error != 0 ? error : snapshot_store_forget(folder, SNAPSHOT_MAKING);
+    return error != 0 ? error : snapshot_store_scan(folder, cluster, list);
 }
 
 void snapshot_list_fini(struct snapshot_list *list)
@@ -186,15 +184,14 @@ void snapshot_list_fini(struct snapshot_list *list)
     *list = (struct snapshot_list){0};
 }
 
-/* ---- making -----------------------------------------------------------------------------------
- */
+/* ---- making ---- */
 
 int snapshot_store_begin(const char *folder, const char *name, uint64_t bytes,
                          uint64_t reserve_bytes)
 {
     char path[SNAPSHOT_PATH_BYTES];
     int error = snapshot_store_forget(folder, name);
-    if (error)
+    if (error != 0)
         return error;
     if (spool_check_room(folder, bytes, reserve_bytes) == E_STORAGE_FULL)
         return E_STORAGE_FULL; /* the caller logs it now and then */
@@ -212,8 +209,8 @@ static int snapshot_store_write_manifest(const char *path, const struct snapshot
     buf_init(&bytes, SNAPSHOT_MANIFEST_BYTES);
     snapshot_encode(&bytes, snapshot);
     int error = spool_open(&spool, &options);
-    error = error ? error : spool_write(&spool, bytes.data, bytes.len);
-    error = error ? error : spool_sync(&spool);
+    error = error != 0 ? error : spool_write(&spool, bytes.data, bytes.len);
+    error = error != 0 ? error : spool_sync(&spool);
     spool_close(&spool);
     buf_fini(&bytes);
     return error;
@@ -243,7 +240,7 @@ int snapshot_store_finish(const char *folder, const char *name, const struct sna
     char manifest[SNAPSHOT_PATH_BYTES + 256];
     snprintf(manifest, sizeof(manifest), "%s/%s/" SNAPSHOT_MANIFEST, folder, name);
     int error = snapshot_store_write_manifest(manifest, snapshot);
-    if (error)
+    if (error != 0)
         return snapshot_store_failed("snapshot_not_finished", manifest, error);
     return snapshot_store_name(folder, name, snapshot);
 }
@@ -282,7 +279,7 @@ int snapshot_store_verify(const char *folder, const char *name, const struct sna
                                      errno == ENOENT ? E_CORRUPT : E_IO);
     int error = snapshot_store_sum(fd, &bytes, sum, NULL, NULL);
     close(fd);
-    if (error)
+    if (error != 0)
         return snapshot_store_failed("snapshot_not_readable", path, error);
     if (bytes == part->bytes && memcmp(sum, part->sum, sizeof(sum)) == 0)
         return 0;
@@ -298,8 +295,7 @@ uint64_t snapshot_store_taken(const char *folder, const char *name)
     return path_taken(path);
 }
 
-/* ---- removing ---------------------------------------------------------------------------------
- */
+/* ---- removing ---- */
 
 int snapshot_store_forget(const char *folder, const char *name)
 {
@@ -314,7 +310,7 @@ static int snapshot_store_remove_folder(const char *folder, const char *path)
 {
     char removed[SNAPSHOT_PATH_BYTES];
     int error = snapshot_store_forget(folder, STORE_REMOVED);
-    if (error)
+    if (error != 0)
         return error;
     snapshot_store_path(removed, folder, STORE_REMOVED);
     if (rename(path, removed) != 0)
@@ -352,12 +348,12 @@ int snapshot_store_remove_damaged(const char *folder)
     int error = 0;
     if (!stream)
         return snapshot_store_failed("snapshots_not_readable", folder, E_IO);
-    for (struct dirent *entry; !error && (entry = readdir(stream));) {
+    for (struct dirent *entry; error == 0 && (entry = readdir(stream));) {
         if (!snapshot_store_is_damaged(entry->d_name))
             continue;
         snprintf(path, sizeof(path), "%s/%s", folder, entry->d_name);
         error = snapshot_store_remove_folder(folder, path);
-        if (!error)
+        if (error == 0)
             LOG_INFO("snapshot_damaged_removed", LOG_STR("path", path));
     }
     closedir(stream);

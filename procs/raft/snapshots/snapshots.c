@@ -22,8 +22,7 @@
 #define SNAPSHOTS_HOPE_MIN_NS (4000000000ull)
 #define SNAPSHOTS_HOPE_MAX_NS (600000000000ull)
 
-/* ---- the list ---------------------------------------------------------------------------------
- */
+/* ---- the list ---- */
 
 const struct snapshot *snapshots_newest(const struct snapshots *snapshots)
 {
@@ -60,8 +59,7 @@ const struct snapshot *snapshots_find(const struct snapshots *snapshots, uint64_
     return NULL;
 }
 
-/* ---- the helper's work ------------------------------------------------------------------------
- */
+/* ---- the helper's work ---- */
 
 static void snapshots_give(struct snapshots *snapshots, struct snapshots_job *step,
                            void (*run)(struct helper_job *), void (*done)(struct helper_job *))
@@ -113,8 +111,7 @@ static void snapshots_free_job(struct helper_job *job)
     free(job);
 }
 
-/* ---- removing snapshots -----------------------------------------------------------------------
- */
+/* ---- removing snapshots ---- */
 
 static void snapshots_take_out(struct snapshots *snapshots, size_t at)
 {
@@ -210,8 +207,7 @@ bool snapshots_add(struct snapshots *snapshots, struct snapshot *snapshot)
     return snapshots_find(snapshots, index) != NULL;
 }
 
-/* ---- space ------------------------------------------------------------------------------------
- */
+/* ---- space ---- */
 
 /* There was no space for a snapshot. If nothing else helps, deletes may use the space that was set
  * aside, because they make the data smaller. */
@@ -243,8 +239,7 @@ struct disk_needs snapshots_needs(const struct snapshots *snapshots)
                                .lacks_snapshot = snapshots_lack_room(snapshots)};
 }
 
-/* ---- hope: deletes may have made the data smaller ---------------------------------------------
- */
+/* ---- hope: deletes may have made the data smaller ---- */
 
 static void snapshots_watch_room(struct snapshots *snapshots, const struct snapshots_room *room)
 {
@@ -275,8 +270,7 @@ static void snapshots_note_made(struct snapshots *snapshots, const struct snapsh
     snapshots->hope.is_due = false;
 }
 
-/* ---- making one -------------------------------------------------------------------------------
- */
+/* ---- making one ---- */
 
 static void snapshots_set_retry(struct snapshots *snapshots)
 {
@@ -318,7 +312,7 @@ static void snapshots_on_finished(struct helper_job *job)
     struct snapshots_job *step = (struct snapshots_job *)job;
     struct snapshots *snapshots = step->snapshots;
     FAILPOINT("snapshot_finished");
-    if (step->error) {
+    if (step->error != 0) {
         snapshots_give_up(snapshots, step->error);
         return;
     }
@@ -385,7 +379,7 @@ static void snapshots_on_prepared(struct helper_job *job)
         loop_run_again(snapshots->loop);
         return;
     }
-    if (step->error || snapshots->is_dropped) {
+    if (step->error != 0 || snapshots->is_dropped) {
         snapshots_give_up(snapshots, step->error);
         return;
     }
@@ -436,14 +430,13 @@ void snapshots_note_log(struct snapshots *snapshots, uint64_t bytes)
     snapshots->grown_bytes += bytes;
 }
 
-/* ---- relying on the newest one ----------------------------------------------------------------
- */
+/* ---- relying on the newest one ---- */
 
 static void snapshots_run_verify(struct helper_job *job)
 {
     struct snapshots_job *step = (struct snapshots_job *)job;
     step->error = 0;
-    for (unsigned part = 0; part < PROC_WORKER_COUNT && !step->error; part++)
+    for (unsigned part = 0; part < PROC_WORKER_COUNT && step->error == 0; part++)
         step->error =
             snapshot_store_verify(step->folder, NULL, step->verified, SNAPSHOT_PROC(part));
 }
@@ -472,7 +465,7 @@ static void snapshots_on_verified(struct helper_job *job)
     snapshots->state = SNAPSHOTS_IDLE;
     if (step->error == E_CORRUPT)
         snapshots_set_damaged(snapshots, index);
-    else if (step->error)
+    else if (step->error != 0)
         snapshots_set_retry(snapshots);
     else if (newest && newest->index == index)
         snapshots_rely(snapshots);
@@ -487,8 +480,7 @@ static void snapshots_verify(struct snapshots *snapshots)
     snapshots_give(snapshots, &snapshots->step, snapshots_run_verify, snapshots_on_verified);
 }
 
-/* ---- when -------------------------------------------------------------------------------------
- */
+/* ---- when ---- */
 
 uint64_t snapshots_period_bytes(const struct snapshots *snapshots)
 {
@@ -564,8 +556,7 @@ void snapshots_consider(struct snapshots *snapshots, const struct snapshots_room
         snapshots->aside_bytes = 0; /* a new snapshot cannot help, but deletes can */
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 static void snapshots_on_retry(void *arg)
 {

@@ -13,8 +13,7 @@ void cache_limits_init(struct cache_limits *limits, const struct group *group, s
                                     .logged_bytes = max_bytes};
 }
 
-/* ---- what is known ----------------------------------------------------------------------------
- */
+/* ---- what is known ---- */
 
 static struct peer_limit *cache_limits_find(struct peer_limits *known, uint64_t id)
 {
@@ -76,8 +75,7 @@ static void cache_limits_log(struct cache_limits *limits, const struct peer_limi
              LOG_U64("limit_bytes", least->bytes), LOG_U64("configured_bytes", limits->max_bytes));
 }
 
-/* ---- messages ---------------------------------------------------------------------------------
- */
+/* ---- messages ---- */
 
 static void cache_limits_tell(struct peer *peer, const struct peer_limits *what)
 {

@@ -4,8 +4,7 @@
 #include "base/log.h"
 #include "ipc/growth.h"
 
-/* ---- reports ----------------------------------------------------------------------------------
- */
+/* ---- reports ---- */
 
 static void disk_room_note(struct disk_room *room, uint64_t id, uint32_t lacks)
 {
@@ -55,7 +54,7 @@ void disk_room_on_message(struct disk_room *room, const struct peer *from, enum 
     bool is_full = false;
     int error =
         number == PEER_ROOM ? peer_room_decode(&lacks, body) : peer_disk_decode(&is_full, body);
-    if (error)
+    if (error != 0)
         return;
     if (is_full)
         lacks = ROOM_LACKS_GROWTH | ROOM_LACKS_LOG;
@@ -80,8 +79,7 @@ static uint32_t disk_room_others(const struct disk_room *room)
     return lacks;
 }
 
-/* ---- this node --------------------------------------------------------------------------------
- */
+/* ---- this node ---- */
 
 static uint32_t disk_room_large(const struct disk_room *room)
 {
@@ -135,8 +133,7 @@ void disk_room_on_leader(struct disk_room *room)
     room->report_count = 0;
 }
 
-/* ---- the leader -------------------------------------------------------------------------------
- */
+/* ---- the leader ---- */
 
 static uint32_t disk_room_lacks(struct disk_room *room, size_t bytes)
 {

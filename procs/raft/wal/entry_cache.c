@@ -44,8 +44,7 @@ void entry_cache_fini(struct entry_cache *cache)
     entry_cache_clear(cache);
 }
 
-/* ---- chunks -----------------------------------------------------------------------------------
- */
+/* ---- chunks ---- */
 
 static struct entry_chunk *entry_cache_new_chunk(struct entry_cache *cache, size_t bytes)
 {
@@ -81,8 +80,7 @@ static void entry_cache_drop_oldest(struct entry_cache *cache)
         free(chunk);
 }
 
-/* ---- slots ------------------------------------------------------------------------------------
- */
+/* ---- slots ---- */
 
 static struct entry_slot *entry_cache_slot(const struct entry_cache *cache, size_t number)
 {

@@ -81,7 +81,7 @@ int members_decode(struct members *members, struct slice bytes)
         before = member->id;
     }
     int error = unpack_end(&unpack);
-    members->count = error ? 0 : count;
+    members->count = error != 0 ? 0 : count;
     return error;
 }
 

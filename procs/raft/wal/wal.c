@@ -15,8 +15,7 @@
 #include "procs/raft/wal/wal_meta.h"
 #include "procs/raft/wal/wal_private.h"
 
-/* ---- opening ----------------------------------------------------------------------------------
- */
+/* ---- opening ---- */
 
 static ssize_t wal_real_write(int fd, const void *data, size_t len, off_t offset)
 {
@@ -76,7 +75,7 @@ static void wal_free(struct wal *wal)
 static int wal_begin(struct wal *wal)
 {
     int error = wal_prepare_segment(wal->folder, wal->segment_bytes, 0, &wal->reserve_is_awaited);
-    if (error) {
+    if (error != 0) {
         LOG_ERROR("log_not_made", LOG_STR("folder", wal->folder), LOG_ERRNO(errno));
         return error;
     }
@@ -116,7 +115,7 @@ static int wal_recover_into(struct wal *wal, const struct wal_options *options,
                                           .progress = options->progress,
                                           .arg = options->arg};
     int error = wal_recover(&recovery, &recovered, &wal->index);
-    if (error)
+    if (error != 0)
         return error;
     wal->floor = recovered.floor;
     wal->stored_sequence = recovered.floor.first_sequence;
@@ -139,11 +138,11 @@ int wal_open(struct wal **out, const struct wal_options *options, struct wal_sta
     struct wal_identity identity;
     *out = NULL;
     int error = wal_load_identity(options->folder, options->node, &identity);
-    if (error)
+    if (error != 0)
         return error;
     struct wal *wal = wal_new(options, &identity);
     error = wal_recover_into(wal, options, state);
-    if (error) {
+    if (error != 0) {
         wal_free(wal);
         return error;
     }
@@ -180,7 +179,7 @@ int wal_set_cluster(struct wal *wal, const uint8_t cluster[WAL_CLUSTER_BYTES], b
     memcpy(identity.cluster, cluster, WAL_CLUSTER_BYTES);
     identity.founder = founder;
     int error = wal_store_identity(wal->folder, &identity);
-    if (error)
+    if (error != 0)
         return error;
     pthread_mutex_lock(&wal->mutex);
     wal->identity = identity;
@@ -188,8 +187,7 @@ int wal_set_cluster(struct wal *wal, const uint8_t cluster[WAL_CLUSTER_BYTES], b
     return 0;
 }
 
-/* ---- writing ----------------------------------------------------------------------------------
- */
+/* ---- writing ---- */
 
 void wal_begin_write(struct wal *wal, uint64_t number)
 {
@@ -248,8 +246,7 @@ struct wal_durable wal_take_durable(struct wal *wal)
     return durable;
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 uint64_t wal_first_index(const struct wal *wal)
 {
@@ -306,15 +303,14 @@ int wal_read(struct wal *wal, uint64_t first, size_t max_bytes, wal_visit_fn *vi
             continue;
         }
         int error = wal_read_segments(wal, &range, visit, arg);
-        if (error)
+        if (error != 0)
             return error;
         range.first = range.reached;
     }
     return 0;
 }
 
-/* ---- removing entries -------------------------------------------------------------------------
- */
+/* ---- removing entries ---- */
 
 void wal_cut(struct wal *wal, uint64_t index, uint64_t term)
 {
@@ -357,8 +353,7 @@ void wal_reset(struct wal *wal, uint64_t index, uint64_t term)
     wal->base_index = wal->last_index = index;
 }
 
-/* ---- full disk --------------------------------------------------------------------------------
- */
+/* ---- full disk ---- */
 
 bool wal_has_reserve(struct wal *wal)
 {

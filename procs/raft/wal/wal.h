@@ -96,8 +96,7 @@ uint64_t wal_last_index(const struct wal *wal);
 /* Approximate size of the segments that are still needed. */
 uint64_t wal_kept_bytes(struct wal *wal);
 
-/* ---- removing entries -------------------------------------------------------------------------
- */
+/* ---- removing entries ---- */
 
 /* Entries up to index are no longer needed. Stores the new beginning of the log, and then removes
  * the segments without later entries, in the background. index must be durable, and term must be
@@ -108,8 +107,7 @@ void wal_cut(struct wal *wal, uint64_t index, uint64_t term);
  * log and the queue except term and vote. wal_take_durable reports when this is durable. */
 void wal_reset(struct wal *wal, uint64_t index, uint64_t term);
 
-/* ---- full disk --------------------------------------------------------------------------------
- */
+/* ---- full disk ---- */
 
 /* Whether the next segment exists or is being made. False: there is no space for one. Term and vote
  * can still be written, but nobody should propose. */

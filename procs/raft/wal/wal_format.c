@@ -34,8 +34,7 @@ enum {
     WAL_AT_CRC = 120
 };
 
-/* ---- segment headers --------------------------------------------------------------------------
- */
+/* ---- segment headers ---- */
 
 /* The checksum of the whole header, with zeros in its own place. */
 static uint32_t wal_header_crc(const uint8_t bytes[WAL_HEADER_BYTES])
@@ -87,8 +86,7 @@ int wal_decode_segment_header(struct wal_segment_header *header,
     return 0;
 }
 
-/* ---- batch headers ----------------------------------------------------------------------------
- */
+/* ---- batch headers ---- */
 
 /* magic(4) payload_bytes(4) number(8) durable(8) salt(8) payload_crc(4) header_crc(4) */
 void wal_encode_batch_header(uint8_t out[WAL_BATCH_HEADER_BYTES], uint64_t salt,
@@ -134,8 +132,7 @@ size_t wal_find_batch_header(struct wal_batch_header *header, uint64_t salt, con
     return len;
 }
 
-/* ---- records ----------------------------------------------------------------------------------
- */
+/* ---- records ---- */
 
 /* type(1) kind(1) index(8) term(8) length(4) payload */
 int wal_encode_entry(struct buf *out, const struct wal_entry *entry)
@@ -227,8 +224,7 @@ void wal_span_fini(struct wal_span *span)
     *span = (struct wal_span){0};
 }
 
-/* ---- the small files --------------------------------------------------------------------------
- */
+/* ---- the small files ---- */
 
 /* magic(8) version(4) founder(4) cluster(16) node(32) raft_id(8) zeros(36) crc(4) */
 void wal_encode_identity(uint8_t out[WAL_IDENTITY_BYTES], const struct wal_identity *identity)

@@ -31,8 +31,7 @@ void wal_sync_folder(const struct wal *wal)
         wal_fail(wal, "sync_folder", errno);
 }
 
-/* ---- the reserve ------------------------------------------------------------------------------
- */
+/* ---- the reserve ---- */
 
 static void wal_helper_make_reserve(struct wal *wal)
 {
@@ -46,10 +45,10 @@ static void wal_helper_make_reserve(struct wal *wal)
         wal_prepare_segment(wal->folder, wal->segment_bytes, spare_ns, &wal->reserve_is_awaited);
     if (error != 0 && error != E_STORAGE_FULL)
         wal_fail(wal, "prepare", errno);
-    if (error)
+    if (error != 0)
         LOG_WARN("log_reserve_failed", LOG_STR("folder", wal->folder), LOG_ERRNO(errno));
     pthread_mutex_lock(&wal->mutex);
-    wal->reserve = error ? WAL_RESERVE_FAILED : WAL_RESERVE_READY;
+    wal->reserve = error != 0 ? WAL_RESERVE_FAILED : WAL_RESERVE_READY;
     pthread_cond_signal(&wal->reserved);
     pthread_mutex_unlock(&wal->mutex);
 }
@@ -92,8 +91,7 @@ void wal_take_reserve(struct wal *wal)
     pthread_mutex_unlock(&wal->mutex);
 }
 
-/* ---- the floor --------------------------------------------------------------------------------
- */
+/* ---- the floor ---- */
 
 void wal_store_wanted_floor(struct wal *wal)
 {
@@ -116,8 +114,7 @@ void wal_store_wanted_floor(struct wal *wal)
     pthread_mutex_unlock(&wal->floor_mutex);
 }
 
-/* ---- the thread -------------------------------------------------------------------------------
- */
+/* ---- the thread ---- */
 
 enum wal_chore {
     WAL_CHORE_NONE,

@@ -34,8 +34,7 @@ static int wal_meta_store(const char *folder, const char *file, struct slice byt
     return wal_meta_refuse(path, E_IO, log_errno_text(errno));
 }
 
-/* ---- identity ---------------------------------------------------------------------------------
- */
+/* ---- identity ---- */
 
 int wal_store_identity(const char *folder, const struct wal_identity *identity)
 {
@@ -53,7 +52,7 @@ static int wal_make_identity(const char *folder, const char *path, struct wal_id
     size_t count;
     int error = wal_list_segments(folder, &sequences, &count);
     free(sequences);
-    if (error)
+    if (error != 0)
         return wal_meta_refuse(folder, E_IO, log_errno_text(errno));
     wal_meta_name(floor, folder, "floor");
     if (count > 0 || access(floor, F_OK) == 0)
@@ -79,15 +78,14 @@ int wal_load_identity(const char *folder, const char *node, struct wal_identity 
     }
     int error = wal_decode_identity(out, slice_of(file.data, file.len));
     wal_file_free(&file);
-    if (error)
+    if (error != 0)
         return wal_meta_refuse(path, error, "invalid identity file");
     if (memcmp(self, out->node, sizeof(self)) != 0)
         return wal_meta_refuse(path, E_FOREIGN, "the log belongs to a different node");
     return 0;
 }
 
-/* ---- floor ------------------------------------------------------------------------------------
- */
+/* ---- floor ---- */
 
 int wal_store_floor(const char *folder, uint64_t raft_id, const struct wal_floor *floor)
 {
@@ -106,11 +104,10 @@ int wal_load_floor(const char *folder, uint64_t raft_id, struct wal_floor *out)
         return errno == ENOENT ? E_NOT_FOUND : wal_meta_refuse(path, E_IO, log_errno_text(errno));
     int error = wal_decode_floor(out, raft_id, slice_of(file.data, file.len));
     wal_file_free(&file);
-    return error ? wal_meta_refuse(path, error, "invalid floor file") : 0;
+    return error != 0 ? wal_meta_refuse(path, error, "invalid floor file") : 0;
 }
 
-/* ---- suspect ----------------------------------------------------------------------------------
- */
+/* ---- suspect ---- */
 
 void wal_mark_suspect(const char *folder)
 {

@@ -91,13 +91,13 @@ static int wal_reader_open(struct wal_reader *reader, uint32_t sequence)
     if (reader->fd < 0)
         return wal_reader_refuse(reader, E_IO, 0, log_errno_text(errno));
     int error = wal_reader_need(reader, 0, WAL_HEADER_BYTES);
-    if (error)
+    if (error != 0)
         return error;
     const uint8_t *bytes = wal_reader_at(reader, 0, WAL_HEADER_BYTES);
     error = bytes ? wal_decode_segment_header(&header, bytes) : E_CORRUPT;
-    if (!error && header.sequence != sequence)
+    if (error == 0 && header.sequence != sequence)
         error = E_CORRUPT;
-    if (error)
+    if (error != 0)
         return wal_reader_refuse(reader, error, 0, "invalid segment header");
     reader->salt = header.salt;
     return 0;
@@ -108,14 +108,14 @@ static int wal_reader_batch(struct wal_reader *reader, size_t offset,
                             struct wal_batch_header *header, struct slice *payload)
 {
     int error = wal_reader_need(reader, offset, WAL_BATCH_HEADER_BYTES);
-    if (error)
+    if (error != 0)
         return error;
     const uint8_t *bytes = wal_reader_at(reader, offset, WAL_BATCH_HEADER_BYTES);
     if (!bytes || !wal_decode_batch_header(header, reader->salt, bytes))
         return wal_reader_refuse(reader, E_CORRUPT, offset, "damaged batch header");
     size_t begin = offset + WAL_BATCH_HEADER_BYTES;
     error = wal_reader_need(reader, begin, header->payload_bytes);
-    if (error)
+    if (error != 0)
         return error;
     bytes = wal_reader_at(reader, begin, header->payload_bytes);
     if (!bytes || hash_crc32c(0, bytes, header->payload_bytes) != header->payload_crc)
@@ -152,16 +152,16 @@ static int wal_reader_follow(struct wal_reader *reader, struct wal_read_range *r
         offset = reader->next.offset;
     }
     int error = 0;
-    while (range->reached < range->end && !range->enough && !error) {
+    while (range->reached < range->end && !range->enough && error == 0) {
         struct wal_batch_header header;
         struct slice payload;
         error = wal_reader_open(reader, sequence);
-        error = error ? error : wal_reader_batch(reader, offset, &header, &payload);
-        if (error)
+        error = error != 0 ? error : wal_reader_batch(reader, offset, &header, &payload);
+        if (error != 0)
             break;
         error = wal_span_decode(&reader->span, payload);
-        error = error ? error : wal_reader_visit(reader, range, visit, arg);
-        if (error)
+        error = error != 0 ? error : wal_reader_visit(reader, range, visit, arg);
+        if (error != 0)
             return wal_reader_refuse(reader, error, offset, "unexpected batch");
         /* If the batch was not read to its end, the next read begins with it. */
         reader->next.sequence = sequence;
@@ -186,7 +186,7 @@ int wal_reader_read(struct wal_reader *reader, struct wal_read_range *range, wal
     range->enough = false;
     reader->window_len = 0; /* the segment may have grown */
     int error = wal_reader_follow(reader, range, visit, arg);
-    if (error)
+    if (error != 0)
         wal_reader_forget(reader);
     if (reader->window_room > WAL_WINDOW_KEEP) {
         free(reader->window);

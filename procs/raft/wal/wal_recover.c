@@ -39,8 +39,7 @@ static int recover_refuse_io(const struct recover *recover)
     return recover_refuse(recover, E_IO, 0, log_errno_text(errno));
 }
 
-/* ---- a segment's header -----------------------------------------------------------------------
- */
+/* ---- a segment's header ---- */
 
 static bool recover_is_ours(const struct recover *recover, const struct wal_segment_header *header)
 {
@@ -60,7 +59,7 @@ static int recover_header(struct recover *recover, uint64_t sequence)
     int error = recover->file.len < WAL_HEADER_BYTES
                     ? E_CORRUPT
                     : wal_decode_segment_header(&recover->header, recover->file.data);
-    if (error)
+    if (error != 0)
         return recover_refuse(recover, error, 0, "invalid segment header");
     if (!recover_is_ours(recover, header))
         return recover_refuse(recover, E_FOREIGN, 0,
@@ -84,8 +83,7 @@ static int recover_header(struct recover *recover, uint64_t sequence)
     return 0;
 }
 
-/* ---- its batches ------------------------------------------------------------------------------
- */
+/* ---- its batches ---- */
 
 static int recover_take_hard_state(struct recover *recover, size_t offset)
 {
@@ -123,11 +121,11 @@ static int recover_take_entries(struct recover *recover, size_t offset)
 static int recover_take_batch(struct recover *recover, size_t offset, struct slice payload)
 {
     int error = wal_span_decode(&recover->span, payload);
-    if (error)
+    if (error != 0)
         return recover_refuse(recover, error, offset, "a batch contains an invalid record");
     if (recover->span.has_hard_state)
         error = recover_take_hard_state(recover, offset);
-    if (!error && recover->span.count > 0)
+    if (error == 0 && recover->span.count > 0)
         error = recover_take_entries(recover, offset);
     recover->out->is_marked = payload.len == 0;
     return error;
@@ -196,7 +194,7 @@ static int recover_batches(struct recover *recover, bool is_last)
         size_t begin = offset + WAL_BATCH_HEADER_BYTES;
         int error = recover_take_batch(recover, offset,
                                        slice_of(recover->file.data + begin, header.payload_bytes));
-        if (error)
+        if (error != 0)
             return error;
         recover->is_sealed = header.kind == WAL_BATCH_SEAL;
         recover->out->next_batch++;
@@ -214,8 +212,7 @@ static int recover_batches(struct recover *recover, bool is_last)
     return 0;
 }
 
-/* ---- repairs on disk --------------------------------------------------------------------------
- */
+/* ---- repairs on disk ---- */
 
 /* Page cache and device disagree. Replaces the file by what the device has, so that later reads and
  * writes see that. */
@@ -259,13 +256,13 @@ static int recover_settle(struct recover *recover, bool is_last)
     size_t end = recover->out->end, torn = 0;
     bool mended;
     int error = recover_mend_cache(recover, &mended);
-    if (error)
+    if (error != 0)
         return error;
     if (is_last && !recover->is_sealed)
         recover->out->torn_bytes = torn = recover_zero_tail(recover);
     if (mended) {
         error = file_replace(recover->path, slice_of(file->data, file->len));
-        return error ? recover_refuse_io(recover) : 0;
+        return error != 0 ? recover_refuse_io(recover) : 0;
     }
     if (!is_last)
         return 0;
@@ -279,8 +276,7 @@ static int recover_settle(struct recover *recover, bool is_last)
     return error;
 }
 
-/* ---- the whole log ----------------------------------------------------------------------------
- */
+/* ---- the whole log ---- */
 
 static int recover_segment(struct recover *recover, uint64_t sequence, bool is_last)
 {
@@ -291,8 +287,8 @@ static int recover_segment(struct recover *recover, uint64_t sequence, bool is_l
         LOG_INFO("log_device_not_readable", LOG_STR("file", recover->path),
                  LOG_STR("reason", "the file system does not support O_DIRECT"));
     int error = recover_header(recover, sequence);
-    error = error ? error : recover_batches(recover, is_last);
-    error = error ? error : recover_settle(recover, is_last);
+    error = error != 0 ? error : recover_batches(recover, is_last);
+    error = error != 0 ? error : recover_settle(recover, is_last);
     recover->out->sequence = sequence;
     recover->out->salt = recover->header.salt;
     recover->out->segment_bytes = recover->file.len;
@@ -330,21 +326,21 @@ static int recover_segments(struct recover *recover, const uint64_t *sequences, 
     }
     size_t at = 0;
     int error = 0;
-    for (; at < count && !error; at++) {
+    for (; at < count && error == 0; at++) {
         if (sequences[at] != first + at)
             break;
         error = recover_segment(recover, sequences[at], at + 1 == count);
     }
-    if (!error && (at < count || count == 0)) {
+    if (error == 0 && (at < count || count == 0)) {
         wal_segment_name(recover->path, recover->options->folder, first + at);
         return recover_refuse(recover, E_CORRUPT, 0, "a segment is missing");
     }
-    if (!error && recover->is_sealed)
+    if (error == 0 && recover->is_sealed)
         error = recover_next_segment(recover);
-    if (!error &&
+    if (error == 0 &&
         (recover->gap_index != 0 || recover->out->last_index < recover->out->floor.base_index))
         error = recover_refuse(recover, E_CORRUPT, recover->out->end, "entries are missing");
-    if (!error && wal_remove_segments(recover->options->folder, first) != 0)
+    if (error == 0 && wal_remove_segments(recover->options->folder, first) != 0)
         error = recover_refuse_io(recover);
     return error;
 }
@@ -363,11 +359,11 @@ static int recover_unbegun(struct recover *recover, const uint64_t *sequences, s
         if (wal_file_read(&recover->file, recover->path, false) != 0)
             return recover_refuse_io(recover);
         int error = recover_header(recover, 1);
-        is_empty = !error &&
+        is_empty = error == 0 &&
                    wal_find_batch_header(&batch, recover->header.salt, recover->file.data,
                                          recover->file.len, WAL_HEADER_BYTES) == recover->file.len;
         wal_file_free(&recover->file);
-        if (error)
+        if (error != 0)
             return error;
     }
     if (!is_empty)
@@ -399,13 +395,13 @@ int wal_recover(const struct wal_recovery *recovery, struct wal_recovered *recov
     int error = wal_list_segments(recovery->folder, &sequences, &count) == 0
                     ? 0
                     : recover_refuse_io(&recover);
-    if (!error)
+    if (error == 0)
         error = floor == 0 ? recover_segments(&recover, sequences, count)
                            : recover_unbegun(&recover, sequences, count);
     free(sequences);
     wal_file_free(&recover.file);
     wal_span_fini(&recover.span);
-    if (!error && recover.is_suspect)
+    if (error == 0 && recover.is_suspect)
         wal_clear_suspect(recovery->folder);
     return error;
 }

@@ -32,8 +32,7 @@ void wal_prepared_name(char out[WAL_NAME_BYTES], const char *folder)
     snprintf(out, WAL_NAME_BYTES, "%s/prepared", folder);
 }
 
-/* ---- listing and removing ---------------------------------------------------------------------
- */
+/* ---- listing and removing ---- */
 
 static int wal_compare_sequences(const void *a, const void *b)
 {
@@ -70,7 +69,7 @@ int wal_remove_segments(const char *folder, uint64_t first_sequence)
     uint64_t *sequences;
     size_t count;
     int error = wal_list_segments(folder, &sequences, &count);
-    for (size_t i = 0; i < count && sequences[i] < first_sequence && !error; i++) {
+    for (size_t i = 0; i < count && sequences[i] < first_sequence && error == 0; i++) {
         wal_segment_name(name, folder, sequences[i]);
         if (unlink(name) != 0 && errno != ENOENT)
             error = E_IO;
@@ -90,8 +89,7 @@ void wal_evict_segment(const char *folder, uint64_t sequence)
     close(fd);
 }
 
-/* ---- making -----------------------------------------------------------------------------------
- */
+/* ---- making ---- */
 
 static int wal_write_all(int fd, const uint8_t *data, size_t len)
 {
@@ -111,7 +109,7 @@ static int wal_write_all(int fd, const uint8_t *data, size_t len)
 
 static int wal_close_synced(int fd, int error)
 {
-    if (!error && fsync(fd) != 0)
+    if (error == 0 && fsync(fd) != 0)
         error = errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
     int saved = errno;
     close(fd);
@@ -133,13 +131,13 @@ static int wal_fill_zeros(int fd, size_t bytes, uint64_t spare_ns, const atomic_
     }
     uint64_t pause_ns = spare_ns / (bytes / sizeof(zeros) + 1);
     int error = 0;
-    for (size_t done = 0; done < bytes && !error && !atomic_load(is_awaited);
+    for (size_t done = 0; done < bytes && error == 0 && !atomic_load(is_awaited);
          done += sizeof(zeros)) {
         if (done > 0)
             duty_cycle_sleep(pause_ns < WAL_FILL_PAUSE_NS ? pause_ns : WAL_FILL_PAUSE_NS);
         error =
             wal_write_all(fd, zeros, bytes - done < sizeof(zeros) ? bytes - done : sizeof(zeros));
-        error = error ? error : spool_write_back(fd, done, done + sizeof(zeros));
+        error = error != 0 ? error : spool_write_back(fd, done, done + sizeof(zeros));
     }
     return error;
 }
@@ -172,9 +170,9 @@ int wal_prepare_segment(const char *folder, size_t bytes, uint64_t spare_ns,
     if (fd < 0)
         return errno == ENOSPC || errno == EDQUOT ? E_STORAGE_FULL : E_IO;
     int error = wal_close_synced(fd, wal_fill_zeros(fd, bytes, spare_ns, is_awaited));
-    if (!error && rename(fresh, name) != 0)
+    if (error == 0 && rename(fresh, name) != 0)
         error = E_IO;
-    if (!error)
+    if (error == 0)
         return path_sync_folder(folder);
     int saved = errno;
     unlink(fresh); /* others need the space */
@@ -190,8 +188,7 @@ int wal_use_prepared(const char *folder, uint64_t sequence)
     return rename(prepared, name) == 0 ? 0 : E_IO;
 }
 
-/* ---- reading ----------------------------------------------------------------------------------
- */
+/* ---- reading ---- */
 
 static int wal_read_all(int fd, uint8_t *data, size_t len)
 {
@@ -237,7 +234,7 @@ int wal_file_read(struct wal_file *file, const char *path, bool from_device)
     if (fd < 0)
         return E_IO;
     int error = fstat(fd, &info) == 0 ? 0 : E_IO;
-    if (!error) {
+    if (error == 0) {
         file->len = (size_t)info.st_size;
         file->room = file->len / WAL_DIRECT_ALIGN * WAL_DIRECT_ALIGN + WAL_DIRECT_ALIGN;
         file->data = mmap(NULL, file->room, PROT_READ | PROT_WRITE,
@@ -249,7 +246,7 @@ int wal_file_read(struct wal_file *file, const char *path, bool from_device)
     }
     int saved = errno;
     close(fd);
-    if (error)
+    if (error != 0)
         wal_file_free(file);
     errno = saved;
     return error;

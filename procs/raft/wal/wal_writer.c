@@ -80,8 +80,7 @@ static void wal_batch_clear(struct wal_batch *batch, size_t keep_bytes)
     *batch = (struct wal_batch){.bytes = bytes};
 }
 
-/* ---- the disk ---------------------------------------------------------------------------------
- */
+/* ---- the disk ---- */
 
 static void wal_writer_write(const struct wal *wal, int fd, const uint8_t *data, size_t len,
                              size_t offset)
@@ -123,8 +122,7 @@ static void wal_writer_put(const struct wal *wal, struct wal_tail *tail, enum wa
     tail->end += len;
 }
 
-/* ---- segments ---------------------------------------------------------------------------------
- */
+/* ---- segments ---- */
 
 /* Continues in `prepared`, and writes its header without a sync. Nothing there belongs to the log
  * before wal_writer_link_segment. */
@@ -213,8 +211,7 @@ static size_t wal_writer_append(struct wal *wal, uint8_t *bytes, size_t len)
     return offset;
 }
 
-/* ---- work -------------------------------------------------------------------------------------
- */
+/* ---- work ---- */
 
 /* Whether to wake the owner. One signal covers everything that it has not taken yet. The mutex is
  * held. */
@@ -292,8 +289,7 @@ static void wal_writer_reset(struct wal *wal)
         wal_writer_wake_owner(wal);
 }
 
-/* ---- the thread -------------------------------------------------------------------------------
- */
+/* ---- the thread ---- */
 
 static bool wal_writer_has_work(const struct wal *wal)
 {

@@ -19,8 +19,7 @@ static void worker_stream_check_sent(int error)
     CHECK(error == 0 || error == E_PEER_DOWN);
 }
 
-/* ---- the state of all workers together --------------------------------------------------------
- */
+/* ---- the state of all workers together ---- */
 
 /* Before the core knows of it: what it announces, the board must already show. */
 static void worker_stream_show(struct worker_stream *stream)
@@ -56,8 +55,7 @@ static void worker_streams_judge(struct worker_streams *streams)
     }
 }
 
-/* ---- stalled workers (E8) ---------------------------------------------------------------------
- */
+/* ---- stalled workers (E8) ---- */
 
 /* The worker may be copying stored values that raft knows nothing about. With a shared entry, it
  * may also be waiting for a sibling that has much to write or copy. */
@@ -127,8 +125,7 @@ static void worker_stream_note_progress(struct worker_stream *stream)
     stream->is_stalled = false;
 }
 
-/* ---- making snapshots -------------------------------------------------------------------------
- */
+/* ---- making snapshots ---- */
 
 /* A worker gets no entry above the snapshot's index before it was asked for its part. */
 static uint64_t worker_stream_limit(const struct worker_stream *stream)
@@ -192,8 +189,7 @@ void worker_streams_end_snapshot(struct worker_streams *streams)
     streams->snapshot.index = 0;
 }
 
-/* ---- loading snapshots ------------------------------------------------------------------------
- */
+/* ---- loading snapshots ---- */
 
 static void worker_stream_load(struct worker_stream *stream)
 {
@@ -278,8 +274,7 @@ void worker_streams_install(struct worker_streams *streams, uint64_t index)
     worker_streams_judge(streams);
 }
 
-/* ---- messages of workers ----------------------------------------------------------------------
- */
+/* ---- messages of workers ---- */
 
 static void worker_stream_tell_role(const struct worker_stream *stream)
 {
@@ -425,8 +420,7 @@ static void worker_stream_on_down(void *arg)
     worker_streams_judge(stream->owner);
 }
 
-/* ---- sending ----------------------------------------------------------------------------------
- */
+/* ---- sending ---- */
 
 static void worker_stream_send_part(struct worker_stream *stream, const struct wal_entry *from,
                                     const struct entry *entry, const struct entry_part *part)
@@ -454,7 +448,7 @@ static bool worker_stream_visit(const struct wal_entry *from, void *arg)
     struct entry entry;
     if (from->kind == WAL_COMMAND) {
         int error = entry_decode(&entry, from->payload);
-        if (error) {
+        if (error != 0) {
             LOG_ERROR("entry_not_understood", LOG_U64("index", from->index),
                       LOG_STR("error", error_text(error)));
             streams->hooks.failed(streams->hooks.arg, E_CORRUPT);
@@ -522,7 +516,7 @@ static void worker_stream_read(struct worker_stream *stream)
     stream->batch = (struct worker_batch){0};
     int error =
         wal_read(streams->wal, cursor->next_index, STREAM_READ_BYTES, worker_stream_visit, stream);
-    if (error)
+    if (error != 0)
         streams->hooks.failed(streams->hooks.arg, error);
     else if (stream->batch.bytes > 0)
         worker_stream_end_batch(stream);
@@ -570,8 +564,7 @@ void worker_streams_pump(struct worker_streams *streams)
         loop_run_again(streams->loop);
 }
 
-/* ---- calls of the replica ---------------------------------------------------------------------
- */
+/* ---- calls of the replica ---- */
 
 static int worker_stream_open(struct worker_stream *stream,
                               const struct worker_streams_options *options)
@@ -586,7 +579,7 @@ static int worker_stream_open(struct worker_stream *stream,
                                                    .on_message = worker_stream_on_message},
                                       .arg = stream};
     int error = link_open(&stream->link, &link);
-    return error ? error : link_attach(stream->link, stream->owner->loop);
+    return error != 0 ? error : link_attach(stream->link, stream->owner->loop);
 }
 
 void worker_streams_init(struct worker_streams *streams,
@@ -613,9 +606,9 @@ int worker_streams_open(struct worker_streams *streams,
                         const struct worker_streams_options *options)
 {
     int error = 0;
-    for (unsigned i = 0; i < PROC_WORKER_COUNT && !error; i++)
+    for (unsigned i = 0; i < PROC_WORKER_COUNT && error == 0; i++)
         error = worker_stream_open(&streams->list[i], options);
-    if (!error)
+    if (error == 0)
         worker_streams_judge(streams);
     return error;
 }
@@ -683,8 +676,7 @@ bool worker_streams_is_settled(struct worker_streams *streams)
     return settled;
 }
 
-/* ---- status -----------------------------------------------------------------------------------
- */
+/* ---- status ---- */
 
 struct worker_streams_status worker_streams_status(const struct worker_streams *streams,
                                                    enum proc worker)

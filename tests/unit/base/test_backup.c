@@ -32,10 +32,10 @@ static int backup_check(size_t len, size_t step)
     struct backup_check check;
     int error = 0;
     backup_check_begin(&check);
-    for (size_t at = 0; at < len && !error; at += step)
+    for (size_t at = 0; at < len && error == 0; at += step)
         error = backup_check_add(&check, slice_of(backup + at, len - at < step ? len - at : step));
     int end = backup_check_end(&check);
-    return error ? error : end;
+    return error != 0 ? error : end;
 }
 
 Test(backup, a_whole_one_is_accepted_in_any_pieces)

@@ -27,7 +27,7 @@ static int parse_bytes(struct messages *messages, struct slice text)
     struct config config;
     *messages = (struct messages){0};
     int error = config_parse(&config, text, "f.yaml", collect, messages);
-    if (!error)
+    if (error == 0)
         config_fini(&config);
     cr_assert_eq(error != 0, messages->count > 0, "refused without a word: %s", messages->text);
     return error;

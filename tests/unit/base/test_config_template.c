@@ -225,7 +225,7 @@ Test(config_template, a_thousand_bad_edits_of_the_example_are_answered_and_never
         struct slice bytes = slice_of(text, len);
         int error = seed & 1 ? config_read(&config, bytes, "f.yaml", &reading, collect, NULL)
                              : config_parse(&config, bytes, "f.yaml", collect, NULL);
-        if (error)
+        if (error != 0)
             refused++;
         else
             config_fini(&config);

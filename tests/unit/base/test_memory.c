@@ -110,7 +110,7 @@ static void expect(unsigned long long limit_mib, unsigned long long free_mib, co
     char folder[PATH_BYTES] = "";
 
     memory_find(&places, root);
-    memory_look(&places, &memory);
+    memory_measure(&places, &memory);
     if (by != NULL)
         snprintf(folder, sizeof(folder), "%s/sys/fs/cgroup%s", root, by);
     cr_assert_eq(memory.limit_bytes, limit_mib * MIB, "%llu MiB",
@@ -207,7 +207,7 @@ Test(memory, that_is_used_up_is_none)
 Test(memory, of_which_nothing_can_be_read_has_no_limit)
 {
     memory_find(&places, root);
-    memory_look(&places, &memory);
+    memory_measure(&places, &memory);
     cr_assert_eq(memory.limit_bytes, UINT64_MAX);
     cr_assert_eq(memory.free_bytes, UINT64_MAX);
 }
@@ -215,7 +215,7 @@ Test(memory, of_which_nothing_can_be_read_has_no_limit)
 Test(memory, of_this_machine_is_found)
 {
     memory_find(&places, "");
-    memory_look(&places, &memory);
+    memory_measure(&places, &memory);
     cr_assert_lt(memory.limit_bytes, 1ull << 50);
     cr_assert_gt(memory.free_bytes, 0);
     cr_assert_leq(memory.free_bytes, memory.limit_bytes);

@@ -326,7 +326,7 @@ uint64_t begin_to_wait(uint64_t session, const char *key, uint64_t wait_ms)
 {
     struct command command = of(COMMAND_QUEUE_POP, key);
     command.wait_ms = wait_ms;
-    cr_assert_eq(apply_as(session, &command), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(session, &command), E_WAITING);
     return last_sequence(session);
 }
 

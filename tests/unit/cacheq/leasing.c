@@ -103,7 +103,7 @@ uint64_t wait_once(uint64_t session, const char *once, const char *key, uint64_t
 {
     struct command command = once_of(once, 1, key, lease_ms);
     command.wait_ms = 60000;
-    cr_assert_eq(apply_as(session, &command), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(session, &command), E_WAITING);
     return last_sequence(session);
 }
 
@@ -113,7 +113,7 @@ uint64_t wait_to_take(uint64_t session, const char *key, uint64_t wait_ms, uint6
     command.lease_ms = lease_ms;
     command.wait_ms = wait_ms;
     command.count = 1;
-    cr_assert_eq(apply_as(session, &command), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(session, &command), E_WAITING);
     return last_sequence(session);
 }
 

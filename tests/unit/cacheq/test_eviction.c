@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/room.h"
+#include "base/tmpfs_budget.h"
 #include "procs/cacheq/eviction.h"
 #include "shm/map/map_private.h"
 #include "steering.h"
@@ -102,7 +102,7 @@ Test(eviction, entries_with_long_keys_take_no_more_pages_than_the_limit_allows_f
         bytes += map_stat_bytes(&stat);
     }
     end_reading();
-    cr_assert_leq(bytes * ROOM_FILL_PERCENT / 100, limit, "%" PRIu64 " bytes", bytes);
+    cr_assert_leq(bytes * TMPFS_FILL_PERCENT / 100, limit, "%" PRIu64 " bytes", bytes);
 }
 
 Test(eviction, the_block_with_the_oldest_last_ack_goes_first)

@@ -211,7 +211,7 @@ static void expect_that_deletes_free_all(void)
 
 Test(job_replicas, they_agree_on_any_log_and_count_every_byte)
 {
-    static const int expected[] = {E_STORAGE_FULL, E_QUOTA_EXCEEDED, E_QUEUE_WAITING,
+    static const int expected[] = {E_STORAGE_FULL, E_QUOTA_EXCEEDED, E_WAITING,
                                    E_REPLAYED,     E_NO_ORIGIN,      E_LEASE_LOST};
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         rng_init(&rng, seed);

@@ -79,7 +79,7 @@ Test(turns, a_waiter_that_is_carried_keeps_its_place)
 {
     const uint64_t first = begin_to_wait(SESSION_A, "q", 1000);
     const uint64_t second = begin_to_wait(SESSION_B, "q", 1000);
-    cr_assert_eq(carry(first), E_QUEUE_WAITING);
+    cr_assert_eq(carry(first), E_WAITING);
     const uint64_t carried = last_sequence(SESSION_A);
     cr_assert_eq(carry(first), E_NOT_FOUND);
     answered(SESSION_A, first);
@@ -88,7 +88,7 @@ Test(turns, a_waiter_that_is_carried_keeps_its_place)
     cr_assert_eq(push("q", "one"), 0);
     cr_assert_eq(remembered(SESSION_A, carried), 0);
     cr_assert_str_eq(last_detail, "one");
-    cr_assert_eq(remembered(SESSION_B, second), E_QUEUE_WAITING);
+    cr_assert_eq(remembered(SESSION_B, second), E_WAITING);
     cr_assert_eq(carry(carried), E_NOT_FOUND);
 }
 
@@ -101,9 +101,9 @@ Test(turns, a_repeated_pop_replaces_a_waiter_that_was_carried)
                                 .count = 1,
                                 .lease_ms = 1000,
                                 .wait_ms = 1000};
-    cr_assert_eq(apply_as(SESSION_A, &pop), E_QUEUE_WAITING);
-    cr_assert_eq(carry(last_sequence(SESSION_A)), E_QUEUE_WAITING);
-    cr_assert_eq(apply_as(SESSION_B, &pop), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(SESSION_A, &pop), E_WAITING);
+    cr_assert_eq(carry(last_sequence(SESSION_A)), E_WAITING);
+    cr_assert_eq(apply_as(SESSION_B, &pop), E_WAITING);
     cr_assert_eq(remembered(SESSION_A, last_sequence(SESSION_A)), E_CONFLICT);
     cr_assert_eq(count(cacheq.waiting.waiters), 1);
 }

@@ -76,7 +76,7 @@ Test(waiters, a_pop_that_is_proposed_again_waits_once)
     const struct command popping = {
         .operation = COMMAND_QUEUE_POP, .scope = scope, .key = slice_text("q"), .wait_ms = 1000};
     uint64_t sequence = begin_to_wait(SESSION_A, "q", 1000);
-    cr_assert_eq(apply_again(SESSION_A, sequence, &popping), E_QUEUE_WAITING);
+    cr_assert_eq(apply_again(SESSION_A, sequence, &popping), E_WAITING);
     cr_assert_eq(count(cacheq.waiting.waiters), 1);
     cr_assert_eq(push("q", "one"), 0);
     cr_assert_eq(apply_again(SESSION_A, sequence, &popping), 0);
@@ -186,7 +186,7 @@ Test(waiters, expiring_drops_those_whose_lease_is_over_step_by_step)
     now_ms += 1;
     cr_assert_eq(expire(), 0);
     cr_assert_eq(strtoul(last_detail, NULL, 10), EXPIRE_STEP_WAITERS);
-    cr_assert_eq(remembered(SESSION_A, last), E_QUEUE_WAITING);
+    cr_assert_eq(remembered(SESSION_A, last), E_WAITING);
     cr_assert_eq(expire(), 0);
     expect_finals(final_of(SESSION_A, last, "!QUEUE_EMPTY"));
     cr_assert_eq(cacheq.waiting.session_count, 1);
@@ -217,7 +217,7 @@ Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
     cr_assert_eq(queue_delete("q"), 0);
     cr_assert_eq(applier.effects.deferred_count, SWEEP_STEP_PARTS);
     cr_assert_eq(remembered(SESSION_A, first), E_QUEUE_NOT_FOUND);
-    cr_assert_eq(remembered(SESSION_B, last), E_QUEUE_WAITING);
+    cr_assert_eq(remembered(SESSION_B, last), E_WAITING);
     cr_assert_eq(cancel(SESSION_B, last), 0);
     expect_finals(final_of(SESSION_B, last, "!QUEUE_EMPTY"));
     cr_assert_eq(purge_queues(), 0);
@@ -251,7 +251,7 @@ Test(waiters, one_more_than_a_queue_has_room_for_does_not_wait)
         .operation = COMMAND_QUEUE_POP, .scope = scope, .key = slice_text("q"), .wait_ms = 1000};
     cr_assert_eq(apply_as(SESSION_A, &popping), E_QUEUE_EMPTY);
     now_ms += 1000;
-    cr_assert_eq(apply_as(SESSION_A, &popping), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(SESSION_A, &popping), E_WAITING);
     cr_assert_eq(count(cacheq.waiting.waiters), QUEUE_WAITERS);
 }
 

@@ -55,8 +55,7 @@ static void decide(uint32_t count)
     node_apply(&node, last());
 }
 
-/* ---- announcements -----------------------------------------------------------------------------
- */
+/* ---- announcements ---- */
 
 /* Entries go with the announced index, and get the only answer that a write needs. */
 Test(leader, announces_without_asking_for_an_answer)
@@ -92,8 +91,7 @@ Test(leader, learns_nothing_from_the_answer_to_an_announcement)
     cr_assert_eq(node.update.message_count, 0);
 }
 
-/* ---- the lease ---------------------------------------------------------------------------------
- */
+/* ---- the lease ---- */
 
 /* One worker has applied 4 and told a client; another stands at 2, so no more is announced. Then
  * the first one loses its map. At 2 it shows all that was announced, but not what that client
@@ -115,8 +113,7 @@ Test(leader, has_no_lease_before_a_lost_map_shows_all_that_it_did)
     cr_assert_neq(node.update.lease_end_ns, 0);
 }
 
-/* ---- members -----------------------------------------------------------------------------------
- */
+/* ---- members ---- */
 
 Test(leader, refuses_changes_that_change_nothing)
 {
@@ -192,8 +189,7 @@ Test(leader, tells_of_its_peers)
     cr_assert_not(peers[0].active);
 }
 
-/* ---- transfer ----------------------------------------------------------------------------------
- */
+/* ---- transfer ---- */
 
 Test(leader, hands_over_to_none_but_a_living_voter)
 {
@@ -271,8 +267,7 @@ Test(leader, without_workers_is_nobody_to_hand_over_to)
     cr_assert_eq(node.update.role, RAFT_CANDIDATE);
 }
 
-/* ---- snapshots ---------------------------------------------------------------------------------
- */
+/* ---- snapshots ---- */
 
 /* node 3 has not answered since the election; its log begins before ours. */
 static void leave_behind(void)
@@ -345,8 +340,7 @@ Test(leader, knows_the_config_of_every_index_behind_its_base)
     cr_assert_eq(index, last());
 }
 
-/* ---- commit and reads ---------------------------------------------------------------------------
- */
+/* ---- commit and reads ---- */
 
 Test(leader, takes_no_answer_back)
 {

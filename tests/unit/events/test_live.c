@@ -222,6 +222,6 @@ Test(live, other_commands_are_not_ours)
         .operation = COMMAND_VALUE_DELETE, .scope = scope, .key = slice_text("k")};
     struct worker_result result = {0};
     struct command copy = command;
-    cr_assert_eq(events_apply(&events, &(struct worker_turn){0}, &copy, &result), 0);
+    cr_assert_eq(events_apply(&events, &(struct apply_context){0}, &copy, &result), 0);
     cr_assert_eq(result.error, E_BAD_COMMAND);
 }

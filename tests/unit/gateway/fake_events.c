@@ -21,7 +21,7 @@ static struct link *fake_events_link(struct fake *fake)
     return fake->workers[PROC_WORKER_SLOT(PROC_EVENTS)];
 }
 
-/* ---- the worker ------------------------------------------------------------------------------ */
+/* ---- the worker ---- */
 
 static struct fake_subscription *fake_find_subscription(uint64_t subscriber)
 {
@@ -107,7 +107,7 @@ struct fake_subscription *fake_last_subscription(void)
     return NULL;
 }
 
-/* ---- what the worker says -------------------------------------------------------------------- */
+/* ---- what the worker says ---- */
 
 static void fake_send_event(struct fake *fake, uint64_t index, const char *topic, struct slice data,
                             struct slice connections)
@@ -161,7 +161,7 @@ void fake_send_reached(struct fake *fake, uint64_t index)
     cr_assert_eq(msg_event_reached_send(fake_events_link(fake), &msg), 0);
 }
 
-/* ---- clients --------------------------------------------------------------------------------- */
+/* ---- clients ---- */
 
 int client_handshake(struct fake *fake, const char *target, const char *token, const char *headers,
                      int status)

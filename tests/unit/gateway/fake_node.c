@@ -22,8 +22,7 @@ const char *fake_root(void)
     return token;
 }
 
-/* ---- raft, played ----------------------------------------------------------------------------
- */
+/* ---- raft, played ---- */
 
 static struct link *fake_worker(struct fake *fake, enum proc worker)
 {
@@ -183,8 +182,7 @@ void fake_set_lease(struct fake *fake, bool has_lease)
     board_write_lease(fake->board, &lease);
 }
 
-/* ---- the workers, played ---------------------------------------------------------------------
- */
+/* ---- the workers, played ---- */
 
 struct fake_worker_arg {
     struct fake *fake;
@@ -352,8 +350,7 @@ void fake_restart_storage(struct fake *fake)
     fake_restart_worker(fake, PROC_STORAGE, ++start_id);
 }
 
-/* ---- the start -------------------------------------------------------------------------------
- */
+/* ---- the start ---- */
 
 void fake_launch(struct fake *fake)
 {
@@ -383,8 +380,7 @@ void fake_start(struct fake *fake, const char *settings)
     FAKE_WAIT(fake, fake->confirmed == (1u << PROC_WORKER_COUNT) - 1);
 }
 
-/* ---- turns -----------------------------------------------------------------------------------
- */
+/* ---- turns ---- */
 
 void fake_turn(struct fake *fake, int timeout_ms)
 {

@@ -17,8 +17,7 @@
 #include "fake_private.h"
 #include "procs/gateway/gateway.h"
 
-/* ---- configuration ---------------------------------------------------------------------------
- */
+/* ---- configuration ---- */
 
 static void fake_write_config(const struct fake *fake, const char *settings, int *fd)
 {
@@ -54,8 +53,7 @@ void fake_paths(const struct fake *fake, const char *settings, struct node_paths
     config_fini(&config);
 }
 
-/* ---- the supervisor, played ------------------------------------------------------------------
- */
+/* ---- the supervisor, played ---- */
 
 void fake_on_control(struct fake *fake)
 {
@@ -93,8 +91,7 @@ void fake_reload(struct fake *fake, const char *settings)
     FAKE_WAIT(fake, fake->heartbeat_echoed);
 }
 
-/* ---- the process -----------------------------------------------------------------------------
- */
+/* ---- the process ---- */
 
 static int fake_listen(uint16_t *port)
 {

@@ -19,7 +19,7 @@
 struct feeding feeding;
 static const struct scope scope = {.id = {7}};
 
-/* ---- keys and values ------------------------------------------------------------------------- */
+/* ---- keys and values ---- */
 
 struct slice feeding_key(unsigned key)
 {
@@ -44,7 +44,7 @@ struct slice feeding_value(uint32_t version)
     return slice_of(text, len);
 }
 
-/* ---- the worker ------------------------------------------------------------------------------ */
+/* ---- the worker ---- */
 
 static uint64_t now(void *arg)
 {
@@ -248,7 +248,7 @@ void feeding_lose_map(uint64_t index)
     board_write_applied(feeding.board, feeding.worker, index);
 }
 
-/* ---- the gateway ----------------------------------------------------------------------------- */
+/* ---- the gateway ---- */
 
 static int on_ask(void *arg, uint64_t question)
 {
@@ -376,7 +376,7 @@ void feeding_turn(void)
     reads_flush(feeding.reads);
 }
 
-/* ---- clients --------------------------------------------------------------------------------- */
+/* ---- clients ---- */
 
 bool watching_concerns(const struct watching *watching, unsigned key)
 {

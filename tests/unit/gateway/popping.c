@@ -155,7 +155,7 @@ struct sent begin_waiting(struct client *client, uint64_t wait_ms)
 {
     cr_assert_eq(begin(client, wait_ms), 0);
     struct sent sent = *find_last(COMMAND_QUEUE_POP);
-    result(&sent, E_QUEUE_WAITING, "");
+    result(&sent, E_WAITING, "");
     cr_assert_eq(client->told, 0);
     return sent;
 }

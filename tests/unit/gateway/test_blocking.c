@@ -182,7 +182,7 @@ Test(blocking, a_wait_that_is_over_before_it_began_is_cancelled_when_it_begins)
     struct sent sent = *find_last(COMMAND_QUEUE_POP);
     pass_ms(1000);
     cr_assert_null(find_last(COMMAND_QUEUE_POP_CANCEL));
-    result(&sent, E_QUEUE_WAITING, "");
+    result(&sent, E_WAITING, "");
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(&client, E_QUEUE_EMPTY);
 }
@@ -228,7 +228,7 @@ Test(blocking, when_the_process_is_to_end_nobody_waits_any_more)
     wait_expire(placing.wait);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(&waiting, E_QUEUE_EMPTY);
-    result(&sent, E_QUEUE_WAITING, "");
+    result(&sent, E_WAITING, "");
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(&placing, E_QUEUE_EMPTY);
 }

@@ -47,7 +47,7 @@ Test(blocking_bounds, a_connection_that_is_full_keeps_no_other_from_its_end_nor_
     struct client client;
     cr_assert_eq(begin_from(&client, 400, 1000), 0);
     struct sent sent = *find_last(COMMAND_QUEUE_POP);
-    result(&sent, E_QUEUE_WAITING, "");
+    result(&sent, E_WAITING, "");
     for (unsigned i = 0; i < 2 * INFLIGHT_PER_ORIGIN; i++)
         cr_assert_eq(begin_from(&greedy[i], 60000, i % 2 == 0 ? 0 : sent.sequence), 0);
     cr_assert_eq(begin_from(&greedy[0], 60000, 0), E_BUSY);
@@ -130,7 +130,7 @@ static void answer_all(void)
     for (; answered < rig.sent_count; answered++) {
         const struct sent sent = rig.sent[answered];
         if (sent.operation == COMMAND_QUEUE_POP || sent.operation == COMMAND_QUEUE_WAIT_CARRY)
-            result(&sent, E_QUEUE_WAITING, "");
+            result(&sent, E_WAITING, "");
         else if (sent.operation != COMMAND_SESSION_OPEN)
             result(&sent, 0, "");
     }
@@ -146,7 +146,7 @@ static unsigned pop_large(struct client patient[BLOCKING_SESSIONS], unsigned ite
         if (i % (BLOCKING_HEAVY_BYTES >> 20) == 0 &&
             i / (BLOCKING_HEAVY_BYTES >> 20) < BLOCKING_SESSIONS &&
             begin(&patient[i / (BLOCKING_HEAVY_BYTES >> 20)], 60000) == 0)
-            result(find_last(COMMAND_QUEUE_POP), E_QUEUE_WAITING, "");
+            result(find_last(COMMAND_QUEUE_POP), E_WAITING, "");
         int error = begin(&other, 1000);
         refused += error == E_BUSY;
         if (error == 0) {
@@ -225,7 +225,7 @@ Test(blocking_bounds, a_wait_that_ends_during_its_carry_cancels_the_carry)
     const struct client *client = begin_carry(&pop, &carry);
     wait_interrupt(client->wait);
     cr_assert_eq(count_of(COMMAND_QUEUE_POP_CANCEL), 0);
-    result(&carry, E_QUEUE_WAITING, "");
+    result(&carry, E_WAITING, "");
     cr_assert_eq(find_last(COMMAND_QUEUE_POP_CANCEL)->cancelled, carry.sequence);
     result(find_last(COMMAND_QUEUE_POP_CANCEL), 0, "");
     expect(client, E_QUEUE_EMPTY);

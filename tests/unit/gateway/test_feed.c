@@ -268,7 +268,7 @@ Test(feed, gives_the_state_while_its_keys_grow)
     watching_expect_state(&client, client.index);
 }
 
-/* ---- long polls ------------------------------------------------------------------------------ */
+/* ---- long polls ---- */
 
 static unsigned woken;
 
@@ -324,7 +324,7 @@ Test(feed, wakes_long_polls_whose_index_is_forgotten)
     cr_assert_eq(woken, 1);
 }
 
-/* ---- turns ----------------------------------------------------------------------------------- */
+/* ---- turns ---- */
 
 Test(feed, asks_nobody_when_nobody_watches)
 {

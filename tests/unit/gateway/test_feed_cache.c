@@ -211,7 +211,7 @@ Test(feed_cache, leaves_expired_entries_out_of_the_state)
     cr_assert_neq(client.map[2], 0);
 }
 
-/* ---- at random ------------------------------------------------------------------------------- */
+/* ---- at random ---- */
 
 static struct watching clients[CLIENTS];
 

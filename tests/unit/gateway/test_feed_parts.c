@@ -7,7 +7,7 @@
 #include "procs/gateway/watch/change.h"
 #include "procs/gateway/watch/groups.h"
 
-/* ---- JSON ------------------------------------------------------------------------------------ */
+/* ---- JSON ---- */
 
 static void expect_json(struct change change, bool with_values, const char *expected)
 {
@@ -36,7 +36,7 @@ Test(feed_parts, changes_look_like_the_answers_to_reads)
     expect_json(expired, false, "{\"key\":\"k\\\"\",\"deleted\":true,\"expired\":true}");
 }
 
-/* ---- groups ---------------------------------------------------------------------------------- */
+/* ---- groups ---- */
 
 #define GROUPS 300
 

@@ -110,7 +110,7 @@ Test(frames, controls_have_their_opcode_and_payload)
     frame_unref(&frame);
 }
 
-/* ---- the outbox ------------------------------------------------------------------------------ */
+/* ---- the outbox ---- */
 
 #define COST UINT64_C(200)
 

@@ -9,7 +9,7 @@
 
 TestSuite(subscriber, .init = subscribing_start, .fini = subscribing_stop);
 
-/* ---- delivery -------------------------------------------------------------------------------- */
+/* ---- delivery ---- */
 
 Test(subscriber, a_batch_is_one_write_and_the_rest_follows_it)
 {
@@ -71,7 +71,7 @@ Test(subscriber, events_of_one_that_has_ended_are_passed_over_and_paid)
     cr_assert_eq(client.writes, 0);
 }
 
-/* ---- the worker's restart -------------------------------------------------------------------- */
+/* ---- the worker's restart ---- */
 
 static void restart_worker(void)
 {
@@ -138,7 +138,7 @@ Test(subscriber, what_the_link_does_not_take_is_asked_again)
     cr_assert_eq(subscribers_count(subscribing.subscribers), 0);
 }
 
-/* ---- slow clients ---------------------------------------------------------------------------- */
+/* ---- slow clients ---- */
 
 Test(subscriber, a_full_window_that_does_not_move_for_a_second_is_4008)
 {
@@ -223,7 +223,7 @@ Test(subscriber, a_slow_client_has_time_to_read_up_to_the_goodbye)
     cr_assert(client.is_aborted && client.code == 0);
 }
 
-/* ---- what cannot be taken back --------------------------------------------------------------- */
+/* ---- what cannot be taken back ---- */
 
 static struct slice handed_over; /* the first piece of the last write */
 static struct outbox kept;
@@ -261,7 +261,7 @@ Test(subscriber, what_a_transport_cannot_take_back_outlives_the_subscriber)
     outbox_fini(&kept);
 }
 
-/* ---- dead clients ---------------------------------------------------------------------------- */
+/* ---- dead clients ---- */
 
 Test(subscriber, who_answers_no_ping_is_dropped_before_the_third)
 {
@@ -355,7 +355,7 @@ Test(subscriber, more_pings_leave_no_less_time_to_answer)
     cr_assert(quiet.is_aborted);
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- the end ---- */
 
 Test(subscriber, the_limit_counts_also_those_that_are_being_placed)
 {

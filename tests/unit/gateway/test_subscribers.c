@@ -69,7 +69,7 @@ static void expect_refusal(const char *method, const char *target, const char *t
     answer_fini(&answer);
 }
 
-/* ---- publishing ------------------------------------------------------------------------------ */
+/* ---- publishing ---- */
 
 static void expect_published(const char *body, const char *topic, const char *data)
 {
@@ -173,7 +173,7 @@ Test(subscribers, what_cannot_be_published_is_400)
     free(body);
 }
 
-/* ---- delivery -------------------------------------------------------------------------------- */
+/* ---- delivery ---- */
 
 Test(subscribers, websockets_and_streams_get_the_same_event)
 {
@@ -248,7 +248,7 @@ Test(subscribers, the_workers_restart_is_a_pause)
     close(behind);
 }
 
-/* ---- refusals -------------------------------------------------------------------------------- */
+/* ---- refusals ---- */
 
 Test(subscribers, what_a_subscription_may_not_ask_for)
 {
@@ -365,7 +365,7 @@ Test(subscribers, without_a_worker_they_wait_and_are_503_in_the_end)
     expect_refusal("GET", STREAM "?topic=t", fake_root(), 503, "TOO_MANY_SESSIONS");
 }
 
-/* ---- the end --------------------------------------------------------------------------------- */
+/* ---- the end ---- */
 
 Test(subscribers, a_planned_stop_says_1012_and_ends_streams)
 {
@@ -445,7 +445,7 @@ Test(subscribers, who_reads_nothing_is_closed_with_4008_and_skipped_nothing)
     free(data);
 }
 
-/* ---- windows --------------------------------------------------------------------------------- */
+/* ---- windows ---- */
 
 Test(subscribers, what_has_left_is_paid_in_quarters_of_the_window)
 {
@@ -482,7 +482,7 @@ Test(subscribers, the_link_is_paid_when_an_eighth_of_its_window_is_due)
     free(data);
 }
 
-/* ---- protocol -------------------------------------------------------------------------------- */
+/* ---- protocol ---- */
 
 Test(subscribers, pings_are_answered_both_ways)
 {

@@ -241,7 +241,7 @@ Test(sse, nothing_grows_beyond_its_bound)
                 (size_t)snprintf(stream, sizeof(stream), "%s%*s\n\n", begins[i], BYTES_MAX, "x");
             int error = 0;
             sse_restart(&sse);
-            for (size_t at = 0; at < len && !error; at += step)
+            for (size_t at = 0; at < len && error == 0; at += step)
                 error = feed(&sse, stream + at, step < len - at ? step : len - at);
             cr_expect_eq(error, E_TOO_LARGE, "%s by %zu", begins[i], step);
         }

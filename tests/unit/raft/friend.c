@@ -12,8 +12,7 @@
 
 struct friend friend_node;
 
-/* ---- what it hears ----------------------------------------------------------------------------
- */
+/* ---- what it hears ---- */
 
 static void friend_answer_join(void)
 {
@@ -216,8 +215,7 @@ static void friend_on_peer(void *arg, struct peer *peer)
     friend_node.node = peer;
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 void friend_open_as(uint8_t cluster, uint64_t raft_id)
 {
@@ -279,8 +277,7 @@ bool friend_is_up(void)
     return friend_node.node && peer_info(friend_node.node)->is_up;
 }
 
-/* ---- what it says -----------------------------------------------------------------------------
- */
+/* ---- what it says ---- */
 
 struct pack *friend_begin(enum peer_message number)
 {

@@ -20,8 +20,7 @@
 
 struct nodes nodes;
 
-/* ---- setting up -------------------------------------------------------------------------------
- */
+/* ---- setting up ---- */
 
 static void nodes_on_config_error(const char *message, void *arg)
 {
@@ -81,8 +80,7 @@ void nodes_fini(void)
         path_remove_tree(nodes.folder);
 }
 
-/* ---- a node -----------------------------------------------------------------------------------
- */
+/* ---- a node ---- */
 
 static void node_on_up(void *arg, struct peer *peer)
 {
@@ -212,7 +210,7 @@ int node_say_bytes(unsigned i, unsigned other, size_t bytes)
     struct pack *pack;
     struct peer *peer = node_peer(i, other);
     int error = peer_begin(peer, PEER_FORWARD, &pack);
-    if (error)
+    if (error != 0)
         return error;
     uint8_t *data = mem_alloc(bytes);
     const struct peer_forward forward = {.term = 1, .entry = slice_of(data, bytes)};
@@ -244,8 +242,7 @@ unsigned node_heard(unsigned i, uint64_t value)
     return count;
 }
 
-/* ---- turns ------------------------------------------------------------------------------------
- */
+/* ---- turns ---- */
 
 static void nodes_stop(void *arg)
 {
@@ -260,8 +257,7 @@ void nodes_turn(unsigned ms)
     loop_run(nodes.loop);
 }
 
-/* ---- strangers --------------------------------------------------------------------------------
- */
+/* ---- strangers ---- */
 
 int stranger_dial(unsigned i)
 {

@@ -69,8 +69,7 @@ void nodes_turn(unsigned ms);
         }                                                                                          \
     } while (0)
 
-/* ---- strangers --------------------------------------------------------------------------------
- */
+/* ---- strangers ---- */
 
 int stranger_dial(unsigned i);                                   /* a descriptor */
 void stranger_greeting(int fd, uint8_t nonce[PEER_NONCE_BYTES]); /* reads it */

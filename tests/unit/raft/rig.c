@@ -18,8 +18,7 @@
 
 struct rig rig;
 
-/* ---- setting up -------------------------------------------------------------------------------
- */
+/* ---- setting up ---- */
 
 static void rig_on_config_error(const char *message, void *arg)
 {
@@ -86,8 +85,7 @@ void rig_fini(void)
     cr_expect_eq(path_remove_tree(rig.dir), 0);
 }
 
-/* ---- the supervisor ---------------------------------------------------------------------------
- */
+/* ---- the supervisor ---- */
 
 static void rig_become(const char *program, int control, int config)
 {
@@ -237,8 +235,7 @@ unsigned rig_logged(const char *text)
     return count;
 }
 
-/* ---- turns ------------------------------------------------------------------------------------
- */
+/* ---- turns ---- */
 
 void rig_turn(int timeout_ms)
 {

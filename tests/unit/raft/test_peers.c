@@ -221,8 +221,7 @@ Test(peers, a_message_may_be_given_up_while_it_is_made)
     cr_assert_eq(nodes.list[1].message_count, 2);
 }
 
-/* ---- slow and gone ----------------------------------------------------------------------------
- */
+/* ---- slow and gone ---- */
 
 /* Accepts and says what a node says first, then nothing any more. */
 static int peers_stuck_listener(unsigned i)

@@ -232,8 +232,7 @@ Test(snapshot_transfer, an_offer_that_is_not_wanted_ends_with_the_reason)
     cr_assert_eq(transfer.chunks, 0);
 }
 
-/* ---- several of them --------------------------------------------------------------------------
- */
+/* ---- several of them ---- */
 
 static void offer(uint64_t from, uint64_t number, uint64_t term)
 {
@@ -267,8 +266,7 @@ Test(snapshot_transfer, what_belongs_to_a_transfer_that_has_ended_is_passed_over
     expect_received();
 }
 
-/* ---- who does not keep to the conversation ----------------------------------------------------
- */
+/* ---- who does not keep to the conversation ---- */
 
 Test(snapshot_transfer, chunks_out_of_order_end_it_and_what_was_written_stays)
 {
@@ -356,8 +354,7 @@ Test(snapshot_transfer, manifests_that_make_no_sense_are_refused)
     buf_fini(&manifest);
 }
 
-/* ---- no room, no file -------------------------------------------------------------------------
- */
+/* ---- no room, no file ---- */
 
 Test(snapshot_transfer, more_than_the_disk_has_room_for_is_refused_before_anything_is_sent)
 {
@@ -395,8 +392,7 @@ Test(snapshot_transfer, a_snapshot_removed_while_it_is_sent_is_sent_to_the_end)
     expect_received();
 }
 
-/* ---- bounds -----------------------------------------------------------------------------------
- */
+/* ---- bounds ---- */
 
 Test(snapshot_transfer, no_more_than_the_window_is_under_way)
 {

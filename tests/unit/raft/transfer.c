@@ -21,8 +21,7 @@ static void swallow_log(enum log_level level, const char *line, void *arg)
     (void)arg;
 }
 
-/* ---- the way ----------------------------------------------------------------------------------
- */
+/* ---- the way ---- */
 
 static struct pack *say(bool to_receiver, enum peer_message number)
 {
@@ -125,8 +124,7 @@ static void on_runner(void *arg)
         loop_run_again(transfer.loop);
 }
 
-/* ---- the sender's hooks -----------------------------------------------------------------------
- */
+/* ---- the sender's hooks ---- */
 
 static bool is_busy(void)
 {
@@ -169,8 +167,7 @@ static void on_ended(void *arg, int error)
     snapshot_send_cancel(&transfer.send);
 }
 
-/* ---- the receiver's hooks ---------------------------------------------------------------------
- */
+/* ---- the receiver's hooks ---- */
 
 static void answer_ack(void *arg, uint64_t to, const struct peer_snapshot_ack *ack)
 {
@@ -204,8 +201,7 @@ static void on_received(void *arg, uint64_t from, uint64_t term, struct snapshot
     free(snapshot);
 }
 
-/* ---- life -------------------------------------------------------------------------------------
- */
+/* ---- life ---- */
 
 static void open_receiver(void)
 {

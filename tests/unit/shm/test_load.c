@@ -42,14 +42,14 @@ Test(load, memory_is_that_of_processes_and_of_files_on_tmpfs)
 {
     const uint64_t mib = 1 << 20;
     struct load idle, load;
-    load_look(&idle, metrics_page(), &paths);
+    load_measure(&idle, metrics_page(), &paths);
     cr_assert_eq(idle.memory_bytes, 0);
     cr_assert_eq(idle.reads.per_second, 0);
     cr_assert_eq(idle.reads.p50_us, LOAD_UNKNOWN);
     put(paths.volatile_map, 3 * mib);
     put(paths.events_map, 2 * mib);
     metric_put(&metrics->pid, (uint64_t)getpid());
-    load_look(&load, metrics_page(), &paths);
+    load_measure(&load, metrics_page(), &paths);
     uint64_t own = memory_of_process((uint64_t)getpid());
     cr_assert(own > 0 && load.memory_bytes > 5 * mib + own / 2);
     cr_assert_lt(load.memory_bytes, 6 * mib + own * 2);
@@ -65,7 +65,7 @@ Test(load, reads_and_writes_are_told_apart)
             metrics_count_recent(RECENT_READS, counted_ns, 100000);
         for (unsigned i = 0; i < 3 * RECENT_SECONDS; i++)
             metrics_count_recent(RECENT_WRITES, counted_ns, 5000000);
-        load_look(&load, metrics_page(), &paths);
+        load_measure(&load, metrics_page(), &paths);
     } while (clock_boot_ns() / NS_PER_S - counted_ns / NS_PER_S > RECENT_SECONDS);
     cr_assert_eq(load.reads.per_second, 10);
     cr_assert_eq(load.writes.per_second, 3);

@@ -324,8 +324,8 @@ Test(map, what_cannot_be_opened_at_all_is_an_input_output_error)
 Test(map, room_is_what_the_file_system_has_left)
 {
     struct map *map = open_writer(MAP_VALUES);
-    cr_assert(map_has_room(map, 1));
-    cr_assert(!map_has_room(map, 1ull << 60));
+    cr_assert(map_has_space(map, 1));
+    cr_assert(!map_has_space(map, 1ull << 60));
     map_close(&map);
 }
 

@@ -114,10 +114,10 @@ Test(metrics, scopes_beyond_the_limit_are_counted_as_one)
 
 Test(metrics, a_file_of_another_release_is_refused)
 {
-    struct page_head other = {.magic = 1, .version = 2, .bytes = 4096};
+    struct shared_file_head other = {.magic = 1, .version = 2, .bytes = 4096};
     struct metrics *own = metrics;
     cr_assert_eq(metrics_join(path, PROC_RAFT, 0), E_IO);
-    cr_assert_eq(page_create(path, &other), 0);
+    cr_assert_eq(shared_file_create(path, &other), 0);
     cr_assert_eq(metrics_join(path, PROC_RAFT, 0), E_VERSION);
     cr_assert_eq(metrics, own);
     metric_add(&metrics->log_written_bytes_total, 1); /* counted all the same */

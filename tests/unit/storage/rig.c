@@ -282,7 +282,7 @@ static void on_result(struct unpack *body)
     cr_assert_eq(msg.session, RIG_SESSION);
     cr_assert_lt(msg.sequence, RIG_ENTRIES);
     struct rig_result *result = &rig.results[msg.sequence];
-    cr_assert(result->count == 0 || result->index == msg.index || result->error == E_QUEUE_WAITING,
+    cr_assert(result->count == 0 || result->index == msg.index || result->error == E_WAITING,
               "two results of one number");
     result->count++;
     result->index = msg.index;

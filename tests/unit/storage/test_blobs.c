@@ -69,9 +69,10 @@ Test(blobs, replaced_contents_stay_for_a_minute_while_there_is_room)
 {
     for (unsigned round = 0; round < 2; round++) {
         cr_assert_eq(run(COMMAND_BLOB_DELETE, 0, 0), 0);
-        const struct worker_turn turn = {.txn = applier.txn, .stamp_ms = applier.last_stamp_ms};
+        const struct apply_context context = {.txn = applier.txn,
+                                              .stamp_ms = applier.last_stamp_ms};
         const struct blob_content huge = {scope, 1};
-        cr_assert_eq(loose_adopt(&storage, &turn, &huge, LOOSE_KEPT_BYTES - 2 * PIECE, true), 0);
+        cr_assert_eq(loose_adopt(&storage, &context, &huge, LOOSE_KEPT_BYTES - 2 * PIECE, true), 0);
         for (unsigned i = 0; i < 5; i++)
             cr_assert_eq(run(COMMAND_BLOB_PUT, 0, PIECE), 0);
         cr_assert_eq(sweep_after(LOOSE_KEPT_MS - 100), 3);
@@ -82,7 +83,7 @@ Test(blobs, replaced_contents_stay_for_a_minute_while_there_is_room)
 Test(blobs, from_level_4_on_a_scope_with_few_replaced_contents_keeps_them_beyond_the_bound)
 {
     cr_assert_eq(run(COMMAND_BLOB_DELETE, 0, 0), 0); /* begins a transaction */
-    const struct worker_turn turn = {.txn = applier.txn, .stamp_ms = 1, .level = 4};
+    const struct apply_context context = {.txn = applier.txn, .stamp_ms = 1, .level = 4};
     const struct {
         struct blob_content content;
         uint64_t bytes;
@@ -94,8 +95,8 @@ Test(blobs, from_level_4_on_a_scope_with_few_replaced_contents_keeps_them_beyond
                  {{scope, 5}, PIECE, LOOSE_GARBAGE}};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         struct loose loose = {.content = cases[i].content};
-        cr_assert_eq(loose_adopt(&storage, &turn, &loose.content, cases[i].bytes, true), 0);
-        cr_assert_eq(loose_get(&storage, turn.txn, &loose), 0);
+        cr_assert_eq(loose_adopt(&storage, &context, &loose.content, cases[i].bytes, true), 0);
+        cr_assert_eq(loose_get(&storage, context.txn, &loose), 0);
         cr_assert_eq(loose.state, cases[i].state, "case %zu", i);
     }
 }

@@ -60,7 +60,7 @@ static void wait_in_queue(void)
     append_queue(COMMAND_QUEUE_POP, NULL); /* number 3 */
     rig_stream();
     RIG_WAIT_FOR(rig.results[3].count == 1);
-    cr_assert_eq(rig.results[3].error, E_QUEUE_WAITING);
+    cr_assert_eq(rig.results[3].error, E_WAITING);
 }
 
 static void expect_item(uint64_t push_index)

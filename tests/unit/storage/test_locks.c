@@ -78,7 +78,7 @@ static uint64_t wait_for(uint64_t session, const char *key, uint64_t limit, uint
     command.ttl_ms = 1000;
     command.count = limit;
     command.wait_ms = wait_ms;
-    cr_assert_eq(apply_as(session, &command), E_QUEUE_WAITING);
+    cr_assert_eq(apply_as(session, &command), E_WAITING);
     return sequences[session == DEAD_SESSION];
 }
 
@@ -108,7 +108,7 @@ static int64_t told(uint64_t session, uint64_t sequence)
     struct session_result result;
     storing_commit();
     cr_assert_eq(applier_recall(&applier, session, sequence, &result), 0);
-    if (result.error == E_QUEUE_WAITING)
+    if (result.error == E_WAITING)
         return 0;
     return result.error == 0 ? (int64_t)result.index : -result.error;
 }
@@ -341,19 +341,19 @@ Test(locks, a_repeated_acquisition_gets_the_same_fence_while_it_holds_the_lock)
     cr_assert_eq(replay.error, 0);
     cr_assert_eq(bytes_get_u64(replay.detail.data), 600);
     cr_assert_eq(acquire_once(SESSION, "l", 'a', 8), E_KEY_REUSED);
-    cr_assert_eq(acquire_once(SESSION, "l", 'b', 7), E_QUEUE_WAITING);
+    cr_assert_eq(acquire_once(SESSION, "l", 'b', 7), E_WAITING);
     cr_assert_eq(release("l", fence), 0);
-    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_QUEUE_WAITING);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
     cr_assert_str_eq(show("l"), "-1000+1");
 }
 
 Test(locks, a_repeated_acquisition_takes_the_place_of_the_one_that_waits)
 {
     uint64_t fence = acquire("l", 60000, 1, "");
-    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_QUEUE_WAITING);
+    cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_WAITING);
     uint64_t first = sequences[1], second = wait_for(SESSION, "l", 1, 60000);
     cr_assert_eq(acquire_once(SESSION, "l", 'a', 8), E_KEY_REUSED);
-    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_QUEUE_WAITING);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
     uint64_t repeated = sequences[0];
     cr_assert_eq(told(DEAD_SESSION, first), -E_CONFLICT);
     cr_assert_str_eq(show("l"), "-60000+2");
@@ -371,9 +371,9 @@ static int carry(uint64_t sequence)
 Test(locks, a_carried_waiter_keeps_its_place_and_its_key_across_a_restart)
 {
     uint64_t fence = acquire("l", 60000, 1, "");
-    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_QUEUE_WAITING);
+    cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
     uint64_t first = sequences[0], second = wait_for(SESSION, "l", 1, 60000);
-    cr_assert_eq(carry(first), E_QUEUE_WAITING);
+    cr_assert_eq(carry(first), E_WAITING);
     uint64_t carried = sequences[0];
     cr_assert_eq(carry(first), E_NOT_FOUND);
     cr_assert_str_eq(show("l"), "-60000+2");
@@ -410,7 +410,7 @@ Test(locks, a_deleted_scope_takes_its_locks_along)
     expect_nothing_left();
 }
 
-/* ---- any order of commands ------------------------------------------------------------------- */
+/* ---- any order of commands ---- */
 
 #define STEPS 4000
 #define LOCKS 3
@@ -486,24 +486,24 @@ static void check_holders(const char *key)
 /* When no LOCK_WAKE is due, nobody waits for a lock that he could have. */
 static void check_first_waiter(const char *key)
 {
-    struct worker_turn turn = {.stamp_ms = now_ms, .sessions = applier.sessions};
+    struct apply_context context = {.stamp_ms = now_ms, .sessions = applier.sessions};
     struct lock_view lock = {0};
     struct lock_holder holder;
     struct waiter waiter;
     uint64_t holders = 0;
     storing_commit();
-    cr_assert_eq(map_write_begin(applier.map, &turn.txn), 0);
-    int error = lock_get(turn.txn, storage.locks, &scope, slice_text(key), &lock);
+    cr_assert_eq(map_write_begin(applier.map, &context.txn), 0);
+    int error = lock_get(context.txn, storage.locks, &scope, slice_text(key), &lock);
     cr_assert(error == 0 || error == E_NOT_FOUND);
     if (lock.waiters > 0) {
-        cr_assert_eq(waiting_first(&storage.waiting, turn.txn, lock.line, &waiter), 0);
+        cr_assert_eq(waiting_first(&storage.waiting, context.txn, lock.line, &waiter), 0);
         uint64_t limit = bytes_get_u32(waiter.params + 8) & ~LOCK_IDEMPOTENCY_BIT;
         while (lock_holder_next(&lock.holders, &holder)) {
             holders += holder.deadline_ms > now_ms;
             if (holder.deadline_ms > now_ms && holder.limit < limit)
                 limit = holder.limit;
         }
-        cr_assert(holders >= limit || !waiting_is_live(&storage.waiting, &turn, &waiter));
+        cr_assert(holders >= limit || !waiting_is_live(&storage.waiting, &context, &waiter));
     }
     map_write_abort(applier.map);
 }

@@ -13,10 +13,10 @@ static unsigned judge(uint64_t tmpfs_mib, uint64_t memory_mib)
                                     .events.retention_bytes = 64 * MIB,
                                     .limits.max_body_bytes = 2 * MIB};
     const struct memory memory = {.limit_bytes = memory_mib * MIB, .free_bytes = memory_mib * MIB};
-    struct room room;
+    struct tmpfs_budget budget;
 
-    room_judge(&room, tmpfs_mib * MIB, tmpfs_mib * MIB, &memory, 1);
-    return fit_judge(&defaults, &room, settings);
+    tmpfs_budget_derive(&budget, tmpfs_mib * MIB, tmpfs_mib * MIB, &memory, 1);
+    return fit_judge(&defaults, &budget, settings);
 }
 
 Test(fit, the_defaults_are_right_for_a_machine_of_two_gigabytes)

@@ -11,14 +11,14 @@
 
 struct trio trio;
 
-static int apply_to_storage(void *arg, const struct worker_turn *turn, struct command *command,
+static int apply_to_storage(void *arg, const struct apply_context *context, struct command *command,
                             struct worker_result *result)
 {
-    if (trio.fault == TRIO_APPLIED_TWICE && turn->is_transaction) {
-        cr_assert_eq(storage_apply(arg, turn, command, result), 0);
+    if (trio.fault == TRIO_APPLIED_TWICE && context->is_transaction) {
+        cr_assert_eq(storage_apply(arg, context, command, result), 0);
         worker_result_clear(result);
     }
-    return storage_apply(arg, turn, command, result);
+    return storage_apply(arg, context, command, result);
 }
 
 static int rewind_cacheq(void *arg, const struct map *map, MDB_txn *txn)

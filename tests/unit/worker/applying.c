@@ -19,20 +19,20 @@ static struct map *map;
 static struct buf command_bytes;
 static char detail[200 << 10];
 
-static int apply_next_to_nothing(void *arg, const struct worker_turn *turn, struct command *command,
-                                 struct worker_result *result)
+static int apply_next_to_nothing(void *arg, const struct apply_context *context,
+                                 struct command *command, struct worker_result *result)
 {
     (void)arg;
-    cr_assert_not_null(turn->txn);
+    cr_assert_not_null(context->txn);
     applied_count++;
-    applied_level = turn->level;
+    applied_level = context->level;
     applied_crc = hash_crc32c(0, command->key.data, command->key.len);
     applied_crc = hash_crc32c(applied_crc, command->value.data, command->value.len);
     if (command->operation != COMMAND_VALUE_BUMP)
         return 0;
     uint64_t len = (uint64_t)llabs(command->delta);
     cr_assert_leq(len, sizeof(detail));
-    memset(detail, (int)('a' + turn->index % 26), len);
+    memset(detail, (int)('a' + context->index % 26), len);
     worker_result_add(result, slice_of(detail, len));
     result->error = command->delta < 0 ? E_CONFLICT : 0;
     return 0;

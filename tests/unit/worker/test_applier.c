@@ -392,11 +392,11 @@ Test(applier, a_kind_without_commands_knows_none)
     applier_close(&other);
 }
 
-static int fail_to_apply(void *arg, const struct worker_turn *turn, struct command *command,
+static int fail_to_apply(void *arg, const struct apply_context *context, struct command *command,
                          struct worker_result *result)
 {
     (void)arg;
-    (void)turn;
+    (void)context;
     (void)command;
     (void)result;
     return E_IO;

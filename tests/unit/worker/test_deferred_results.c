@@ -9,16 +9,16 @@
 
 /* What the kind's apply does: VALUE_SET waits; VALUE_DELETE finishes number 2 of SESSION with its
  * key as the detail, and says in its own result what came of that. */
-static int apply_or_finish(void *arg, const struct worker_turn *turn, struct command *command,
+static int apply_or_finish(void *arg, const struct apply_context *context, struct command *command,
                            struct worker_result *result)
 {
     (void)arg;
     applied_count++;
     if (command->operation == COMMAND_VALUE_SET)
-        result->error = E_QUEUE_WAITING;
+        result->error = E_WAITING;
     else if (command->operation == COMMAND_VALUE_DELETE) {
-        bool waits = worker_turn_waits(turn, SESSION, 2);
-        int error = worker_turn_finish(turn, SESSION, 2, 0, command->key);
+        bool waits = apply_waits(context, SESSION, 2);
+        int error = apply_finish(context, SESSION, 2, 0, command->key);
         cr_assert(error == 0 || !waits);
         result->error = error == E_EXISTS ? E_CONFLICT : error != 0 ? E_NOT_FOUND : 0;
     }
@@ -84,9 +84,9 @@ static void expect_remembered(uint64_t index, int error, const char *detail)
 Test(finals, a_final_result_takes_the_place_of_the_first_one)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     cr_assert_eq(applier.effects.deferred_count, 0);
-    expect_remembered(3, E_QUEUE_WAITING, "");
+    expect_remembered(3, E_WAITING, "");
     expect_here(finish(2, "item"), 0);
     cr_assert_eq(applier.effects.deferred_count, 1);
     expect_final(0, "item");
@@ -98,7 +98,7 @@ Test(finals, a_final_result_takes_the_place_of_the_first_one)
 Test(finals, both_may_be_in_one_transaction)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     expect_here(finish(2, "item"), 0);
     expect_result(set(SESSION, 2, 2), 4, 0);
     expect_remembered(4, 0, "item");
@@ -109,11 +109,11 @@ Test(finals, both_may_be_in_one_transaction)
 Test(finals, one_that_was_not_committed_is_given_again)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     commit();
     expect_here(finish(2, "item"), 0);
     restart_waiting();
-    expect_remembered(3, E_QUEUE_WAITING, "");
+    expect_remembered(3, E_WAITING, "");
     cr_assert_eq(next_index, 4);
     expect_here(finish(2, "item"), 0);
     expect_remembered(4, 0, "item");
@@ -122,7 +122,7 @@ Test(finals, one_that_was_not_committed_is_given_again)
 Test(finals, there_is_only_one)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     expect_here(finish(2, "item"), 0);
     expect_here(finish(3, "other"), E_CONFLICT);
     cr_assert_eq(applier.effects.deferred_count, 0);
@@ -132,9 +132,9 @@ Test(finals, there_is_only_one)
 Test(finals, a_command_that_is_repeated_gets_what_is_remembered)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     commit();
-    expect_result(set(SESSION, 2, 2), 3, E_QUEUE_WAITING);
+    expect_result(set(SESSION, 2, 2), 3, E_WAITING);
     expect_here(finish(2, "item"), 0);
     commit();
     struct session_result result = set(SESSION, 2, 2);
@@ -158,7 +158,7 @@ Test(finals, nobody_waits_below_the_floor_or_in_a_session_that_is_not_known)
     expect_here(open_session(OTHER, 1), 0);
     expect_here(finish(2, "item"), E_NOT_FOUND);
     expect_here(open_session(SESSION, 1), 0);
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     expect_here(bump(SESSION, 3, 3, 0), 0);
     expect_here(finish(3, "item"), E_NOT_FOUND);
     cr_assert_eq(applier.effects.deferred_count, 0);
@@ -167,7 +167,7 @@ Test(finals, nobody_waits_below_the_floor_or_in_a_session_that_is_not_known)
 Test(finals, a_final_result_does_not_count_as_a_use_of_the_session)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     for (uint64_t i = 0; i < LIMIT_SESSIONS - 2; i++)
         open_session(1000 + i, 1);
     expect_here(finish(2, "item"), 0);
@@ -182,7 +182,7 @@ Test(finals, a_final_result_does_not_count_as_a_use_of_the_session)
 Test(finals, the_state_hash_tells_final_results_apart)
 {
     open_both();
-    expect_here(set(SESSION, 2, 2), E_QUEUE_WAITING);
+    expect_here(set(SESSION, 2, 2), E_WAITING);
     expect_here(finish(2, "item"), 0);
     uint64_t with_final = applier.state_hash;
     applying_fini();

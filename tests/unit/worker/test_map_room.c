@@ -30,7 +30,7 @@ static void room_teardown(void)
 
 TestSuite(map_room, .init = room_setup, .fini = room_teardown, .timeout = 60);
 
-static void room_open(void)
+static void tmpfs_budget_open(void)
 {
     const struct store_options options = {.folder = folder, .kind = MAP_VALUES};
     map_room_open(disk_reserve);
@@ -51,7 +51,7 @@ static void room_write(const char *name, size_t bytes)
 
 Test(map_room, a_transaction_that_finds_the_disk_full_ends_on_ballast)
 {
-    room_open();
+    tmpfs_budget_open();
     cr_assert(map_room_is_there());
     small_disk_fill(0);
     room_write("large", 6u << 20);
@@ -72,7 +72,7 @@ Test(map_room, a_transaction_that_finds_the_disk_full_ends_on_ballast)
 Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
 {
     int status;
-    room_open();
+    tmpfs_budget_open();
     room_write("small", 100);
     map_close(&map);
     small_disk_fill(0);
@@ -81,7 +81,7 @@ Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
         if (pid == 0) {
             for (unsigned fault = 0; fault < NSIG; fault++)
                 signal((int)fault, SIG_DFL); /* the sanitizers' */
-            room_open();
+            tmpfs_budget_open();
             small_disk_fill(0);
             room_write("large", DISK_RESERVE_BYTES);
             _exit(0);
@@ -90,6 +90,6 @@ Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
         cr_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGBUS, "status %x", status);
         small_disk_fill(0);
     }
-    room_open();
+    tmpfs_budget_open();
     cr_assert_eq(map_applied_index(map), 1);
 }

@@ -7,21 +7,21 @@ TestSuite(rows, .init = applying_init, .fini = applying_fini, .timeout = 60);
 enum deed { ASKS = 1, WRITES = 2, REPORTS = 4, COPIES = 8 };
 static unsigned deeds;
 
-static int apply_deeds(void *arg, const struct worker_turn *turn, struct command *command,
+static int apply_deeds(void *arg, const struct apply_context *context, struct command *command,
                        struct worker_result *result)
 {
-    const struct value_view value = {command->value, turn->index};
+    const struct value_view value = {command->value, context->index};
     (void)arg;
     if (deeds & ASKS)
-        cr_assert_eq(usage_admit(turn, &command->scope, QUOTA_VALUES, 1, result), 0);
+        cr_assert_eq(usage_admit(context, &command->scope, QUOTA_VALUES, 1, result), 0);
     if (deeds & WRITES)
-        cr_assert_eq(value_put(turn->txn, map_database(applier.map, MAP_VALUES_DB), &command->scope,
-                               command->key, &value, false),
+        cr_assert_eq(value_put(context->txn, map_database(applier.map, MAP_VALUES_DB),
+                               &command->scope, command->key, &value, false),
                      0);
     if (deeds & REPORTS)
-        cr_assert_eq(worker_turn_changed(turn, &(struct change){.key = command->key}), 0);
+        cr_assert_eq(apply_report_change(context, &(struct change){.key = command->key}), 0);
     if (deeds & COPIES)
-        worker_turn_copies(turn, 1);
+        apply_copies(context, 1);
     return 0;
 }
 

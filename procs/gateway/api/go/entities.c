@@ -48,7 +48,7 @@ static void go_entity_put(struct buf *out, const char *name, const struct reques
     json_close_object(out);
 }
 
-/* ---- one entity ------------------------------------------------------------------------------ */
+/* ---- one entity ---- */
 
 struct go_search {
     struct token_id named;
@@ -148,7 +148,7 @@ void call_go_entity_by_alias(struct request *request)
     go_entity_show(request, "alias");
 }
 
-/* ---- the list -------------------------------------------------------------------------------- */
+/* ---- the list ---- */
 
 struct go_walk {
     struct apikey_place place; /* the last one that was passed */

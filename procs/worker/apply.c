@@ -1,5 +1,5 @@
-/* turn.c - results, what commands report, and the check of their rows. */
-#include "procs/worker/turn.h"
+/* apply.c - results, what commands report, and the check of their rows. */
+#include "procs/worker/apply.h"
 
 #include <stdlib.h>
 
@@ -23,7 +23,7 @@ static void turn_empty(struct buf *buf)
     buf_shrink(buf, TURN_KEEP_BYTES);
 }
 
-/* ---- results --------------------------------------------------------------------------------- */
+/* ---- results ---- */
 
 void worker_result_init(struct worker_result *result)
 {
@@ -70,112 +70,113 @@ struct session_result worker_result_shorten(const struct session_result *result,
     return brief.len == 0 ? *result : (struct session_result){result->index, E_BRIEF, brief};
 }
 
-/* ---- effects --------------------------------------------------------------------------------- */
+/* ---- effects ---- */
 
-void turn_effects_init(struct turn_effects *effects)
+void apply_effects_init(struct apply_effects *effects)
 {
-    *effects = (struct turn_effects){0};
+    *effects = (struct apply_effects){0};
     buf_init(&effects->deferred_details, SESSIONS_RESULTS_BYTES);
 }
 
-void turn_effects_clear(struct turn_effects *effects)
+void apply_effects_clear(struct apply_effects *effects)
 {
     effects->deferred_count = 0;
     effects->kept_bytes = effects->change_bytes = 0;
     turn_empty(&effects->deferred_details);
 }
 
-void turn_effects_free(struct turn_effects *effects)
+void apply_effects_free(struct apply_effects *effects)
 {
     free(effects->deferred);
     effects->deferred = NULL;
     buf_fini(&effects->deferred_details);
 }
 
-int worker_turn_changed(const struct worker_turn *turn, struct change *change)
+int apply_report_change(const struct apply_context *context, struct change *change)
 {
-    change->index = turn->index;
-    turn->effects->tally.changes++;
-    turn->effects->change_bytes += change->key.len;
+    change->index = context->index;
+    context->effects->tally.changes++;
+    context->effects->change_bytes += change->key.len;
     if (change->value.len <= CHANGE_VALUE_BYTES)
-        turn->effects->change_bytes += change->value.len;
-    return changes_add(turn->changes, turn->txn, change);
+        context->effects->change_bytes += change->value.len;
+    return changes_add(context->changes, context->txn, change);
 }
 
-void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes)
+void apply_copies(const struct apply_context *context, uint64_t bytes)
 {
-    struct turn_effects *effects = turn->effects;
+    struct apply_effects *effects = context->effects;
 
     effects->tally.has_copied = true;
     effects->copying_bytes += bytes;
-    if (turn->board != NULL)
-        board_write_copying(turn->board, turn->proc, turn->index, effects->copying_bytes);
+    if (context->board != NULL)
+        board_write_copying(context->board, context->proc, context->index, effects->copying_bytes);
 }
 
-void worker_turn_keeps(const struct worker_turn *turn, size_t bytes)
+void apply_keeps(const struct apply_context *context, size_t bytes)
 {
-    turn->effects->tally.has_copied = true;
-    turn->effects->kept_bytes += bytes;
+    context->effects->tally.has_copied = true;
+    context->effects->kept_bytes += bytes;
 }
 
-void worker_turn_move(const struct worker_turn *turn, struct buf *to, struct slice *data)
+void apply_move(const struct apply_context *context, struct buf *to, struct slice *data)
 {
-    worker_turn_copies(turn, data->len);
-    worker_turn_keeps(turn, data->len);
+    apply_copies(context, data->len);
+    apply_keeps(context, data->len);
     map_ahead_value(data->data, data->len);
     CHECK(buf_append(to, data->data, data->len) == 0);
     *data = slice_of(data->len > 0 ? to->data + to->len - data->len : NULL, data->len);
 }
 
-int worker_turn_missing(const struct worker_turn *turn)
+int apply_missing(const struct apply_context *context)
 {
-    return turn->level >= TURN_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
+    return context->level >= TURN_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
 }
 
-/* ---- deferred results ------------------------------------------------------------------------ */
+/* ---- deferred results ---- */
 
-bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence)
+bool apply_waits(const struct apply_context *context, uint64_t session, uint64_t sequence)
 {
-    return sessions_wait(turn->sessions, session, sequence);
+    return sessions_wait(context->sessions, session, sequence);
 }
 
-static int turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
+static int turn_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
                        int error, struct slice detail, struct slice brief)
 {
-    const struct session_result result = {.index = turn->index, .error = error, .detail = detail};
+    const struct session_result result = {
+        .index = context->index, .error = error, .detail = detail};
     const struct session_result kept = worker_result_shorten(&result, brief);
-    struct turn_effects *effects = turn->effects;
+    struct apply_effects *effects = context->effects;
 
-    int failed = sessions_finish(turn->sessions, session, sequence, &kept);
+    int failed = sessions_finish(context->sessions, session, sequence, &kept);
     if (failed != 0)
         return failed;
     if (effects->deferred_count == effects->deferred_capacity)
         effects->deferred = mem_grow(effects->deferred, &effects->deferred_capacity,
                                      sizeof(effects->deferred[0]), TURN_DEFERRED_FIRST);
-    effects->deferred[effects->deferred_count++] =
-        (struct turn_deferred){session, sequence, error, effects->deferred_details.len, detail.len};
+    effects->deferred[effects->deferred_count++] = (struct apply_deferred){
+        session, sequence, error, effects->deferred_details.len, detail.len};
     CHECK(buf_append(&effects->deferred_details, detail.data, detail.len) == 0);
     return 0;
 }
 
-int worker_turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                       int error, struct slice detail)
+int apply_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
+                 int error, struct slice detail)
 {
-    return turn_finish(turn, session, sequence, error, detail, slice_of(NULL, 0));
+    return turn_finish(context, session, sequence, error, detail, slice_of(NULL, 0));
 }
 
-int worker_turn_finish_with(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                            const struct worker_result *result)
+int apply_finish_with(const struct apply_context *context, uint64_t session, uint64_t sequence,
+                      const struct worker_result *result)
 {
-    return turn_finish(turn, session, sequence, result->error, buf_slice(&result->detail),
+    return turn_finish(context, session, sequence, result->error, buf_slice(&result->detail),
                        buf_slice(&result->brief));
 }
 
-/* ---- rows ------------------------------------------------------------------------------------ */
+/* ---- rows ---- */
 
 /* Returns the column that the command has not kept to, or NULL. A command that is refused may have
  * served waiters before it came to ask the quota. */
-static const char *turn_find_breach(const struct command_row *row, const struct turn_tally *tally,
+static const char *turn_find_breach(const struct command_row *row, const struct apply_tally *tally,
                                     bool is_refused)
 {
     const bool may_add =
@@ -191,21 +192,21 @@ static const char *turn_find_breach(const struct command_row *row, const struct 
     return tally->has_copied && row->copies == COMMAND_COPIES_NO ? "copies" : NULL;
 }
 
-int worker_turn_apply(const struct worker_turn *turn, worker_apply_fn *apply, void *arg,
-                      struct command *command, struct worker_result *result)
+int apply_command(const struct apply_context *context, worker_apply_fn *apply, void *arg,
+                  struct command *command, struct worker_result *result)
 {
     const struct command_row *row = command_row((int)command->operation);
-    struct turn_effects *effects = turn->effects;
+    struct apply_effects *effects = context->effects;
 
     worker_result_clear(result);
-    effects->tally = (struct turn_tally){0};
-    int error = apply(arg, turn, command, result);
+    effects->tally = (struct apply_tally){0};
+    int error = apply(arg, context, command, result);
     if (error != 0)
         return error;
     CHECK(result->error >= 0 && result->error <= UINT8_MAX);
     const char *column = turn_find_breach(row, &effects->tally, result->error != 0);
     if (column != NULL && effects->breaches++ == 0)
         LOG_ERROR("command_misdeclared", LOG_STR("command", row->name), LOG_STR("column", column),
-                  LOG_U64("index", turn->index));
+                  LOG_U64("index", context->index));
     return 0;
 }

@@ -1,15 +1,15 @@
-/* turn.h - the entry that is being applied: what a command gets, and what it owes.
+/* apply.h - the entry that is being applied: what a command gets, and what it owes.
  *
  * A command writes to the map in the turn's transaction, and builds its result. What it writes may
  * depend only on the turn, the command and the map (I2).
  *
- * worker_turn_apply holds each command against its row (ipc/command_list.h): it has asked the quota
+ * apply_command holds each command against its row (ipc/command_list.h): it has asked the quota
  * before it added to a scope's usage, reported each write that watchers must see, and copies stored
  * data only if its row says so. A breach is logged, and every test that meets one fails. It does
  * not end the process, because the same entry would end it on all nodes, again and again.
  */
-#ifndef INSI_PROCS_WORKER_TURN_H
-#define INSI_PROCS_WORKER_TURN_H
+#ifndef INSI_PROCS_WORKER_APPLY_H
+#define INSI_PROCS_WORKER_APPLY_H
 
 #include "base/proc.h"
 #include "ipc/command.h"
@@ -45,36 +45,36 @@ struct session_result worker_result_shorten(const struct session_result *result,
 /* ---- turns ---- */
 
 /* The result that an entry gives to an earlier command, which has waited for it. */
-struct turn_deferred {
+struct apply_deferred {
     uint64_t session, sequence;
     int error;
     size_t detail_at, detail_len; /* in deferred_details */
 };
 
-struct turn_tally { /* what one command has done, to be held against its row */
+struct apply_tally { /* what one command has done, to be held against its row */
     unsigned watched_writes, changes;
     bool has_asked_quota, has_added_usage, has_copied;
 };
 
 /* What commands cause besides their writes and results. The applier owns it. */
-struct turn_effects {
+struct apply_effects {
     /* of the current entry */
-    struct turn_deferred *deferred;
+    struct apply_deferred *deferred;
     unsigned deferred_count, deferred_capacity;
     struct buf deferred_details;
     size_t kept_bytes;   /* that were stored before, and are written again */
     size_t change_bytes; /* reported for watchers */
 
-    struct turn_tally tally;
+    struct apply_tally tally;
     uint64_t copying_bytes; /* as on the board */
     unsigned breaches;      /* of rows, since the map was opened */
 };
 
-void turn_effects_init(struct turn_effects *effects);
-void turn_effects_clear(struct turn_effects *effects); /* before each entry */
-void turn_effects_free(struct turn_effects *effects);
+void apply_effects_init(struct apply_effects *effects);
+void apply_effects_clear(struct apply_effects *effects); /* before each entry */
+void apply_effects_free(struct apply_effects *effects);
 
-struct worker_turn {
+struct apply_context {
     MDB_txn *txn;
     uint64_t index;             /* log index */
     uint64_t stamp_ms;          /* cluster time, stamped by the leader */
@@ -86,47 +86,47 @@ struct worker_turn {
     struct sessions *sessions;
     struct changes *changes;
     struct usage *usage;
-    struct turn_effects *effects;
+    struct apply_effects *effects;
     struct board *board; /* NULL: nobody waits for this worker */
     enum proc proc;
 };
 
 /* Applies a decoded command. A client's mistake is its result, and so is E_BAD_COMMAND if the
  * worker does not know it. Returns only E_IO or E_CORRUPT. */
-typedef int worker_apply_fn(void *arg, const struct worker_turn *turn, struct command *command,
+typedef int worker_apply_fn(void *arg, const struct apply_context *context, struct command *command,
                             struct worker_result *result);
 
 /* Empties the result, calls apply, and holds what it did against the command's row. */
-int worker_turn_apply(const struct worker_turn *turn, worker_apply_fn *apply, void *arg,
-                      struct command *command, struct worker_result *result);
+int apply_command(const struct apply_context *context, worker_apply_fn *apply, void *arg,
+                  struct command *command, struct worker_result *result);
 
 /* ---- for commands ---- */
 
 /* Call after each write of a value, a counter or a cache entry, for watchers (shm/changes.h). Fills
  * in the index. Borrows nothing. E_IO, E_CORRUPT. */
-int worker_turn_changed(const struct worker_turn *turn, struct change *change);
+int apply_report_change(const struct apply_context *context, struct change *change);
 
 /* Replaces data that are borrowed from the map by a copy at the end of the buffer, so that they can
  * be written again. It calls the next two functions. */
-void worker_turn_move(const struct worker_turn *turn, struct buf *to, struct slice *data);
+void apply_move(const struct apply_context *context, struct buf *to, struct slice *data);
 /* Call before copying stored bytes. Raft does not expect that time from the size of the command,
  * and would take the worker for stalled (shm/board.h). */
-void worker_turn_copies(const struct worker_turn *turn, uint64_t bytes);
+void apply_copies(const struct apply_context *context, uint64_t bytes);
 /* Counts work beyond the size of the command. It bounds LMDB's transactions and those of clients,
  * so the numbers are a part of the log's format. */
-void worker_turn_keeps(const struct worker_turn *turn, size_t bytes);
+void apply_keeps(const struct apply_context *context, size_t bytes);
 
 /* The result of a condition that needs a key which does not exist, at the turn's level. */
-int worker_turn_missing(const struct worker_turn *turn);
+int apply_missing(const struct apply_context *context);
 
-/* A command with the result E_QUEUE_WAITING waits until another command gives it its deferred
+/* A command with the result E_WAITING waits until another command gives it its deferred
  * result, which is sent to its gateway too (sessions.h, rule 7). E_NOT_FOUND: its session or
  * sequence is forgotten, and nobody waits. E_EXISTS: it no longer waits. */
-bool worker_turn_waits(const struct worker_turn *turn, uint64_t session, uint64_t sequence);
-int worker_turn_finish(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                       int error, struct slice detail);
+bool apply_waits(const struct apply_context *context, uint64_t session, uint64_t sequence);
+int apply_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
+                 int error, struct slice detail);
 /* The same for a result that may have a brief. */
-int worker_turn_finish_with(const struct worker_turn *turn, uint64_t session, uint64_t sequence,
-                            const struct worker_result *result);
+int apply_finish_with(const struct apply_context *context, uint64_t session, uint64_t sequence,
+                      const struct worker_result *result);
 
 #endif

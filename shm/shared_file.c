@@ -1,5 +1,5 @@
-/* page.c - maps a small file that processes share. */
-#include "shm/page.h"
+/* shared_file.c - maps a small file that processes share. */
+#include "shm/shared_file.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -12,7 +12,7 @@
 
 #define PAGE_PATH_BYTES 1100
 
-static int page_fill(int fd, const struct page_head *head)
+static int page_fill(int fd, const struct shared_file_head *head)
 {
     int error = posix_fallocate(fd, 0, head->bytes);
     if (error != 0) {
@@ -27,7 +27,7 @@ static int page_fill(int fd, const struct page_head *head)
     return 0;
 }
 
-int page_create(const char *path, const struct page_head *head)
+int shared_file_create(const char *path, const struct shared_file_head *head)
 {
     char fresh[PAGE_PATH_BYTES];
     int len = snprintf(fresh, sizeof(fresh), "%s.new", path);
@@ -53,7 +53,7 @@ int page_create(const char *path, const struct page_head *head)
     return error;
 }
 
-static int page_map(void **out, int fd, const struct page_head *head, bool writable)
+static int page_map(void **out, int fd, const struct shared_file_head *head, bool writable)
 {
     struct stat status;
 
@@ -66,7 +66,7 @@ static int page_map(void **out, int fd, const struct page_head *head, bool writa
                       MAP_SHARED, fd, 0);
     if (page == MAP_FAILED)
         return E_IO;
-    const struct page_head *found = page;
+    const struct shared_file_head *found = page;
     if (found->magic == head->magic && found->version == head->version &&
         found->bytes == status.st_size) {
         *out = page;
@@ -76,7 +76,8 @@ static int page_map(void **out, int fd, const struct page_head *head, bool writa
     return E_VERSION;
 }
 
-int page_open(void **out, const char *path, const struct page_head *head, bool writable)
+int shared_file_open(void **out, const char *path, const struct shared_file_head *head,
+                     bool writable)
 {
     *out = NULL;
     int fd = open(path, (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NOFOLLOW);
@@ -89,8 +90,8 @@ int page_open(void **out, const char *path, const struct page_head *head, bool w
     return error;
 }
 
-void page_close(void *page)
+void shared_file_close(void *page)
 {
-    const struct page_head *head = page;
+    const struct shared_file_head *head = page;
     munmap(page, head->bytes);
 }

@@ -1,0 +1,118 @@
+/* tmpfs_budget.c - computes the parts of a node's space on tmpfs. */
+#include "base/tmpfs_budget.h"
+
+#include <stdio.h>
+
+#include "base/clock.h"
+
+static uint64_t tmpfs_less(uint64_t bytes, uint64_t by)
+{
+    return bytes > by ? bytes - by : 0;
+}
+
+static uint64_t tmpfs_least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* ---- available space ---- */
+
+uint64_t tmpfs_work_bytes(uint64_t memory_bytes)
+{
+    return tmpfs_least(memory_bytes / TMPFS_WORK_PART, TMPFS_WORK_MAX);
+}
+
+void tmpfs_budget_derive(struct tmpfs_budget *out, uint64_t tmpfs_bytes, uint64_t tmpfs_free_bytes,
+                         const struct memory *memory, unsigned nodes)
+{
+    uint64_t work = tmpfs_work_bytes(memory->limit_bytes);
+    uint64_t taken = work + (uint64_t)nodes * TMPFS_PROCESSES_BYTES;
+
+    out->tmpfs_bytes = tmpfs_bytes;
+    out->memory_bytes = memory->limit_bytes;
+    out->total_bytes = tmpfs_least(tmpfs_bytes, tmpfs_less(memory->limit_bytes, taken)) / nodes;
+    uint64_t left = tmpfs_less(memory->free_bytes, work);
+
+    out->lacks_memory = left < tmpfs_free_bytes;
+    out->free_bytes = (out->lacks_memory ? left : tmpfs_free_bytes) / nodes;
+}
+
+void tmpfs_budget_open(struct tmpfs_place *place, const char *folder)
+{
+    snprintf(place->folder, sizeof(place->folder), "%s", folder);
+    memory_find(&place->memory, "");
+    place->nodes = memory_nodes();
+}
+
+int tmpfs_budget_measure(const struct tmpfs_place *place, struct tmpfs_budget *out)
+{
+    uint64_t free_bytes, total_bytes;
+    struct memory memory;
+
+    int error = path_space(place->folder, &free_bytes, &total_bytes);
+    if (error != 0)
+        return error;
+    memory_measure(&place->memory, &memory);
+    tmpfs_budget_derive(out, total_bytes, free_bytes, &memory, place->nodes);
+    return 0;
+}
+
+const struct tmpfs_budget *tmpfs_gauge_read(struct tmpfs_gauge *gauge)
+{
+    const uint64_t now_ms = clock_boot_ms();
+
+    if (now_ms >= gauge->next_ms) {
+        gauge->next_ms = now_ms + TMPFS_GAUGE_MS;
+        gauge->is_known |= tmpfs_budget_measure(&gauge->place, &gauge->budget) == 0;
+    }
+    return gauge->is_known ? &gauge->budget : NULL;
+}
+
+/* ---- parts of the space ---- */
+
+uint64_t tmpfs_reserve_bytes(const struct tmpfs_budget *budget)
+{
+    uint64_t bytes = budget->total_bytes / TMPFS_RESERVE_PART;
+
+    if (bytes < TMPFS_RESERVE_MIN)
+        return TMPFS_RESERVE_MIN;
+    return tmpfs_least(bytes, TMPFS_RESERVE_MAX);
+}
+
+uint64_t tmpfs_events_bytes(const struct tmpfs_budget *budget, uint64_t retention_bytes)
+{
+    return tmpfs_least(retention_bytes * TMPFS_EVENTS_COST + TMPFS_EVENTS_LEAST,
+                       budget->total_bytes / TMPFS_EVENTS_PART);
+}
+
+uint64_t tmpfs_ring_bytes(const struct tmpfs_budget *budget, uint64_t retention_bytes,
+                          uint64_t ring_bytes, uint64_t map_bytes)
+{
+    const uint64_t part = tmpfs_events_bytes(budget, retention_bytes);
+
+    if (map_bytes <= part)
+        return retention_bytes;
+    return tmpfs_least(retention_bytes,
+                       (uint64_t)((double)ring_bytes * (double)part / (double)map_bytes));
+}
+
+uint64_t tmpfs_changes_bytes(const struct tmpfs_budget *budget, uint64_t retention_bytes)
+{
+    return tmpfs_least(retention_bytes / TMPFS_CHANGES_PART,
+                       budget->total_bytes / TMPFS_CHANGES_LEAST);
+}
+
+uint64_t tmpfs_cache_bytes(const struct tmpfs_budget *budget,
+                           const struct tmpfs_retention *retention)
+{
+    uint64_t kept = tmpfs_reserve_bytes(budget) +
+                    tmpfs_events_bytes(budget, retention->events_bytes) +
+                    tmpfs_changes_bytes(budget, retention->watch_bytes);
+
+    return tmpfs_less(budget->total_bytes, kept) / 100 * TMPFS_FILL_PERCENT;
+}
+
+uint64_t tmpfs_max_retention_bytes(const struct tmpfs_budget *budget)
+{
+    return budget->total_bytes / TMPFS_EVENTS_PART / TMPFS_EVENTS_COST;
+}
