@@ -107,9 +107,9 @@ bool place_has_memory(struct worker *worker, uint64_t bytes)
         return false;
     }
     if (now_ns >= place->measured_ns + PLACE_MEASURE_NS &&
-        tmpfs_budget_measure(&place->source, &place->room) == 0)
+        tmpfs_budget_measure(&place->source, &place->budget) == 0)
         place->measured_ns = now_ns;
-    if (place->room.lacks_memory && place->room.free_bytes * place->source.nodes < bytes) {
+    if (place->budget.lacks_memory && place->budget.free_bytes * place->source.nodes < bytes) {
         place->reason = "memory is nearly exhausted";
         return false;
     }
