@@ -15,7 +15,6 @@
 
 #include "base/slice.h"
 
-#define JOB_ID_LEVEL 3                           /* below it, nobody learns the id of a job */
 #define JOB_ID_BYTES 34                          /* at most; mostly about 10 */
 #define JOB_ID_TEXT_BYTES (2 * JOB_ID_BYTES + 2) /* with the NUL */
 

@@ -3,6 +3,8 @@
 #ifndef INSI_BASE_LIMITS_H
 #define INSI_BASE_LIMITS_H
 
+#include "base/version.h"
+
 #define LIMIT_KEY_BYTES 480           /* 400 KEY_TOO_LONG; with the scope it fits LMDB's 511 */
 #define LIMIT_BATCH_ITEMS 1000        /* 400 BATCH_TOO_LARGE */
 #define LIMIT_SCAN_ITEMS 1000         /* of a page; 400 */
@@ -41,8 +43,8 @@
 
 #define LIMIT_SESSIONS 1024             /* per state worker; the least recently used are dropped */
 #define LIMIT_SESSION_WINDOW 8192       /* sequences of a session from its floor on */
-#define LIMIT_SESSION_WIDE_WINDOW 16384 /* the same from level 4 on */
+#define LIMIT_SESSION_WIDE_WINDOW 16384 /* from WIDE_WINDOW_LEVEL on */
 #define LIMIT_SESSION_WINDOW_AT(level)                                                             \
-    ((level) >= 4 ? LIMIT_SESSION_WIDE_WINDOW : LIMIT_SESSION_WINDOW)
+    ((level) >= WIDE_WINDOW_LEVEL ? LIMIT_SESSION_WIDE_WINDOW : LIMIT_SESSION_WINDOW)
 
 #endif

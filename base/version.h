@@ -1,12 +1,43 @@
-/* version.h - the release, as printed by --version and logged with hellos. */
+/* version.h - the release, and what each level of the replicated log changes.
+ *
+ * A cluster uses a level only when all its members know it (docs/internals/architecture.md). The
+ * level of each command is in ipc/command_list.h, and all other rules that depend on a level are
+ * named here. docs/internals/formats.md lists the records. These numbers never change. */
 #ifndef INSI_BASE_VERSION_H
 #define INSI_BASE_VERSION_H
 
 #define INSI_VERSION "0.5.0"
 
-/* The highest level of the replicated log that this program understands. Raise it with the first
- * new or changed command after a release. A cluster uses a level only when all its members know it
- * (docs/internals/architecture.md). The file RELEASES has the levels of earlier releases. */
+/* The highest level that this program understands. Raise it with the first new or changed command
+ * after a release. The file RELEASES has the levels of earlier releases. */
 #define INSI_LEVEL 4
+
+/* Release 0.2.0 */
+#define IDEMPOTENCY_KEYS_LEVEL 1 /* a write can have an Idempotency-Key */
+#define ITEM_NUMBERS_LEVEL 1     /* an item that goes straight to a waiting pop uses up a number */
+#define PEER_REPORTS_LEVEL 1 /* a peer knows RELEASE, FIGURES, LIMITS, ROOM and the verdict OLD */
+#define PEER_TIME_LEVEL 1    /* a peer knows TIME, which replaces CLOCK_ANSWER */
+
+/* Release 0.3.0 */
+#define BINARY_VALUES_LEVEL 2 /* values need not be UTF-8; older gateways would send invalid JSON */
+#define TRANSACTIONS_LEVEL 2  /* transactions, with checks as calls of their own */
+
+/* Release 0.4.0 */
+#define BLOB_HEADERS_LEVEL 3     /* a blob keeps Content-Disposition and Cache-Control */
+#define CONDITIONS_LEVEL 3       /* a write can carry its own conditions */
+#define ERAS_LEVEL 3             /* a lease from before a restore differs from all later ones */
+#define JOB_ID_LEVEL 3           /* items have a job id, times and an error; queues can pause */
+#define KEY_MISSING_LEVEL 3      /* a condition on a missing key is E_KEY_MISSING, not E_CONFLICT */
+#define LEASES_LATE_NACK_LEVEL 3 /* a nack delays an item even if its lease has ended */
+#define LEASES_LISTS_LEVEL 3     /* a nack or an extend takes many ids, within a bound of bytes */
+#define LOCKS_OWN_TTL_LEVEL 3    /* the result of a renewal always has the renewal's own ttl */
+
+/* Release 0.5.0 */
+#define EVICTION_LEVEL 4    /* a full cache drops evictable entries and remembered acks */
+#define JOBS_SKIP_LEVEL 4   /* a retry skips items that have no origin */
+#define LOOSE_SHARE_LEVEL 4 /* scopes share the bound of replaced blobs (base/share.h) */
+#define SLOTS_LEVEL 4       /* a write can take a slot instead of using up an idempotency key */
+#define SWEEP_TURNS_LEVEL 4 /* scopes take turns when deleted queues are swept */
+#define WIDE_WINDOW_LEVEL 4 /* a session's window is LIMIT_SESSION_WIDE_WINDOW */
 
 #endif

@@ -11,6 +11,7 @@
 #include "base/error.h"
 #include "base/file.h"
 #include "base/hash.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/download.h"
@@ -24,7 +25,6 @@
 #define BLOB_HEADER_BYTES 64
 #define BLOB_AHEAD_BYTES (4u << 20)  /* enough to earn the longest pause that a node allows */
 #define BLOB_DIGEST_BYTES (64 << 20) /* a larger file is not read twice */
-#define BLOB_HEADERS_LEVEL 3 /* from which on a blob keeps --disposition and --cache-control */
 
 /* Returns the key as the end of a path, in `out`; the caller calls buf_fini. */
 static const char *blob_encode_key(struct buf *out, const char *key)

@@ -7,12 +7,12 @@
 #include "base/check.h"
 #include "base/config/config.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/print.h"
 
 #define CALL_MS_PER_S 1000
-#define CALL_EVICT_LEVEL 4
 
 /* ---- arguments ---- */
 
@@ -155,11 +155,11 @@ static int call_mark_evictable(struct client *client, struct call *call)
 {
     struct client_level level;
     int error = client_ask_level(client, &level);
-    if (level.is_known && level.number < CALL_EVICT_LEVEL) {
+    if (level.is_known && level.number < EVICTION_LEVEL) {
         print_error("Warning", "--evict has no effect until all nodes are upgraded");
     } else if (error == 0) {
         CHECK(json_object_set_new(call->body, "evict", json_true()) == 0);
-        call->level = CALL_EVICT_LEVEL;
+        call->level = EVICTION_LEVEL;
     }
     return error;
 }

@@ -6,6 +6,7 @@
 #include "base/config/config.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "base/version.h"
 #include "insic/command.h"
 #include "insic/condition.h"
 #include "insic/print.h"
@@ -15,7 +16,6 @@
 
 #define QUEUE_WAIT_FLAG "--wait"
 #define QUEUE_WAIT_MAX_MS 60000
-#define QUEUE_JOBS_LEVEL 3 /* from which on items have a job and an error, and queues can pause */
 #define QUEUE_FIXED_COLUMNS 4
 
 /* ---- flags ---- */
@@ -88,7 +88,7 @@ static int queue_set_paused(struct client *client, const char *key, bool is_paus
     const struct call call = {
         .path = "/queue/new",
         .body = json_pack("{s:s, s:b, s:b}", "key", key, "paused", is_paused, "create", false),
-        .level = QUEUE_JOBS_LEVEL,
+        .level = JOB_ID_LEVEL,
         .needs_strict = true};
     return client_call_ok(client, &call);
 }
@@ -193,10 +193,10 @@ int command_queue_nack(struct client *client, struct arguments *arguments)
             relay_error(slice_of(json_string_value(text), json_string_length(text))));
     if (arguments_flag(arguments, "--uncounted"))
         json_object_set_new(body, "counts", json_false());
-    const struct call call = {.path = "/queue/nack", .body = body, .level = QUEUE_JOBS_LEVEL};
+    const struct call call = {.path = "/queue/nack", .body = body, .level = JOB_ID_LEVEL};
     error = queue_send_ids(client, arguments, "queue nack", arguments->count, call);
     const struct client_level *level = &client->levels[client->first];
-    if (error == 0 && text && level->is_known && level->number < QUEUE_JOBS_LEVEL)
+    if (error == 0 && text && level->is_known && level->number < JOB_ID_LEVEL)
         print_error("Warning", "the cluster keeps no errors until all nodes are upgraded");
     json_decref(text);
     return error;
@@ -208,9 +208,8 @@ int command_queue_extend(struct client *client, struct arguments *arguments)
     json_t *lease;
     if (command_take_seconds(arguments, last, "<lease>", &lease) != 0)
         return E_USAGE;
-    const struct call call = {.path = "/queue/extend",
-                              .body = json_pack("{s:o}", "lease", lease),
-                              .level = QUEUE_JOBS_LEVEL};
+    const struct call call = {
+        .path = "/queue/extend", .body = json_pack("{s:o}", "lease", lease), .level = JOB_ID_LEVEL};
     return queue_send_ids(client, arguments, "queue extend", last, call);
 }
 

@@ -2,7 +2,7 @@
  *
  * Conditions are the fields of a body that a node of 0.3.0 would ignore while it writes: "exists",
  * "old_value", "index", "lock" and "fence", and also "exact" of a bump and "value" of a new
- * counter. Below CONDITION_LEVEL, a write with conditions travels as a transaction of checks and
+ * counter. Below CONDITIONS_LEVEL, a write with conditions travels as a transaction of checks and
  * the write.
  */
 #ifndef INSI_INSIC_CONDITION_H
@@ -12,9 +12,6 @@
 
 #include "base/buf.h"
 #include "insic/arguments.h"
-
-#define CONDITION_LEVEL 3
-#define CONDITION_CHECKS_LEVEL 2 /* from which on a cluster knows transactions */
 
 /* Returns 0 with the conditions of the flags in a new object, or with NULL if there are none. path
  * is that of the call. Otherwise it has reported the error: E_USAGE, E_IO or E_TOO_LARGE. */

@@ -11,12 +11,10 @@
 #include "base/error.h"
 #include "base/hash.h"
 #include "base/token.h"
+#include "base/version.h"
 #include "insic/print.h"
 #include "insic/value.h"
 
-#define FAILOVER_KEYS_LEVEL 1       /* from which on a cluster knows idempotency keys */
-#define FAILOVER_BYTES_LEVEL 2      /* from which on it knows values that are not text */
-#define FAILOVER_SLOTS_LEVEL 4      /* from which on it knows slots */
 #define FAILOVER_SHORT_BYTES 65536u /* of a body, which takes no time to send */
 #define FAILOVER_BYTES_PER_MS 256   /* the slowest link that a longer one allows for */
 #define FAILOVER_PAUSE_MS 100       /* before a write is repeated */
@@ -118,8 +116,8 @@ static bool failover_learn_level(const struct failover *failover, struct client_
     level->is_known = attempt->answer.status == 200 && !is_waiting;
     level->number = json_integer_value(json_object_get(json, "level"));
     level->is_checked_there = is_waiting;
-    failover->client->has_keys |= level->number >= FAILOVER_KEYS_LEVEL;
-    failover->client->has_slots |= level->number >= FAILOVER_SLOTS_LEVEL;
+    failover->client->has_keys |= level->number >= IDEMPOTENCY_KEYS_LEVEL;
+    failover->client->has_slots |= level->number >= SLOTS_LEVEL;
     json_decref(json);
     if (is_waiting && left > 1) {
         attempt->error = E_NO_LEADER;
@@ -137,9 +135,9 @@ static json_int_t failover_needed_level(const struct failover *failover)
     if (failover->call->level > 0)
         return failover->call->level;
     if (failover->call->conditions)
-        return failover->uses_checks ? CONDITION_CHECKS_LEVEL : CONDITION_LEVEL;
+        return failover->uses_checks ? TRANSACTIONS_LEVEL : CONDITIONS_LEVEL;
     bool has_bytes = failover->call->body && value_is_encoded_in(buf_slice(failover->body));
-    return has_bytes ? FAILOVER_BYTES_LEVEL : 0;
+    return has_bytes ? BINARY_VALUES_LEVEL : 0;
 }
 
 /* Decides whether the server gets the write, and in which form. False: the attempt is over. */
@@ -154,7 +152,7 @@ static bool failover_prepare_write(struct failover *failover, struct client_atte
     if (asks && !failover_learn_level(failover, attempt, level, left))
         return false;
     if (!failover->is_repeated)
-        failover->uses_checks = failover->checks->body.len > 0 && level->number < CONDITION_LEVEL;
+        failover->uses_checks = failover->checks->body.len > 0 && level->number < CONDITIONS_LEVEL;
     /* A server that does not know transactions refuses them, so an unknown level does no harm. */
     if (level->number >= failover_needed_level(failover) || level->is_checked_there ||
         (failover->uses_checks && !level->is_known))
@@ -200,7 +198,7 @@ static void failover_learn_from(const struct failover *failover,
                                 const struct client_attempt *attempt)
 {
     struct client *client = failover->client;
-    client->has_slots |= attempt->answer.level >= FAILOVER_SLOTS_LEVEL;
+    client->has_slots |= attempt->answer.level >= SLOTS_LEVEL;
     if (!failover_slot_is_refused(failover, attempt))
         return;
     client->slot.owner = 0;

@@ -44,9 +44,8 @@
 #include "ipc/entry.h"
 
 #define TRANSACTION_CALLS 1000 /* of a client */
-/* From this level on, a part has room for the checks of a lock and of a key before each call, and
+/* From CONDITIONS_LEVEL on, a part can hold the checks of a lock and of a key before each call, and
  * takes TRANSACTION_ONE_WRITE. Below it, a part has at most TRANSACTION_CALLS commands. */
-#define TRANSACTION_CONDITIONS_LEVEL 3
 #define TRANSACTION_COMMANDS (3 * TRANSACTION_CALLS)
 /* The limit_bytes of a single write with its checks: it may touch as much as it does alone. */
 #define TRANSACTION_ONE_WRITE UINT64_MAX

@@ -18,7 +18,6 @@
 #include "shm/map/map.h"
 
 #define ERAS_KEPT 64 /* a lease that outlasts this many restores is lost */
-#define ERAS_LEVEL 3 /* earlier releases ignore the record */
 
 struct eras {
     uint64_t count;

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "shm/map/map_error.h"
 
 uint32_t queue_item_attempts(const struct queue_item *item)

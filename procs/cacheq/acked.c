@@ -14,6 +14,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/queue_timers.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/queue_timers.h"

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queue_timers.h"

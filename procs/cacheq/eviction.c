@@ -4,6 +4,7 @@
 #include <sys/param.h>
 
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/entries.h"
 #include "procs/cacheq/evictable.h"

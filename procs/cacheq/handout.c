@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/check.h"
+#include "base/version.h"
 #include "procs/cacheq/leased.h"
 
 struct lease_id handout_id(const struct cacheq *cacheq, uint64_t queue_id, uint64_t number,

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 

@@ -1,5 +1,6 @@
 /* jobs.c - the commands that take items out of any state: move and remove. */
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/delivery.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
@@ -53,7 +54,6 @@ static int jobs_remove(struct cacheq *cacheq, const struct apply_context *contex
 
 /* ---- QUEUE_MOVE ---- */
 
-#define JOBS_SKIP_LEVEL 4    /* from which on a retry passes over items without `from` */
 #define JOBS_SKIPS_MAX 10000 /* for each command */
 
 /* The items that a move takes. It selects and checks all before it writes, because a refusal must

@@ -2,6 +2,7 @@
 #include "procs/cacheq/leased.h"
 
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/repeats.h"
 #include "shm/map/map_error.h"

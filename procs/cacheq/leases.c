@@ -1,6 +1,7 @@
 /* leases.c - the commands that settle a lease: ack, nack, extend. */
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/delivery.h"
 #include "procs/cacheq/handout.h"
@@ -9,8 +10,6 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/state.h"
-
-#define LEASES_LATE_NACK_LEVEL 3 /* from which a nack delays an item that is no longer leased */
 
 /* Does the command to one lease, whose id is resolved. Returns E_NOT_FOUND if it is lost. *index:
  * when it was done. */

@@ -3,6 +3,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/delivery.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"

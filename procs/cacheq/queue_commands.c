@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/delivery.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/items.h"
@@ -208,7 +209,7 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
     (void)items_number(queue);
     if (!is_delayed)
         error = delivery_feed(cacheq, context, queue, &pushed.item, &is_fed);
-    if (error == 0 && is_fed && context->level == 0)
+    if (error == 0 && is_fed && context->level < ITEM_NUMBERS_LEVEL)
         items_forgo_number(queue);
     if (error != 0 || is_fed)
         return error;

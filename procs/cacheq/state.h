@@ -28,8 +28,6 @@
 #include "shm/queue_items.h"
 #include "shm/volatile.h"
 
-#define EVICTION_LEVEL 4 /* from which acks and evictable entries give way */
-
 #define CACHE_ENTRY_BYTES 128       /* size of an entry in addition to its key and value */
 #define QUEUE_BYTES 128             /* size of a queue in addition to its key */
 #define QUEUE_ITEM_BYTES 64         /* size of an item in addition to its bytes */

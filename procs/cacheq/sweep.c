@@ -7,6 +7,7 @@
  * scopes, sort before these, and have one turn together. */
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/cacheq/acked.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
@@ -16,7 +17,6 @@
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
-#define SWEEP_TURNS_LEVEL 4
 #define SWEEP_OWNER_BIT (1ull << 63)
 #define SWEEP_NO_OWNER (SWEEP_OWNER_BIT - 1)
 

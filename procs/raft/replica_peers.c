@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/version.h"
 #include "procs/raft/replica_state.h"
 
 #define REPLICA_TICK_NS NS_PER_S
@@ -137,7 +138,7 @@ static void replica_on_peer_up(void *arg, struct peer *peer)
     level_look_again(&replica->level);
     cluster_time_on_peer(&replica->time, peer);
     cache_limits_say(&replica->limits, replica->peers);
-    if (peer_info(peer)->level >= 1)
+    if (peer_info(peer)->level >= PEER_REPORTS_LEVEL)
         (void)peer_say_release(peer, slice_text(INSI_VERSION));
 }
 

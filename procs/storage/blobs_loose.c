@@ -7,12 +7,12 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/share.h"
+#include "base/version.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
 
 #define LOOSE_RECORD_BYTES 32
 #define LOOSE_DUE_KEY_BYTES (8 + BLOB_CONTENT_KEY_BYTES)
-#define LOOSE_SHARE_LEVEL 4
 #define LOOSE_META_KEPT "blob_kept_bytes"
 
 struct loose_keys {

@@ -15,6 +15,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/storage/locks_records.h"
 #include "shm/map/map_error.h"
 #include "shm/map/map_write.h"
@@ -22,7 +23,6 @@
 #define LOCKS_WAITERS 8192   /* for a lock; further acquisitions do not wait: E_CONFLICT */
 #define LOCKS_WAKE_STEPS 256 /* locks, and waiters, that a LOCK_WAKE handles */
 #define LOCKS_WAKE_BYTES_MAX (1u << 20) /* of their records; the last one may exceed it */
-#define LOCKS_OWN_TTL_LEVEL 3           /* from which a renewal always answers with its own ttl */
 #define LOCKS_IDEMPOTENCY_KEY_BYTES (8 + IDEMPOTENCY_HASH_BYTES)
 #define LOCKS_HOLDERS_BYTES                                                                        \
     (LIMIT_BATCH_ITEMS * (LOCK_HOLDER_BYTES + LOCK_OWNER_BYTES + LOCK_IDEMPOTENCY_BYTES))

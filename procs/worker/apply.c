@@ -7,13 +7,13 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/log.h"
+#include "base/version.h"
 #include "procs/worker/number.h"
 #include "shm/board.h"
 #include "shm/map/map_ahead.h"
 
 #define TURN_KEEP_BYTES (64u << 10) /* of a buffer, for reuse */
 #define TURN_DEFERRED_FIRST 16
-#define TURN_MISSING_LEVEL 3 /* from which E_KEY_MISSING exists */
 
 static void turn_empty(struct buf *buf)
 {
@@ -129,7 +129,7 @@ void apply_move(const struct apply_context *context, struct buf *to, struct slic
 
 int apply_missing(const struct apply_context *context)
 {
-    return context->level >= TURN_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
+    return context->level >= KEY_MISSING_LEVEL ? E_KEY_MISSING : E_CONFLICT;
 }
 
 /* ---- deferred results ---- */

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "ipc/transaction.h"
 #include "shm/map/map_ahead.h"
 
@@ -67,7 +68,7 @@ int part_apply(struct part *part, const struct worker_kind *kind,
 {
     const struct apply_effects *effects = context->effects;
     struct worker_result *result = &part->call;
-    const bool knows_conditions = context->level >= TRANSACTION_CONDITIONS_LEVEL;
+    const bool knows_conditions = context->level >= CONDITIONS_LEVEL;
     const bool is_bounded = !knows_conditions || command->limit_bytes != TRANSACTION_ONE_WRITE;
     const unsigned most_calls = knows_conditions ? TRANSACTION_COMMANDS : TRANSACTION_CALLS;
     struct slice calls = command->calls, call;

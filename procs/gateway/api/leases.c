@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "procs/gateway/api/handlers.h"
 #include "procs/gateway/json/write.h"
 #include "procs/gateway/request/params.h"
@@ -13,8 +14,6 @@
 #define LEASES_INDEX_BYTES 8
 #define LEASES_ID_PARTS 3
 #define LEASES_ID_TEXT_BYTES 64
-/* Below it, workers do not bound the bytes that a nack or an extend with many ids rewrites. */
-#define LEASES_LISTS_LEVEL 3
 
 void leases_put_id(struct buf *out, const char *name, const struct lease_id *id)
 {

@@ -3,6 +3,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "ipc/command.h"
 #include "ipc/popped.h"
 #include "procs/gateway/api/handlers.h"

@@ -12,6 +12,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/error.h"
+#include "base/version.h"
 #include "ipc/transaction.h"
 #include "procs/gateway/api/checks.h"
 #include "procs/gateway/api/handlers.h"
@@ -515,7 +516,7 @@ static void transactions_propose(struct request *request, struct transaction *tr
         if ((transaction->workers & PROC_WORKER_BIT(worker)) == 0)
             continue;
         if (transaction->lengths[PROC_WORKER_SLOT(worker)] > TRANSACTION_CALLS)
-            request_need_level(request, TRANSACTION_CONDITIONS_LEVEL);
+            request_need_level(request, CONDITIONS_LEVEL);
         transactions_make_part(request, worker, list);
         parts[count++] = (struct upload_command){worker, list};
     }

@@ -8,6 +8,7 @@
 #include "base/error.h"
 #include "base/limits.h"
 #include "base/utf8.h"
+#include "base/version.h"
 #include "procs/gateway/http/conditions.h"
 #include "procs/gateway/request/answer.h"
 #include "procs/gateway/request/unknown_fields.h"
@@ -18,8 +19,6 @@
 #define PARAMS_MS_MAX 1e15     /* far beyond any limit, and exact as a double */
 #define PARAMS_MS_ROUNDED 1e-6 /* what 0.3 * 1000 may be beside 300 */
 #define PARAMS_DECODE_STEP_BYTES (4 * BODY_DECODE_BYTES) /* take about STEP_NS */
-/* Gateways of lower levels would put bytes that are not UTF-8 into their JSON as they are. */
-#define PARAMS_BYTES_LEVEL 2
 
 /* ---- the body ---- */
 
@@ -379,9 +378,9 @@ bool params_decode(struct request *request, const struct body_value *encoding,
         if (!params_decode_piece(request, value, name))
             return false;
     }
-    if (board_level(request->shared->board) < PARAMS_BYTES_LEVEL && !utf8_is_valid(value->text)) {
+    if (board_level(request->shared->board) < BINARY_VALUES_LEVEL && !utf8_is_valid(value->text)) {
         request->write.has_bytes = true;
-        request_need_level(request, PARAMS_BYTES_LEVEL);
+        request_need_level(request, BINARY_VALUES_LEVEL);
     }
     return true;
 }

@@ -1,6 +1,8 @@
 /* figures.c - collects the members' figures for operators. */
 #include "procs/raft/admin/figures.h"
 
+#include "base/version.h"
+
 /* ---- what is known ---- */
 
 /* Also makes room for new members. */
@@ -49,7 +51,7 @@ void figures_read(struct figures *figures, struct slice name, struct msg_figures
 
 static void figures_say(const struct peer_figures *what, struct peer *peer)
 {
-    if (peer_info(peer)->level >= 1)
+    if (peer_info(peer)->level >= PEER_REPORTS_LEVEL)
         (void)peer_say_figures(peer, what); /* without them they are unknown for a moment */
 }
 

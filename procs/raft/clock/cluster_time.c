@@ -4,6 +4,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/version.h"
 
 #define TIME_LOOK_NS NS_PER_S
 

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/log.h"
+#include "base/version.h"
 #include "procs/raft/peers/peer_address.h"
 
 /* ---- new members ---- */
@@ -69,7 +70,7 @@ static enum peer_verdict admission_judge(const struct admission *admission, cons
     if (!group_leads(admission->group))
         return PEER_VERDICT_ASK_LEADER;
     if (peer_is_cut_off(from)) /* level 0 does not know the verdict OLD */
-        return info->level >= 1 ? PEER_VERDICT_OLD : PEER_VERDICT_WAIT;
+        return info->level >= PEER_REPORTS_LEVEL ? PEER_VERDICT_OLD : PEER_VERDICT_WAIT;
     if (members_find(&admission->group->members, info->id))
         return PEER_VERDICT_ACCEPTED;
     /* A node that has a log may still be a member. And a cluster that has nothing on a disk yet may

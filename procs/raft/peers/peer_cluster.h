@@ -169,7 +169,6 @@ struct peer_time {
     /* From the leader: the cluster's date, 0 if unknown. From others: wall time. */
     uint64_t date_ms;
 };
-#define PEER_TIME_LEVEL 1 /* of nodes that understand it */
 void peer_time_pack(struct pack *pack, const struct peer_time *time);
 int peer_time_decode(struct peer_time *time, struct unpack *body);
 int peer_say_time(struct peer *peer, const struct peer_time *time);

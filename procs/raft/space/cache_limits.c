@@ -2,6 +2,7 @@
 #include "procs/raft/space/cache_limits.h"
 
 #include "base/log.h"
+#include "base/version.h"
 
 void cache_limits_init(struct cache_limits *limits, const struct group *group, struct board *board,
                        uint64_t max_bytes)
@@ -79,7 +80,7 @@ static void cache_limits_log(struct cache_limits *limits, const struct peer_limi
 
 static void cache_limits_tell(struct peer *peer, const struct peer_limits *what)
 {
-    if (peer && peer_info(peer)->level >= 1)
+    if (peer && peer_info(peer)->level >= PEER_REPORTS_LEVEL)
         (void)peer_say_limits(peer, what); /* repeated in a second */
 }
 

@@ -2,6 +2,7 @@
 #include "procs/raft/space/disk_room.h"
 
 #include "base/log.h"
+#include "base/version.h"
 #include "ipc/growth.h"
 
 /* ---- reports ---- */
@@ -113,7 +114,7 @@ void disk_room_say(struct disk_room *room, struct peer *leader)
     uint32_t lacks = disk_room_own(room, 0);
     if (lacks == 0 && room->said == 0)
         return;
-    int error = peer_info(leader)->level >= 1
+    int error = peer_info(leader)->level >= PEER_REPORTS_LEVEL
                     ? peer_say_room(leader, lacks)
                     : peer_say_disk(leader, (lacks & ROOM_LACKS_GROWTH) != 0);
     if (error == 0)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/bytes.h"
+#include "base/version.h"
 #include "ipc/transaction.h"
 
 struct job_id listed[LIMIT_BATCH_ITEMS];

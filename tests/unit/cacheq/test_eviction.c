@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/tmpfs_budget.h"
+#include "base/version.h"
 #include "procs/cacheq/eviction.h"
 #include "shm/map/map_private.h"
 #include "steering.h"

@@ -1,5 +1,6 @@
 /* Random writes of three scopes to a full cache, next to a slow and simple model of eviction. */
 #include "base/rng.h"
+#include "base/version.h"
 #include "steering.h"
 
 #define SEEDS 4

@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/rng.h"
+#include "base/version.h"
 #include "ipc/transaction.h"
 #include "steering.h"
 #include "tests/unit/worker/rewriting.h"

@@ -3,6 +3,7 @@
  * command may fail the worker, replicas must agree, and nothing may be left at the end. */
 #include "base/hash.h"
 #include "base/rng.h"
+#include "base/version.h"
 #include "steering.h"
 
 #define SEEDS 4 /* the even ones are at level 4 */

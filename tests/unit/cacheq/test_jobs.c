@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "base/bytes.h"
+#include "base/version.h"
 #include "ipc/transaction.h"
 #include "steering.h"
 
