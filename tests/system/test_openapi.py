@@ -264,3 +264,51 @@ def test_it_has_the_fields_parameters_and_errors_that_the_reference_shows(operat
         for status, name in re.findall(r"\b([45]\d\d) ([A-Z_]{4,})", response):
             schema = openapi.json_schema(operation["responses"][status])
             assert name in openapi.choices(schema, "error_type"), call
+
+
+# ---- x-since
+
+SOURCE_FILE = "procs/gateway/api/openapi.yaml"
+
+
+def version_of(text):
+    return tuple(map(int, text.split(".")))
+
+
+def git(*arguments):
+    command = ["git", "-C", SOURCE, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
+def names_in(value, release):
+    """The parameters, headers and fields below this value, except those of later releases."""
+
+    def is_old(member):
+        return version_of(member.get("x-since", "0.1.0")) <= version_of(release)
+
+    if isinstance(value, list):
+        return set().union(*(names_in(item, release) for item in value))
+    if not isinstance(value, dict) or not is_old(value):
+        return set()
+    members = value.get("properties", {}) | value.get("headers", {})
+    names = {name for name, member in members.items() if is_old(member)}
+    names |= {value["name"]} if "in" in value else set()
+    return names | names_in(list(value.values()), release)
+
+
+def test_x_since_agrees_with_each_release(operations, document):
+    releases = dict(re.findall(r"(?m)^([\d.]+) +\d+ +(\w+)$", (SOURCE / "RELEASES").read_text()))
+    named = set(re.findall(r'"x-since": "(.*?)"', json.dumps(document)))
+    assert named <= {*releases, document["info"]["version"]}
+    if git("rev-parse", "--is-shallow-repository") != "false\n":
+        pytest.skip("needs the history of the repository")
+    for release, commit in releases.items():
+        paths = git("grep", "-h", '"/', commit, "--", "procs/gateway/*.c")
+        source = git("show", f"{commit}:{SOURCE_FILE}")  # 0.4.0 is the first that has it
+        earlier = openapi.operations(yaml.safe_load(source)) if source else {}
+        for (method, path), operation in operations.items():
+            is_old = version_of(operation["x-since"]) <= version_of(release)
+            assert is_old == (f'"{path.removesuffix("{key}")}"' in paths), (release, path)
+            if earlier and is_old:
+                names = names_in(earlier[method, path], release)
+                assert names_in(operation, release) == names, (release, path)

@@ -1,6 +1,6 @@
 # The OpenAPI document that /openapi.json serves. A new call needs one block under `paths`, and a
 # line under /transaction if it can be a part of one. tests/system/test_openapi.py compares this
-# file with routes.c and the reference.
+# file with routes.c, the reference and earlier releases. What you add needs an `x-since`.
 #
 # The build converts it to JSON (packaging/openapi_json.c), and on the way:
 #   - moves each schema that has a `title` to `components`, under that name,
@@ -22,6 +22,8 @@ info:
     - To retry a write safely, send an `Idempotency-Key` with it.
     - Responses may get more fields in later releases. The server ignores most fields and
       parameters that it does not know, unless you send `Prefer: handling=strict`.
+    - `x-since` names the first release that has a call, parameter or field. A field without it is
+      as old as its call or schema.
     - A GET that only reads also answers HEAD, except for streams and backups.
     - An unknown path gets 404 NOT_FOUND with the reason `path`, and a wrong method 405
       METHOD_NOT_ALLOWED.
@@ -55,8 +57,8 @@ components:
       in: query
       name: token
       description: >-
-        The same token, for a WebSocket, an EventSource or an image in a browser. Blobs do not take
-        the root token here.
+        The same token, for a WebSocket, an EventSource or an image in a browser. Blobs take it
+        since 0.4.0, but not the root token.
 
   schemas:
     Key: &Key
@@ -73,6 +75,7 @@ components:
       description: Text or base64, for up to `limits.maxValue` bytes (1 MiB by default).
       type: string
     Encoding: &Encoding
+      x-since: 0.3.0
       description: >-
         `base64` if the values beside it are in padded base64. A response has it exactly if its
         value is not UTF-8.
@@ -91,33 +94,40 @@ components:
         - &digits {type: string, pattern: '^-?(0|[1-9][0-9]{0,18})$'}
     Seconds: &Seconds {type: number, format: double, minimum: 0}
     Wait: &Wait {<<: *Seconds, maximum: 60, default: 0, description: 0 in a transaction.}
-    Delay: &Delay {<<: *Seconds, maximum: 2592000, description: Until the item can be popped.}
-    Lease: &Lease {<<: *Seconds, maximum: 86400, description: How long a consumer has an item.}
+    Delay: &Delay
+      {<<: *Seconds, maximum: 2592000, description: Until the item can be popped., x-since: 0.2.0}
+    Lease: &Lease
+      {<<: *Seconds, maximum: 86400, description: How long a consumer has an item., x-since: 0.2.0}
     Duration: &Duration {type: number, format: double, exclusiveMinimum: 0}
     CacheTtl: &CacheTtl
       <<: *Duration
       description: Up to `cache.maxTTL`. The default is `cache.defaultTTL`.
     Evict: &Evict
+      x-since: 0.5.0
       type: boolean
       default: false
       description: The cache entry may vanish before its time, when another write needs its space.
     LockTtl: &LockTtl {<<: *Duration, maximum: 86400, default: 30}
     Exact: &Exact
-      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.}
+      {type: boolean, default: false, description: Refuse a sum below 0 instead of storing 0.,
+       x-since: 0.2.0}
     LeaseId: &LeaseId
-      {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.}
+      {type: string, pattern: '^[0-9]+-[0-9]+-[0-9]+$', description: Names one attempt at an item.,
+       x-since: 0.2.0}
     Job: &Job
-      description: Names an item for its whole life. It is missing below level 3.
+      x-since: 0.4.0
+      description: Names an item for its whole life.
       type: string
       pattern: '^[0-9a-z]{1,80}$'
     Jobs: &Jobs {type: array, minItems: 1, maxItems: 1000, items: *Job}
     JobState: &JobState {type: string, enum: [ready, leased, delayed]}
     Position: &Position
       {type: string, pattern: '^[0-9]+(-[0-9]+)?$', description: The index or position of an event.}
-    ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$'}
+    ApiKeyId: &ApiKeyId {type: string, pattern: '^key_[0-9a-fA-F]{24}$', x-since: 0.3.0}
     ApiKeyOrId: &ApiKeyOrId {type: string, minLength: 1}
     Scope: &Scope {type: string, pattern: '^[0-9a-fA-F]{32}$'}
     ScopeOrKeyId: &ScopeOrKeyId
+      x-since: 0.3.0
       description: A scope, or the id of one of its API keys.
       type: string
       pattern: '^([0-9a-fA-F]{32}|key_[0-9a-fA-F]{24})$'
@@ -139,22 +149,26 @@ components:
         next: {type: string, description: Present exactly if more follows. Send it as `after`.}
 
     LockCondition: &LockCondition
+      x-since: 0.4.0
       description: The write happens only while this fence holds this lock.
       type: object
       properties: {lock: *Key, fence: *Fence}
       dependentRequired: {lock: [fence], fence: [lock]}
     CacheConditions: &CacheConditions
+      x-since: 0.4.0
       allOf: [*LockCondition]
       properties:
         exists: &if_exists {type: boolean, description: 'The key must exist, or must not.'}
         old_value: &if_value {type: string, description: The key must have this value.}
         encoding: *Encoding
     ValueConditions: &ValueConditions
+      x-since: 0.4.0
       allOf: [*CacheConditions]
       properties:
         index: &if_index
           {<<: *Count, minimum: 1, description: The key must have been last written at this index.}
     CounterConditions: &CounterConditions
+      x-since: 0.4.0
       allOf: [*LockCondition]
       properties: {exists: *if_exists, old_value: *WholeNumber, index: *if_index}
 
@@ -164,19 +178,22 @@ components:
       properties:
         error_type: {type: string, description: For programs. Each response lists its types.}
         message: {type: string, description: For people. It may change.}
-        reason: {type: string, description: The cause of a CONFLICT or NOT_FOUND.}
-        call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.'}
-        index: {<<: *Count, description: The state in which `/get` found nothing.}
-        owner: {type: string, description: A holder of the lock.}
-        ttl: {<<: *Seconds, description: The time that this holder has left.}
+        reason: {type: string, description: The cause of a CONFLICT or NOT_FOUND., x-since: 0.4.0}
+        call: {<<: *Count, description: 'The refused call of a transaction, counted from 0.',
+               x-since: 0.3.0}
+        index: {<<: *Count, description: The state in which `/get` found nothing., x-since: 0.2.0}
+        owner: {type: string, description: A holder of the lock., x-since: 0.2.0}
+        ttl: {<<: *Seconds, description: The time that this holder has left., x-since: 0.2.0}
 
   parameters:
     Prefer: &Prefer
+      x-since: 0.4.0
       name: Prefer
       in: header
       description: '`handling=strict` refuses fields and parameters that the call does not take.'
       schema: {type: string}
     IdempotencyKey: &IdempotencyKey
+      x-since: 0.2.0
       name: Idempotency-Key
       in: header
       description: >-
@@ -184,12 +201,13 @@ components:
         key gets the first response, at any node.
       schema: {type: string, minLength: 1, maxLength: 128, pattern: '^[ -~]*$'}
     IdempotencySlot: &IdempotencySlot
+      x-since: 0.5.0
       name: Idempotency-Slot
       in: header
       description: >-
         `<name>:<number>`, besides `Idempotency-Key`. The cluster then remembers only the last write
         of this slot, and refuses lower numbers. The name is random, and each write has a higher
-        number, up to 2^53. It needs level 4.
+        number, up to 2^53.
       schema: {type: string, pattern: '^[A-Za-z0-9]{16,64}:[0-9]{1,16}$'}
     IfMatch: &IfMatch
       name: If-Match
@@ -212,22 +230,25 @@ components:
       description: Send the whole blob instead of the range, unless it has this ETag.
       schema: {type: string}
     ContentDigest: &ContentDigest
+      x-since: 0.4.0
       name: Content-Digest
       in: header
       description: '`sha-256=:<base64>:` (RFC 9530). A body with another digest gets 400.'
       schema: {type: string}
     ContentMd5: &ContentMd5
+      x-since: 0.4.0
       name: Content-MD5
       in: header
       description: The MD5 of the body in base64. A body with another digest gets 400.
       schema: {type: string}
     KeptDisposition: &KeptDisposition
+      x-since: 0.4.0
       name: Content-Disposition
       in: header
-      description: &kept From level 3 on, the blob keeps it, and downloads return it.
+      description: &kept The blob keeps it, and downloads return it.
       schema: &blob_header {type: string, maxLength: 255, pattern: '^[^\x00-\x1f\x7f]*$'}
     KeptCacheControl: &KeptCacheControl
-      {name: Cache-Control, in: header, description: *kept, schema: *blob_header}
+      {name: Cache-Control, in: header, description: *kept, schema: *blob_header, x-since: 0.4.0}
     LastEventId: &LastEventId
       name: Last-Event-ID
       in: header
@@ -260,19 +281,23 @@ components:
       schema: {type: boolean, default: false}
     RangeLimit: &RangeLimit {name: limit, in: query, schema: {<<: *page_limit, maximum: 10000}}
     RangeFrom: &RangeFrom
+      x-since: 0.4.0
       name: from
       in: query
       schema: {<<: *Prefix, description: Only this key and those above it. It need not exist.}
     RangeTo: &RangeTo
+      x-since: 0.4.0
       name: to
       in: query
       schema: {<<: *Prefix, description: Only keys below this one. It need not exist.}
     RangeReverse: &RangeReverse
+      x-since: 0.4.0
       name: reverse
       in: query
       description: Begin with the highest key. `after` then continues below its key.
       schema: {type: boolean, default: false}
     RangeDetails: &RangeDetails
+      x-since: 0.4.0
       name: details
       in: query
       description: List objects with the `index` of each key, or the `ttl` of each cache entry.
@@ -285,11 +310,13 @@ components:
       schema: {type: string, minLength: 1, maxLength: 481}
     AfterEvent: &AfterEvent {name: after, in: query, description: Resume here., schema: *Position}
     Ping: &Ping
+      x-since: 0.4.0
       name: ping
       in: query
       description: Seconds between two pings, if less than `sessions.pingInterval`.
       schema: {<<: *Seconds, minimum: 1}
     Rewind: &Rewind
+      x-since: 0.4.0
       name: rewind
       in: query
       description: If `after` is ahead of the log, send a gap with `rewound` and then new events.
@@ -297,12 +324,15 @@ components:
 
   headers:
     PreferenceApplied: &PreferenceApplied
+      x-since: 0.4.0
       description: The request was handled strictly.
       schema: {type: string, enum: [handling=strict]}
     IdempotencyReplayed: &IdempotencyReplayed
+      x-since: 0.2.0
       description: This is the response to an earlier request with the same `Idempotency-Key`.
       schema: {type: string, enum: ['true']}
     InsiLevel: &InsiLevel
+      x-since: 0.5.0
       description: The cluster's level, if the request has an `Idempotency-Key`.
       schema: {type: integer}
     ETag: &ETag
@@ -310,12 +340,15 @@ components:
       required: true
       schema: {type: string, pattern: '^"[0-9]+"$'}
     ContentRange: &ContentRange {required: true, schema: {type: string}}
-    ContentDisposition: &ContentDisposition {description: That of the PUT., schema: {type: string}}
+    ContentDisposition: &ContentDisposition
+      {description: That of the PUT., schema: {type: string}, x-since: 0.4.0}
     CacheControl: &CacheControl
+      x-since: 0.4.0
       description: That of the PUT, or else `private, no-cache`.
       required: true
       schema: {type: string}
     PingInterval: &PingInterval
+      x-since: 0.4.0
       description: >-
         Seconds between two pings. It is missing if the response only tells an EventSource to retry.
       schema: *Seconds
@@ -444,8 +477,9 @@ components:
         error_type: {enum: [QUOTA_EXCEEDED, STORAGE_FULL]}}}}}
 
 x-templates:
-  # Operations. A call of another shape replaces `parameters` or `security`.
-  - &read {security: [token: [read]], parameters: [*KeyInQuery, *Consistency, *Prefer]}
+  # Operations. A call of another shape or release replaces `parameters`, `security` or `x-since`.
+  - &read
+    {security: [token: [read]], parameters: [*KeyInQuery, *Consistency, *Prefer], x-since: 0.1.0}
   - &list
     <<: *read
     parameters: [*PagePrefix, *PageLimit, *PageAfter, *PageOffset, *Consistency, *Prefer]
@@ -454,12 +488,14 @@ x-templates:
     parameters:
       [*PagePrefix, *RangeFrom, *RangeTo, *RangeReverse, *RangeLimit, *PageAfter, *PageOffset,
        *PageValues, *RangeDetails, *Consistency, *Prefer]
-  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot, *Prefer]}
+  - &write {security: [token: [write]], parameters: [*IdempotencyKey, *IdempotencySlot, *Prefer],
+            x-since: 0.1.0}
   - &write_with_tags
     <<: *write
-    parameters: [*IdempotencyKey, *IdempotencySlot, *IfMatch, *IfNoneMatch, *Prefer]
-  - &admin {security: [token: [root]], parameters: [*Prefer]}
-  - &public {security: [], parameters: [*Prefer]}
+    parameters: [*IdempotencyKey, *IdempotencySlot, {<<: *IfMatch, x-since: 0.4.0},
+                 {<<: *IfNoneMatch, x-since: 0.4.0}, *Prefer]
+  - &admin {security: [token: [root]], parameters: [*Prefer], x-since: 0.1.0}
+  - &public {security: [], parameters: [*Prefer], x-since: 0.1.0}
   # Bodies.
   - &key_body {required: true, content: {application/json: {schema: *Keyed}}}
   - &bytes {type: string, format: binary}
@@ -488,8 +524,9 @@ paths:
         - name: after
           in: query
           description: With `wait`, answer when the key was set or deleted after this index.
+          x-since: 0.2.0
           schema: *Index
-        - {name: wait, in: query, schema: *Wait}
+        - {name: wait, in: query, schema: *Wait, x-since: 0.2.0}
         - *Consistency
         - *Prefer
       responses:
@@ -534,10 +571,12 @@ paths:
                             key: *Key
                             value: *Value
                             encoding: *Encoding
-                            index: {<<: *Count, description: The last write of a value.}
-                            ttl: {<<: *Seconds, description: The time that a cache entry has left.}
+                            index: {<<: *Count, description: The last write of a value.,
+                                    x-since: 0.4.0}
+                            ttl: {<<: *Seconds, description: The time that a cache entry has left.,
+                                  x-since: 0.4.0}
                             evict: *Evict
-                            bytes: {<<: *Count, description: The size of the value.}
+                            bytes: {<<: *Count, description: The size of the value., x-since: 0.4.0}
   /set:
     post:
       <<: *write_with_tags
@@ -605,7 +644,7 @@ paths:
               title: BumpRequest
               allOf: [*Keyed, *ValueConditions]
               required: [value]
-              properties: {value: *WholeNumber, exact: *Exact}
+              properties: {value: *WholeNumber, exact: &exact {<<: *Exact, x-since: 0.4.0}}
       responses:
         <<: *write_results
         '200':
@@ -622,6 +661,7 @@ paths:
     post:
       <<: *write
       operationId: appendValue
+      x-since: 0.2.0
       tags: [values]
       summary: Add to the end of a value, or create it
       requestBody: {required: true, content: {application/json: {schema: *Set}}}
@@ -678,6 +718,7 @@ paths:
     post:
       <<: *write
       operationId: deletePrefix
+      x-since: 0.4.0
       tags: [values]
       summary: Delete values, counters or cache entries by prefix
       description: >-
@@ -771,6 +812,7 @@ paths:
     post:
       <<: *write
       operationId: touchCacheEntry
+      x-since: 0.4.0
       tags: [cache]
       summary: Give an entry a new time to live
       requestBody:
@@ -812,6 +854,7 @@ paths:
     post:
       <<: *write
       operationId: bumpCacheEntry
+      x-since: 0.2.0
       tags: [cache]
       summary: Add to the integer that an entry holds
       description: A missing entry counts as 0 and gets `ttl`. An existing one keeps its deadline.
@@ -824,7 +867,7 @@ paths:
               title: CacheBumpRequest
               allOf: [*Keyed, *CacheConditions]
               required: [value]
-              properties: {value: *WholeNumber, ttl: *CacheTtl, exact: *Exact}
+              properties: {value: *WholeNumber, ttl: *CacheTtl, exact: *exact}
       responses:
         <<: *write_results
         '200':
@@ -860,12 +903,15 @@ paths:
                 properties:
                   key: *Key
                   value: *Count
-                  text: &text {<<: *digits, description: 'The same number, where doubles round it.'}
-                  index: {<<: *Count, description: Its last write. Only in a transaction.}
+                  text: &text {<<: *digits, description: 'The same number, where doubles round it.',
+                               x-since: 0.2.0}
+                  index: {<<: *Count, description: Its last write. Only in a transaction.,
+                          x-since: 0.3.0}
   /atomic/iterate/prefix:
     get:
       <<: *list_with_values
       operationId: listCounters
+      x-since: 0.2.0
       tags: [counters]
       summary: List keys in byte order
       responses:
@@ -886,11 +932,13 @@ paths:
                         - title: ListedCounter
                           type: object
                           required: [key]
-                          properties: {key: *Key, value: *Count, text: *text, index: *Index}
+                          properties: {key: *Key, value: *Count, text: *text,
+                                       index: {<<: *Index, x-since: 0.4.0}}
   /batchget:
     post:
       <<: *read
       operationId: getValues
+      x-since: 0.4.0
       tags: [values]
       summary: Get several values, cache entries or counters at one moment
       description: It only reads. Each key counts as a request for the rate limits.
@@ -977,8 +1025,8 @@ paths:
           application/json:
             schema: &CounterCreate
               title: CounterCreateRequest
-              allOf: [*Keyed]
-              properties: {value: *WholeNumber, overwrite: {type: boolean, default: false}}
+              allOf: [*Keyed, {type: object, properties: {value: *WholeNumber}, x-since: 0.4.0}]
+              properties: {overwrite: {type: boolean, default: false}}
       responses: {<<: *write_results, '409': *Exists}
   /atomic/delete:
     post:
@@ -999,6 +1047,7 @@ paths:
     post:
       <<: *write
       operationId: acquireLock
+      x-since: 0.2.0
       tags: [locks]
       summary: Acquire a lock, or wait for it
       requestBody:
@@ -1027,13 +1076,14 @@ paths:
                 required: [key, fence, ttl]
                 properties: {key: *Key, fence: *Fence, ttl: *Seconds}
         '409':
-          description: The lock is not free. LOCK_LOST means that a repeated request came too late.
+          description: The lock is not free. LOCK_LOST means that a retried request came too late.
           content: {application/json: {schema: {title: HeldError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT, LOCK_LOST]}, reason: {enum: [held, replaced]}}}}}
   /lock/release:
     post:
       <<: *write
       operationId: releaseLock
+      x-since: 0.2.0
       tags: [locks]
       summary: Release a lock
       requestBody:
@@ -1051,6 +1101,7 @@ paths:
     post:
       <<: *write
       operationId: renewLock
+      x-since: 0.2.0
       tags: [locks]
       summary: Keep a lock for `ttl` from now
       requestBody:
@@ -1070,6 +1121,7 @@ paths:
     get:
       <<: *read
       operationId: getLock
+      x-since: 0.2.0
       tags: [locks]
       summary: Show who holds a lock, and how many wait
       parameters:
@@ -1077,6 +1129,7 @@ paths:
         - name: details
           in: query
           description: Also list the first 100 acquisitions that wait.
+          x-since: 0.4.0
           schema: {type: boolean, default: false}
         - *Consistency
         - *Prefer
@@ -1094,6 +1147,7 @@ paths:
                   key: *Key
                   waiting: *Count
                   waiters:
+                    x-since: 0.4.0
                     description: Only with `details`, in the order of the line.
                     type: array
                     items:
@@ -1112,6 +1166,7 @@ paths:
     get:
       <<: *list
       operationId: listLocks
+      x-since: 0.4.0
       tags: [locks]
       summary: List the locks that somebody holds or waits for
       responses:
@@ -1144,14 +1199,17 @@ paths:
                 - *Keyed
                 - &QueueSettings
                   title: QueueSettings
+                  x-since: 0.2.0
                   type: object
                   properties:
                     lease: *Lease
                     max_attempts: {<<: *Count, maximum: 1000000, description: Needs `dead`.}
                     dead: {<<: *Key, description: Gets the items that failed `max_attempts` times.}
               properties:
-                paused: &paused {type: boolean, description: Pops find a paused queue empty.}
-                create: {type: boolean, default: true, description: Create a queue that is missing.}
+                paused: &paused {type: boolean, description: Pops find a paused queue empty.,
+                                 x-since: 0.4.0}
+                create: {type: boolean, default: true, description: Create a queue that is missing.,
+                         x-since: 0.4.0}
       responses: {<<: *write_results, '404': *NoQueue}
   /queue/delete:
     post:
@@ -1212,7 +1270,7 @@ paths:
               properties:
                 wait: *Wait
                 lease: *Lease
-                count: {type: integer, minimum: 1, maximum: 1000}
+                count: {type: integer, minimum: 1, maximum: 1000, x-since: 0.2.0}
       responses:
         <<: *write_results
         '200':
@@ -1230,18 +1288,21 @@ paths:
                     description: Only an item with a lease has `id`, `job`, `attempt` and `lease`.
                     type: object
                     properties: {value: *Value, encoding: *Encoding, index: *Index, id: *LeaseId,
-                                 job: *Job, attempt: *Count, lease: *Seconds}
+                                 job: *Job, attempt: {<<: *Count, x-since: 0.2.0},
+                                 lease: {<<: *Seconds, x-since: 0.2.0}}
                 properties:
-                  items: {type: array, items: *PoppedItem, description: If the pop has `count`.}
+                  items: {type: array, items: *PoppedItem, description: If the pop has `count`.,
+                          x-since: 0.2.0}
         '404': *NoItem
         '409':
-          description: A repeated request has taken the place of this one in the line.
+          description: A retried request has taken the place of this one in the line.
           content: {application/json: {schema: {title: ReplacedError, allOf: [*Error], properties: {
             error_type: {enum: [CONFLICT]}, reason: {enum: [replaced]}}}}}
   /queue/ack:
     post:
       <<: *write
       operationId: ackItems
+      x-since: 0.2.0
       tags: [queues]
       summary: Delete items that are done
       requestBody:
@@ -1251,7 +1312,7 @@ paths:
             example: {key: jobs, id: 18-1-1}
             schema: &Ack
               title: AckRequest
-              description: Has either `id` or `ids`.
+              description: Has either `id` or `ids`. A nack or extend takes `ids` since 0.4.0.
               allOf: [*Keyed]
               properties:
                 id: *LeaseId
@@ -1273,6 +1334,7 @@ paths:
     post:
       <<: *write
       operationId: nackItem
+      x-since: 0.2.0
       tags: [queues]
       summary: Return items to their queue
       requestBody:
@@ -1284,13 +1346,16 @@ paths:
               allOf: [*Ack]
               properties:
                 delay: *Delay
-                counts: {type: boolean, default: true, description: Whether the attempt has failed.}
-                error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.'}
+                counts: {type: boolean, default: true, description: Whether the attempt has failed.,
+                         x-since: 0.4.0}
+                error: {type: string, maxLength: 1024, description: 'Why, in at most 1024 bytes.',
+                        x-since: 0.4.0}
       responses: *settled
   /queue/extend:
     post:
       <<: *write
       operationId: extendLease
+      x-since: 0.2.0
       tags: [queues]
       summary: Keep items for `lease` from now
       requestBody:
@@ -1308,6 +1373,7 @@ paths:
       <<: *write
       security: [token: [read, write]]
       operationId: moveJobs
+      x-since: 0.4.0
       tags: [queues]
       summary: Move jobs to another queue, or retry dead letters
       description: >-
@@ -1336,13 +1402,15 @@ paths:
                     properties:
                       moved: *Count
                       more: {type: boolean}
-                      skipped: {<<: *Count, description: Items without `from`. They stay.}
-                      first_skipped: *Job
+                      skipped: {<<: *Count, description: Items without `from`. They stay.,
+                                x-since: 0.5.0}
+                      first_skipped: {<<: *Job, x-since: 0.5.0}
         '404': *NoQueue
   /queue/remove:
     post:
       <<: *write
       operationId: removeJobs
+      x-since: 0.4.0
       tags: [queues]
       summary: Delete jobs, in whichever state
       requestBody:
@@ -1371,6 +1439,7 @@ paths:
     post:
       <<: *write
       operationId: purgeQueue
+      x-since: 0.4.0
       tags: [queues]
       summary: Delete all items, and keep the queue
       requestBody: *key_body
@@ -1379,6 +1448,7 @@ paths:
     get:
       <<: *read
       operationId: listJobs
+      x-since: 0.4.0
       tags: [queues]
       summary: Show items in the order in which they will come
       parameters:
@@ -1441,9 +1511,10 @@ paths:
                 properties:
                   key: *Key
                   length: *Count
-                  leased: *Count
-                  delayed: *Count
-                  oldest: {<<: *Seconds, description: How long the first ready item has been ready.}
+                  leased: {<<: *Count, x-since: 0.2.0}
+                  delayed: {<<: *Count, x-since: 0.2.0}
+                  oldest: {<<: *Seconds, description: How long the first ready item has been ready.,
+                           x-since: 0.4.0}
                   paused: *paused
         '404': *NoQueue
   /queue/peek:
@@ -1460,6 +1531,7 @@ paths:
     get:
       <<: *list
       operationId: listQueues
+      x-since: 0.2.0
       tags: [queues]
       summary: List queues with their lengths and settings
       responses:
@@ -1477,7 +1549,7 @@ paths:
                     items:
                       title: Queue
                       allOf: [*QueueLength, *QueueSettings]
-                      properties: {dead_length: *Count}
+                      properties: {dead_length: {<<: *Count, x-since: 0.3.0}}
 
   # ---- events and watching ---------------------------------------------------------------------
   /events:
@@ -1508,6 +1580,7 @@ paths:
     get:
       security: &subscriber [token: [subscribe], queryToken: [subscribe]]
       operationId: streamEvents
+      x-since: 0.1.0
       tags: [events]
       summary: Subscribe with Server-Sent Events
       description: Events come in the order of the log, each once. Resume at any node.
@@ -1540,6 +1613,7 @@ paths:
                             index: *Index
                             emitted_at: {type: string, format: date-time}
                             position:
+                              x-since: 0.3.0
                               <<: *Position
                               description: Within a transaction. Resume after it instead of `index`.
                         - title: Gap
@@ -1551,12 +1625,13 @@ paths:
                               type: object
                               required: [from, to]
                               properties: {from: *Index, to: *Index}
-                            rewound: {type: boolean}
+                            rewound: {type: boolean, x-since: 0.4.0}
                         - *Indexed
   /events/subscribe:
     get:
       security: *subscriber
       operationId: subscribeEvents
+      x-since: 0.1.0
       tags: [events]
       summary: Subscribe with a WebSocket
       parameters:
@@ -1565,6 +1640,7 @@ paths:
         - name: positions
           in: query
           description: Send a frame with only an `index` at each ping.
+          x-since: 0.2.0
           schema: {type: boolean, default: false}
         - *Ping
         - *Rewind
@@ -1580,6 +1656,7 @@ paths:
     get:
       security: [token: [read], queryToken: [read]]
       operationId: watchKeys
+      x-since: 0.2.0
       tags: [watching]
       summary: Get keys, and then every change of them
       description: Needs either `prefix` or `key`. Without `after`, the state comes first.
@@ -1630,7 +1707,7 @@ paths:
                               ttl: *Seconds
                               deleted: {type: boolean}
                               expired: {type: boolean}
-                              evicted: {type: boolean}
+                              evicted: {type: boolean, x-since: 0.5.0}
         '426': *NoWebSocket
 
   # ---- transactions ----------------------------------------------------------------------------
@@ -1639,6 +1716,7 @@ paths:
       <<: *write
       security: [token: []]
       operationId: transact
+      x-since: 0.3.0
       tags: [transactions]
       summary: Apply several calls in order, all or none
       description: >-
@@ -1677,13 +1755,13 @@ paths:
   {<<: *call, title: BatchSetCall, allOf: [*BatchSet], properties: {call: {const: /batchset}}},
   {<<: *call, title: BatchDeleteCall, allOf: [*BatchDelete],
    properties: {call: {const: /batchdelete}}},
-  {<<: *call, title: DeletePrefixCall, allOf: [*DeletePrefix],
+  {<<: *call, title: DeletePrefixCall, allOf: [*DeletePrefix], x-since: 0.4.0,
    properties: {call: {const: /delete/prefix}}},
   {<<: *call, title: CacheGetCall, allOf: [*Keyed], properties: {call: {const: /cache/get}}},
   {<<: *call, title: CacheSetCall, allOf: [*CacheSet], properties: {call: {const: /cache/set}}},
   {<<: *call, title: CacheDeleteCall, allOf: [*CacheDelete],
    properties: {call: {const: /cache/delete}}},
-  {<<: *call, title: CacheTouchCall, allOf: [*CacheTouch],
+  {<<: *call, title: CacheTouchCall, allOf: [*CacheTouch], x-since: 0.4.0,
    properties: {call: {const: /cache/touch}}},
   {<<: *call, title: CacheCreateCall, allOf: [*CacheCreate],
    properties: {call: {const: /cache/setnx}}},
@@ -1711,9 +1789,12 @@ paths:
   {<<: *call, title: AckCall, allOf: [*Ack], properties: {call: {const: /queue/ack}}},
   {<<: *call, title: NackCall, allOf: [*Nack], properties: {call: {const: /queue/nack}}},
   {<<: *call, title: ExtendCall, allOf: [*Extend], properties: {call: {const: /queue/extend}}},
-  {<<: *call, title: MoveCall, allOf: [*Move], properties: {call: {const: /queue/move}}},
-  {<<: *call, title: RemoveCall, allOf: [*Remove], properties: {call: {const: /queue/remove}}},
-  {<<: *call, title: PurgeCall, allOf: [*Keyed], properties: {call: {const: /queue/purge}}},
+  {<<: *call, title: MoveCall, allOf: [*Move], x-since: 0.4.0,
+   properties: {call: {const: /queue/move}}},
+  {<<: *call, title: RemoveCall, allOf: [*Remove], x-since: 0.4.0,
+   properties: {call: {const: /queue/remove}}},
+  {<<: *call, title: PurgeCall, allOf: [*Keyed], x-since: 0.4.0,
+   properties: {call: {const: /queue/purge}}},
   {<<: *call, title: PublishCall, allOf: [*Publish], properties: {call: {const: /events}}},
   {<<: *call, title: CheckCall, additionalProperties: false,
    description: 'Has `lock` and `fence`, or `key` and at least one condition.',
@@ -1766,6 +1847,7 @@ paths:
     get:
       security: &downloader [token: [read], queryToken: [read]]
       operationId: getBlob
+      x-since: 0.3.0
       tags: [blobs]
       summary: Download a blob, or a range of it
       parameters: [*IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
@@ -1788,6 +1870,7 @@ paths:
     head:
       security: *downloader
       operationId: statBlob
+      x-since: 0.3.0
       tags: [blobs]
       summary: Get the ETag, `Content-Length` and `Content-Type` of a blob
       parameters: [*IfMatch, *IfNoneMatch, *Consistency, *Prefer]
@@ -1799,6 +1882,7 @@ paths:
     put:
       <<: *write
       operationId: putBlob
+      x-since: 0.3.0
       tags: [blobs]
       summary: Upload a blob
       description: The blob keeps the `Content-Type` of the request, up to 255 characters.
@@ -1814,6 +1898,7 @@ paths:
     delete:
       <<: *write
       operationId: deleteBlob
+      x-since: 0.3.0
       tags: [blobs]
       summary: Delete a blob, if it exists
       parameters: [*IfMatch, *IfNoneMatch, *Prefer]
@@ -1822,6 +1907,7 @@ paths:
     get:
       <<: *list
       operationId: listBlobs
+      x-since: 0.3.0
       tags: [blobs]
       summary: List blobs in the byte order of their keys
       responses:
@@ -1842,7 +1928,8 @@ paths:
                       required: [key, bytes, content_type, index]
                       properties:
                         {key: *Key, bytes: *Count, content_type: {type: string}, index: *Index,
-                         content_disposition: {type: string}, cache_control: {type: string}}
+                         content_disposition: &stored {type: string, x-since: 0.4.0},
+                         cache_control: *stored}
 
   # ---- API keys and limits ---------------------------------------------------------------------
   /admin/api/create:
@@ -1864,9 +1951,12 @@ paths:
               properties:
                 key_name: {type: string, minLength: 1, maxLength: 128}
                 scope: *ScopeOrKeyId
-                rights: {type: array, minItems: 1, items: *Right, description: All by default.}
-                prefix: {<<: *Key, description: It can use only keys and topics that begin so.}
-                expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.}
+                rights: {type: array, minItems: 1, items: *Right, description: All by default.,
+                         x-since: 0.3.0}
+                prefix: {<<: *Key, description: It can use only keys and topics that begin so.,
+                         x-since: 0.3.0}
+                expires_in: {<<: *Duration, maximum: 315360000, description: Never by default.,
+                             x-since: 0.3.0}
       responses:
         <<: *unkeyed_results
         '200':
@@ -1886,6 +1976,7 @@ paths:
     post:
       <<: *admin
       operationId: revokeApiKey
+      x-since: 0.3.0
       tags: [keys]
       summary: End an API key, and keep its data
       requestBody:
@@ -1912,8 +2003,9 @@ paths:
               title: ApiKeyDeleteRequest
               allOf: [*ApiKeyTarget]
               properties:
-                scope: *Scope
-                data: {type: boolean, enum: [true], description: Also if the scope has other keys.}
+                scope: {<<: *Scope, x-since: 0.3.0}
+                data: {type: boolean, enum: [true], description: Also if the scope has other keys.,
+                       x-since: 0.3.0}
       responses: {<<: *unkeyed_results, '404': *NotFound, '409': *Exists}
   /admin/api/list:
     get:
@@ -1922,8 +2014,10 @@ paths:
       tags: [keys]
       summary: List API keys, oldest first
       parameters:
-        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000}}
-        - {name: after, in: query, description: The `next` of a page., schema: {type: string}}
+        - {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000},
+           x-since: 0.2.0}
+        - {name: after, in: query, description: The last `next`., schema: {type: string},
+           x-since: 0.2.0}
         - *Consistency
         - *Prefer
       responses:
@@ -1946,18 +2040,21 @@ paths:
                       properties:
                         key_name: {type: string}
                         scope: *Scope
-                        id: {type: [string, 'null'], description: Null for a scope without keys.}
-                        last_key_name: {type: string, description: Only for a scope without keys.}
+                        id: {type: [string, 'null'], description: Null for a scope without keys.,
+                             x-since: 0.3.0}
+                        last_key_name: {type: string, description: Only for a scope without keys.,
+                                        x-since: 0.3.0}
                         alias_of: *ApiKeyId
-                        rights: {type: array, items: *Right}
-                        prefix: *Prefix
+                        rights: {type: array, items: *Right, x-since: 0.3.0}
+                        prefix: {<<: *Prefix, x-since: 0.3.0}
                         created_at: &date {type: [string, 'null'], format: date-time}
-                        expires_at: *date
-                        last_used_at: *date
+                        expires_at: {<<: *date, x-since: 0.3.0}
+                        last_used_at: {<<: *date, x-since: 0.3.0}
   /alias/set:
     get:
       security: &main_key [token: [main_key]]
       operationId: createAlias
+      x-since: 0.3.0
       tags: [keys]
       summary: Create another API key that equals this one, and ends with it
       parameters: [*Prefer]
@@ -1979,6 +2076,7 @@ paths:
     get:
       security: *main_key
       operationId: listAliases
+      x-since: 0.3.0
       tags: [keys]
       summary: List the ids of this API key's aliases
       parameters: [*Consistency, *Prefer]
@@ -1997,6 +2095,7 @@ paths:
     post:
       security: *main_key
       operationId: deleteAlias
+      x-since: 0.3.0
       tags: [keys]
       summary: End an alias of this API key
       parameters: [*Prefer]
@@ -2014,6 +2113,7 @@ paths:
     post:
       <<: *admin
       operationId: setLimits
+      x-since: 0.3.0
       tags: [keys]
       summary: Set limits of a scope
       description: A limit that is missing stays as it is, and `null` removes one.
@@ -2041,6 +2141,7 @@ paths:
     get:
       security: [token: []]
       operationId: getLimits
+      x-since: 0.3.0
       tags: [keys]
       summary: Show the limits of a scope, and its use
       parameters:
@@ -2100,7 +2201,7 @@ paths:
                   cluster_id: {type: string}
                   leader: &leader {type: string, description: Empty if there is none.}
                   term: *Count
-                  level: &figure {<<: *limit, description: Null while it is unknown.}
+                  level: &figure {<<: *limit, description: Null while unknown., x-since: 0.2.0}
                   members:
                     type: array
                     items:
@@ -2115,7 +2216,7 @@ paths:
                         state: {type: string, enum: [leader, follower, unreachable]}
                         match_index: *Index
                         lag: *Count
-                        version: {type: [string, 'null']}
+                        version: {type: [string, 'null'], x-since: 0.2.0}
                         level: *figure
                         data_bytes: *figure
                         snapshot_age_seconds: *figure
@@ -2183,6 +2284,7 @@ paths:
     get:
       <<: *admin
       operationId: getBackup
+      x-since: 0.2.0
       tags: [cluster]
       summary: Download the state of the whole cluster
       description: The node first makes a snapshot, which can take minutes.
@@ -2200,6 +2302,7 @@ paths:
     get:
       security: [token: []]
       operationId: ping
+      x-since: 0.1.0
       tags: [node]
       summary: Show the node, and what the token may do
       parameters: [*Prefer]
@@ -2218,9 +2321,9 @@ paths:
                   node: *NodeId
                   leader: *leader
                   uptime: {type: string, examples: [2h3m4s]}
-                  role: {type: string, enum: [root, tenant]}
-                  rights: {type: string, examples: ['read,write']}
-                  prefix: *Key
+                  role: {type: string, enum: [root, tenant], x-since: 0.3.0}
+                  rights: {type: string, examples: ['read,write'], x-since: 0.3.0}
+                  prefix: {<<: *Key, x-since: 0.3.0}
   /healthz:
     get:
       <<: *public
@@ -2232,16 +2335,18 @@ paths:
           description: It does.
           headers: &node_headers
             <<: *read_headers
-            Insi-Node: {required: true, schema: *NodeId}
-            Insi-Absent: {description: Voters that it cannot reach., schema: {type: string}}
+            Insi-Node: {required: true, schema: *NodeId, x-since: 0.4.0}
+            Insi-Absent: {description: Voters that it cannot reach., schema: {type: string},
+                          x-since: 0.4.0}
           content:
             application/json:
               schema:
                 title: Health
                 allOf: [*Status]
                 properties:
-                  level: *Count
-                  level_known: {type: boolean, description: False while `level` is missing.}
+                  level: {<<: *Count, x-since: 0.2.0}
+                  level_known: {type: boolean, description: False while `level` is missing.,
+                                x-since: 0.4.0}
         '400': *BadRequest
   /readyz:
     get:
@@ -2260,6 +2365,7 @@ paths:
     get:
       <<: *admin
       operationId: getMetrics
+      x-since: 0.2.0
       tags: [node]
       summary: Get the node's numbers for Prometheus
       description: On `adminBinding` it needs no token.
@@ -2270,6 +2376,7 @@ paths:
     get:
       <<: *public
       operationId: getOpenApi
+      x-since: 0.4.0
       tags: [node]
       summary: Get this document
       responses:
@@ -2281,6 +2388,7 @@ paths:
     get:
       <<: *public
       operationId: getConsole
+      x-since: 0.3.0
       tags: [node]
       summary: Open the console in a browser
       responses:
@@ -2292,6 +2400,7 @@ paths:
     get:
       <<: *admin
       operationId: goJoin
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Add a node, unless it is a member at this address
       parameters:
@@ -2304,6 +2413,7 @@ paths:
     get:
       <<: *admin
       operationId: goGetRates
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the requests per second at this node
       responses:
@@ -2322,6 +2432,7 @@ paths:
     post: &purge
       <<: *write
       operationId: goPurge
+      x-since: 0.3.0
       tags: [compatibility]
       summary: End the event subscriptions of this token at this node
       parameters: [*Prefer]
@@ -2345,6 +2456,7 @@ paths:
     post:
       <<: *admin
       operationId: goSetLimits
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Set limits of an API key's scope
       requestBody:
@@ -2361,6 +2473,7 @@ paths:
     post:
       <<: *admin
       operationId: goGetLimits
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the limits of an API key's scope
       requestBody:
@@ -2374,6 +2487,7 @@ paths:
     post:
       <<: *admin
       operationId: goGetEntity
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Show an API key with its aliases and limits
       requestBody:
@@ -2404,6 +2518,7 @@ paths:
     post:
       <<: *admin
       operationId: goGetEntityByAlias
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Show the API key that has this alias
       requestBody: *alias_body
@@ -2412,6 +2527,7 @@ paths:
     post:
       <<: *admin
       operationId: goListEntities
+      x-since: 0.3.0
       tags: [compatibility]
       summary: List API keys with their aliases and limits, oldest first
       requestBody:
@@ -2437,6 +2553,7 @@ paths:
     post:
       <<: *write
       operationId: goUploadBlob
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Upload a blob in a form
       description: A digest is that of the whole form.
@@ -2451,6 +2568,7 @@ paths:
     get:
       security: *downloader
       operationId: goGetBlob
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Download a blob, or a range of it
       parameters: [*KeyInQuery, *IfMatch, *IfNoneMatch, *Range, *IfRange, *Consistency, *Prefer]
@@ -2459,6 +2577,7 @@ paths:
     post:
       <<: *write
       operationId: goDeleteBlob
+      x-since: 0.3.0
       tags: [compatibility]
       summary: Delete a blob, if it exists
       requestBody: *key_body
@@ -2467,6 +2586,7 @@ paths:
     get:
       <<: *read
       operationId: goListBlobs
+      x-since: 0.3.0
       tags: [compatibility]
       summary: List the keys of blobs
       description: It ignores a `*` at the end of the prefix, and a `limit` of 0.
