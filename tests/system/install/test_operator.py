@@ -100,5 +100,5 @@ def test_the_daily_commands_work(machine):
     paste(machine, page("upgrade", "Upgrade")[0][1:])
     paste(machine, page("runbook", "A full disk")[0][1:])
     paste(machine, page("install", "Starting and stopping")[1])
-    paste(machine, page("backup", "Copying the folder of a node")[0])
+    paste(machine, page("backup", "Copying the directory of a node")[0])
     paste(machine, page("runbook", "One node lost")[0])
