@@ -245,7 +245,7 @@ soak-programs: all programs-clients deps-clients-python
 	    tests/soak/programs.py --minutes $(MINUTES)
 
 ## make check         make lint (formats, linters, documents), and make san
-LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check
+LINTERS   := format-check tidy cppcheck console-check ruff shellcheck docs-check rules-check
 SAN_BUILD := $(BUILD)$(if $(SAN),,-san)
 check:
 	$(call suites,lint san)
@@ -313,6 +313,10 @@ pictures: all
 ##                    and folders include each other in the order of architecture.md
 docs-check:
 	$(Q)/usr/bin/python3 tests/docs/check.py
+## make rules-check   the C files keep the rules of CONTRIBUTING.md: words, banners, errors, h2o
+.PHONY: rules-check
+rules-check:
+	$(Q)/usr/bin/python3 -m pytest -q tests/docs/test_rules.py && /usr/bin/python3 tests/docs/rules.py
 ## make san           unit tests under AddressSanitizer and UBSan, in build-san
 san: san-programs
 	+$(Q)status=0; for target in failures-are-found unit fuzz-short; do \

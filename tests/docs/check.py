@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What the documents name must exist: linked files and headings, log events, files of the sources.
+"""What the documents name must exist: linked files and headings, log events, databases, source files.
 So must the pages that other files name, the commits of RELEASES, and the metrics that monitoring/
 asks for. No document names a commit.
 And the folders include each other only in the order that docs/internals/architecture.md gives.
@@ -92,6 +92,18 @@ def unknown_metrics():
                 yield f"monitoring/{name}: docs/reference/metrics.md has no {metric}"
 
 
+def wrong_databases():
+    """The tables of layouts in docs/internals have exactly the databases of shm/map/map.c."""
+    known = set(re.findall(r'\] = \{"(\w+)"', read("shm/map/map.c")))
+    named = set()
+    for path in sorted(glob.glob("docs/internals/*.md", root_dir=ROOT)):
+        for table in re.findall(r"^\| database \|.*\n((?:\|.*\n)+)", read(path), re.M):
+            names = set(re.findall(r"`(\w+)`", " ".join(re.findall(r"^\|[^|]*", table, re.M))))
+            yield from (f"{path}: no map has a database {name}" for name in sorted(names - known))
+            named |= names
+    yield from (f"docs/internals: no layout has the database {name}" for name in sorted(known - named))
+
+
 def git(*arguments):
     return subprocess.run(
         ["git", "-C", ROOT, *arguments], capture_output=True, text=True, check=False
@@ -182,6 +194,7 @@ def wrong_includes():
 def main():
     known = events()
     problems = [*wrong_includes(), *unknown_metrics(), *wrong_releases(), *missing_pages()]
+    problems += wrong_databases()
     for path in documents():
         problems += broken_links(path)
         problems += missing_files(path)
