@@ -15,6 +15,9 @@
 #include "procs/gateway/json/write.h"
 
 /* wslay reads this much at a time, because its answers take memory until they are discarded. */
+/* h2o reads all that the kernel holds into memory, and a client has little to send. */
+#define WEBSOCKET_UNREAD_BYTES (256 << 10)
+
 #define WEBSOCKET_TAKE_BYTES (16u << 10)
 #define WEBSOCKET_MASK_BYTES 4
 #define WEBSOCKET_HEAD_BYTES (2 + WEBSOCKET_MASK_BYTES) /* the shortest head of a frame */
@@ -498,6 +501,7 @@ static void websocket_on_upgraded(void *arg, h2o_socket_t *socket, size_t reques
     websocket->socket = socket;
     socket->data = websocket;
     tcp_limit_unsent(h2o_socket_get_fd(socket), websocket->subscriber->window);
+    tcp_limit_unread(h2o_socket_get_fd(socket), WEBSOCKET_UNREAD_BYTES);
     h2o_buffer_consume(&socket->input, request_len);
     h2o_socket_read_start(socket, websocket_on_read);
     subscriber_open(websocket->subscriber);
