@@ -51,7 +51,7 @@
  * the results that this one would have got. It results in E_NOT_FOUND if that one no longer waits.
  *
  * LOCK_ACQUIRE waits in the same way, with LOCK_CANCEL, LOCK_WAIT_CARRY and LOCK_WAIT_RENEW. A lock
- * that is held results in E_CONFLICT, or in E_QUEUE_EMPTY after a wait.
+ * that is held results in E_CONFLICT, or in E_WAIT_OVER after a wait.
  *
  * A command of more than COMMAND_PIECE_BYTES may be sent in pieces, so that others' entries stand
  * between them in the log (procs/worker/pieces.h): PIECE_PUT for each, in any order, and when all

@@ -49,8 +49,8 @@ static int changes_find_tail(const struct map *map, MDB_txn *txn, MDB_val *out)
 }
 
 /* *tail: empty if nothing is retained. */
-static int changes_look(const struct map *map, MDB_txn *txn, uint64_t *from, uint64_t *to,
-                        MDB_val *tail)
+static int changes_read_range(const struct map *map, MDB_txn *txn, uint64_t *from, uint64_t *to,
+                              MDB_val *tail)
 {
     MDB_stat stat;
 
@@ -73,7 +73,7 @@ int changes_retained(const struct map *map, MDB_txn *txn, uint64_t *from, uint64
 {
     MDB_val tail;
 
-    return changes_look(map, txn, from, to, &tail);
+    return changes_read_range(map, txn, from, to, &tail);
 }
 
 /* ---- reading ---- */
@@ -264,7 +264,7 @@ int changes_load(struct changes *changes, const struct map *map, MDB_txn *txn)
     *changes = (struct changes){.map = map, .retention_bytes = retention_bytes, .has_more = true};
     buf_init(&changes->pending, CHANGES_MAX_BYTES);
     changes_empty(changes);
-    int error = changes_look(map, txn, &changes->from, &to, &tail);
+    int error = changes_read_range(map, txn, &changes->from, &to, &tail);
     if (error != 0 || tail.mv_size <= CHANGES_TAIL_BYTES + CHANGES_HEAD_BYTES)
         return error;
     buf_clear(&changes->pending);

@@ -26,7 +26,7 @@
 #define LOCK_IDEMPOTENCY_BYTES 24
 #define LOCK_IDEMPOTENCY_BIT (1u << 31)
 #define LOCK_IDEMPOTENCY_LINE_BIT (1ull << 63)
-#define LOCK_UNWANTED_BIT (1ull << 63) /* in wake_ms: sorts these locks after all others */
+#define LOCK_NO_WAITER_BIT (1ull << 63) /* in wake_ms: sorts these locks after all others */
 
 struct lock_view {
     uint64_t wake_ms; /* its record in lock_wakes */

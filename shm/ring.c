@@ -47,14 +47,14 @@ static int ring_event_of(const struct ring *ring, const MDB_val *key, const MDB_
     if ((out->number == 0 && key->mv_size != RING_INDEX_BYTES) || stored->mv_size < RING_HEAD_BYTES)
         return E_CORRUPT;
     uint64_t topic_len = bytes_get_u64(bytes + 8 + SCOPE_BYTES);
-    size_t room = stored->mv_size - RING_HEAD_BYTES;
-    if (topic_len == 0 || topic_len > room)
+    size_t rest_len = stored->mv_size - RING_HEAD_BYTES;
+    if (topic_len == 0 || topic_len > rest_len)
         return E_CORRUPT;
     out->index = bytes_get_key_u64(key->mv_data);
     out->emitted_ms = event_dates_show(&ring->dates, out->index, bytes_get_u64(bytes));
     memcpy(out->scope.id, bytes + 8, SCOPE_BYTES);
     out->topic = slice_of(bytes + RING_HEAD_BYTES, topic_len);
-    out->data = slice_of(bytes + RING_HEAD_BYTES + topic_len, room - topic_len);
+    out->data = slice_of(bytes + RING_HEAD_BYTES + topic_len, rest_len - topic_len);
     return 0;
 }
 

@@ -10,9 +10,9 @@
 
 #include "base/error.h"
 
-#define PAGE_PATH_BYTES 1100
+#define SHARED_FILE_PATH_BYTES 1100
 
-static int page_fill(int fd, const struct shared_file_head *head)
+static int shared_file_fill(int fd, const struct shared_file_head *head)
 {
     int error = posix_fallocate(fd, 0, head->bytes);
     if (error != 0) {
@@ -29,7 +29,7 @@ static int page_fill(int fd, const struct shared_file_head *head)
 
 int shared_file_create(const char *path, const struct shared_file_head *head)
 {
-    char fresh[PAGE_PATH_BYTES];
+    char fresh[SHARED_FILE_PATH_BYTES];
     int len = snprintf(fresh, sizeof(fresh), "%s.new", path);
 
     if (len < 0 || (size_t)len >= sizeof(fresh)) {
@@ -42,7 +42,7 @@ int shared_file_create(const char *path, const struct shared_file_head *head)
     int fd = open(fresh, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0)
         return E_IO;
-    int error = page_fill(fd, head);
+    int error = shared_file_fill(fd, head);
     if (error == 0 && rename(fresh, path) != 0)
         error = E_IO;
     int saved = errno;
@@ -53,7 +53,7 @@ int shared_file_create(const char *path, const struct shared_file_head *head)
     return error;
 }
 
-static int page_map(void **out, int fd, const struct shared_file_head *head, bool writable)
+static int shared_file_map(void **out, int fd, const struct shared_file_head *head, bool writable)
 {
     struct stat status;
 
@@ -83,7 +83,7 @@ int shared_file_open(void **out, const char *path, const struct shared_file_head
     int fd = open(path, (writable ? O_RDWR : O_RDONLY) | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0)
         return E_IO;
-    int error = page_map(out, fd, head, writable);
+    int error = shared_file_map(out, fd, head, writable);
     int saved = errno;
     close(fd);
     errno = saved;

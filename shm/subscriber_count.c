@@ -133,7 +133,7 @@ void subscriber_count_give_back(struct subscriber_count *counts)
     CHECK(atomic_fetch_sub(&counts->cells[counts->index].count, 1) > 0);
 }
 
-bool subscriber_count_are_in_use(const struct subscriber_count *counts, unsigned index)
+bool subscriber_count_is_in_use(const struct subscriber_count *counts, unsigned index)
 {
     return atomic_load(&counts->cells[index].count) > 0 && subscriber_count_is_alive(counts, index);
 }

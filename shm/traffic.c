@@ -164,7 +164,7 @@ uint64_t traffic_subscribers(const struct traffic *traffic, const struct scope *
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (!subscriber_count_are_in_use(traffic->counts, i))
+        if (!subscriber_count_is_in_use(traffic->counts, i))
             continue;
         struct traffic_count *cell = traffic_find_count(traffic->file->counts[i], scope);
         sum += cell != NULL ? atomic_load(&cell->word) & TRAFFIC_COUNT_MASK : 0;

@@ -131,10 +131,10 @@ static int cache_plan_quota(struct cacheq *cacheq, const struct apply_context *c
         return error;
     error = cache_free_quota(cacheq, context, command, result);
     if (error == 0)
-        error = entries_look_up(cacheq, context->txn, key, &plan->old);
+        error = entries_lookup(cacheq, context->txn, key, &plan->old);
     if (error != 0 || result->error == 0)
         return error;
-    error = usage_room(context, &command->scope, QUOTA_CACHE, &quota_left);
+    error = usage_quota_left(context, &command->scope, QUOTA_CACHE, &quota_left);
     if (error == 0)
         error = evictable_sum(cacheq, context->txn, &command->scope, &own_bytes);
     if (error != 0)
@@ -158,7 +158,7 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *c
         return 0;
     int error = eviction_expire(cacheq, context, bytes, limit_bytes);
     if (error == 0)
-        error = entries_look_up(cacheq, context->txn, key, &plan->old);
+        error = entries_lookup(cacheq, context->txn, key, &plan->old);
     plan->limit_need = eviction_need(cacheq, cache_added(plan, surcharge), limit_bytes);
     if (bytes > limit_bytes ||
         !cache_can_free(plan, surcharge, plan->limit_need, cacheq_spare_bytes(cacheq)))
@@ -168,9 +168,9 @@ static int cache_plan_limit(struct cacheq *cacheq, const struct apply_context *c
 
 /* Nothing is evicted until both limits have accepted the write. What the scope evicts for its quota
  * also counts for the limit. */
-static int cache_carry_out(struct cacheq *cacheq, const struct apply_context *context,
-                           const struct command *command, MDB_val *key,
-                           const struct cache_plan *plan)
+static int cache_run_plan(struct cacheq *cacheq, const struct apply_context *context,
+                          const struct command *command, MDB_val *key,
+                          const struct cache_plan *plan)
 {
     int error = entries_release(cacheq, context->txn, key, &plan->old);
     const uint64_t used_bytes = cacheq->used_bytes;
@@ -230,7 +230,7 @@ static int cache_write(struct cacheq *cacheq, const struct apply_context *contex
 
     int error = entries_expire(cacheq, context, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
-        error = entries_look_up(cacheq, context->txn, &key, &plan.old);
+        error = entries_lookup(cacheq, context->txn, &key, &plan.old);
     if (error != 0)
         return error;
     const bool is_live = plan.old.deadline_ms > context->stamp_ms;
@@ -250,7 +250,7 @@ static int cache_write(struct cacheq *cacheq, const struct apply_context *contex
         worker_result_add_u64(result, command->ttl_ms);
         worker_result_add(result, command->value);
     }
-    return cache_carry_out(cacheq, context, command, &key, &plan);
+    return cache_run_plan(cacheq, context, command, &key, &plan);
 }
 
 /* The deadline is a part of the record, so the value is written again. */
@@ -264,7 +264,7 @@ static int cache_touch(struct cacheq *cacheq, const struct apply_context *contex
 
     int error = entries_expire(cacheq, context, CACHE_WRITE_EXPIRES, 0, &removed);
     if (error == 0)
-        error = entries_look_up(cacheq, context->txn, &key, &old);
+        error = entries_lookup(cacheq, context->txn, &key, &old);
     if (error != 0)
         return error;
     if (old.deadline_ms <= context->stamp_ms) {

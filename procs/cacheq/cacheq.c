@@ -229,8 +229,8 @@ static const struct cacheq_command cacheq_commands[] = {
 static cacheq_apply_fn *cacheq_function(enum command_operation operation)
 {
     static const struct cacheq_command *const lists[] = {
-        cache_commands, queues_commands,  pops_commands,     leases_commands, jobs_commands,
-        sweep_commands, waiters_commands, delivery_commands, cacheq_commands};
+        cache_commands, queues_commands,  pops_commands,  leases_commands, jobs_commands,
+        sweep_commands, waiters_commands, ready_commands, cacheq_commands};
 
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
         for (const struct cacheq_command *command = lists[i]; command->apply != NULL; command++) {

@@ -92,8 +92,8 @@ static uint64_t entries_cost_of(const MDB_val *key, const struct cache_view *vie
     return entries_cost(key->mv_size - SCOPE_BYTES, view->data.len);
 }
 
-int entries_look_up(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
-                    struct entries_record *old)
+int entries_lookup(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                   struct entries_record *old)
 {
     MDB_val wanted = *key, stored;
     struct cache_view view;
@@ -178,7 +178,7 @@ int entries_release(struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
 {
     int error = cacheq_give_back(cacheq, old->cost);
 
-    if (error == 0 && old->is_there)
+    if (error == 0 && old->exists)
         error = expiry_drop(cacheq, txn, old->due, key);
     if (error == 0 && old->is_evictable)
         error = evictable_drop(cacheq, txn, key, old->due, old->cost);

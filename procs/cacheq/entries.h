@@ -7,7 +7,7 @@
 
 /* The record under a key, expired or not. */
 struct entries_record {
-    bool is_there, is_evictable;
+    bool exists, is_evictable;
     uint64_t due, deadline_ms, cost; /* 0 if there is none */
     struct slice data;               /* borrowed until the next write */
 };
@@ -16,8 +16,8 @@ int entries_load(struct cacheq *cacheq, MDB_txn *txn);
 uint64_t entries_cost(size_t key_len, size_t value_len); /* for the limit and for the quota */
 
 /* `key` is that of the database: scope and key. */
-int entries_look_up(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
-                    struct entries_record *old);
+int entries_lookup(const struct cacheq *cacheq, MDB_txn *txn, const MDB_val *key,
+                   struct entries_record *old);
 /* A write has two steps, so that it can evict in between without evicting its own entry. The first
  * gives back the size of the old record, and removes it from the indexes. The second writes the
  * command's value with its time to live in its place, and tells watchers. */

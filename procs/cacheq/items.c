@@ -33,10 +33,10 @@ int items_fit(const struct cacheq *cacheq, const struct apply_context *context,
               const struct scope *scope, const struct queue_item *item, bool *fits)
 {
     const uint64_t kept_bytes = cacheq->used_bytes - cacheq_spare_bytes(cacheq);
-    uint64_t room;
+    uint64_t quota_left;
 
-    int error = usage_room(context, scope, QUOTA_QUEUES, &room);
-    *fits = items_quota_cost(item) <= room &&
+    int error = usage_quota_left(context, scope, QUOTA_QUEUES, &quota_left);
+    *fits = items_quota_cost(item) <= quota_left &&
             (cacheq->limit_bytes == 0 || kept_bytes + items_cost(item) <= cacheq->limit_bytes);
     return error;
 }
@@ -49,7 +49,7 @@ uint64_t items_number(struct queue_view *queue)
     return queue->tail++;
 }
 
-void items_forgo_number(struct queue_view *queue)
+void items_undo_number(struct queue_view *queue)
 {
     queue->head--;
     queue->tail--;

@@ -20,7 +20,7 @@ uint64_t items_number(struct queue_view *queue);
 /* The item that got the last number is not kept. Release 0.1.0 needs numbers without gaps. It also
  * gives none to an item that a waiting pop gets at once. Nodes of both releases must agree, because
  * numbers are a part of ids of leases. */
-void items_forgo_number(struct queue_view *queue);
+void items_undo_number(struct queue_view *queue);
 /* Gives an item that is in no database the last place of a queue, and no attempts. */
 void items_renumber(const struct apply_context *context, struct queue_view *queue,
                     struct queue_item *item);

@@ -1,11 +1,11 @@
 /* jobs.c - the commands that take items out of any state: move and remove. */
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/delivery.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/ready.h"
 #include "procs/cacheq/state.h"
 
 /* Removes an item that was found. If it is neither ready nor in "held", its push has delayed it. */
@@ -175,7 +175,7 @@ static int jobs_move_one(struct cacheq *cacheq, const struct apply_context *cont
                                .pushed_ms = job.item.pushed_ms,
                                .data = job.item.data};
     items_renumber(context, &target, &moved);
-    error = delivery_offer(cacheq, context, &target, &moved);
+    error = ready_offer(cacheq, context, &target, &moved);
     return error != 0 ? error : queues_put(cacheq, context->txn, &command->scope, key, &target);
 }
 

@@ -3,11 +3,11 @@
 #include "base/error.h"
 #include "base/version.h"
 #include "procs/cacheq/acked.h"
-#include "procs/cacheq/delivery.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/ready.h"
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/state.h"
 
@@ -77,8 +77,8 @@ static int leases_fail(struct cacheq *cacheq, const struct apply_context *contex
 {
     if (command->delay_ms == 0 && leased->is_delayed)
         return leased_put(cacheq, context, queue, leased);
-    if (command->delay_ms == 0 || delivery_gives_up(queue, &leased->item))
-        return delivery_take_back(cacheq, context, &command->scope, queue, &leased->item);
+    if (command->delay_ms == 0 || ready_must_bury(queue, &leased->item))
+        return ready_take_back(cacheq, context, &command->scope, queue, &leased->item);
     leased->is_delayed = true;
     leased->is_idempotent = false;
     leased->until_ms = context->stamp_ms + command->delay_ms;
@@ -122,7 +122,7 @@ static int lease_nack(struct cacheq *cacheq, const struct apply_context *context
         return leases_fail(cacheq, context, command, queue, &leased);
     if (!leased.item.is_refunded && leased.item.attempts > 0) /* 0: returned, and then extended */
         leased.item.attempts--;
-    return delivery_offer(cacheq, context, queue, &leased.item);
+    return ready_offer(cacheq, context, queue, &leased.item);
 }
 
 /* A nack that gives the attempt back, even if the lease has ended or another nack came first. The
@@ -152,7 +152,7 @@ static int lease_refund(struct cacheq *cacheq, const struct apply_context *conte
         leased.until_ms = context->stamp_ms + command->delay_ms;
     }
     return leased.is_delayed ? leased_put(cacheq, context, queue, &leased)
-                             : delivery_offer(cacheq, context, queue, &leased.item);
+                             : ready_offer(cacheq, context, queue, &leased.item);
 }
 
 /* A lease that has ended begins again, if nobody else has got the item. */

@@ -4,11 +4,11 @@
 #include "base/check.h"
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/delivery.h"
 #include "procs/cacheq/handout.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/leased.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/ready.h"
 #include "procs/cacheq/repeats.h"
 #include "procs/cacheq/waiters.h"
 
@@ -47,7 +47,7 @@ static int pops_pop(struct cacheq *cacheq, const struct apply_context *context,
         result->error = E_LEASES_ONLY;
         return 0;
     }
-    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
+    error = ready_catch_up(cacheq, context, &command->scope, &queue);
     if (error != 0)
         return error;
     if (!queue_can_pop(&queue))
@@ -137,7 +137,7 @@ static int pops_take(struct cacheq *cacheq, const struct apply_context *context,
     int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
-    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
+    error = ready_catch_up(cacheq, context, &command->scope, &queue);
     if (error == 0 && params.is_idempotent)
         error = pops_repeat(cacheq, context, command, &queue, result, &is_waiting);
     if (error == 0 && result->error != 0)

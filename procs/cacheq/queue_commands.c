@@ -5,11 +5,11 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/version.h"
-#include "procs/cacheq/delivery.h"
 #include "procs/cacheq/eviction.h"
 #include "procs/cacheq/items.h"
 #include "procs/cacheq/queue_timers.h"
 #include "procs/cacheq/queues.h"
+#include "procs/cacheq/ready.h"
 #include "procs/cacheq/state.h"
 #include "procs/worker/part.h"
 
@@ -151,7 +151,7 @@ static int queues_set(struct cacheq *cacheq, const struct apply_context *context
     cacheq->used_bytes += queue.dead_len;
     queue.is_paused |= command->pause == COMMAND_PAUSE;
     if (error == 0 && command->pause == COMMAND_RESUME)
-        error = delivery_resume(cacheq, context, &command->scope, &queue);
+        error = ready_resume(cacheq, context, &command->scope, &queue);
     return error != 0 ? error : queues_save(cacheq, context, command, &queue);
 }
 
@@ -198,7 +198,7 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
                             struct worker_result *result, struct job_id *job)
 {
     bool is_delayed = command->delay_ms > 0, is_fed = false, fits;
-    int error = is_delayed ? 0 : delivery_is_behind(cacheq, context, queue, &is_delayed);
+    int error = is_delayed ? 0 : ready_has_due_delays(cacheq, context, queue, &is_delayed);
     const struct queue_timer pushed = queues_make_item(context, command, queue, is_delayed);
 
     *job = pushed.item.job;
@@ -208,9 +208,9 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
         return error;
     (void)items_number(queue);
     if (!is_delayed)
-        error = delivery_feed(cacheq, context, queue, &pushed.item, &is_fed);
+        error = ready_feed(cacheq, context, queue, &pushed.item, &is_fed);
     if (error == 0 && is_fed && context->level < ITEM_NUMBERS_LEVEL)
-        items_forgo_number(queue);
+        items_undo_number(queue);
     if (error != 0 || is_fed)
         return error;
     error =
@@ -218,7 +218,7 @@ static int queues_push_item(struct cacheq *cacheq, const struct apply_context *c
     if (error != 0)
         return error;
     if (!fits) {
-        items_forgo_number(queue);
+        items_undo_number(queue);
         result->error = E_STORAGE_FULL;
         return 0;
     }
@@ -237,7 +237,7 @@ static int queues_push(struct cacheq *cacheq, const struct apply_context *contex
     int error = queues_open(cacheq, context, command, &queue, result, &found);
     if (!found)
         return error;
-    error = delivery_catch_up(cacheq, context, &command->scope, &queue);
+    error = ready_catch_up(cacheq, context, &command->scope, &queue);
     if (error == 0)
         error = queues_push_item(cacheq, context, command, &queue, result, &job);
     if (error != 0)
@@ -258,7 +258,7 @@ static int queues_open_to_read(struct cacheq *cacheq, const struct apply_context
     int error = queue_get(context->txn, cacheq->queues, &command->scope, command->key, queue);
     if (error != 0 || !queue_timers_is_due(queue, context))
         return error;
-    error = delivery_catch_up(cacheq, context, &command->scope, queue);
+    error = ready_catch_up(cacheq, context, &command->scope, queue);
     return error != 0 ? error
                       : queues_put(cacheq, context->txn, &command->scope, command->key, queue);
 }

@@ -106,13 +106,13 @@ int queue_timers_drop_item(struct cacheq *cacheq, MDB_txn *txn, struct queue_vie
     uint8_t bytes[QUEUE_TIMER_KEY_BYTES];
     const uint64_t time_ms = item->job.due_ms;
     MDB_val key = queue_timer_key(bytes, queue->id, QUEUE_LINE_DELAYS, time_ms, item->number);
-    bool was_there = false;
+    bool existed = false;
 
     if (queue->delayed == 0)
         return E_CORRUPT;
     queue->delayed--;
-    int error = map_delete_found(txn, cacheq->timers, &key, &was_there);
-    if (error == 0 && !was_there)
+    int error = map_delete_found(txn, cacheq->timers, &key, &existed);
+    if (error == 0 && !existed)
         error = queue_timers_drop(cacheq, txn, queue, QUEUE_LINE_SHARED, time_ms, item->number);
     return error != 0 ? error : cacheq_give_back(cacheq, items_cost(item));
 }

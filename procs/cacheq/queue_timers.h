@@ -1,5 +1,5 @@
 /* queue_timers.h - what happens to a queue at a time: leases and delays end, and acks are
- * forgotten. This module keeps the records, and delivery.h acts on them.
+ * forgotten. This module keeps the records, and ready.h acts on them.
  *
  * Each queue has its timers in lines, each in the order of time. The queues themselves are in the
  * order of the time at which they have something to do (queue_view.wake_ms). That time may be too

@@ -10,7 +10,7 @@
  *
  *   records    evictable.c, entries.c; queue_timers.c, queues.c, items.c, repeats.c, leased.c,
  *              acked.c
- *   movement   eviction.c, handout.c, waiters.c, delivery.c
+ *   movement   eviction.c, handout.c, waiters.c, ready.c
  *   commands   cache.c; queue_commands.c, pops.c, leases.c, jobs.c, sweep.c; cacheq.c
  *
  * A function that takes a struct queue_view changes it in memory. The command stores it at its end.
@@ -93,7 +93,7 @@ struct cacheq_command {
     cacheq_apply_fn *apply;
 };
 extern const struct cacheq_command cache_commands[], queues_commands[], pops_commands[],
-    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], delivery_commands[];
+    leases_commands[], jobs_commands[], sweep_commands[], waiters_commands[], ready_commands[];
 
 static inline struct buf *cacheq_empty_item(struct cacheq *cacheq)
 {

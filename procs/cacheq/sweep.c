@@ -169,7 +169,7 @@ static int sweep_next(struct cacheq *cacheq, MDB_txn *txn, uint64_t queue_id,
 static int sweep_part(struct cacheq *cacheq, const struct apply_context *context,
                       const struct sweep_queue *queue, struct sweep_work *work)
 {
-    int error = waiters_turn_away(cacheq, context, queue->line, SWEEP_STEP_PARTS, &work->removed);
+    int error = waiters_reject(cacheq, context, queue->line, SWEEP_STEP_PARTS, &work->removed);
     while (error == 0 && !sweep_is_over(work))
         error = sweep_next(cacheq, context->txn, queue->id, work);
     return error;

@@ -123,8 +123,8 @@ int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
     return 0;
 }
 
-int waiters_turn_away(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
-                      unsigned limit, unsigned *removed)
+int waiters_reject(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
+                   unsigned limit, unsigned *removed)
 {
     while (*removed < limit) {
         struct waiter waiter = {0};

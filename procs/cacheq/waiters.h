@@ -12,8 +12,8 @@ int waiters_add(struct cacheq *cacheq, const struct apply_context *context,
 int waiters_feed(struct cacheq *cacheq, const struct apply_context *context,
                  struct queue_view *queue, const struct queue_item *item, bool *is_fed);
 /* Ends waiters of a deleted queue with E_QUEUE_NOT_FOUND, until *removed reaches limit. */
-int waiters_turn_away(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
-                      unsigned limit, unsigned *removed);
+int waiters_reject(struct cacheq *cacheq, const struct apply_context *context, uint64_t line,
+                   unsigned limit, unsigned *removed);
 /* Ends waiters of sessions whose lease is over with E_QUEUE_EMPTY, until *removed reaches limit. */
 int waiters_drop_dead(struct cacheq *cacheq, const struct apply_context *context, unsigned limit,
                       unsigned *removed);

@@ -18,7 +18,7 @@ struct event_account {
     struct scope scope;
     uint64_t bytes, dropped_index;
     uint64_t *indexes; /* one for each event, from `first` to before `end` */
-    size_t first, end, room;
+    size_t first, end, capacity;
     STAILQ_ENTRY(event_account) line;
     bool is_due;
 };
@@ -112,8 +112,9 @@ static void account_resize(struct event_account *account)
                 count * sizeof(account->indexes[0]));
     account->first = 0;
     account->end = count;
-    account->room = count + count / 2 + ACCOUNT_SPARE_INDEXES;
-    account->indexes = mem_resize(account->indexes, account->room * sizeof(account->indexes[0]));
+    account->capacity = count + count / 2 + ACCOUNT_SPARE_INDEXES;
+    account->indexes =
+        mem_resize(account->indexes, account->capacity * sizeof(account->indexes[0]));
 }
 
 struct event_quota_step {
@@ -132,7 +133,7 @@ static int event_quota_count_event(const struct ring_event *event, void *arg)
         return E_CLOSED;
     step->left--;
     struct event_account *account = event_quota_touch(step->quotas, &event->scope);
-    if (account->end == account->room)
+    if (account->end == account->capacity)
         account_resize(account);
     account->indexes[account->end++] = event->index;
     account->bytes += ring_event_bytes(event->topic.len, event->data.len);
@@ -147,7 +148,7 @@ void event_quota_on_remove(struct event_quota *quotas, const struct ring_event *
     struct event_account *account = event_quota_touch(quotas, &event->scope);
     CHECK(account->first < account->end && account->indexes[account->first] == event->index);
     account->bytes -= ring_event_bytes(event->topic.len, event->data.len);
-    if (++account->first > account->room / 2)
+    if (++account->first > account->capacity / 2)
         account_resize(account);
 }
 

@@ -39,7 +39,7 @@ struct purge_walk {
     struct scope_purge *step;
     struct position reached;                 /* after the last event that was read */
     struct position found[SCOPE_PURGE_KEYS]; /* before each event to remove */
-    unsigned count, looked_at;
+    unsigned count, scanned;
     bool is_cut; /* more events may follow */
 };
 
@@ -47,10 +47,10 @@ static int purge_visit(const struct ring_event *event, void *arg)
 {
     struct purge_walk *walk = arg;
 
-    walk->is_cut = walk->looked_at == EVENTS_PURGE_STEP || scope_purge_is_over(walk->step);
+    walk->is_cut = walk->scanned == EVENTS_PURGE_STEP || scope_purge_is_over(walk->step);
     if (walk->is_cut)
         return E_CLOSED;
-    walk->looked_at++;
+    walk->scanned++;
     walk->reached = ring_after(event);
     if (memcmp(&event->scope, walk->scope, sizeof(event->scope)) != 0)
         return 0;
@@ -103,7 +103,7 @@ int events_rewind(void *arg, const struct map *map, MDB_txn *txn)
     return ring_load(&events->ring, map, txn);
 }
 
-static int events_tell_fanouts(const struct ring_event *event, void *arg)
+static int events_notify_fanouts(const struct ring_event *event, void *arg)
 {
     struct events *events = arg;
 
@@ -117,7 +117,7 @@ static int events_on_drop(const struct ring_event *event, void *arg)
     struct events *events = arg;
 
     event_quota_on_remove(&events->quotas, event);
-    return events_tell_fanouts(event, events);
+    return events_notify_fanouts(event, events);
 }
 
 /* Keeps the events of this transaction, because live subscribers must get them first. */
@@ -159,7 +159,7 @@ int events_store(void *arg, const struct map *map, MDB_txn *txn)
 {
     struct events *events = arg;
 
-    int error = event_quota_trim(&events->quotas, txn, events_tell_fanouts, events);
+    int error = event_quota_trim(&events->quotas, txn, events_notify_fanouts, events);
     if (error == 0)
         error = events_drop(events, map, txn);
     if (error == 0)
@@ -169,7 +169,7 @@ int events_store(void *arg, const struct map *map, MDB_txn *txn)
     return error != 0 ? error : ring_store(&events->ring, map, txn);
 }
 
-bool events_have_housework(const struct events *events)
+bool events_need_housekeeping(const struct events *events)
 {
     return events->deleted_scopes.pending_count > 0 || events->is_shrinking ||
            event_quota_have_work(&events->quotas);
@@ -237,7 +237,7 @@ static void events_on_dismiss(struct events *events, struct fanout *fanout, stru
     struct msg_dismiss_answer answer = {.id = msg.id};
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
         answer.count += fanout_dismiss(&events->fanouts[i], msg.owner);
-    fanout_note(fanout, msg_dismiss_answer_send(fanout->link, &answer));
+    fanout_check_send(fanout, msg_dismiss_answer_send(fanout->link, &answer));
 }
 
 void events_on_message(struct events *events, unsigned gateway, enum msg type, struct unpack *body,
@@ -271,10 +271,10 @@ void events_on_message(struct events *events, unsigned gateway, enum msg type, s
     }
 }
 
-bool events_have_news(const struct events *events, uint64_t applied_index)
+bool events_have_unsent(const struct events *events, uint64_t applied_index)
 {
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++) {
-        if (fanout_has_news(&events->fanouts[i], applied_index))
+        if (fanout_has_unsent(&events->fanouts[i], applied_index))
             return true;
     }
     return false;

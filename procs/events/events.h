@@ -47,13 +47,13 @@ void events_on_message(struct events *events, unsigned gateway, enum msg type, s
 
 /* These functions send to all gateways what can be sent now: new events to live subscribers, and a
  * step of each sweep. Everything up to applied_index must be committed. */
-bool events_have_news(const struct events *events, uint64_t applied_index);
+bool events_have_unsent(const struct events *events, uint64_t applied_index);
 bool events_have_sweeps(const struct events *events);
 int events_run_live(struct events *events, MDB_txn *txn, uint64_t applied_index);
 int events_run_sweeps(struct events *events, MDB_txn *txn);
 
 /* Returns whether there is something to purge or drop, even if nothing is published. events_store
  * does one step of it. */
-bool events_have_housework(const struct events *events);
+bool events_need_housekeeping(const struct events *events);
 
 #endif

@@ -16,7 +16,7 @@ static void events_on_reached_timer(void *arg)
 {
     (void)arg;
     for (unsigned i = 0; i < LIMIT_GATEWAYS; i++)
-        fanout_tell_reached(&events.fanouts[i]);
+        fanout_send_reached(&events.fanouts[i]);
 }
 
 /* Sets the timer only if needed, so that an idle worker does not wake up. */
@@ -37,7 +37,7 @@ static void events_on_committed(void *arg, struct worker *worker)
     uint64_t applied_index = worker_applied_index(worker);
 
     (void)arg;
-    if (!events_have_news(&events, applied_index))
+    if (!events_have_unsent(&events, applied_index))
         return;
     MDB_txn *txn = worker_read_begin(worker);
     int error = events_run_live(&events, txn, applied_index);
@@ -60,12 +60,12 @@ static void events_sweep(struct worker *worker)
 /* If there is no space for housekeeping now, the next transaction continues with it. */
 static void events_on_turn_end(void *arg, struct worker *worker)
 {
-    bool has_kept_house = events_have_housework(&events) && worker_keep_house(worker);
+    bool has_committed = events_need_housekeeping(&events) && worker_housekeep(worker);
 
     events_on_committed(arg, worker); /* events that had to wait for a window */
     events_sweep(worker);
     events_set_reached_timer(worker);
-    if (events_have_sweeps(&events) || (has_kept_house && events_have_housework(&events)))
+    if (events_have_sweeps(&events) || (has_committed && events_need_housekeeping(&events)))
         loop_run_again(worker_loop(worker));
 }
 

@@ -10,7 +10,7 @@
 
 /* ---- positions and states ---- */
 
-void fanout_note(struct fanout *fanout, int error)
+void fanout_check_send(struct fanout *fanout, int error)
 {
     CHECK(error == 0 || error == E_PEER_DOWN || error == E_BUSY);
     if (error != E_BUSY || fanout->is_broken)
@@ -21,18 +21,18 @@ void fanout_note(struct fanout *fanout, int error)
 }
 
 /* Sends EVENT_OUTRUN, EVENT_DISMISSED, EVENT_CAUGHT_UP or EVENT_BEHIND. */
-static void fanout_tell_place(struct fanout *fanout, enum msg type, uint64_t number, uint64_t index)
+static void fanout_send_place(struct fanout *fanout, enum msg type, uint64_t number, uint64_t index)
 {
     const struct msg_event_place place = {.subscriber = number, .index = index};
 
     if (type == MSG_EVENT_OUTRUN)
-        fanout_note(fanout, msg_event_outrun_send(fanout->link, &place));
+        fanout_check_send(fanout, msg_event_outrun_send(fanout->link, &place));
     else if (type == MSG_EVENT_DISMISSED)
-        fanout_note(fanout, msg_event_dismissed_send(fanout->link, &place));
+        fanout_check_send(fanout, msg_event_dismissed_send(fanout->link, &place));
     else if (type == MSG_EVENT_CAUGHT_UP)
-        fanout_note(fanout, msg_event_caught_up_send(fanout->link, &place));
+        fanout_check_send(fanout, msg_event_caught_up_send(fanout->link, &place));
     else
-        fanout_note(fanout, msg_event_behind_send(fanout->link, &place));
+        fanout_check_send(fanout, msg_event_behind_send(fanout->link, &place));
 }
 
 /* Returns the position up to which the subscriber has been sent everything. */
@@ -88,7 +88,7 @@ static bool fanout_has_window(const struct fanout_subscriber *subscriber)
 
 /* Lets a subscriber that is behind read on. It joins the current sweep if that has not passed its
  * position, and otherwise waits for the next one. */
-static void fanout_read_on(struct fanout *fanout, struct fanout_subscriber *subscriber)
+static void fanout_join_sweep(struct fanout *fanout, struct fanout_subscriber *subscriber)
 {
     bool may_join =
         fanout->reading.count > 0 && !position_is_before(subscriber->position, fanout->sweep);
@@ -100,7 +100,7 @@ static void fanout_go_live(struct fanout *fanout, struct fanout_subscriber *subs
 {
     subscriber->position = position_max(subscriber->position, fanout->live);
     fanout_set_state(fanout, subscriber, FANOUT_LIVE);
-    fanout_tell_place(fanout, MSG_EVENT_CAUGHT_UP, subscriber->number, subscriber->position.index);
+    fanout_send_place(fanout, MSG_EVENT_CAUGHT_UP, subscriber->number, subscriber->position.index);
 }
 
 /* Parks a subscriber that has no window for the next event that it must get. */
@@ -113,7 +113,7 @@ static void fanout_park(struct fanout *fanout, struct fanout_subscriber *subscri
     subscriber->position = ring_before(next);
     fanout_set_state(fanout, subscriber, FANOUT_PARKED);
     if (was_live)
-        fanout_tell_place(fanout, MSG_EVENT_BEHIND, subscriber->number, subscriber->position.index);
+        fanout_send_place(fanout, MSG_EVENT_BEHIND, subscriber->number, subscriber->position.index);
 }
 
 static void fanout_remove(struct fanout *fanout, struct fanout_subscriber *subscriber)
@@ -125,7 +125,7 @@ static void fanout_remove(struct fanout *fanout, struct fanout_subscriber *subsc
 
 static void fanout_outrun(struct fanout *fanout, struct fanout_subscriber *subscriber)
 {
-    fanout_tell_place(fanout, MSG_EVENT_OUTRUN, subscriber->number,
+    fanout_send_place(fanout, MSG_EVENT_OUTRUN, subscriber->number,
                       fanout_place(fanout, subscriber).index);
     fanout_remove(fanout, subscriber);
 }
@@ -154,7 +154,7 @@ void fanout_begin(struct fanout *fanout, struct link *link, uint64_t applied_ind
     fanout_init(fanout);
     fanout->link = link;
     fanout->live = position_at(applied_index);
-    fanout->told_index = applied_index;
+    fanout->reached_index = applied_index;
 }
 
 void fanout_end(struct fanout *fanout)
@@ -176,7 +176,7 @@ static void fanout_report_gap(struct fanout *fanout, const struct event_quota *q
     const struct msg_event_gap gap = {.subscriber = subscriber->number,
                                       .from = subscriber->position.index + 1,
                                       .to = dropped_index};
-    fanout_note(fanout, msg_event_gap_send(fanout->link, &gap));
+    fanout_check_send(fanout, msg_event_gap_send(fanout->link, &gap));
     subscriber->position = position_at(dropped_index);
 }
 
@@ -187,7 +187,7 @@ static void fanout_place_after(struct fanout *fanout, const struct event_quota *
     if (!position_is_before(subscriber->position, fanout->live))
         fanout_go_live(fanout, subscriber);
     else if (fanout_has_window(subscriber))
-        fanout_read_on(fanout, subscriber);
+        fanout_join_sweep(fanout, subscriber);
     else
         fanout_set_state(fanout, subscriber, FANOUT_PARKED);
 }
@@ -202,7 +202,7 @@ int fanout_subscribe(struct fanout *fanout, const struct event_quota *quotas,
         return E_INVALID;
     if (fanout->subscribers.count >= EVENT_SUBSCRIBERS_MAX)
         answer.error = E_BUSY;
-    fanout_note(fanout, msg_subscribed_send(fanout->link, &answer));
+    fanout_check_send(fanout, msg_subscribed_send(fanout->link, &answer));
     if (answer.error != 0)
         return 0;
     struct fanout_subscriber *subscriber =
@@ -232,7 +232,7 @@ struct fanout_owned {
     uint64_t owner;
 };
 
-static void fanout_look_for_owned(struct table_entry *entry, void *arg)
+static void fanout_collect_owned(struct table_entry *entry, void *arg)
 {
     struct fanout_subscriber *subscriber = (struct fanout_subscriber *)entry;
     const struct fanout_owned *owned = arg;
@@ -244,10 +244,10 @@ static void fanout_look_for_owned(struct table_entry *entry, void *arg)
 unsigned fanout_dismiss(struct fanout *fanout, uint64_t owner)
 {
     fanout->found.count = 0;
-    table_visit(&fanout->subscribers, fanout_look_for_owned, &(struct fanout_owned){fanout, owner});
+    table_visit(&fanout->subscribers, fanout_collect_owned, &(struct fanout_owned){fanout, owner});
     for (unsigned i = 0; i < fanout->found.count; i++) {
         struct fanout_subscriber *subscriber = fanout->found.items[i];
-        fanout_tell_place(fanout, MSG_EVENT_DISMISSED, subscriber->number,
+        fanout_send_place(fanout, MSG_EVENT_DISMISSED, subscriber->number,
                           fanout_place(fanout, subscriber).index);
         fanout_remove(fanout, subscriber);
     }
@@ -270,7 +270,7 @@ void fanout_credit(struct fanout *fanout, uint64_t number, uint64_t bytes)
         return;
     fanout_pay(&subscriber->unpaid, bytes);
     if (subscriber->state == FANOUT_PARKED && fanout_has_window(subscriber))
-        fanout_read_on(fanout, subscriber);
+        fanout_join_sweep(fanout, subscriber);
 }
 
 /* ---- live ---- */
@@ -292,7 +292,7 @@ static bool fanout_flush(struct fanout *fanout, const struct ring_event *event,
     if (fanout->unpaid >= window_bytes)
         return false;
     int error = msg_event_send(fanout->link, &msg);
-    fanout_note(fanout, error);
+    fanout_check_send(fanout, error);
     if (error != 0)
         return false;
     for (unsigned i = 0; i < fanout->getting.count; i++) {
@@ -320,13 +320,13 @@ static void fanout_gather(struct fanout *fanout, struct fanout_subscriber *subsc
 static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
                         enum fanout_subscriber_state state, uint64_t window_bytes)
 {
-    bool may_go_on = true;
+    bool may_continue = true;
 
     fanout->found.count = 0;
     fanout->getting.count = 0;
     buf_clear(&fanout->recipients);
     topics_match(&fanout->topics, &event->scope, event->topic, &fanout->found);
-    for (unsigned i = 0; i < fanout->found.count && may_go_on; i++) {
+    for (unsigned i = 0; i < fanout->found.count && may_continue; i++) {
         struct fanout_subscriber *subscriber = fanout->found.items[i];
         if (subscriber->state != state || !ring_is_ahead(event, subscriber->position))
             continue;
@@ -336,9 +336,9 @@ static bool fanout_send(struct fanout *fanout, const struct ring_event *event,
         }
         fanout_gather(fanout, subscriber);
         if (fanout->getting.count == EVENT_RECIPIENTS_MAX)
-            may_go_on = fanout_flush(fanout, event, window_bytes);
+            may_continue = fanout_flush(fanout, event, window_bytes);
     }
-    return may_go_on && fanout_flush(fanout, event, window_bytes);
+    return may_continue && fanout_flush(fanout, event, window_bytes);
 }
 
 struct fanout_run {
@@ -359,7 +359,7 @@ static bool fanout_may_send_live(const struct fanout *fanout)
     return fanout->unpaid < EVENT_LINK_WINDOW_BYTES - FANOUT_SWEEP_BYTES;
 }
 
-bool fanout_has_news(const struct fanout *fanout, uint64_t applied_index)
+bool fanout_has_unsent(const struct fanout *fanout, uint64_t applied_index)
 {
     return fanout->link != NULL && !fanout->is_broken && fanout->live.index < applied_index &&
            fanout_may_send_live(fanout);
@@ -386,7 +386,7 @@ int fanout_run_live(struct fanout *fanout, const struct ring *ring, MDB_txn *txn
     struct fanout_run run = {.fanout = fanout, .end = position_at(applied_index), .is_done = true};
     int error = 0;
 
-    if (!fanout_has_news(fanout, applied_index))
+    if (!fanout_has_unsent(fanout, applied_index))
         return 0;
     if (fanout_live_count(fanout) > 0)
         error = ring_scan(ring, txn, fanout->live, fanout_on_live_event, &run);
@@ -452,18 +452,18 @@ int fanout_run_sweep(struct fanout *fanout, const struct ring *ring, MDB_txn *tx
 
 bool fanout_has_reached(const struct fanout *fanout)
 {
-    return fanout->link != NULL && !fanout->is_broken && fanout->live.index > fanout->told_index &&
-           fanout_live_count(fanout) > 0;
+    return fanout->link != NULL && !fanout->is_broken &&
+           fanout->live.index > fanout->reached_index && fanout_live_count(fanout) > 0;
 }
 
-void fanout_tell_reached(struct fanout *fanout)
+void fanout_send_reached(struct fanout *fanout)
 {
     const struct msg_event_reached msg = {.index = fanout->live.index};
 
     if (!fanout_has_reached(fanout))
         return;
-    fanout_note(fanout, msg_event_reached_send(fanout->link, &msg));
-    fanout->told_index = fanout->live.index;
+    fanout_check_send(fanout, msg_event_reached_send(fanout->link, &msg));
+    fanout->reached_index = fanout->live.index;
 }
 
 /* ---- dropped events ---- */
@@ -491,7 +491,7 @@ struct fanout_lost {
     const struct event_quota *quotas;
 };
 
-static void fanout_look_for_lost(struct table_entry *entry, void *arg)
+static void fanout_collect_lost(struct table_entry *entry, void *arg)
 {
     struct fanout_subscriber *subscriber = (struct fanout_subscriber *)entry;
     const struct fanout_lost *lost = arg;
@@ -508,7 +508,7 @@ void fanout_on_other_ring(struct fanout *fanout, const struct event_quota *quota
     if (fanout->link == NULL)
         return;
     fanout->found.count = 0;
-    table_visit(&fanout->subscribers, fanout_look_for_lost, &lost);
+    table_visit(&fanout->subscribers, fanout_collect_lost, &lost);
     for (unsigned i = 0; i < fanout->found.count; i++)
         fanout_outrun(fanout, fanout->found.items[i]);
 }

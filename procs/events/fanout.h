@@ -36,10 +36,10 @@ struct fanout {
     bool is_broken;
     struct table subscribers;
     struct prefix_index topics;
-    struct position live;  /* live subscribers have been sent everything up to it */
-    struct position sweep; /* subscribers in the sweep have been sent everything up to it */
-    uint64_t told_index;   /* index of the last EVENT_REACHED */
-    uint64_t unpaid;       /* unpaid bytes of the link */
+    struct position live;   /* live subscribers have been sent everything up to it */
+    struct position sweep;  /* subscribers in the sweep have been sent everything up to it */
+    uint64_t reached_index; /* index of the last EVENT_REACHED */
+    uint64_t unpaid;        /* unpaid bytes of the link */
     struct fanout_subscriber_queue reading, waiting, parked;
     struct fanout_subscriber_list found; /* kept to reuse its memory, like the two below */
     struct fanout_subscriber_list getting;
@@ -62,7 +62,7 @@ void fanout_credit(struct fanout *fanout, uint64_t number, uint64_t bytes);
 unsigned fanout_dismiss(struct fanout *fanout, uint64_t owner);
 
 /* Return whether the next two functions can send anything now. */
-bool fanout_has_news(const struct fanout *fanout, uint64_t applied_index);
+bool fanout_has_unsent(const struct fanout *fanout, uint64_t applied_index);
 bool fanout_has_sweep(const struct fanout *fanout);
 
 /* Return E_IO or E_CORRUPT if the ring fails. */
@@ -71,7 +71,7 @@ int fanout_run_live(struct fanout *fanout, const struct ring *ring, MDB_txn *txn
 int fanout_run_sweep(struct fanout *fanout, const struct ring *ring, MDB_txn *txn);
 
 /* Sends EVENT_REACHED if there are live subscribers and fanout->live has advanced. */
-void fanout_tell_reached(struct fanout *fanout);
+void fanout_send_reached(struct fanout *fanout);
 bool fanout_has_reached(const struct fanout *fanout);
 
 /* Call before the ring drops an event. */
@@ -80,6 +80,6 @@ void fanout_on_drop(struct fanout *fanout, const struct ring_event *event);
 void fanout_on_other_ring(struct fanout *fanout, const struct event_quota *quotas);
 
 /* Handles the result of sending: if the link is full, the fanout is broken. */
-void fanout_note(struct fanout *fanout, int error);
+void fanout_check_send(struct fanout *fanout, int error);
 
 #endif

@@ -12,9 +12,9 @@
 void fanout_subscriber_list_push(struct fanout_subscriber_list *list,
                                  struct fanout_subscriber *subscriber)
 {
-    if (list->count == list->room)
+    if (list->count == list->capacity)
         list->items =
-            mem_grow(list->items, &list->room, sizeof(list->items[0]), SUBSCRIBER_LIST_FIRST);
+            mem_grow(list->items, &list->capacity, sizeof(list->items[0]), SUBSCRIBER_LIST_FIRST);
     list->items[list->count++] = subscriber;
 }
 

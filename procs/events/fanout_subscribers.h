@@ -37,7 +37,7 @@ struct fanout_subscriber {
 
 struct fanout_subscriber_list {
     struct fanout_subscriber **items;
-    unsigned count, room;
+    unsigned count, capacity;
 };
 void fanout_subscriber_list_push(struct fanout_subscriber_list *list,
                                  struct fanout_subscriber *subscriber);

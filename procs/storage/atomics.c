@@ -28,13 +28,13 @@ static int atomics_put(const struct storage *storage, const struct apply_context
                                                 .value = slice_of(number, sizeof(number))});
 }
 
-/* Reads a counter. If it does not exist, the value is 0 and *is_there is false. */
+/* Reads a counter. If it does not exist, the value is 0 and *exists is false. */
 static int atomics_find(const struct storage *storage, const struct apply_context *context,
-                        const struct command *command, struct atomic_view *out, bool *is_there)
+                        const struct command *command, struct atomic_view *out, bool *exists)
 {
     *out = (struct atomic_view){0};
     int error = atomic_get(context->txn, storage->atomics, &command->scope, command->key, out);
-    *is_there = error == 0;
+    *exists = error == 0;
     return error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -42,16 +42,16 @@ static int atomics_new(struct storage *storage, const struct apply_context *cont
                        struct command *command, struct worker_result *result)
 {
     struct atomic_view old;
-    bool is_there;
+    bool exists;
 
     if (command->delta < 0) {
         result->error = E_BAD_COMMAND;
         return 0;
     }
-    int error = atomics_find(storage, context, command, &old, &is_there);
+    int error = atomics_find(storage, context, command, &old, &exists);
     if (error != 0)
         return error;
-    if (is_there && !command->overwrite) {
+    if (exists && !command->overwrite) {
         result->error = E_CONFLICT;
         return 0;
     }
@@ -62,10 +62,10 @@ static int atomics_add(struct storage *storage, const struct apply_context *cont
                        struct command *command, struct worker_result *result)
 {
     struct atomic_view atomic;
-    bool is_there;
+    bool exists;
     int64_t value;
 
-    int error = atomics_find(storage, context, command, &atomic, &is_there);
+    int error = atomics_find(storage, context, command, &atomic, &exists);
     if (error != 0)
         return error;
     result->error = number_bump(atomic.value, command->delta,
@@ -78,14 +78,14 @@ static int atomics_add(struct storage *storage, const struct apply_context *cont
 
 /* Implements prefix_remove_fn. */
 static int atomics_remove(void *arg, const struct apply_context *context,
-                          const struct command *command, struct slice key, bool *was_there)
+                          const struct command *command, struct slice key, bool *existed)
 {
     const struct storage *storage = arg;
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val where = {key_scoped(bytes, &command->scope, key), bytes};
 
-    int error = map_delete_found(context->txn, storage->atomics, &where, was_there);
-    if (error != 0 || !*was_there)
+    int error = map_delete_found(context->txn, storage->atomics, &where, existed);
+    if (error != 0 || !*existed)
         return error;
     return apply_report_change(context, &(struct change){.of = CHANGE_OF_ATOMICS,
                                                          .kind = CHANGE_DELETED,
@@ -96,10 +96,10 @@ static int atomics_remove(void *arg, const struct apply_context *context,
 static int atomics_delete(struct storage *storage, const struct apply_context *context,
                           struct command *command, struct worker_result *result)
 {
-    bool was_there;
+    bool existed;
 
     (void)result;
-    return atomics_remove(storage, context, command, command->key, &was_there);
+    return atomics_remove(storage, context, command, command->key, &existed);
 }
 
 static int atomics_delete_prefix(struct storage *storage, const struct apply_context *context,

@@ -21,12 +21,12 @@
 static int blobs_charge(const struct apply_context *context, const struct scope *scope,
                         uint64_t old_bytes, uint64_t new_bytes)
 {
-    uint64_t room;
+    uint64_t quota_left;
 
     if (new_bytes <= old_bytes)
         return usage_refund(context, scope, QUOTA_BLOBS, old_bytes - new_bytes);
-    int error = usage_room(context, scope, QUOTA_BLOBS, &room);
-    if (error == 0 && new_bytes - old_bytes > room)
+    int error = usage_quota_left(context, scope, QUOTA_BLOBS, &quota_left);
+    if (error == 0 && new_bytes - old_bytes > quota_left)
         return E_QUOTA_EXCEEDED;
     return error != 0 ? error : usage_charge(context, scope, QUOTA_BLOBS, new_bytes - old_bytes);
 }

@@ -144,8 +144,8 @@ static int locks_serve(struct storage *storage, const struct apply_context *cont
         if (error != 0)
             return error == E_NOT_FOUND ? E_CORRUPT : error;
         bool is_live = waiting_is_live(&storage->waiting, context, &waiter);
-        if (is_live && (lock->is_given || !locks_has_room(storage, params.limit))) {
-            lock->is_due = locks_has_room(storage, params.limit);
+        if (is_live && (lock->is_given || !locks_has_capacity(storage, params.limit))) {
+            lock->is_due = locks_has_capacity(storage, params.limit);
             return 0;
         }
         error = waiting_remove(&storage->waiting, context->txn, &waiter);
@@ -160,7 +160,7 @@ static int locks_serve(struct storage *storage, const struct apply_context *cont
                                             : locks_describe(storage, context, &bytes);
         if (detail.len > 0)
             lock->served_ms = bytes_get_u64(detail.data);
-        (void)apply_finish(context, waiter.session, waiter.sequence, is_live ? 0 : E_QUEUE_EMPTY,
+        (void)apply_finish(context, waiter.session, waiter.sequence, is_live ? 0 : E_WAIT_OVER,
                            detail);
     }
     return 0;
@@ -219,8 +219,7 @@ static int locks_end_wait(struct storage *storage, const struct apply_context *c
     const struct slice detail = locks_describe(storage, context, &bytes);
     if (result != NULL)
         worker_result_add(result, detail);
-    (void)apply_finish(context, place->waiter.session, place->waiter.sequence, E_QUEUE_EMPTY,
-                       detail);
+    (void)apply_finish(context, place->waiter.session, place->waiter.sequence, E_WAIT_OVER, detail);
     return locks_save(storage, context, &lock);
 }
 
@@ -309,7 +308,7 @@ static int locks_enter(struct storage *storage, const struct apply_context *cont
     const size_t len =
         storage->record.len + LOCK_HOLDER_BYTES + params.owner.len + params.idempotency_len;
     bool is_free =
-        !lock->is_given && lock->view.waiters == 0 && locks_has_room(storage, params.limit);
+        !lock->is_given && lock->view.waiters == 0 && locks_has_capacity(storage, params.limit);
     bool may_wait =
         command->wait_ms > 0 && context->session != 0 && lock->view.waiters < LOCKS_WAITERS;
 
@@ -330,7 +329,7 @@ static int locks_enter(struct storage *storage, const struct apply_context *cont
     result->error = E_WAITING;
     if (lock->view.waiters++ == 0) {
         lock->view.line = context->index;
-        lock->is_due = locks_has_room(storage, params.limit); /* the entry served another one */
+        lock->is_due = locks_has_capacity(storage, params.limit); /* the entry served another one */
     }
     return locks_wait(storage, context, command, lock, context->index);
 }
@@ -491,7 +490,7 @@ static int locks_wake(struct storage *storage, const struct apply_context *conte
     storage->lock_wakings++;
     int error = locks_wake_some(storage, context, 0, &locks);
     if (error == 0)
-        error = locks_wake_some(storage, context, LOCK_UNWANTED_BIT, &locks);
+        error = locks_wake_some(storage, context, LOCK_NO_WAITER_BIT, &locks);
     if (error == 0)
         error = locks_load_wake(storage, context->txn);
     while (error == 0 && waiters < LOCKS_WAKE_STEPS) {

@@ -56,8 +56,8 @@ static int locks_set_wake(struct storage *storage, MDB_txn *txn, const struct lo
     int error = lock->stored_wake_ms != 0 ? map_delete(txn, storage->lock_wakes, &key) : 0;
     if (error != 0 || wake_ms == 0)
         return error;
-    if ((wake_ms & ~LOCK_UNWANTED_BIT) < storage->lock_wake_ms)
-        storage->lock_wake_ms = wake_ms & ~LOCK_UNWANTED_BIT;
+    if ((wake_ms & ~LOCK_NO_WAITER_BIT) < storage->lock_wake_ms)
+        storage->lock_wake_ms = wake_ms & ~LOCK_NO_WAITER_BIT;
     key = locks_wake_key(bytes, wake_ms, lock);
     return map_put(txn, storage->lock_wakes, &key, &nothing, 0);
 }
@@ -74,7 +74,7 @@ static uint64_t locks_find_wake(const struct storage *storage, const struct appl
         wake_ms = holder.deadline_ms < wake_ms ? holder.deadline_ms : wake_ms;
     if (lock->view.waiters > 0)
         return lock->is_due || wake_ms == UINT64_MAX ? context->stamp_ms + 1 : wake_ms;
-    return wake_ms == UINT64_MAX ? 0 : (wake_ms + LOCKS_LATE_MS) | LOCK_UNWANTED_BIT;
+    return wake_ms == UINT64_MAX ? 0 : (wake_ms + LOCKS_LATE_MS) | LOCK_NO_WAITER_BIT;
 }
 
 int locks_seek_wake(const struct storage *storage, MDB_txn *txn, uint64_t from, MDB_val *key,
@@ -87,19 +87,19 @@ int locks_seek_wake(const struct storage *storage, MDB_txn *txn, uint64_t from, 
     bytes_put_key_u64(bytes, from);
     int error = key_seek(txn, storage->lock_wakes, MDB_SET_RANGE, key, &nothing);
     if (error == 0)
-        *wake_ms = bytes_get_key_u64(key->mv_data) & ~LOCK_UNWANTED_BIT;
+        *wake_ms = bytes_get_key_u64(key->mv_data) & ~LOCK_NO_WAITER_BIT;
     return error;
 }
 
 int locks_load_wake(struct storage *storage, MDB_txn *txn)
 {
-    uint64_t wanted_ms = UINT64_MAX, unwanted_ms = UINT64_MAX;
+    uint64_t waiter_ms = UINT64_MAX, no_waiter_ms = UINT64_MAX;
     MDB_val key;
 
-    int error = locks_seek_wake(storage, txn, 0, &key, &wanted_ms);
+    int error = locks_seek_wake(storage, txn, 0, &key, &waiter_ms);
     if (error == 0)
-        error = locks_seek_wake(storage, txn, LOCK_UNWANTED_BIT, &key, &unwanted_ms);
-    storage->lock_wake_ms = wanted_ms < unwanted_ms ? wanted_ms : unwanted_ms;
+        error = locks_seek_wake(storage, txn, LOCK_NO_WAITER_BIT, &key, &no_waiter_ms);
+    storage->lock_wake_ms = waiter_ms < no_waiter_ms ? waiter_ms : no_waiter_ms;
     return error == E_NOT_FOUND ? 0 : error;
 }
 
@@ -121,7 +121,7 @@ int locks_save(struct storage *storage, const struct apply_context *context, str
 
 /* ---- holders ---- */
 
-bool locks_has_room(const struct storage *storage, uint64_t limit)
+bool locks_has_capacity(const struct storage *storage, uint64_t limit)
 {
     struct slice holders = locks_holders(storage);
     struct lock_holder holder;

@@ -34,7 +34,7 @@ int locks_load_wake(struct storage *storage, MDB_txn *txn);
 
 struct slice locks_holders(const struct storage *storage); /* for lock_holder_next */
 /* Whether one more holder with this limit fits below every limit. */
-bool locks_has_room(const struct storage *storage, uint64_t limit);
+bool locks_has_capacity(const struct storage *storage, uint64_t limit);
 /* Finds a holder by its fence, and the place of its record in storage->record. */
 bool locks_find_holder(const struct storage *storage, uint64_t fence, size_t *at,
                        struct lock_holder *out);

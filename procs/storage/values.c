@@ -45,10 +45,10 @@ static int values_remove(const struct storage *storage, const struct apply_conte
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     MDB_val where = {key_scoped(bytes, scope, key), bytes};
-    bool was_there;
+    bool existed;
 
-    int error = map_delete_found(context->txn, storage->values, &where, &was_there);
-    if (error != 0 || !was_there)
+    int error = map_delete_found(context->txn, storage->values, &where, &existed);
+    if (error != 0 || !existed)
         return error;
     return apply_report_change(
         context, &(struct change){.kind = CHANGE_DELETED, .scope = *scope, .key = key});
@@ -118,19 +118,19 @@ static int batch_admit(const struct storage *storage, const struct apply_context
 {
     struct command walk = *command;
     struct slice key, value;
-    uint64_t room, bytes = 0;
+    uint64_t quota_left, bytes = 0;
 
-    int error = usage_room(context, &command->scope, QUOTA_VALUES, &room);
-    if (error != 0 || room == QUOTA_NONE || command->item_count == 0)
+    int error = usage_quota_left(context, &command->scope, QUOTA_VALUES, &quota_left);
+    if (error != 0 || quota_left == QUOTA_NONE || command->item_count == 0)
         return error;
     struct batch_item *items = mem_alloc(command->item_count * sizeof(*items));
     for (uint32_t i = 0; command_item(&walk, &key, &value); i++) {
         items[i] = (struct batch_item){key, batch_cost(key, value)};
         bytes += items[i].bytes;
     }
-    if (bytes > room)
+    if (bytes > quota_left)
         error = batch_growth(storage, context->txn, command, items, &bytes);
-    if (bytes > room)
+    if (bytes > quota_left)
         usage_refuse(QUOTA_VALUES, result);
     free(items);
     return error;

@@ -12,15 +12,15 @@
 #include "shm/board.h"
 #include "shm/map/map_ahead.h"
 
-#define TURN_KEEP_BYTES (64u << 10) /* of a buffer, for reuse */
-#define TURN_DEFERRED_FIRST 16
+#define APPLY_KEEP_BYTES (64u << 10) /* of a buffer, for reuse */
+#define APPLY_DEFERRED_FIRST 16
 
-static void turn_empty(struct buf *buf)
+static void apply_clear_buf(struct buf *buf)
 {
     if (buf->len == 0) /* as after most commands */
         return;
     buf_clear(buf);
-    buf_shrink(buf, TURN_KEEP_BYTES);
+    buf_shrink(buf, APPLY_KEEP_BYTES);
 }
 
 /* ---- results ---- */
@@ -35,8 +35,8 @@ void worker_result_init(struct worker_result *result)
 void worker_result_clear(struct worker_result *result)
 {
     result->error = 0;
-    turn_empty(&result->brief);
-    turn_empty(&result->detail);
+    apply_clear_buf(&result->brief);
+    apply_clear_buf(&result->detail);
 }
 
 void worker_result_free(struct worker_result *result)
@@ -82,7 +82,7 @@ void apply_effects_clear(struct apply_effects *effects)
 {
     effects->deferred_count = 0;
     effects->kept_bytes = effects->change_bytes = 0;
-    turn_empty(&effects->deferred_details);
+    apply_clear_buf(&effects->deferred_details);
 }
 
 void apply_effects_free(struct apply_effects *effects)
@@ -139,7 +139,7 @@ bool apply_waits(const struct apply_context *context, uint64_t session, uint64_t
     return sessions_wait(context->sessions, session, sequence);
 }
 
-static int turn_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
+static int apply_defer(const struct apply_context *context, uint64_t session, uint64_t sequence,
                        int error, struct slice detail, struct slice brief)
 {
     const struct session_result result = {
@@ -152,7 +152,7 @@ static int turn_finish(const struct apply_context *context, uint64_t session, ui
         return failed;
     if (effects->deferred_count == effects->deferred_capacity)
         effects->deferred = mem_grow(effects->deferred, &effects->deferred_capacity,
-                                     sizeof(effects->deferred[0]), TURN_DEFERRED_FIRST);
+                                     sizeof(effects->deferred[0]), APPLY_DEFERRED_FIRST);
     effects->deferred[effects->deferred_count++] = (struct apply_deferred){
         session, sequence, error, effects->deferred_details.len, detail.len};
     CHECK(buf_append(&effects->deferred_details, detail.data, detail.len) == 0);
@@ -162,13 +162,13 @@ static int turn_finish(const struct apply_context *context, uint64_t session, ui
 int apply_finish(const struct apply_context *context, uint64_t session, uint64_t sequence,
                  int error, struct slice detail)
 {
-    return turn_finish(context, session, sequence, error, detail, slice_of(NULL, 0));
+    return apply_defer(context, session, sequence, error, detail, slice_of(NULL, 0));
 }
 
 int apply_finish_with(const struct apply_context *context, uint64_t session, uint64_t sequence,
                       const struct worker_result *result)
 {
-    return turn_finish(context, session, sequence, result->error, buf_slice(&result->detail),
+    return apply_defer(context, session, sequence, result->error, buf_slice(&result->detail),
                        buf_slice(&result->brief));
 }
 
@@ -176,8 +176,8 @@ int apply_finish_with(const struct apply_context *context, uint64_t session, uin
 
 /* Returns the column that the command has not kept to, or NULL. A command that is refused may have
  * served waiters before it came to ask the quota. */
-static const char *turn_find_breach(const struct command_row *row, const struct apply_tally *tally,
-                                    bool is_refused)
+static const char *apply_find_breach(const struct command_row *row, const struct apply_tally *tally,
+                                     bool is_refused)
 {
     const bool may_add =
         row->quota == COMMAND_QUOTA_FREE ||
@@ -204,7 +204,7 @@ int apply_command(const struct apply_context *context, worker_apply_fn *apply, v
     if (error != 0)
         return error;
     CHECK(result->error >= 0 && result->error <= UINT8_MAX);
-    const char *column = turn_find_breach(row, &effects->tally, result->error != 0);
+    const char *column = apply_find_breach(row, &effects->tally, result->error != 0);
     if (column != NULL && effects->breaches++ == 0)
         LOG_ERROR("command_misdeclared", LOG_STR("command", row->name), LOG_STR("column", column),
                   LOG_U64("index", context->index));

@@ -12,7 +12,7 @@
 #define WORKER_SWEEP_NS NS_PER_S
 /* By then the kernel, which waits 30 s, has begun to write. */
 #define WORKER_WRITTEN_NS (60 * NS_PER_S)
-#define WORKER_LARGE_TELL_NS (60 * NS_PER_S)
+#define WORKER_LARGE_LOG_NS (60 * NS_PER_S)
 
 static void worker_note_deferred(struct worker *worker)
 {
@@ -53,7 +53,7 @@ void worker_check_pieces(struct worker *worker)
     worker->lacks_large = lacks_large;
     worker_show_lack(worker);
     if (lacks_large &&
-        log_limit_allows(&worker->large_log_limit, loop_now_ns(worker->loop), WORKER_LARGE_TELL_NS))
+        log_limit_allows(&worker->large_log_limit, loop_now_ns(worker->loop), WORKER_LARGE_LOG_NS))
         LOG_WARN("writes_refused", LOG_STR("reason", "there is no room for a large write"),
                  LOG_STR("refused", "large"), LOG_STR("folder", worker->folder),
                  LOG_U64("needed_bytes", 2 * needed_bytes));
@@ -69,7 +69,7 @@ void worker_watch_pieces(struct worker *worker)
 void worker_publish(struct worker *worker)
 {
     board_raise_applied(worker->board, worker->kind->proc, worker->applier.last_index);
-    results_tell_waiting(worker);
+    results_send_applied(worker);
 }
 
 void worker_report(struct worker *worker)
@@ -162,7 +162,7 @@ void worker_commit(struct worker *worker)
         worker->kind->committed(worker->kind->arg, worker);
 }
 
-bool worker_keep_house(struct worker *worker)
+bool worker_housekeep(struct worker *worker)
 {
     worker_commit(worker);
     if (!worker_may_write(worker, 0))

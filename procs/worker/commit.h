@@ -15,7 +15,7 @@ void worker_publish(struct worker *worker);
 
 /* Runs a transaction without an entry, in which the hook store is called: for work that is not part
  * of the replicated state. To be called from turn_ended. False: there is no space for it now. */
-bool worker_keep_house(struct worker *worker);
+bool worker_housekeep(struct worker *worker);
 
 /* Sends APPLIED to raft now. */
 void worker_report(struct worker *worker);

@@ -6,12 +6,12 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/store.h"
 #include "shm/metrics.h"
 
 #define PLACE_RETURN_MS 60000
-#define PLACE_WARY_NS (600 * NS_PER_S)
+#define PLACE_PROBATION_NS (600 * NS_PER_S)
 #define PLACE_RETRY_NS NS_PER_S
 #define PLACE_MEASURE_NS (20 * NS_PER_MS) /* memory takes 0.1 ms to measure */
 
@@ -28,7 +28,7 @@ void place_prepare(struct worker *worker, bool is_on_disk)
 
     if (!is_on_disk)
         return;
-    map_room_open(worker->process.paths.disk_reserve);
+    map_reserve_open(worker->process.paths.disk_reserve);
     if (path_make_folder(folder) == 0) /* otherwise the store reports it */
         path_write_in_place(folder);
 }
@@ -71,7 +71,7 @@ void place_settle(struct worker *worker)
     place->was_on_disk = place->is_on_disk;
     place->fits_since_ns = 0;
     if (!place->is_on_disk) {
-        place->wary_until_ns = clock_boot_ns() + PLACE_WARY_NS;
+        place->probation_until_ns = clock_boot_ns() + PLACE_PROBATION_NS;
         LOG_INFO("map_returned", LOG_STR("folder", worker->folder));
         return;
     }
@@ -127,7 +127,7 @@ bool place_may_return(struct worker *worker, uint64_t map_bytes)
     struct worker_place *place = &worker->place;
     const uint64_t now_ns = clock_boot_ns();
 
-    if (now_ns < place->wary_until_ns)
+    if (now_ns < place->probation_until_ns)
         map_bytes += place->free_page_bytes;
     if (!place_fits_memory(worker, map_bytes))
         place->fits_since_ns = 0;
@@ -142,8 +142,9 @@ static bool place_disk_takes(const struct worker *worker, uint64_t bytes)
 {
     uint64_t free_bytes;
 
-    map_room_open(worker->process.paths.disk_reserve);
-    return map_room_is_there() && path_space(worker->process.paths.data, &free_bytes, NULL) == 0 &&
+    map_reserve_open(worker->process.paths.disk_reserve);
+    return map_reserve_has_space() &&
+           path_space(worker->process.paths.data, &free_bytes, NULL) == 0 &&
            free_bytes >= bytes + PLACE_RESERVE_BYTES;
 }
 
@@ -162,8 +163,8 @@ void place_leave_memory(struct worker *worker, uint64_t bytes, const char *reaso
         return;
     const uint64_t used_bytes = map_used_bytes(&usage);
     place->free_page_bytes = usage.file_bytes > used_bytes ? usage.file_bytes - used_bytes : 0;
-    if (now_ns < place->wary_until_ns)
-        place->wary_until_ns = now_ns + PLACE_WARY_NS;
+    if (now_ns < place->probation_until_ns)
+        place->probation_until_ns = now_ns + PLACE_PROBATION_NS;
     place->is_leaving = true;
     place->reason = reason;
     loop_timer_set(worker->loop, &worker->compaction.timer, now_ns);

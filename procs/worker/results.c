@@ -80,7 +80,7 @@ bool results_are_idle(struct worker *worker)
 /* ---- the applied index ---- */
 
 /* Sends the index that the board shows, because reads depend on the board. */
-static void gateway_tell_applied(struct worker_gateway *gateway)
+static void gateway_send_applied(struct worker_gateway *gateway)
 {
     const struct worker *worker = gateway->worker;
     const struct msg_applied_at msg = {.index =
@@ -92,11 +92,11 @@ static void gateway_tell_applied(struct worker_gateway *gateway)
         gateway->awaited_index = 0;
 }
 
-void results_tell_waiting(struct worker *worker)
+void results_send_applied(struct worker *worker)
 {
     for (unsigned i = 0; i < worker->gateway_count; i++) {
         if (worker->gateways[i].awaited_index != 0)
-            gateway_tell_applied(&worker->gateways[i]);
+            gateway_send_applied(&worker->gateways[i]);
     }
 }
 
@@ -105,7 +105,7 @@ void results_await(struct worker_gateway *gateway, uint64_t index)
     const struct worker *worker = gateway->worker;
 
     if (index <= board_read_applied(worker->board, worker->kind->proc))
-        gateway_tell_applied(gateway);
+        gateway_send_applied(gateway);
     else if (index > gateway->awaited_index)
         gateway->awaited_index = index;
 }
@@ -194,10 +194,10 @@ void results_push(struct worker *worker)
 
 void results_add_session(struct worker_gateway *gateway, uint64_t session)
 {
-    bool is_news = !gateway_has_session(gateway, session);
+    bool is_new = !gateway_has_session(gateway, session);
 
     gateway_learn_session(gateway, session);
-    if (is_news)
+    if (is_new)
         gateway_push_to(gateway, session);
 }
 

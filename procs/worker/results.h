@@ -11,7 +11,7 @@ void results_send(struct worker *worker); /* sends the results noted in the tran
 /* Sends all remembered results to connected gateways. */
 void results_push(struct worker *worker);
 /* Reports the applied index to gateways that wait for it. */
-void results_tell_waiting(struct worker *worker);
+void results_send_applied(struct worker *worker);
 bool results_are_idle(struct worker *worker);
 
 /* These answer one gateway. Everything that was applied must be committed. */

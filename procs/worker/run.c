@@ -15,7 +15,7 @@
 #include "procs/worker/applier.h"
 #include "procs/worker/commit.h"
 #include "procs/worker/gateways.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/place.h"
 #include "procs/worker/results.h"
 #include "procs/worker/siblings.h"
@@ -28,8 +28,8 @@
 #include "procs/worker/worker_state.h"
 #include "procs/worker/writeback.h"
 
-#define WORKER_ROOM_WAIT_MS 1000              /* between two looks for space to make a map */
-#define WORKER_STOP_LOOK_NS NS_PER_MS         /* between two looks at the links */
+#define WORKER_SPACE_POLL_MS 1000             /* between two looks for space to make a map */
+#define WORKER_STOP_POLL_NS NS_PER_MS         /* between two looks at the links */
 #define WORKER_STOP_WAIT_NS (300 * NS_PER_MS) /* for gateways that do not read */
 
 /* ---- stop ---- */
@@ -73,7 +73,7 @@ static void worker_on_stop_timer(void *arg)
 
     if (is_idle || now_ns >= worker->stop_deadline_ns)
         worker_finish(worker);
-    loop_timer_set(worker->loop, &worker->stop_timer, now_ns + WORKER_STOP_LOOK_NS);
+    loop_timer_set(worker->loop, &worker->stop_timer, now_ns + WORKER_STOP_POLL_NS);
 }
 
 static void worker_on_stop(void *arg)
@@ -101,7 +101,7 @@ static void worker_on_sweep_timer(void *arg)
     worker_release_readers(worker);
     worker_check_written(worker);
     if (worker->place.is_on_disk)
-        map_room_refill();
+        map_reserve_refill();
     worker_commit(worker);
     worker_settle(worker);
     if (worker->place.is_on_disk)
@@ -141,7 +141,7 @@ static void worker_on_turn_end(void *arg)
 }
 
 /* The map has lasted long enough not to be the reason if this process crashes (store.h). */
-static void worker_on_lasted_timer(void *arg)
+static void worker_on_stable_timer(void *arg)
 {
     struct worker *worker = arg;
 
@@ -195,7 +195,7 @@ static int worker_try_map(struct worker *worker, struct store_options *options)
         const bool lacks_memory = worker->place.is_leaving ||
                                   (!is_on_disk && !place_has_memory(worker, PLACE_RESERVE_BYTES));
         options->folder = worker->folder;
-        options->room_bytes = lacks_memory ? UINT64_MAX : worker_room_for_map(is_on_disk);
+        options->needed_bytes = lacks_memory ? UINT64_MAX : worker_space_for_map(is_on_disk);
         int error = store_open(&worker->map, options);
         if (error != E_STORAGE_FULL || places == 1)
             return error;
@@ -220,9 +220,9 @@ static void worker_open_map(struct worker *worker)
         board_write_lack(worker->board, worker->kind->proc, BOARD_LACKS_ALL);
         if (tries == 0)
             LOG_ERROR("map_has_no_room", LOG_STR("folder", worker->folder),
-                      LOG_U64("needed_bytes", MAP_ROOM_LEAST_BYTES));
+                      LOG_U64("needed_bytes", MAP_RESERVE_MIN_BYTES));
         struct pollfd control = {.fd = worker->process.control_fd, .events = POLLIN};
-        (void)poll(&control, 1, WORKER_ROOM_WAIT_MS);
+        (void)poll(&control, 1, WORKER_SPACE_POLL_MS);
         process_drain_signals(&worker->process);
         process_drain_control(&worker->process);
     }
@@ -262,8 +262,8 @@ static void worker_open_links(struct worker *worker)
     worker->written_timer = (struct loop_timer){.fire = worker_on_written_timer, .arg = worker};
     worker->pieces_timer = (struct loop_timer){.fire = worker_on_pieces_timer, .arg = worker};
     worker->stop_timer = (struct loop_timer){.fire = worker_on_stop_timer, .arg = worker};
-    worker->lasted_timer = (struct loop_timer){.fire = worker_on_lasted_timer, .arg = worker};
-    loop_timer_set(worker->loop, &worker->lasted_timer, clock_boot_ns() + STORE_CRASH_S * NS_PER_S);
+    worker->stable_timer = (struct loop_timer){.fire = worker_on_stable_timer, .arg = worker};
+    loop_timer_set(worker->loop, &worker->stable_timer, clock_boot_ns() + STORE_CRASH_S * NS_PER_S);
     worker_snapshots_init(worker);
     worker_compaction_init(worker);
     place_start(worker);

@@ -21,7 +21,7 @@ static void siblings_on_up(void *arg, const struct link_peer *peer)
     struct worker_sibling *sibling = arg;
 
     (void)peer;
-    verdicts_meet(&sibling->worker->verdicts, siblings_slot(sibling));
+    verdicts_on_link_up(&sibling->worker->verdicts, siblings_slot(sibling));
 }
 
 static void siblings_on_message(void *arg, enum msg type, struct unpack *body)

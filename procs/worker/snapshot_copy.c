@@ -34,8 +34,8 @@ static int copy_failed(const struct snapshot_copy *copy, const char *what, int e
 
 /* ---- beginning ---- */
 
-static int copy_check_room(const struct snapshot_copy *copy, struct map *map,
-                           uint64_t reserve_bytes, uint64_t *bytes)
+static int copy_check_space(const struct snapshot_copy *copy, struct map *map,
+                            uint64_t reserve_bytes, uint64_t *bytes)
 {
     char folder[PATH_MAX];
     uint64_t records;
@@ -61,7 +61,7 @@ int snapshot_copy_begin(struct snapshot_copy *copy, struct map *map, const char 
 
     atomic_store(&copy->is_cancelled, false);
     snprintf(copy->path, sizeof(copy->path), "%s", path);
-    int error = copy_check_room(copy, map, reserve_bytes, &options.room_bytes);
+    int error = copy_check_space(copy, map, reserve_bytes, &options.room_bytes);
     if (error != 0)
         return error;
     error = spool_open(&copy->spool, &options);

@@ -92,7 +92,7 @@ static int load_open(const struct snapshot_load *load, int *fd)
     return E_NOT_FOUND;
 }
 
-static int load_check_room(const struct snapshot_load *load)
+static int load_check_space(const struct snapshot_load *load)
 {
     char folder[PATH_MAX];
 
@@ -110,7 +110,7 @@ void snapshot_load_run(struct snapshot_load *load)
 
     load->error = load_open(load, &fd);
     if (load->error == 0)
-        load->error = load_check_room(load);
+        load->error = load_check_space(load);
     if (load->error == 0) {
         load->error = spool_open(&spool, &options);
         if (load->error != 0)

@@ -24,7 +24,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "base/path.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "shm/map/map_crashes.h"
 
 #define STORE_MARK_FORMAT 1
@@ -232,11 +232,11 @@ static void store_on_fault(int signal_number)
 
     if (store_crash.faulted != NULL && store_crash.faulted(store_crash.arg, signal_number))
         _exit(1);
-    if (signal_number == SIGBUS && map_room_give()) {
+    if (signal_number == SIGBUS && map_reserve_give()) {
         errno = saved;
         return;
     }
-    bool counts = signal_number != SIGBUS || !map_room_is_gone();
+    bool counts = signal_number != SIGBUS || !map_reserve_disk_is_full();
     if (counts && store_crash.fd >= 0 && pwrite(store_crash.fd, &store_crash.count, 1, 0) != 1)
         store_crash.fd = -1; /* it cannot be counted */
     errno = saved;
@@ -281,13 +281,13 @@ static const char *store_objection(const struct store_mark *mark, int mark_error
     return "not closed cleanly, so pages of it may be lost";
 }
 
-static int store_check_room(const char *folder, uint64_t room_bytes)
+static int store_check_space(const char *folder, uint64_t needed_bytes)
 {
     uint64_t free_bytes;
 
     if (path_space(folder, &free_bytes, NULL) != 0)
         return store_failed("map_folder_failed", folder);
-    return free_bytes >= room_bytes ? 0 : E_STORAGE_FULL;
+    return free_bytes >= needed_bytes ? 0 : E_STORAGE_FULL;
 }
 
 static void store_staging(char out[STORE_FILE_BYTES], const char *folder)
@@ -356,7 +356,7 @@ static int store_finish_compact(const struct store_options *options, bool *is_re
     return map_finish_move(compacting, options->folder, options->kind);
 }
 
-static void store_tell_losing(const struct store_options *options)
+static void store_notify_losing(const struct store_options *options)
 {
     if (options->losing != NULL)
         options->losing(options->arg);
@@ -364,7 +364,7 @@ static void store_tell_losing(const struct store_options *options)
 
 static int store_give_up(const struct store_options *options, const char *reason)
 {
-    store_tell_losing(options);
+    store_notify_losing(options);
     return store_discard(options->folder, reason);
 }
 
@@ -410,9 +410,9 @@ static int store_prepare(const struct store_options *options)
         return error;
     if (map_exists(options->folder, options->kind))
         return store_write_mark(options->folder, &fresh);
-    store_tell_losing(options);
+    store_notify_losing(options);
     error = store_remove_mark(options->folder); /* store_accept writes a new one */
-    return error != 0 ? error : store_check_room(options->folder, options->room_bytes);
+    return error != 0 ? error : store_check_space(options->folder, options->needed_bytes);
 }
 
 int store_open(struct map **out, const struct store_options *options)

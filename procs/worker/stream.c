@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "procs/worker/commit.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/place.h"
 #include "procs/worker/siblings.h"
 #include "procs/worker/sweeper.h"
@@ -88,7 +88,7 @@ static void stream_hold(struct worker *worker, uint64_t bytes)
 {
     LOG_ERROR("apply_held", LOG_STR("folder", worker->folder),
               LOG_U64("reserve_bytes",
-                      worker->place.is_on_disk ? MAP_ROOM_LEAST_BYTES : PLACE_RESERVE_BYTES),
+                      worker->place.is_on_disk ? MAP_RESERVE_MIN_BYTES : PLACE_RESERVE_BYTES),
               LOG_U64("command_bytes", bytes),
               LOG_U64("applied_index", worker->applier.last_index));
     worker->stream = STREAM_HELD;
@@ -104,7 +104,7 @@ static bool stream_prepare(struct worker *worker, const struct msg_apply *entry)
     const struct applier *applier = &worker->applier;
     uint64_t weight = command_weight(entry->command);
 
-    if (applier_is_full(applier, weight) || map_room_is_short() ||
+    if (applier_is_full(applier, weight) || map_reserve_was_used() ||
         applier_must_commit(applier, entry->command))
         worker_commit(worker);
     if (applier->txn != NULL || worker_may_write(worker, weight))

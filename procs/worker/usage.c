@@ -318,8 +318,8 @@ int usage_store(struct usage *usage, MDB_txn *txn)
 
 /* ---- limits ---- */
 
-int usage_room(const struct apply_context *context, const struct scope *scope, enum quota_kind kind,
-               uint64_t *out)
+int usage_quota_left(const struct apply_context *context, const struct scope *scope,
+                     enum quota_kind kind, uint64_t *out)
 {
     struct quota *quota;
 
@@ -341,10 +341,10 @@ void usage_refuse(enum quota_kind kind, struct worker_result *result)
 int usage_admit(const struct apply_context *context, const struct scope *scope,
                 enum quota_kind kind, uint64_t more_bytes, struct worker_result *result)
 {
-    uint64_t room;
+    uint64_t quota_left;
 
-    int error = usage_room(context, scope, kind, &room);
-    if (error == 0 && more_bytes > room)
+    int error = usage_quota_left(context, scope, kind, &quota_left);
+    if (error == 0 && more_bytes > quota_left)
         usage_refuse(kind, result);
     return error;
 }
@@ -355,15 +355,15 @@ int usage_admit_put(const struct apply_context *context, enum map_database datab
     const enum quota_kind kind = usage_source(database)->kind;
     const size_t key_len = SCOPE_BYTES + command->key.len;
     const uint64_t bytes = usage_cost(database, key_len, stored_len);
-    uint64_t room;
+    uint64_t quota_left;
     MDB_val old;
 
-    int error = usage_room(context, &command->scope, kind, &room);
-    if (error != 0 || bytes <= room)
+    int error = usage_quota_left(context, &command->scope, kind, &quota_left);
+    if (error != 0 || bytes <= quota_left)
         return error;
     error = key_find(context->txn, map_database(context->usage->map, database), &command->scope,
                      command->key, &old);
-    if (error != 0 || bytes > room + usage_cost(database, key_len, old.mv_size))
+    if (error != 0 || bytes > quota_left + usage_cost(database, key_len, old.mv_size))
         usage_refuse(kind, result);
     return error == E_NOT_FOUND ? 0 : error;
 }

@@ -43,8 +43,8 @@ struct usage {
 uint64_t usage_cost(enum map_database database, size_t key_len, size_t stored_len);
 
 /* How many more bytes the scope may use. QUOTA_NONE: it has no limit. */
-int usage_room(const struct apply_context *context, const struct scope *scope, enum quota_kind kind,
-               uint64_t *out);
+int usage_quota_left(const struct apply_context *context, const struct scope *scope,
+                     enum quota_kind kind, uint64_t *out);
 /* Makes E_QUOTA_EXCEEDED the result, with the name of the limit as its detail. */
 void usage_refuse(enum quota_kind kind, struct worker_result *result);
 /* Refuses unless the scope has quota left for more_bytes. 0 bytes always fit. */

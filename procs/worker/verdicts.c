@@ -2,7 +2,7 @@
 #include "procs/worker/verdicts.h"
 
 #include "base/check.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 
 #define VERDICTS_RUN_MIN 4
 #define VERDICTS_RUN_MAX 256
@@ -12,7 +12,7 @@ void verdicts_init(struct verdicts *verdicts, struct applier *applier)
 {
     *verdicts = (struct verdicts){.applier = applier, .run_entries = VERDICTS_RUN_MIN};
     for (unsigned i = 0; i < PROC_WORKER_COUNT; i++)
-        verdicts_meet(verdicts, i);
+        verdicts_on_link_up(verdicts, i);
 }
 
 void verdicts_resume(struct verdicts *verdicts)
@@ -23,7 +23,7 @@ void verdicts_resume(struct verdicts *verdicts)
 }
 
 /* With this index, the sibling's first message looks as if it had gone back, and is answered. */
-void verdicts_meet(struct verdicts *verdicts, unsigned sibling)
+void verdicts_on_link_up(struct verdicts *verdicts, unsigned sibling)
 {
     verdicts->siblings[sibling] =
         (struct verdicts_sibling){.received.applied_index = UINT64_MAX, .is_owed = true};
@@ -126,7 +126,7 @@ static int verdicts_rehearse(struct verdicts *verdicts, const struct backlog_ite
         if (state == PART_REFUSED || (entry->workers != 0 && state != PART_ACCEPTED))
             break;
         verdicts->accepted_index = entry->index;
-        if (entry->index == end_index || map_room_is_short())
+        if (entry->index == end_index || map_reserve_was_used())
             break;
     }
     return applier_roll_back(applier);

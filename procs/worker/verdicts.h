@@ -51,7 +51,7 @@ void verdicts_init(struct verdicts *verdicts, struct applier *applier);
 /* The worker stream begins again, perhaps with another map. */
 void verdicts_resume(struct verdicts *verdicts);
 /* The link to this sibling is new. */
-void verdicts_meet(struct verdicts *verdicts, unsigned sibling);
+void verdicts_on_link_up(struct verdicts *verdicts, unsigned sibling);
 
 /* Finds what to do with the first item of the backlog, which is a shared entry. If it will
  * rehearse, the caller must commit first, and make sure that there is space. */

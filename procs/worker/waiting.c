@@ -278,7 +278,7 @@ int waiting_cancel(struct waiting *waiting, const struct apply_context *context,
         return waiting_leave(waiting, context->txn, &key, &stored, place);
     if (found != MDB_NOTFOUND)
         return map_error_unless_done("get", found);
-    if (apply_finish(context, context->session, command->sequence, E_QUEUE_EMPTY,
+    if (apply_finish(context, context->session, command->sequence, E_WAIT_OVER,
                      slice_of(NULL, 0)) != 0)
         result->error = E_NOT_FOUND;
     return 0;

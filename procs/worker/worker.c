@@ -9,7 +9,7 @@
 #include "ipc/link_private.h"
 #include "procs/worker/applier.h"
 #include "procs/worker/backlog.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/place.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker_state.h"
@@ -75,11 +75,11 @@ void worker_check_written(struct worker *worker)
 
 /* ---- space ---- */
 
-uint64_t worker_room_for_map(bool is_on_disk)
+uint64_t worker_space_for_map(bool is_on_disk)
 {
     if (!is_on_disk)
         return PLACE_RESERVE_BYTES;
-    return map_room_is_there() ? 0 : MAP_ROOM_LEAST_BYTES;
+    return map_reserve_has_space() ? 0 : MAP_RESERVE_MIN_BYTES;
 }
 
 /* The pages that a rollback has left after the end of the map are used first. So they count for a
@@ -102,7 +102,7 @@ bool worker_may_write(struct worker *worker, uint64_t bytes)
         return false;
     const uint64_t needed_bytes = worker_needed_bytes(worker, bytes);
     if (worker->place.is_on_disk)
-        return map_room_is_there() &&
+        return map_reserve_has_space() &&
                (bytes <= WORKER_SMALL_BYTES || map_has_space(worker->map, needed_bytes));
     if (place_has_memory(worker, PLACE_RESERVE_BYTES + needed_bytes))
         return true;
@@ -114,7 +114,7 @@ void worker_show_lack(struct worker *worker)
 {
     enum board_lack lack = worker->lacks_large ? BOARD_LACKS_LARGE : BOARD_LACKS_NOTHING;
 
-    if (worker->stream == STREAM_HELD || worker->loading.lacks_room)
+    if (worker->stream == STREAM_HELD || worker->loading.lacks_space)
         lack = BOARD_LACKS_ALL;
     board_write_lack(worker->board, worker->kind->proc, lack);
 }

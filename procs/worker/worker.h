@@ -41,7 +41,7 @@ int worker_propose(struct worker *worker, const struct command *command, bool is
  * transaction may be open. */
 bool worker_may_write(struct worker *worker, uint64_t bytes);
 /* The free space that the file system of this place needs, besides the bytes of a new map. */
-uint64_t worker_room_for_map(bool is_on_disk);
+uint64_t worker_space_for_map(bool is_on_disk);
 /* Shows on the board what this worker has no space for. */
 void worker_show_lack(struct worker *worker);
 

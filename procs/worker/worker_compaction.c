@@ -15,7 +15,7 @@
 #include "base/failpoint.h"
 #include "base/log.h"
 #include "procs/worker/commit.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/place.h"
 #include "procs/worker/store.h"
 #include "procs/worker/worker.h"
@@ -23,9 +23,9 @@
 #define COMPACTION_STEP_NS NS_PER_MS
 #define COMPACTION_STEP_PARTS 2     /* the duty cycle of the steps of one compaction */
 #define COMPACTION_PARTS 10         /* the duty cycle of all compactions */
-#define COMPACTION_LOOK_NS NS_PER_S /* between two looks for space, while it waits for a copy */
+#define COMPACTION_POLL_NS NS_PER_S /* between two looks for space, while it waits for a copy */
 #define COMPACTION_WAIT_NS (5 * NS_PER_MS) /* of a move, for helpers that are about to end */
-#define COMPACTION_ROOM_NS (10 * NS_PER_S)
+#define COMPACTION_RETRY_NS (10 * NS_PER_S)
 #define COMPACTION_RESERVE_BYTES (288ull << 20) /* of a disk: the most that raft keeps free */
 
 /* A map on tmpfs should stay close to the size that counts for cache.maxBytes. */
@@ -41,7 +41,7 @@ static struct compaction_bounds compaction_bounds(const struct worker *worker)
                                     : (struct compaction_bounds){16u << 20, 12, 160};
 }
 
-static void compaction_look_again(struct worker *worker, uint64_t wait_ns)
+static void compaction_retry_in(struct worker *worker, uint64_t wait_ns)
 {
     struct worker_compaction *compaction = &worker->compaction;
 
@@ -62,7 +62,7 @@ static bool compaction_fits(struct worker *worker)
 }
 
 /* Whether there is still space for the compaction that is running. */
-static bool compaction_has_room(struct worker *worker)
+static bool compaction_has_space(struct worker *worker)
 {
     const struct worker_compaction *compaction = &worker->compaction;
     const uint64_t missing_bytes = map_compaction_missing_bytes(compaction->walk);
@@ -70,7 +70,7 @@ static bool compaction_has_room(struct worker *worker)
     if (!compaction->is_to_disk)
         return place_has_memory(worker, 2ull * PLACE_RESERVE_BYTES + missing_bytes);
     if (worker->place.is_leaving)
-        return map_room_is_there() && map_has_space(compaction->to, missing_bytes);
+        return map_reserve_has_space() && map_has_space(compaction->to, missing_bytes);
     return map_has_space(compaction->to, COMPACTION_RESERVE_BYTES + missing_bytes);
 }
 
@@ -167,7 +167,7 @@ void worker_compaction_on_placed(struct worker *worker)
 {
     if (place_is_displaced(worker))
         loop_timer_set(worker->loop, &worker->compaction.return_timer,
-                       clock_boot_ns() + COMPACTION_LOOK_NS);
+                       clock_boot_ns() + COMPACTION_POLL_NS);
 }
 
 /* Nobody reads the other folder until the board names it, so a crash there does no harm. */
@@ -194,7 +194,7 @@ static int compaction_place(struct worker *worker)
 
 /* Readers have to open the new map. Until they know, they wait, because the applied index was taken
  * back (shm/board.h). */
-static void compaction_change_over(struct worker *worker)
+static void compaction_switch_maps(struct worker *worker)
 {
     struct worker_compaction *compaction = &worker->compaction;
     const enum proc proc = worker->kind->proc;
@@ -219,7 +219,7 @@ static void compaction_finish(struct worker *worker)
     worker_commit(worker);
     map_compaction_end(&compaction->walk);
     compaction->is_over = false;
-    compaction_change_over(worker);
+    compaction_switch_maps(worker);
     compaction_leave(worker, compaction->to);
     compaction->to = NULL;
     compaction_pause(worker);
@@ -280,7 +280,7 @@ static void compaction_begin_in(struct worker *worker, bool is_to_disk)
     spool_close(&compaction->spool);
     map_close(&to);
     place_stay(worker);
-    compaction_look_again(worker, COMPACTION_ROOM_NS);
+    compaction_retry_in(worker, COMPACTION_RETRY_NS);
 }
 
 /* A map in memory may keep its free pages if there is no space for a copy. But if a sibling's map
@@ -291,7 +291,7 @@ static void compaction_begin(struct worker *worker)
         compaction_begin_in(worker, worker->place.is_on_disk);
         return;
     }
-    compaction_look_again(worker, COMPACTION_ROOM_NS);
+    compaction_retry_in(worker, COMPACTION_RETRY_NS);
     if (place_has_displaced_sibling(worker))
         place_leave_memory(worker, 0, "another map needs the memory of its free pages");
 }
@@ -391,7 +391,7 @@ static void compaction_wait(struct worker *worker)
 
     compaction->is_over = true;
     loop_timer_set(worker->loop, &compaction->timer,
-                   loop_now_ns(worker->loop) + COMPACTION_LOOK_NS);
+                   loop_now_ns(worker->loop) + COMPACTION_POLL_NS);
 }
 
 static void compaction_on_walked(struct worker *worker)
@@ -451,10 +451,10 @@ static void compaction_on_timer(void *arg)
         compaction_begin_move(worker);
     } else if (compaction->walk == NULL) {
         worker_compaction_consider(worker);
-    } else if (compaction->to != NULL && !compaction_has_room(worker)) {
+    } else if (compaction->to != NULL && !compaction_has_space(worker)) {
         compaction_abandon(worker);
         place_stay(worker);
-        compaction_look_again(worker, COMPACTION_ROOM_NS);
+        compaction_retry_in(worker, COMPACTION_RETRY_NS);
     } else if (map_compaction_is_over(compaction->walk)) {
         compaction_on_walked(worker);
     } else {

@@ -74,7 +74,7 @@ static bool making_step(struct worker *worker)
     struct worker_making *making = &worker->making;
 
     if (making->is_copied)
-        return worker_keep_house(worker) && map_copy_has_kept(making->copy.state) &&
+        return worker_housekeep(worker) && map_copy_has_kept(making->copy.state) &&
                !worker->loading.is_over;
     worker_commit(worker);
     map_copy_continue(making->copy.state);
@@ -210,7 +210,7 @@ static int loading_start(struct worker *worker)
     if (error != 0)
         return error;
     load->bytes = loading->next.bytes;
-    load->reserve_bytes = worker_room_for_map(loading->is_to_disk);
+    load->reserve_bytes = worker_space_for_map(loading->is_to_disk);
     memcpy(load->sum, loading->next.sum, sizeof(load->sum));
     snprintf(load->path, sizeof(load->path), "%s", loading->next.path);
     snprintf(load->copy, sizeof(load->copy), "%s", path);
@@ -308,14 +308,14 @@ static int loading_take(struct worker *worker)
     return 0;
 }
 
-static void loading_set_lack(struct worker *worker, bool lacks_room)
+static void loading_set_lack(struct worker *worker, bool lacks_space)
 {
-    worker->loading.lacks_room = lacks_room;
+    worker->loading.lacks_space = lacks_space;
     worker_show_lack(worker);
 }
 
 /* Tries the other place, and then waits. There may be space soon, and raft could not help. */
-static void loading_wait_for_room(struct worker *worker)
+static void loading_wait_for_space(struct worker *worker)
 {
     struct worker_loading *loading = &worker->loading;
 
@@ -324,14 +324,15 @@ static void loading_wait_for_room(struct worker *worker)
         loading_begin_in(worker, !loading->is_to_disk);
         return;
     }
-    if (!loading->lacks_room)
+    if (!loading->lacks_space)
         LOG_ERROR("map_has_no_room", LOG_STR("folder", loading_folder(worker)),
                   LOG_U64("needed_bytes", loading->load.bytes + loading->load.reserve_bytes));
     loading_set_lack(worker, true);
-    loop_timer_set(worker->loop, &loading->room_timer, loop_now_ns(worker->loop) + LOADING_WAIT_NS);
+    loop_timer_set(worker->loop, &loading->space_timer,
+                   loop_now_ns(worker->loop) + LOADING_WAIT_NS);
 }
 
-static void loading_on_room_timer(void *arg)
+static void loading_on_space_timer(void *arg)
 {
     loading_begin(arg);
 }
@@ -354,7 +355,7 @@ static void loading_finish(struct worker *worker)
     if (error != 0)
         (void)store_clear_staging(loading_folder(worker));
     if (error == E_STORAGE_FULL) {
-        loading_wait_for_room(worker);
+        loading_wait_for_space(worker);
         return;
     }
     loading_set_lack(worker, false);
@@ -388,7 +389,7 @@ void worker_snapshots_on_load(struct worker *worker, struct unpack *body)
     worker->stream = STREAM_LOADING;
     worker_compaction_give_up(worker);
     loop_timer_clear(worker->loop, &worker->hold_timer);
-    loop_timer_clear(worker->loop, &loading->room_timer);
+    loop_timer_clear(worker->loop, &loading->space_timer);
     making_drop(worker);
     loading->next.is_due = true;
     loading->next.index = msg.index;
@@ -414,7 +415,7 @@ void worker_snapshots_on_down(struct worker *worker)
 {
     making_drop(worker);
     worker->loading.next.is_due = false;
-    loop_timer_clear(worker->loop, &worker->loading.room_timer);
+    loop_timer_clear(worker->loop, &worker->loading.space_timer);
     loading_set_lack(worker, false);
     if (worker->loading.is_running)
         snapshot_load_cancel(&worker->loading.load);
@@ -427,5 +428,6 @@ void worker_snapshots_init(struct worker *worker)
     worker->making.timer = (struct loop_timer){.fire = making_on_timer, .arg = worker};
     worker->loading.worker = worker;
     worker->loading.job = (struct helper_job){.run = loading_run, .done = loading_done};
-    worker->loading.room_timer = (struct loop_timer){.fire = loading_on_room_timer, .arg = worker};
+    worker->loading.space_timer =
+        (struct loop_timer){.fire = loading_on_space_timer, .arg = worker};
 }

@@ -61,7 +61,7 @@ struct worker_place { /* of the map (place.h) */
     uint64_t fits_since_ns; /* a displaced map has fitted into memory since then; 0: it does not */
     uint64_t return_ns;     /* for this long, before it returns */
     /* A map that leaves again before this time returns only if its free pages fit, too. */
-    uint64_t wary_until_ns;
+    uint64_t probation_until_ns;
     uint64_t free_page_bytes;
 };
 
@@ -86,8 +86,8 @@ struct worker_loading {
     bool is_over;
     bool is_to_disk;      /* the place of the new map */
     bool has_tried_other; /* the other place had no space for it */
-    bool lacks_room;      /* neither has: the timer tries again */
-    struct loop_timer room_timer;
+    bool lacks_space;     /* neither has: the timer tries again */
+    struct loop_timer space_timer;
     uint64_t index, state_hash;
     struct { /* a request that arrived while another one was running */
         bool is_due;
@@ -185,7 +185,7 @@ struct worker {
     struct loop_timer sweep_timer;
     struct loop_timer written_timer;
     struct loop_timer pieces_timer;
-    struct loop_timer lasted_timer;
+    struct loop_timer stable_timer;
     struct loop_timer stop_timer;
     uint64_t stop_deadline_ns;
 };

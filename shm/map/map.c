@@ -99,19 +99,19 @@ const char *map_database_name(unsigned database)
     return map_databases[database].name;
 }
 
-bool map_lasts(enum map_kind kind, unsigned database)
+bool map_persists(enum map_kind kind, unsigned database)
 {
     return (map_databases[database].kinds & MAP_IN(kind)) != 0;
 }
 
 bool map_is_state(enum map_kind kind, unsigned database)
 {
-    return database != MAP_CHANGES && map_lasts(kind, database);
+    return database != MAP_CHANGES && map_persists(kind, database);
 }
 
 static bool map_has(const struct map *map, unsigned database)
 {
-    return map_lasts(map->kind, database) || (map->writable && database == MAP_BEFORE);
+    return map_persists(map->kind, database) || (map->writable && database == MAP_BEFORE);
 }
 
 int map_error(const struct map *map, const char *what, int lmdb_error)
@@ -194,10 +194,10 @@ static const char *const map_file_names[] = {
     [MAP_EVENTS] = "events.mdb",
 };
 
-int map_file(char *out, size_t room, const char *folder, enum map_kind kind)
+int map_file(char *out, size_t capacity, const char *folder, enum map_kind kind)
 {
-    int len = snprintf(out, room, "%s/%s", folder, map_file_names[kind]);
-    return len > 0 && (size_t)len < room ? 0 : E_TOO_LARGE;
+    int len = snprintf(out, capacity, "%s/%s", folder, map_file_names[kind]);
+    return len > 0 && (size_t)len < capacity ? 0 : E_TOO_LARGE;
 }
 
 bool map_exists(const char *folder, enum map_kind kind)

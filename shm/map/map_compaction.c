@@ -20,7 +20,7 @@
 
 /* How LMDB fills the leaf pages of a database whose records are appended. */
 struct leaf {
-    size_t page_bytes, room, node_max;
+    size_t page_bytes, capacity, node_max;
     size_t used; /* of the last page */
 };
 
@@ -47,9 +47,9 @@ static void leaf_init(struct leaf *leaf, const struct map *map)
 
     CHECK(mdb_env_stat(map->env, &stat) == 0);
     leaf->page_bytes = stat.ms_psize;
-    leaf->room = leaf->page_bytes - LEAF_PAGE_HEAD;
-    leaf->node_max = (leaf->room / 2 & ~(size_t)1) - LEAF_POINTER;
-    leaf->used = leaf->room;
+    leaf->capacity = leaf->page_bytes - LEAF_PAGE_HEAD;
+    leaf->node_max = (leaf->capacity / 2 & ~(size_t)1) - LEAF_POINTER;
+    leaf->used = leaf->capacity;
 }
 
 /* A long value lies in pages of its own. */
@@ -72,7 +72,7 @@ static uint64_t leaf_add(struct leaf *leaf, const MDB_val *key, const MDB_val *d
     size_t bytes = leaf_node_bytes(leaf, key, data);
     uint64_t pages = 0;
 
-    if (leaf->used + bytes > leaf->room) {
+    if (leaf->used + bytes > leaf->capacity) {
         leaf->used = 0;
         pages++;
     }
@@ -97,7 +97,7 @@ int map_usage(struct map *map, struct map_usage *out)
     if (error != 0)
         return error;
     error = map_data_size(map, txn, &out->page_bytes, &out->records);
-    if (error == 0 && map_lasts(map->kind, MAP_CHANGES))
+    if (error == 0 && map_persists(map->kind, MAP_CHANGES))
         error = map_error(map, "stat", mdb_stat(txn, map->databases[MAP_CHANGES], &stat));
     out->changes_bytes = map_stat_bytes(&stat);
     map_write_abort(map);
@@ -143,12 +143,12 @@ static int map_compaction_get(const struct map *map, MDB_txn *txn, const struct 
 static int map_compaction_fill(struct map_compaction *compaction, MDB_txn *from, MDB_txn *into)
 {
     const struct map_gap *gap = &compaction->gaps.list[0];
-    MDB_val value, room;
+    MDB_val value, reserved;
 
     int error = map_compaction_get(compaction->map, from, gap, &value);
     if (error == 0)
-        error = map_compaction_get(compaction->to, into, gap, &room);
-    return error != 0 ? error : map_gaps_fill(&compaction->gaps, &value, &room);
+        error = map_compaction_get(compaction->to, into, gap, &reserved);
+    return error != 0 ? error : map_gaps_fill(&compaction->gaps, &value, &reserved);
 }
 
 /* ---- the writer ---- */
@@ -282,7 +282,7 @@ static int map_compaction_begin_page(const struct compaction_step *step, MDB_dbi
                                      MDB_val *key)
 {
     const struct leaf *leaf = &step->compaction->leaf;
-    MDB_val filler = {leaf->room - leaf->used, NULL};
+    MDB_val filler = {leaf->capacity - leaf->used, NULL};
 
     int error = map_put(step->into, database, key, &filler, MDB_APPEND | MDB_RESERVE);
     if (error == 0)
@@ -303,10 +303,10 @@ static int map_compaction_append(struct compaction_step *step, MDB_val *key, MDB
         map_ahead_read(&compaction->ahead, data);
     if (compaction->place.database == MAP_META)
         flags = 0; /* the new map has some of these records already */
-    else if (compaction->place.database != MAP_CHANGES && leaf->used >= leaf->room / 4 * 3 &&
-             leaf->used < leaf->room) {
+    else if (compaction->place.database != MAP_CHANGES && leaf->used >= leaf->capacity / 4 * 3 &&
+             leaf->used < leaf->capacity) {
         error = map_compaction_begin_page(step, database, key);
-        leaf->used = leaf->room;
+        leaf->used = leaf->capacity;
         flags = 0;
     }
     return error != 0 ? error
@@ -353,7 +353,7 @@ static int map_compaction_walk_database(struct compaction_step *step)
     if (error != 0 || found == 0)
         return error;
     map_place_enter(&compaction->place, compaction->place.database + 1);
-    compaction->leaf.used = compaction->leaf.room;
+    compaction->leaf.used = compaction->leaf.capacity;
     return found == MDB_NOTFOUND ? 0 : map_error(map, "cursor", found);
 }
 
@@ -361,7 +361,7 @@ static bool map_compaction_takes(const struct map_compaction *compaction, unsign
 {
     const enum map_kind kind = compaction->map->kind;
 
-    return compaction->to != NULL ? map_lasts(kind, database) : map_is_state(kind, database);
+    return compaction->to != NULL ? map_persists(kind, database) : map_is_state(kind, database);
 }
 
 /* Passes at least one record or database, so that the walk also ends on a machine so busy that the

@@ -20,7 +20,7 @@
 #define COPY_HEAD_BYTES 16  /* what LMDB adds to a record, roughly */
 #define COPY_SWEEP_FIRST 16 /* records that a transaction removes, and two for each that it keeps */
 #define COPY_SWEEP_NS NS_PER_MS      /* or, when the copy has been read, for this long */
-#define COPY_LOOK_BYTES (1u << 20)   /* kept between two looks for space */
+#define COPY_CHECK_BYTES (1u << 20)  /* kept between two looks for space */
 #define COPY_LEAVES_BYTES (4u << 20) /* of the file system, for the writer's own pages */
 
 struct copy_database { /* as it was at the beginning */
@@ -41,8 +41,8 @@ struct map_copy {
     struct map_ahead ahead;
     struct map_place known; /* the writer's, like the next four: `passed` when it last looked */
     uint64_t kept_bytes;
-    unsigned to_sweep;  /* in this transaction */
-    uint64_t looked_at; /* kept_bytes at the last look for space */
+    unsigned to_sweep;      /* in this transaction */
+    uint64_t checked_bytes; /* kept_bytes at the last look for space */
     struct map_pinned pinned;
     bool is_released; /* nobody reads any more */
     bool has_kept;
@@ -69,11 +69,11 @@ static bool copy_has_passed(struct map_copy *copy, unsigned database, const MDB_
 
 /* The writer looks for space for its own pages only, and without space a write to the map would end
  * the process. */
-static bool copy_has_room(struct map_copy *copy, uint64_t bytes)
+static bool copy_has_space(struct map_copy *copy, uint64_t bytes)
 {
-    if (copy->kept_bytes - copy->looked_at + bytes < COPY_LOOK_BYTES)
+    if (copy->kept_bytes - copy->checked_bytes + bytes < COPY_CHECK_BYTES)
         return true;
-    copy->looked_at = copy->kept_bytes;
+    copy->checked_bytes = copy->kept_bytes;
     return map_has_space(copy->map, COPY_LEAVES_BYTES + copy->pinned.missing_bytes + bytes);
 }
 
@@ -84,7 +84,7 @@ static int copy_store(struct map_copy *copy, MDB_txn *txn, MDB_val *where, const
     const size_t len = old != NULL ? old->mv_size : 0;
     MDB_val kept = {1 + len, NULL};
 
-    if (!copy_has_room(copy, len)) {
+    if (!copy_has_space(copy, len)) {
         MDB_val earlier;
         copy->is_lost = mdb_get(txn, map->databases[MAP_BEFORE], where, &earlier) != 0;
         return 0;
@@ -163,7 +163,7 @@ static int copy_drop_small(struct map_copy *copy, MDB_txn *txn)
     return map_error(map, "drop", mdb_drop(txn, map->databases[MAP_BEFORE], 0));
 }
 
-static bool copy_sweeps_on(const struct map_copy *copy, unsigned removed, uint64_t end_ns)
+static bool copy_should_sweep(const struct map_copy *copy, unsigned removed, uint64_t end_ns)
 {
     return removed < COPY_SWEEP_FIRST + copy->to_sweep ||
            (copy->is_released && clock_boot_ns() < end_ns);
@@ -181,7 +181,7 @@ static int copy_sweep_passed(struct map_copy *copy, MDB_txn *txn)
     int error = map_error(map, "cursor", mdb_cursor_open(txn, map->databases[MAP_BEFORE], &cursor));
     if (error != 0)
         return error;
-    for (unsigned removed = 0; found == 0 && copy_sweeps_on(copy, removed, end_ns); removed++) {
+    for (unsigned removed = 0; found == 0 && copy_should_sweep(copy, removed, end_ns); removed++) {
         MDB_val where, kept;
         found = mdb_cursor_get(cursor, &where, &kept, MDB_FIRST);
         if (found != 0)
@@ -326,7 +326,7 @@ struct copy_step {
 
 /* Takes the record at LMDB's cursor. A record that was kept has the database in front of its key.
  * One after the last key of the beginning is new. */
-static int copy_see(struct copy_step *step, struct copy_source *source, int found)
+static int copy_read_cursor(struct copy_step *step, struct copy_source *source, int found)
 {
     const struct copy_database *database = &step->copy->databases[step->database];
 
@@ -348,8 +348,8 @@ static int copy_see(struct copy_step *step, struct copy_source *source, int foun
 
 static int copy_next(struct copy_step *step, struct copy_source *source)
 {
-    return copy_see(step, source,
-                    mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_NEXT));
+    return copy_read_cursor(step, source,
+                            mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_NEXT));
 }
 
 static int copy_start(struct copy_step *step, struct copy_source *source)
@@ -366,8 +366,8 @@ static int copy_start(struct copy_step *step, struct copy_source *source)
     bytes[0] = (uint8_t)step->database;
     memcpy(bytes + 1, place->key, place->len);
     source->key = is_kept ? (MDB_val){1 + place->len, bytes} : (MDB_val){place->len, bytes + 1};
-    return copy_see(step, source,
-                    mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_SET_RANGE));
+    return copy_read_cursor(
+        step, source, mdb_cursor_get(source->cursor, &source->key, &source->data, MDB_SET_RANGE));
 }
 
 /* "meta" also tells which changes are retained (changes.h). */

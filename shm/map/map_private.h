@@ -44,7 +44,7 @@ const char *map_database_name(unsigned database);
 /* Whether the database is a part of the state in maps of this kind. */
 bool map_is_state(enum map_kind kind, unsigned database);
 /* Whether maps of this kind keep it from one opening to the next: the state and "changes". */
-bool map_lasts(enum map_kind kind, unsigned database);
+bool map_persists(enum map_kind kind, unsigned database);
 uint64_t map_stat_bytes(const MDB_stat *stat); /* of the pages of a database */
 /* Logs E_CORRUPT and E_IO; the others are for the caller to judge. */
 int map_error(const struct map *map, const char *what, int lmdb_error);

@@ -116,13 +116,13 @@ int map_put(MDB_txn *txn, MDB_dbi database, MDB_val *key, MDB_val *data, unsigne
 
 int map_delete(MDB_txn *txn, MDB_dbi database, MDB_val *key)
 {
-    bool was_there = false;
+    bool existed = false;
 
-    int error = map_delete_found(txn, database, key, &was_there);
-    return error != 0 || was_there ? error : map_error_unless_done("del", MDB_NOTFOUND);
+    int error = map_delete_found(txn, database, key, &existed);
+    return error != 0 || existed ? error : map_error_unless_done("del", MDB_NOTFOUND);
 }
 
-int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_there)
+int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *existed)
 {
     MDB_cursor *cursor;
     MDB_val old;
@@ -131,7 +131,7 @@ int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_the
     if (error != 0)
         return error;
     int found = mdb_cursor_get(cursor, key, &old, MDB_SET);
-    *was_there = found == 0;
+    *existed = found == 0;
     if (found != MDB_NOTFOUND)
         error = found == 0 ? map_delete_at(cursor) : map_error_unless_done("del", found);
     mdb_cursor_close(cursor);
@@ -140,9 +140,9 @@ int map_delete_found(MDB_txn *txn, MDB_dbi database, MDB_val *key, bool *was_the
 
 int map_delete_any(MDB_txn *txn, MDB_dbi database, MDB_val *key)
 {
-    bool was_there;
+    bool existed;
 
-    return map_delete_found(txn, database, key, &was_there);
+    return map_delete_found(txn, database, key, &existed);
 }
 
 int map_delete_at(MDB_cursor *cursor)

@@ -69,11 +69,11 @@ void client_allow_files(unsigned count)
 
 bool client_read_commands(struct buf *input)
 {
-    uint8_t *room = buf_reserve(input, 256);
+    uint8_t *space = buf_reserve(input, 256);
     ssize_t got;
 
-    CHECK(room != NULL);
-    got = read(STDIN_FILENO, room, 256);
+    CHECK(space != NULL);
+    got = read(STDIN_FILENO, space, 256);
     if (got <= 0)
         return false;
     input->len += (size_t)got;

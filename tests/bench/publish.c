@@ -91,7 +91,7 @@ static void subscribe(const char *topic, bool from_now, uint64_t after)
     CHECK(fanout_subscribe(&events.fanouts[0], &events.quotas, &msg, applier.last_index) == 0);
 }
 
-static void tell(const char *what, uint64_t count, uint64_t start_ns)
+static void report(const char *what, uint64_t count, uint64_t start_ns)
 {
     uint64_t ns = clock_boot_ns() - start_ns;
 
@@ -110,9 +110,9 @@ static void publish_all(const char *what, const char *topic, unsigned count, uns
             turn();
     }
     turn();
-    tell(what, count, start_ns);
+    report(what, count, start_ns);
     if (listeners > 0)
-        tell("  deliveries", (uint64_t)count * listeners, start_ns);
+        report("  deliveries", (uint64_t)count * listeners, start_ns);
 }
 
 static void match_only(const char *what, unsigned count)
@@ -126,7 +126,7 @@ static void match_only(const char *what, unsigned count)
         topics_match(&events.fanouts[0].topics, &scope, slice_of(topic, (size_t)len), &found);
     }
     CHECK(found.count == 0);
-    tell(what, count, start_ns);
+    report(what, count, start_ns);
 }
 
 static void subscribe_many(unsigned count)
@@ -140,7 +140,7 @@ static void subscribe_many(unsigned count)
         if (i % 1024 == 0)
             throw_away();
     }
-    tell("subscribe", count, start_ns);
+    report("subscribe", count, start_ns);
 }
 
 static void resume_all(uint64_t after)
@@ -151,10 +151,10 @@ static void resume_all(uint64_t after)
         subscribe("one", false, after);
     while (events_have_sweeps(&events))
         turn();
-    tell("1,000 that were away: deliveries", retained * SUBSCRIBERS, start_ns);
+    report("1,000 that were away: deliveries", retained * SUBSCRIBERS, start_ns);
 }
 
-static void tell_memory(const char *folder)
+static void print_memory(const char *folder)
 {
     char path[4096];
     struct stat info;
@@ -196,7 +196,7 @@ int main(int argc, char **argv)
     publish_all("publish, for 1,000 of them", "one", count, SUBSCRIBERS);
     resume_all(applier.last_index - (count < 100000 ? count : 100000) / 10);
     printf("sent to the gateway: %.1f MiB\n", (double)sent_bytes / (1 << 20));
-    tell_memory(argv[1]);
+    print_memory(argv[1]);
     applier_close(&applier);
     map_close(&map);
     return path_remove_tree(argv[1]);

@@ -187,11 +187,11 @@ static void take_units(struct bench *bench, struct publisher *publisher)
 
 static void receive(struct bench *bench, struct publisher *publisher)
 {
-    uint8_t *room = buf_reserve(&publisher->answer, RECEIVE_BYTES);
+    uint8_t *space = buf_reserve(&publisher->answer, RECEIVE_BYTES);
     ssize_t got;
 
-    CHECK(room != NULL);
-    got = recv(publisher->fd, room, RECEIVE_BYTES, 0);
+    CHECK(space != NULL);
+    got = recv(publisher->fd, space, RECEIVE_BYTES, 0);
     if (got <= 0) {
         fprintf(stderr, "%s closed the connection of a publisher\n", bench->wire->name);
         exit(1);

@@ -9,7 +9,7 @@ struct lease_id leases[LIMIT_BATCH_ITEMS];
 uint64_t last_done;
 int last_error;
 
-static char said[4096];
+static char formatted[4096];
 
 void raise_level(void)
 {
@@ -51,20 +51,20 @@ int push_later(const char *key, const char *item, uint64_t delay_ms)
     return apply(&command);
 }
 
-static const char *say(struct slice result)
+static const char *format_items(struct slice result)
 {
     struct popped popped;
     size_t len = 0;
-    said[0] = '\0';
+    formatted[0] = '\0';
     for (unsigned i = 0; popped_next(&result, &popped); i++) {
         leases[i] = popped.id;
-        len += (size_t)snprintf(said + len, sizeof(said) - len, "%s%.*s/%u", i > 0 ? "," : "",
-                                (int)popped.value.len, (const char *)popped.value.data,
-                                popped.attempt);
-        cr_assert_lt(len, sizeof(said));
+        len += (size_t)snprintf(formatted + len, sizeof(formatted) - len, "%s%.*s/%u",
+                                i > 0 ? "," : "", (int)popped.value.len,
+                                (const char *)popped.value.data, popped.attempt);
+        cr_assert_lt(len, sizeof(formatted));
     }
     cr_assert_eq(result.len, 0);
-    return said;
+    return formatted;
 }
 
 const char *take(const char *key, uint64_t lease_ms, uint64_t count)
@@ -74,7 +74,7 @@ const char *take(const char *key, uint64_t lease_ms, uint64_t count)
     command.count = count;
     int error = apply(&command);
     cr_assert(error == 0 || error == E_QUEUE_EMPTY, "%s", error_name(error));
-    return say(error == 0 ? last_items() : slice_of(NULL, 0));
+    return format_items(error == 0 ? last_items() : slice_of(NULL, 0));
 }
 
 static struct command once_of(const char *once, uint64_t body_hash, const char *key,
@@ -96,7 +96,8 @@ const char *take_once(const char *once, uint64_t body_hash, const char *key, uin
     struct command command = once_of(once, body_hash, key, lease_ms);
     command.count = count;
     last_error = apply(&command);
-    return say(last_error == 0 || last_error == E_REPLAYED ? last_items() : slice_of(NULL, 0));
+    return format_items(last_error == 0 || last_error == E_REPLAYED ? last_items()
+                                                                    : slice_of(NULL, 0));
 }
 
 uint64_t wait_once(uint64_t session, const char *once, const char *key, uint64_t lease_ms)
@@ -124,14 +125,14 @@ const char *given(void)
     cr_assert_eq(applier.effects.deferred_count, 1);
     applier_deferred(&applier, 0, &session, &sequence, &result);
     cr_assert_eq(result.error, 0);
-    return say(result.detail);
+    return format_items(result.detail);
 }
 
 const char *recalled(uint64_t session, uint64_t sequence)
 {
     int error = remembered(session, sequence);
     cr_assert(error == 0 || error == E_QUEUE_EMPTY, "%s", error_name(error));
-    return say(error == 0 ? last_items() : slice_of(NULL, 0));
+    return format_items(error == 0 ? last_items() : slice_of(NULL, 0));
 }
 
 static int do_with(struct command *command, struct lease_id lease)
@@ -199,7 +200,8 @@ const char *lengths(const char *key)
     if (error == E_QUEUE_NOT_FOUND)
         return "none";
     cr_assert_eq(error, 0);
-    snprintf(said, sizeof(said), "%llu %llu %llu", (unsigned long long)(queue.tail - queue.head),
-             (unsigned long long)queue.leased, (unsigned long long)queue.delayed);
-    return said;
+    snprintf(formatted, sizeof(formatted), "%llu %llu %llu",
+             (unsigned long long)(queue.tail - queue.head), (unsigned long long)queue.leased,
+             (unsigned long long)queue.delayed);
+    return formatted;
 }

@@ -8,7 +8,7 @@
 
 struct job_id listed[LIMIT_BATCH_ITEMS];
 
-static char said[8192];
+static char formatted[8192];
 static unsigned listed_count;
 
 void raise_to(uint64_t level)
@@ -184,24 +184,24 @@ uint64_t quota_used(void)
     return quota.used[QUOTA_QUEUES];
 }
 
-static void say(const char *mark, struct slice text)
+static void append_text(const char *mark, struct slice text)
 {
-    const size_t len = strlen(said);
+    const size_t len = strlen(formatted);
     if (text.len > 0)
-        snprintf(said + len, sizeof(said) - len, "%s%.*s", mark, (int)text.len,
+        snprintf(formatted + len, sizeof(formatted) - len, "%s%.*s", mark, (int)text.len,
                  (const char *)text.data);
 }
 
-static bool say_item(const struct queue_job *job, void *arg)
+static bool append_item(const struct queue_job *job, void *arg)
 {
     char attempts[16] = "";
     (void)arg;
     if (queue_item_attempts(&job->item) > 0)
         snprintf(attempts, sizeof(attempts), "%u", queue_item_attempts(&job->item));
-    say(listed_count > 0 ? "," : "", job->item.data);
-    say("/", slice_text(attempts));
-    say("!", queue_item_error(&job->item));
-    say("<", job->item.from);
+    append_text(listed_count > 0 ? "," : "", job->item.data);
+    append_text("/", slice_text(attempts));
+    append_text("!", queue_item_error(&job->item));
+    append_text("<", job->item.from);
     listed[listed_count++] = job->item.job;
     return listed_count < LIMIT_BATCH_ITEMS;
 }
@@ -212,14 +212,14 @@ const char *items(const char *key, enum queue_state state)
     struct queue_view queue;
     bool has_more;
     MDB_txn *txn = begin_reading(key, &queue);
-    said[0] = '\0';
+    formatted[0] = '\0';
     listed_count = 0;
     cr_assert_eq(
-        queue_scan_items(applier.map, txn, &queue, state, &place, say_item, NULL, &has_more), 0);
+        queue_scan_items(applier.map, txn, &queue, state, &place, append_item, NULL, &has_more), 0);
     end_reading();
     if (has_more)
-        say("", slice_text("..."));
-    return said;
+        append_text("", slice_text("..."));
+    return formatted;
 }
 
 bool has_job(const char *key, struct job_id id)

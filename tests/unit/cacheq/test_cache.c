@@ -235,7 +235,7 @@ Test(cache, deadlines_that_come_in_no_order_are_kept_in_order)
 
 /* The index of deadlines is keyed by the whole entry key; its order within a millisecond by the low
  * bits of the log's index alone, which come around. */
-Test(cache, entries_with_one_deadline_and_the_longest_keys_are_told_apart)
+Test(cache, entries_with_one_deadline_and_the_longest_keys_are_distinguished)
 {
     char key[LIMIT_KEY_BYTES + 1];
     memset(key, 'k', sizeof(key));

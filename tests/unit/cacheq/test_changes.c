@@ -34,7 +34,7 @@ Test(changes, of_entries_have_their_deadlines)
            "8 cache a deleted");
 }
 
-Test(changes, tell_of_expired_entries_when_they_are_removed)
+Test(changes, report_expired_entries_when_they_are_removed)
 {
     cr_assert_eq(set("a", "1", 1000), 0);
     cr_assert_eq(set("b", "2", 2000), 0);
@@ -87,7 +87,7 @@ Test(changes, of_a_touch_have_the_value_and_the_new_deadline)
     cr_assert_eq(apply_at_level_3(touch), E_NOT_FOUND);
 }
 
-Test(changes, of_a_deleted_prefix_tell_expired_entries_apart)
+Test(changes, of_a_deleted_prefix_distinguish_expired_entries)
 {
     cr_assert_eq(set("p1", "1", 1000), 0);
     cr_assert_eq(set("p2", "2", 2000), 0);

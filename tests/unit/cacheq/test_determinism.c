@@ -329,7 +329,7 @@ Test(determinism, nothing_depends_on_where_transactions_end_or_on_kills)
     cr_assert_gt(outcomes[E_KEYS_FULL], 0);
 }
 
-Test(determinism, a_node_that_goes_on_from_a_snapshot_comes_to_the_same)
+Test(determinism, a_node_that_continues_from_a_snapshot_reaches_the_same_state)
 {
     make_log(30);
     uint64_t expected = run(50, false);
@@ -453,7 +453,7 @@ static uint64_t size_of(MDB_dbi database, const MDB_val *key, const MDB_val *sto
     return stored->mv_size + QUEUE_ACKED_BYTES;
 }
 
-static uint64_t used_anew(void)
+static uint64_t recount_used(void)
 {
     const MDB_dbi databases[] = {cacheq.cache,  cacheq.queues, cacheq.items,
                                  cacheq.leased, cacheq.timers, cacheq.acked};
@@ -504,6 +504,6 @@ Test(determinism, the_records_agree_at_every_step)
         cr_assert_eq(count(cacheq.timers), later + count(cacheq.acked));
         cr_assert_eq(count(cacheq.wakes), wakes);
         cr_assert_eq(cacheq.leased_count, leased);
-        cr_assert_eq(cacheq.used_bytes, used_anew(), "after %u steps", i);
+        cr_assert_eq(cacheq.used_bytes, recount_used(), "after %u steps", i);
     }
 }

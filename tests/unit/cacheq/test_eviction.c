@@ -51,7 +51,7 @@ static struct lease_id do_jobs(const char *queue)
     return leases[31];
 }
 
-Test(eviction, expired_entries_go_first_and_watchers_can_tell_them_apart)
+Test(eviction, expired_entries_go_first_and_watchers_can_distinguish_them)
 {
     cr_assert_eq(set_evictable("a", 5000), 0);
     cr_assert_eq(set("b", "v", 1000), 0);

@@ -215,7 +215,7 @@ static void run(void)
                  0);
 }
 
-Test(eviction_model, entries_give_way_as_the_model_says)
+Test(eviction_model, entries_give_way_as_in_the_model)
 {
     for (unsigned i = 0; i < SCOPES; i++) {
         scopes[i] = scope;

@@ -574,7 +574,7 @@ static void run_seed(void)
         rewriting_end();
 }
 
-Test(job_model, every_job_is_where_the_model_says)
+Test(job_model, every_job_is_where_the_model_has_it)
 {
     for (seed = 1; seed <= SEEDS; seed++)
         run_seed();

@@ -161,13 +161,13 @@ Test(jobs, an_error_that_exceeds_the_limit_of_the_cache_is_left_out)
 {
     push_job("q", "a", 0);
     const uint64_t used_bytes = cacheq.used_bytes;
-    for (unsigned room = 2; room <= 3; room++) {
+    for (unsigned spare = 2; spare <= 3; spare++) {
         (void)take("q", LEASE_MS, 1);
         struct command command = settle_command(COMMAND_QUEUE_NACK_ERROR, "q", leases, 1);
         command.error = slice_text("why");
-        command.limit_bytes = used_bytes + room;
+        command.limit_bytes = used_bytes + spare;
         cr_assert_eq(apply(&command), 0);
-        cr_assert_str_eq(items("q", QUEUE_READY), room == 2 ? "a/1" : "a/2!why");
+        cr_assert_str_eq(items("q", QUEUE_READY), spare == 2 ? "a/1" : "a/2!why");
     }
 }
 
@@ -254,7 +254,7 @@ Test(jobs, a_move_that_is_refused_moves_nothing)
     cr_assert_str_eq(items("a/1", QUEUE_READY), "one");
 }
 
-Test(jobs, a_move_ends_after_a_thousand_items_and_says_whether_more_are_left)
+Test(jobs, a_move_ends_after_a_thousand_items_and_reports_whether_more_are_left)
 {
     cr_assert_eq(queue_new("r"), 0);
     for (unsigned i = 0; i < 2 * LIMIT_BATCH_ITEMS; i++)

@@ -221,7 +221,7 @@ Test(leases, settings_that_are_given_replace_the_old_ones_and_items_stay)
 }
 
 /* A service may create its queues whenever it starts. */
-Test(leases, settings_that_make_nothing_larger_need_no_room)
+Test(leases, settings_that_make_nothing_larger_need_no_space)
 {
     struct command command = {.operation = COMMAND_QUEUE_SET,
                               .scope = scope,

@@ -168,7 +168,7 @@ static void run(uint64_t seed)
     }
 }
 
-Test(model, jobs_are_handed_out_as_the_model_says)
+Test(model, jobs_are_handed_out_as_in_the_model)
 {
     for (uint64_t seed = 1; seed <= 10; seed++) {
         cr_assert_eq(queue_new("q"), 0);

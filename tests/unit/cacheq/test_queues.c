@@ -82,7 +82,7 @@ Test(queues, queues_and_scopes_are_apart)
     expect_pop("q", "q2");
 }
 
-Test(queues, a_deleted_queue_is_gone_at_once_and_made_anew_it_is_empty)
+Test(queues, a_deleted_queue_is_gone_at_once_and_recreated_it_is_empty)
 {
     cr_assert_eq(queue_new("q"), 0);
     expect_push("q", "old", "1");
@@ -217,7 +217,7 @@ Test(queues, beyond_the_limit_nothing_is_pushed_until_something_is_popped)
     cr_assert_eq(apply(&another), 0);
 }
 
-Test(queues, a_push_gives_expired_entries_back_and_one_that_is_awaited_needs_no_room)
+Test(queues, a_push_gives_expired_entries_back_and_one_that_is_awaited_needs_no_space)
 {
     cr_assert_eq(queue_new("q"), 0);
     cr_assert_eq(set("k", "v", 1000), 0);

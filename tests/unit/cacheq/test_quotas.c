@@ -172,7 +172,7 @@ Test(quotas, the_use_equals_a_recount_and_deleted_scopes_leave_nothing)
     cr_assert_eq(count(map_database(applier.map, MAP_OWNERS)), 0);
 }
 
-Test(quotas, expired_entries_make_room_however_many_of_other_scopes_come_first)
+Test(quotas, expired_entries_free_quota_however_many_of_other_scopes_come_first)
 {
     run(COMMAND_LEVEL_RAISE);
     for (unsigned i = 0; i < OLD_RECORDS; i++)

@@ -155,7 +155,7 @@ Test(waiters, a_lease_that_is_not_renewed_ends_all_waits_of_the_session)
     expect_finals(expected);
 }
 
-Test(waiters, renewing_and_waiting_anew_prolong_the_lease)
+Test(waiters, renewing_and_waiting_again_prolong_the_lease)
 {
     uint64_t first = begin_to_wait(SESSION_A, "q", 60000);
     now_ms += QUEUE_WAIT_LEASE_MS - 1;
@@ -208,7 +208,7 @@ Test(waiters, nothing_goes_to_a_pop_that_its_gateway_has_answered)
     cr_assert_eq(count(cacheq.waiting.waiters), 0);
 }
 
-Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
+Test(waiters, waiters_of_a_deleted_queue_are_rejected_in_steps)
 {
     uint64_t first = begin_to_wait(SESSION_A, "q", 60000);
     for (unsigned i = 0; i < SWEEP_STEP_PARTS; i++)
@@ -224,7 +224,7 @@ Test(waiters, those_of_a_deleted_queue_are_told_in_steps)
     expect_nothing_left();
 }
 
-Test(waiters, a_queue_made_anew_does_not_feed_those_of_the_deleted_one)
+Test(waiters, a_queue_recreated_does_not_feed_those_of_the_deleted_one)
 {
     for (unsigned i = 0; i <= SWEEP_STEP_PARTS; i++)
         begin_to_wait(SESSION_A, "q", 60000);
@@ -240,7 +240,7 @@ Test(waiters, a_queue_made_anew_does_not_feed_those_of_the_deleted_one)
     cr_assert_eq(cacheq.deleted_count, 0);
 }
 
-Test(waiters, one_more_than_a_queue_has_room_for_does_not_wait)
+Test(waiters, one_more_than_a_queue_has_space_for_does_not_wait)
 {
     for (unsigned i = 0; i < QUEUE_WAITERS; i++) {
         begin_to_wait(i % 2 == 0 ? SESSION_A : SESSION_B, "q", 1000 + i);
@@ -255,7 +255,7 @@ Test(waiters, one_more_than_a_queue_has_room_for_does_not_wait)
     cr_assert_eq(count(cacheq.waiting.waiters), QUEUE_WAITERS);
 }
 
-Test(waiters, a_deleted_scope_turns_its_waiters_away)
+Test(waiters, a_deleted_scope_rejects_its_waiters)
 {
     uint64_t sequence = begin_to_wait(SESSION_A, "q", 60000);
     cr_assert_eq(purge_scope(&scope, 0), 0);

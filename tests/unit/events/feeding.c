@@ -399,19 +399,19 @@ const char *heard(uint64_t subscriber)
 /* ---- what gateways say ---- */
 
 /* By way of a link of its own, so that what is decoded is what would have travelled. */
-static struct link say_link;
+static struct link sender;
 
-static void say_begin(void)
+static void send_begin(void)
 {
-    say_link.is_up = true;
-    buf_init(&say_link.batch, LIMIT_MESSAGE_BYTES);
+    sender.is_up = true;
+    buf_init(&sender.batch, LIMIT_MESSAGE_BYTES);
 }
 
-static int say_end(unsigned gateway)
+static int send_end(unsigned gateway)
 {
     struct unpack unpack, body;
-    unpack_init(&unpack, slice_of(say_link.batch.data + LINK_BATCH_HEAD_BYTES,
-                                  say_link.batch.len - LINK_BATCH_HEAD_BYTES));
+    unpack_init(&unpack, slice_of(sender.batch.data + LINK_BATCH_HEAD_BYTES,
+                                  sender.batch.len - LINK_BATCH_HEAD_BYTES));
     unpack_init(&body, unpack_bytes(&unpack));
     unpack_array(&body);
     enum msg type = (enum msg)unpack_u64(&body);
@@ -419,15 +419,15 @@ static int say_end(unsigned gateway)
     if (applier.txn != NULL)
         commit();
     events_on_message(&events, gateway, type, &body, applier.last_index);
-    buf_fini(&say_link.batch);
+    buf_fini(&sender.batch);
     return unpack_end(&body);
 }
 
 int subscribe_as(unsigned gateway, const struct msg_subscribe *msg)
 {
-    say_begin();
-    cr_assert_eq(msg_subscribe_send(&say_link, msg), 0);
-    return say_end(gateway);
+    send_begin();
+    cr_assert_eq(msg_subscribe_send(&sender, msg), 0);
+    return send_end(gateway);
 }
 
 void subscribe(uint64_t subscriber, const char *topic)
@@ -452,17 +452,16 @@ void subscribe_after(uint64_t subscriber, const char *topic, uint64_t after)
 
 void unsubscribe(uint64_t subscriber)
 {
-    say_begin();
-    cr_assert_eq(msg_unsubscribe_send(&say_link, &(struct msg_unsubscribe){subscriber}), 0);
-    cr_assert_eq(say_end(0), 0);
+    send_begin();
+    cr_assert_eq(msg_unsubscribe_send(&sender, &(struct msg_unsubscribe){subscriber}), 0);
+    cr_assert_eq(send_end(0), 0);
 }
 
 void credit_as(unsigned gateway, uint64_t subscriber, uint64_t bytes)
 {
-    say_begin();
-    cr_assert_eq(msg_event_credit_send(&say_link, &(struct msg_event_credit){subscriber, bytes}),
-                 0);
-    cr_assert_eq(say_end(gateway), 0);
+    send_begin();
+    cr_assert_eq(msg_event_credit_send(&sender, &(struct msg_event_credit){subscriber, bytes}), 0);
+    cr_assert_eq(send_end(gateway), 0);
     if (subscriber == 0)
         gateways[gateway].owed -= bytes < gateways[gateway].owed ? bytes : gateways[gateway].owed;
 }
@@ -476,7 +475,7 @@ bool turn(void)
 {
     if (applier.txn != NULL)
         commit();
-    if (events_have_housework(&events))
+    if (events_need_housekeeping(&events))
         cr_assert_eq(applier_touch(&applier), 0);
     MDB_txn *txn = read_begin();
     cr_assert_eq(events_run_live(&events, txn, applier.last_index), 0);
@@ -484,8 +483,8 @@ bool turn(void)
     map_write_abort(map);
     for (unsigned i = 0; i < GATEWAYS; i++)
         take_all(i);
-    return events_have_sweeps(&events) || events_have_news(&events, applier.last_index) ||
-           events_have_housework(&events);
+    return events_have_sweeps(&events) || events_have_unsent(&events, applier.last_index) ||
+           events_need_housekeeping(&events);
 }
 
 void turns(void)
@@ -495,10 +494,10 @@ void turns(void)
         cr_assert_lt(count++, 100000);
 }
 
-void tell_reached(void)
+void send_reached(void)
 {
     for (unsigned i = 0; i < GATEWAYS; i++) {
-        fanout_tell_reached(&events.fanouts[i]);
+        fanout_send_reached(&events.fanouts[i]);
         take_all(i);
     }
 }

@@ -67,7 +67,7 @@ void credit_as(unsigned gateway, uint64_t subscriber, uint64_t bytes);
 /* The end of a turn: live, a step of the sweeps, and what was sent is read. True: there is more. */
 bool turn(void);
 void turns(void);        /* until there is no more */
-void tell_reached(void); /* the timer */
+void send_reached(void); /* the timer */
 
 /* What a subscriber of gateway 0 was sent since the last time: "+5 e6 e7 g1-4 l4 b7 o7", for
  * SUBSCRIBED, EVENT, EVENT_GAP, EVENT_CAUGHT_UP, EVENT_BEHIND, EVENT_OUTRUN; "!" and the error of

@@ -183,14 +183,14 @@ Test(credit, the_link_holds_up_what_it_does_not_pay)
     cr_assert_lt(sent, 150);
     cr_assert_leq(gateways[0].owed, EVENT_LINK_WINDOW_BYTES + sizeof(data) + LINK_COST);
     cr_assert_eq(gateways[1].clients[1].events, 300, "the other gateway has everything");
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, sent);
     while (gateways[0].owed > 0) {
         credit(0, gateways[0].owed);
         turns();
     }
     cr_assert_eq(gateways[0].clients[1].events, 300);
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, 300);
 }
 

@@ -144,7 +144,7 @@ Test(live, each_gateway_is_fed)
     cr_assert_str_eq(heard_by(1, 1), "e2");
 }
 
-Test(live, who_unsubscribed_hears_no_more)
+Test(live, nothing_is_sent_after_unsubscribing)
 {
     subscribe(1, "t");
     subscribe(2, "t");
@@ -174,9 +174,9 @@ Test(live, a_number_in_use_is_refused)
                  E_INVALID);
 }
 
-Test(live, the_gateway_is_told_how_far_live_subscribers_are)
+Test(live, the_gateway_learns_how_far_live_subscribers_are)
 {
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, 0);
     subscribe(1, "t");
     for (unsigned i = 0; i < 5; i++)
@@ -184,7 +184,7 @@ Test(live, the_gateway_is_told_how_far_live_subscribers_are)
     turns();
     cr_assert(fanout_has_reached(&events.fanouts[0]));
     cr_assert(!fanout_has_reached(&events.fanouts[1]), "nobody listens there");
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, 5);
     cr_assert(!fanout_has_reached(&events.fanouts[0]));
 }

@@ -85,13 +85,13 @@ Test(many, an_event_that_is_sent_in_parts_comes_once_to_each)
     publish_in(&scope, "t", slice_of(data, sizeof(data)));
     turns();
     cr_assert_eq(gateways[0].deliveries, EVENT_RECIPIENTS_MAX);
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, 0);
     credit(0, gateways[0].owed);
     turns();
     cr_assert_eq(gateways[0].deliveries, MANY);
     cr_assert_eq(gateways[0].messages, 2);
-    tell_reached();
+    send_reached();
     cr_assert_eq(gateways[0].reached, 1);
 }
 

@@ -107,9 +107,9 @@ Test(resume, a_smaller_retention_takes_effect_without_anything_published)
     for (unsigned i = 0; i < 3 * EVENTS_DROP_STEP; i++)
         publish("t", "1");
     turns();
-    cr_assert_not(events_have_housework(&events));
+    cr_assert_not(events_need_housekeeping(&events));
     events_configured(&events, &config);
-    cr_assert(events_have_housework(&events));
+    cr_assert(events_need_housekeeping(&events));
     turn();
     cr_assert_eq(events.ring.dropped_index, EVENTS_DROP_STEP);
     turns();
@@ -121,7 +121,7 @@ Test(resume, a_smaller_retention_takes_effect_without_anything_published)
     cr_assert_eq(events.ring.bytes, 5 * EACH);
     config.events.retention_bytes = 50 * EACH;
     events_configured(&events, &config);
-    cr_assert_not(events_have_housework(&events));
+    cr_assert_not(events_need_housekeeping(&events));
 }
 
 Test(resume, live_subscribers_get_what_a_small_ring_drops_at_once)
@@ -192,7 +192,7 @@ Test(resume, who_comes_behind_a_sweep_waits_for_the_next_one)
 }
 
 /* The worker and the gateway's link begin anew; the ring is there, and so is what it remembers. */
-Test(resume, a_restarted_worker_goes_on_from_its_ring)
+Test(resume, a_restarted_worker_continues_from_its_ring)
 {
     subscribe(1, "t");
     publish_many(5);
@@ -207,7 +207,7 @@ Test(resume, a_restarted_worker_goes_on_from_its_ring)
 }
 
 /* A rebuilt map: the gateway knows more than the worker, which applies the same log once more. */
-Test(resume, a_worker_that_begins_anew_repeats_nothing)
+Test(resume, a_worker_that_starts_empty_repeats_nothing)
 {
     subscribe_after(1, "t", 5);
     publish_many(5);
@@ -280,9 +280,9 @@ Test(resume, deleted_scopes_publish_no_more_and_leave_nothing)
     publish("t", "1");
     cr_assert_eq(last_error, 0);
     commit();
-    cr_assert(events_have_housework(&events));
+    cr_assert(events_need_housekeeping(&events));
     turns();
-    cr_assert_not(events_have_housework(&events));
+    cr_assert_not(events_need_housekeeping(&events));
     cr_assert_eq(events.ring.bytes, 1001 * EACH);
     cr_assert_eq(purge(&other_scope, 1), 0, "a later step of storage's");
     subscribe_after(1, "t", 0);
@@ -291,17 +291,17 @@ Test(resume, deleted_scopes_publish_no_more_and_leave_nothing)
     cr_assert_eq(gateways[0].clients[1].events, 1001);
 }
 
-Test(resume, purging_goes_on_after_a_restart)
+Test(resume, purging_continues_after_a_restart)
 {
     for (unsigned i = 0; i < 1000; i++)
         publish_in(&other_scope, "t", slice_text("1"));
     cr_assert_eq(purge(&other_scope, 0), 0);
     commit();
-    cr_assert(events_have_housework(&events));
+    cr_assert(events_need_housekeeping(&events));
     feeding_restart();
-    cr_assert(events_have_housework(&events));
+    cr_assert(events_need_housekeeping(&events));
     turns();
-    cr_assert_not(events_have_housework(&events));
+    cr_assert_not(events_need_housekeeping(&events));
     cr_assert_eq(events.ring.bytes, 0);
     publish_in(&other_scope, "t", slice_text("1"));
     cr_assert_eq(last_error, E_SCOPE_GONE);

@@ -91,7 +91,7 @@ Test(together, the_link_fills_up_inside_an_index)
     resume(1, "1", UINT64_MAX);
     publish_together(most, slice_of(data, sizeof(data)));
     turns();
-    tell_reached();
+    send_reached();
     cr_assert_lt(gateways[0].clients[1].events, TRANSACTION_CALLS / 2);
     cr_assert_lt(gateways[0].reached, 2);
     resume(2, "2-420", UINT64_MAX);

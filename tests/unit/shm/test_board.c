@@ -71,7 +71,7 @@ static const struct board_lease sample = {.epoch = 3,
                                           .leader = "node0",
                                           .missing = 1ull << 63};
 
-Test(board, a_new_board_says_nothing_and_replaces_the_old_one)
+Test(board, a_new_board_is_empty_and_replaces_the_old_one)
 {
     struct board *old = open_board(true);
     struct board_lease lease;
@@ -302,7 +302,7 @@ Test(board, what_a_worker_has_shown_stays_known_when_its_index_is_taken_back)
     board_close(&board);
 }
 
-Test(board, each_worker_says_what_it_has_no_room_for)
+Test(board, each_worker_shows_what_it_has_no_space_for)
 {
     struct board *board = open_board(true), *reader = open_board(false);
     cr_assert_eq(board_read_lack(reader, PROC_CACHEQ), BOARD_LACKS_NOTHING);

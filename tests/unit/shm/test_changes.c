@@ -220,7 +220,7 @@ static uint64_t size(void)
     return stat.ms_psize * (stat.ms_branch_pages + stat.ms_leaf_pages + stat.ms_overflow_pages);
 }
 
-Test(changes, are_retained_within_their_room)
+Test(changes, are_retained_within_the_retention)
 {
     changes.retention_bytes = 256 << 10;
     for (uint64_t index = 1; index <= 20000; index++) {

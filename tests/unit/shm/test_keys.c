@@ -218,7 +218,7 @@ Test(keys, no_prefix_and_no_after_of_any_length_leaves_the_scope_or_the_buffer)
     cr_assert_eq(scan_bytes(slice_text("k"), slice_of(longest, sizeof(longest)), 9).calls, 0);
 }
 
-Test(keys, a_scan_that_meets_a_corrupt_record_says_so)
+Test(keys, a_scan_that_meets_a_corrupt_record_reports_it)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     struct visit visit = {.left = 10};
@@ -249,7 +249,7 @@ static bool visit_apikey(const uint8_t hash[SHA256_BYTES], const struct apikey_v
     return --visit->left > 0;
 }
 
-Test(keys, what_is_put_is_stored_as_the_layout_says)
+Test(keys, what_is_put_is_stored_in_the_documented_layout)
 {
     static const uint8_t hash[SHA256_BYTES] = {7};
     const struct value_view value = {.data = slice_text("data"), .index = 0x0102};

@@ -55,7 +55,7 @@ Test(load, memory_is_that_of_processes_and_of_files_on_tmpfs)
     cr_assert_lt(load.memory_bytes, 6 * mib + own * 2);
 }
 
-Test(load, reads_and_writes_are_told_apart)
+Test(load, reads_and_writes_are_distinguished)
 {
     struct load load;
     uint64_t counted_ns;

@@ -107,7 +107,7 @@ static char wait_for(int fd)
     return byte;
 }
 
-static void tell(int fd, char byte)
+static void send_byte(int fd, char byte)
 {
     cr_assert_eq(write(fd, &byte, 1), 1);
 }
@@ -321,7 +321,7 @@ Test(map, what_cannot_be_opened_at_all_is_an_input_output_error)
     cr_assert_eq(map_open_writer(&map, path, MAP_VALUES), E_IO);
 }
 
-Test(map, room_is_what_the_file_system_has_left)
+Test(map, space_is_what_the_file_system_has_left)
 {
     struct map *map = open_writer(MAP_VALUES);
     cr_assert(map_has_space(map, 1));
@@ -337,7 +337,7 @@ static int read_what_is_committed(int from, int to)
     wait_for(from);
     int ok = map_open_reader(&map, folder, MAP_VALUES) == 0 && map_applied_index(map) == 3;
     ok = ok && read_one(map, "key") == 30; /* the open transaction is not seen */
-    tell(to, 'r');
+    send_byte(to, 'r');
     wait_for(from);
     ok = ok && read_one(map, "key") == 40;
     map_close(&map);
@@ -353,10 +353,10 @@ Test(map, a_reader_sees_what_was_committed_and_nothing_else)
     commit_one(map, "key", 30, 3);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     put(map, txn, "key", &value, sizeof(value));
-    tell(child.to, 'g');
+    send_byte(child.to, 'g');
     cr_assert_eq(wait_for(child.from), 'r');
     cr_assert_eq(map_write_commit(map, 4), 0);
-    tell(child.to, 'g');
+    send_byte(child.to, 'g');
     cr_assert_eq(end_of(&child), 0);
     map_close(&map);
 }
@@ -368,7 +368,7 @@ static int read_for_ever(int from, int to)
     wait_for(from);
     if (map_open_reader(&map, folder, MAP_VALUES) != 0 || map_read_begin(map, &txn) != 0)
         return 1;
-    tell(to, 'r');
+    send_byte(to, 'r');
     wait_for(from);
     return 1;
 }
@@ -399,7 +399,7 @@ Test(map, a_reader_killed_within_a_read_holds_pages_until_it_is_swept)
     struct map *map = open_writer(MAP_VALUES);
     uint64_t index = 1;
     rewrite(map, 1, &index);
-    tell(child.to, 'g');
+    send_byte(child.to, 'g');
     cr_assert_eq(wait_for(child.from), 'r');
     cr_assert_eq(map_sweep(map), 0, "it lives");
     kill_child(&child);
@@ -423,7 +423,7 @@ static int die_while_writing(int from, int to)
     if (map_open_writer(&map, folder, MAP_VALUES) != 0)
         return 1;
     commit_one(map, "key", 30, 3);
-    tell(to, 'c');
+    send_byte(to, 'c');
     wait_for(from);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     for (unsigned i = 0; i < 5000; i++) {
@@ -432,7 +432,7 @@ static int die_while_writing(int from, int to)
         put(map, txn, key, &value, sizeof(value));
     }
     put(map, txn, "key", &value, sizeof(value));
-    tell(to, 'w');
+    send_byte(to, 'w');
     wait_for(from);
     return 1;
 }
@@ -442,7 +442,7 @@ Test(map, a_writer_killed_within_a_transaction_leaves_the_last_commit)
     struct child child = fork_child(die_while_writing);
     cr_assert_eq(wait_for(child.from), 'c');
     struct map *reader = open_reader();
-    tell(child.to, 'g');
+    send_byte(child.to, 'g');
     cr_assert_eq(wait_for(child.from), 'w');
     kill_child(&child);
     cr_assert_eq(read_one(reader, "key"), 30);
@@ -478,7 +478,7 @@ static int commit_pairs(int from, int to)
         if (map_write_commit(map, n) != 0)
             return 1;
         if (n == 1)
-            tell(to, 'c');
+            send_byte(to, 'c');
     }
 }
 

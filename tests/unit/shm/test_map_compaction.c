@@ -303,7 +303,7 @@ Test(map_compaction, pages_that_deletions_have_emptied_are_given_back)
     cr_assert_leq(usage.file_bytes, data_bytes * 3 / 2);
 }
 
-Test(map_compaction, a_new_map_has_room_for_more_in_its_pages)
+Test(map_compaction, a_new_map_has_space_for_more_in_its_pages)
 {
     struct map_usage usage;
     cr_assert_eq(map_open_writer(&random_map, random_folder, MAP_VALUES), 0);

@@ -246,7 +246,7 @@ Test(map_copy, does_not_write_to_the_pages_of_a_record_that_it_needs_no_more)
 }
 
 /* Deletes may take some MiB. What they delete would have to be kept. */
-Test(map_copy, is_given_up_where_the_writer_has_no_room_to_keep_old_records)
+Test(map_copy, is_given_up_where_the_writer_has_no_space_to_keep_old_records)
 {
     struct map_copy *copy;
     struct buf state;

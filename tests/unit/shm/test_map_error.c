@@ -25,7 +25,7 @@ static void keep_lines(void)
     log_set_hook(keep_line, NULL);
 }
 
-Test(map_error, damage_absence_and_a_failing_disk_are_told_apart)
+Test(map_error, damage_absence_and_a_failing_disk_are_distinguished)
 {
     cr_assert_eq(map_error_of(MDB_SUCCESS), 0);
     cr_assert_eq(map_error_of(MDB_NOTFOUND), E_NOT_FOUND);

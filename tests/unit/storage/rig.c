@@ -114,7 +114,7 @@ void rig_kill(int signal_number)
     rig_wait_exit();
 }
 
-void rig_say(char control_byte)
+void rig_send_control(char control_byte)
 {
     cr_assert_eq(send(rig.control, &control_byte, 1, MSG_NOSIGNAL), 1);
 }
@@ -299,8 +299,8 @@ static void on_applied_at(struct unpack *body)
     struct msg_applied_at msg;
     cr_assert_eq(msg_applied_at_decode(&msg, body), 0);
     cr_assert_leq(msg.index, board_read_applied(rig.board, rig.proc), "not on the board yet");
-    rig.told_count++;
-    rig.told_index = msg.index;
+    rig.applied_at_count++;
+    rig.applied_at_index = msg.index;
 }
 
 static void on_gateway_message(void *arg, enum msg type, struct unpack *body)
@@ -322,7 +322,7 @@ static void on_gateway_up(void *arg, const struct link_peer *peer)
     (void)arg;
     (void)peer;
     if (!rig.is_anonymous)
-        rig_say_session(RIG_SESSION);
+        rig_send_session(RIG_SESSION);
 }
 
 void rig_open_gateway(void)
@@ -336,7 +336,7 @@ void rig_close_gateway(void)
     link_close(&rig.gateway);
 }
 
-void rig_say_session(uint64_t session)
+void rig_send_session(uint64_t session)
 {
     cr_assert_eq(msg_session_send(rig.gateway, &(struct msg_session){session}), 0);
 }

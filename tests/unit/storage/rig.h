@@ -74,9 +74,9 @@ struct rig {
     unsigned result_count;
     unsigned other_results; /* of RIG_OTHER_SESSION, however often */
     uint64_t next_sequence;
-    bool is_anonymous;   /* it says no SESSION when it comes up */
-    unsigned told_count; /* APPLIED_ATs */
-    uint64_t told_index; /* of the last one */
+    bool is_anonymous;         /* it says no SESSION when it comes up */
+    unsigned applied_at_count; /* APPLIED_ATs */
+    uint64_t applied_at_index; /* of the last one */
     /* what else it is sent; NULL: nothing else may come */
     void (*on_other)(enum msg type, struct unpack *body);
 };
@@ -90,8 +90,8 @@ void rig_fini(void);
 void rig_start(void); /* the process; returns when it is ready */
 void rig_spawn(void); /* does not wait */
 void rig_kill(int signal_number);
-int rig_wait_exit(void);         /* and for the end of its links; waitpid's status */
-void rig_say(char control_byte); /* as the supervisor */
+int rig_wait_exit(void);                  /* and for the end of its links; waitpid's status */
+void rig_send_control(char control_byte); /* as the supervisor */
 
 void rig_open_raft(void);
 void rig_close_raft(void);
@@ -107,7 +107,7 @@ void rig_open_session(void);
 uint64_t rig_bump(const char *key);
 void rig_stream(void);
 void rig_stream_part(uint64_t last_index); /* without the batch's end */
-void rig_say_session(uint64_t session);
+void rig_send_session(uint64_t session);
 void rig_recall(uint64_t sequence);
 void rig_wait_applied(uint64_t index);
 

@@ -190,7 +190,7 @@ Test(apikeys, a_scope_that_is_not_deleted_cannot_be_purged)
     cr_assert_eq(count_keys(&scope), 5);
 }
 
-Test(apikeys, a_restart_in_the_middle_of_a_purge_goes_on_where_it_was)
+Test(apikeys, a_restart_in_the_middle_of_a_purge_continues_where_it_was)
 {
     fill_and_delete(3 * SCOPE_PURGE_KEYS + 1, 10);
     purge(&scope, 0);

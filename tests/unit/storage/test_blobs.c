@@ -65,7 +65,7 @@ Test(blobs, an_idle_upload_is_removed_in_steps_and_cannot_be_completed)
     cr_assert_eq(storage.blob_due_ms, UINT64_MAX);
 }
 
-Test(blobs, replaced_contents_stay_for_a_minute_while_there_is_room)
+Test(blobs, replaced_contents_stay_for_a_minute_while_there_is_space)
 {
     for (unsigned round = 0; round < 2; round++) {
         cr_assert_eq(run(COMMAND_BLOB_DELETE, 0, 0), 0);

@@ -91,7 +91,7 @@ Test(cacheq, a_process_that_is_killed_while_a_pop_waits_still_feeds_it)
     expect_item(push_index);
 }
 
-Test(cacheq, a_gateway_that_was_not_connected_is_told_the_final_result)
+Test(cacheq, a_gateway_that_was_not_connected_gets_the_final_result)
 {
     wait_in_queue();
     rig_close_gateway();

@@ -66,7 +66,7 @@ static void expect_count(unsigned count)
     cr_assert_str_eq(rig_read("counter"), text);
 }
 
-Test(compaction, room_that_deletes_have_freed_is_given_back_while_it_is_written_to)
+Test(compaction, space_that_deletes_have_freed_is_given_back_while_it_is_written_to)
 {
     unsigned count = 0;
     uint64_t generation = 1;
@@ -96,12 +96,12 @@ static void kill_at(const char *failpoint, bool is_compact)
     bump_some(10);
     int status = rig_wait_exit();
     cr_assert(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-    uint64_t told_index = rig.applied_index;
+    uint64_t reported_index = rig.applied_index;
     uint64_t generation = board_read_generation(rig.board, PROC_STORAGE);
     bool was_withdrawn = board_map_is_withdrawn(rig.board, PROC_STORAGE);
     rig_start();
     RIG_WAIT_FOR(rig.resumes == 2);
-    cr_assert_geq(rig.resume.applied_index, told_index, "the map was thrown away");
+    cr_assert_geq(rig.resume.applied_index, reported_index, "the map was thrown away");
     cr_assert_eq(was_withdrawn, is_compact && generation == 1, "until readers are told");
     cr_assert_not(board_map_is_withdrawn(rig.board, PROC_STORAGE));
     cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE) > generation, is_compact);
@@ -126,12 +126,12 @@ Test(compaction, killed_between_the_files_it_has_the_new_map)
     kill_at("map_lock_moved", true);
 }
 
-Test(compaction, killed_before_readers_were_told_it_tells_them)
+Test(compaction, killed_before_readers_were_notified_it_notifies_them)
 {
     kill_at("compact_placed", true);
 }
 
-Test(compaction, killed_after_readers_were_told_it_goes_on)
+Test(compaction, killed_after_readers_were_notified_it_continues)
 {
     kill_at("compact_shown", true);
 }

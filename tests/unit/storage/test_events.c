@@ -112,7 +112,7 @@ Test(events, a_subscriber_gets_what_was_and_what_comes)
     cr_assert_eq(gap_to, 0);
 }
 
-Test(events, killed_again_and_again_it_goes_on_where_it_was)
+Test(events, killed_again_and_again_it_continues_where_it_was)
 {
     for (unsigned i = 0; i < EVENTS; i++)
         append_event("topic");
@@ -130,7 +130,7 @@ Test(events, killed_again_and_again_it_goes_on_where_it_was)
     cr_assert_eq(gap_to, 0);
 }
 
-Test(events, the_gateway_that_comes_back_goes_on_where_it_was)
+Test(events, the_gateway_that_comes_back_continues_where_it_was)
 {
     for (unsigned i = 0; i < EVENTS; i++)
         append_event("topic");

@@ -92,7 +92,7 @@ static int fill_tmpfs(const char *where, off_t leave)
     } while (0)
 
 /* It answers the supervisor meanwhile, and stops when it is told to. */
-Test(followers, a_start_waits_for_room_if_tmpfs_and_disk_are_full)
+Test(followers, a_start_waits_for_space_if_tmpfs_and_disk_are_full)
 {
     char where[64];
     snprintf(where, sizeof(where), "/tmp/insi-tmpfs-%d", (int)getpid());
@@ -103,13 +103,13 @@ Test(followers, a_start_waits_for_room_if_tmpfs_and_disk_are_full)
     cr_assert(mkdir(disk, 0700) == 0 && mount("tmpfs", disk, "tmpfs", 0, "size=4k") == 0);
     cr_assert_eq(mkdir(rig.paths.disk_reserve, 0700), 0); /* as if it were used up */
     rig_spawn();
-    rig_say(PROC_CONTROL_HEARTBEAT);
+    rig_send_control(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 1);
     cr_assert_not(rig.is_ready);
-    rig_say(PROC_CONTROL_STOP);
+    rig_send_control(PROC_CONTROL_STOP);
     cr_assert_eq(rig_wait_exit(), 0);
     rig_spawn();
-    rig_say(PROC_CONTROL_HEARTBEAT);
+    rig_send_control(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 2);
     cr_assert_eq(ftruncate(filler, 0), 0);
     RIG_WAIT_FOR(rig.is_ready);
@@ -119,7 +119,7 @@ Test(followers, a_start_waits_for_room_if_tmpfs_and_disk_are_full)
     rmdir(where);
 }
 
-Test(followers, if_tmpfs_and_disk_fill_up_applying_waits_until_there_is_room)
+Test(followers, if_tmpfs_and_disk_fill_up_applying_waits_until_there_is_space)
 {
     char where[64];
     snprintf(where, sizeof(where), "/tmp/insi-tmpfs-%d", (int)getpid());
@@ -141,7 +141,7 @@ Test(followers, if_tmpfs_and_disk_fill_up_applying_waits_until_there_is_room)
     cr_assert_eq(rig.applied_index, 1);
     cr_assert_eq(rig.result_count, 1);
     cr_assert_eq(board_read_applied(rig.board, PROC_CACHEQ), 1);
-    rig_say(PROC_CONTROL_HEARTBEAT);
+    rig_send_control(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 1);
     cr_assert_eq(ftruncate(filler, 0), 0);
     RIG_WAIT_FOR(rig.applied_index == 4); /* it asked for the stream again */

@@ -103,7 +103,7 @@ static int wake(void)
 }
 
 /* What a waiter was told at last: its fence; 0 if it waits; or its error, negative. */
-static int64_t told(uint64_t session, uint64_t sequence)
+static int64_t result_of(uint64_t session, uint64_t sequence)
 {
     struct session_result result;
     storing_commit();
@@ -207,7 +207,7 @@ Test(locks, a_waiter_does_not_wait_for_the_removal_of_other_locks)
     now_ms += 5000;
     cr_assert_eq(apply_as(SESSION, &(struct command){.operation = COMMAND_LOCK_WAIT_RENEW}), 0);
     cr_assert_eq(wake(), 0);
-    cr_assert_eq(told(SESSION, waiter), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, waiter), (int64_t)next_index - 1);
     cr_assert_leq(storage.lock_wake_ms, now_ms); /* it goes on */
     for (unsigned i = 0; i < 4; i++)
         cr_assert_eq(wake(), 0);
@@ -221,16 +221,16 @@ Test(locks, waiters_are_served_in_order_by_releases_and_deadlines)
     uint64_t first = wait_for(SESSION, "l", 1, 60000), second = wait_for(SESSION, "l", 1, 60000);
     uint64_t third = wait_for(SESSION, "l", 1, 60000);
     cr_assert_eq(release("l", fence), 0);
-    cr_assert_eq(told(SESSION, first), (int64_t)next_index - 1);
-    cr_assert_eq(told(SESSION, second), 0);
+    cr_assert_eq(result_of(SESSION, first), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, second), 0);
     cr_assert_eq(storage.lock_wake_ms, now_ms + 1000);
     now_ms += 1000;
     cr_assert_eq(apply_as(SESSION, &(struct command){.operation = COMMAND_LOCK_WAIT_RENEW}), 0);
     cr_assert_eq(wake(), 0);
-    cr_assert_eq(told(SESSION, second), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, second), (int64_t)next_index - 1);
     cr_assert_eq(acquire("l", 1000, 1, ""), 0);
-    cr_assert_eq(release("l", (uint64_t)told(SESSION, second)), 0);
-    cr_assert_eq(release("l", (uint64_t)told(SESSION, third)), 0);
+    cr_assert_eq(release("l", (uint64_t)result_of(SESSION, second)), 0);
+    cr_assert_eq(release("l", (uint64_t)result_of(SESSION, third)), 0);
     expect_nothing_left();
 }
 
@@ -240,19 +240,19 @@ Test(locks, an_acquisition_serves_those_who_came_first)
     uint64_t waiter = wait_for(SESSION, "l", 1, 60000);
     now_ms += 1000;
     cr_assert_eq(acquire("l", 1000, 1, ""), 0);
-    cr_assert_eq(told(SESSION, waiter), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, waiter), (int64_t)next_index - 1);
 }
 
 Test(locks, a_cancelled_waiter_lets_the_next_one_in)
 {
     uint64_t fence = acquire("s", 60000, 3, "ada");
     uint64_t exclusive = wait_for(SESSION, "s", 1, 60000), other = wait_for(SESSION, "s", 3, 60000);
-    cr_assert_eq(told(SESSION, other), 0);
+    cr_assert_eq(result_of(SESSION, other), 0);
     const struct command cancel = {.operation = COMMAND_LOCK_CANCEL, .sequence = exclusive};
     cr_assert_eq(apply_as(SESSION, &cancel), 0);
     cr_assert_eq(bytes_get_u64(last_detail), 1000); /* that holder ends first */
-    cr_assert_eq(told(SESSION, exclusive), -E_QUEUE_EMPTY);
-    cr_assert_eq(told(SESSION, other), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, exclusive), -E_WAIT_OVER);
+    cr_assert_eq(result_of(SESSION, other), (int64_t)next_index - 1);
     cr_assert_eq(apply_as(SESSION, &cancel), E_NOT_FOUND);
     cr_assert_eq(release("s", fence), 0);
     cr_assert_str_eq(show("s"), "-1000+0");
@@ -264,13 +264,13 @@ Test(locks, an_entry_gives_a_fence_to_one_holder)
     for (unsigned i = 0; i < 3; i++)
         waiters[i] = wait_for(SESSION, "s", 3, 60000);
     cr_assert_eq(release("s", fence), 0);
-    cr_assert_eq(told(SESSION, waiters[0]), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, waiters[0]), (int64_t)next_index - 1);
     for (unsigned i = 1; i < 3; i++) {
-        cr_assert_eq(told(SESSION, waiters[i]), 0);
+        cr_assert_eq(result_of(SESSION, waiters[i]), 0);
         cr_assert_eq(storage.lock_wake_ms, now_ms + 1);
         now_ms++;
         cr_assert_eq(wake(), 0);
-        cr_assert_eq(told(SESSION, waiters[i]), (int64_t)next_index - 1);
+        cr_assert_eq(result_of(SESSION, waiters[i]), (int64_t)next_index - 1);
     }
     cr_assert_gt(storage.lock_wake_ms, now_ms + 900);
 }
@@ -285,7 +285,7 @@ static uint64_t renew_beside_a_waiter(void)
     now_ms += 100;
     cr_assert_eq(renew("s", fence, 5000), 0);
     cr_assert_eq(last_detail_len, 8);
-    cr_assert_eq(told(SESSION, waiter), (int64_t)last_index);
+    cr_assert_eq(result_of(SESSION, waiter), (int64_t)last_index);
     return bytes_get_u64(last_detail);
 }
 
@@ -307,12 +307,12 @@ Test(locks, waiters_of_a_dead_gateway_get_nothing)
     now_ms += QUEUE_WAIT_LEASE_MS - 1;
     cr_assert_eq(apply_as(SESSION, &(struct command){.operation = COMMAND_LOCK_WAIT_RENEW}), 0);
     cr_assert_eq(wake(), 0);
-    cr_assert_eq(told(SESSION, live), 0);
+    cr_assert_eq(result_of(SESSION, live), 0);
     cr_assert_eq(waiting_lease_end_ms(&storage.waiting), now_ms + 1);
     now_ms++;
     cr_assert_eq(wake(), 0);
-    cr_assert_eq(told(DEAD_SESSION, dead), -E_QUEUE_EMPTY);
-    cr_assert_eq(told(SESSION, live), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(DEAD_SESSION, dead), -E_WAIT_OVER);
+    cr_assert_eq(result_of(SESSION, live), (int64_t)next_index - 1);
     cr_assert_eq(release("s", fence), 0);
 }
 
@@ -355,11 +355,11 @@ Test(locks, a_repeated_acquisition_takes_the_place_of_the_one_that_waits)
     cr_assert_eq(acquire_once(SESSION, "l", 'a', 8), E_KEY_REUSED);
     cr_assert_eq(acquire_once(SESSION, "l", 'a', 7), E_WAITING);
     uint64_t repeated = sequences[0];
-    cr_assert_eq(told(DEAD_SESSION, first), -E_CONFLICT);
+    cr_assert_eq(result_of(DEAD_SESSION, first), -E_CONFLICT);
     cr_assert_str_eq(show("l"), "-60000+2");
     cr_assert_eq(release("l", fence), 0);
-    cr_assert_eq(told(SESSION, repeated), (int64_t)next_index - 1);
-    cr_assert_eq(told(SESSION, second), 0);
+    cr_assert_eq(result_of(SESSION, repeated), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, second), 0);
 }
 
 static int carry(uint64_t sequence)
@@ -379,8 +379,8 @@ Test(locks, a_carried_waiter_keeps_its_place_and_its_key_across_a_restart)
     cr_assert_str_eq(show("l"), "-60000+2");
     storing_restart();
     cr_assert_eq(release("l", fence), 0);
-    cr_assert_eq(told(SESSION, carried), (int64_t)next_index - 1);
-    cr_assert_eq(told(SESSION, second), 0);
+    cr_assert_eq(result_of(SESSION, carried), (int64_t)next_index - 1);
+    cr_assert_eq(result_of(SESSION, second), 0);
     cr_assert_eq(carry(carried), E_NOT_FOUND);
     cr_assert_eq(acquire_once(DEAD_SESSION, "l", 'a', 7), E_REPLAYED);
 }
@@ -406,7 +406,7 @@ Test(locks, a_deleted_scope_takes_its_locks_along)
     cr_assert_eq(apply_as(0, &command), 0);
     command = (struct command){.operation = COMMAND_SCOPE_PURGE, .scope = scope};
     cr_assert_eq(apply_as(0, &command), 0);
-    cr_assert_eq(told(SESSION, waiter), -E_SCOPE_GONE);
+    cr_assert_eq(result_of(SESSION, waiter), -E_SCOPE_GONE);
     expect_nothing_left();
 }
 
@@ -549,7 +549,7 @@ static uint64_t run(unsigned seed, bool restarts)
     return applier.state_hash;
 }
 
-Test(locks, the_same_log_comes_to_the_same_state_whatever_is_restarted)
+Test(locks, the_same_log_reaches_the_same_state_state_whatever_is_restarted)
 {
     for (unsigned seed = 1; seed <= 3; seed++) {
         uint64_t hash = run(seed, false);

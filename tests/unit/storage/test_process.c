@@ -148,7 +148,7 @@ Test(process, killed_in_the_middle_of_batches_it_loses_nothing_and_doubles_nothi
     }
 }
 
-Test(process, a_stream_that_breaks_off_goes_on_where_it_was)
+Test(process, a_stream_that_breaks_off_continues_where_it_was)
 {
     start_with_session();
     for (unsigned round = 0; round < 20; round++) {
@@ -182,7 +182,7 @@ Test(process, entries_that_come_twice_are_applied_once)
     expect_value("key", 1);
 }
 
-Test(process, a_gateway_that_comes_back_is_told_what_it_missed)
+Test(process, a_gateway_that_comes_back_gets_what_it_missed)
 {
     start_with_session();
     rig_close_gateway();
@@ -200,7 +200,7 @@ Test(process, a_gateway_that_comes_back_is_told_what_it_missed)
     cr_assert_eq(rig.results[103].count, 0);
 }
 
-Test(process, what_was_applied_before_a_gateway_said_who_it_is_is_told_when_it_does)
+Test(process, what_was_applied_before_a_gateway_named_its_session_is_sent_when_it_does)
 {
     rig.is_anonymous = true;
     rig_start();
@@ -209,11 +209,11 @@ Test(process, what_was_applied_before_a_gateway_said_who_it_is_is_told_when_it_d
         rig_bump("key");
     wait_until_all_is_applied();
     RIG_WAIT_FOR(link_is_up(rig.gateway));
-    rig_say_session(RIG_SESSION + 1); /* one that nobody knows */
+    rig_send_session(RIG_SESSION + 1); /* one that nobody knows */
     rig_wait_applied(0);
-    RIG_WAIT_FOR(rig.told_count == 1);
+    RIG_WAIT_FOR(rig.applied_at_count == 1);
     cr_assert_eq(rig.result_count, 0);
-    rig_say_session(RIG_SESSION); /* on the same connection */
+    rig_send_session(RIG_SESSION); /* on the same connection */
     RIG_WAIT_FOR(rig.results[11].count == 1);
     for (uint64_t sequence = 1; sequence <= 11; sequence++)
         cr_assert_eq(rig.results[sequence].count, 1, "%llu", (unsigned long long)sequence);
@@ -228,7 +228,7 @@ Test(process, a_gateway_may_have_several_sessions_and_gets_the_results_of_all)
     start_with_session();
     rig_append_as(RIG_OTHER_SESSION, 1, 1, &open);
     wait_until_all_is_applied();
-    rig_say_session(RIG_OTHER_SESSION); /* of before */
+    rig_send_session(RIG_OTHER_SESSION); /* of before */
     RIG_WAIT_FOR(rig.other_results == 1);
     rig_append_as(RIG_OTHER_SESSION, 1, 1, &open);
     uint64_t sequence = rig.next_sequence;
@@ -238,15 +238,15 @@ Test(process, a_gateway_may_have_several_sessions_and_gets_the_results_of_all)
     RIG_WAIT_FOR(rig.results[sequence].count == 1); /* the first one is still its own */
 }
 
-Test(process, the_sessions_that_were_told_last_stay_known)
+Test(process, the_sessions_that_were_named_last_stay_known)
 {
     start_with_session();
     wait_until_all_is_applied();
     RIG_WAIT_FOR(rig.results[1].count == 1);
     for (uint64_t i = 1; i < WORKER_GATEWAY_SESSIONS; i++)
-        rig_say_session(RIG_OTHER_SESSION + i);
-    rig_say_session(RIG_SESSION); /* which is the oldest by now */
-    rig_say_session(RIG_OTHER_SESSION + WORKER_GATEWAY_SESSIONS);
+        rig_send_session(RIG_OTHER_SESSION + i);
+    rig_send_session(RIG_SESSION); /* which is the oldest by now */
+    rig_send_session(RIG_OTHER_SESSION + WORKER_GATEWAY_SESSIONS);
     uint64_t sequence = rig.next_sequence;
     rig_bump("key");
     wait_until_all_is_applied();
@@ -255,7 +255,7 @@ Test(process, the_sessions_that_were_told_last_stay_known)
                  "what was told already is told only when it is asked for");
 }
 
-Test(process, who_asks_for_a_result_is_told_the_next_ones_too)
+Test(process, a_gateway_that_asks_for_a_result_gets_the_next_ones_too)
 {
     rig.is_anonymous = true;
     rig_start();
@@ -270,7 +270,7 @@ Test(process, who_asks_for_a_result_is_told_the_next_ones_too)
     RIG_WAIT_FOR(rig.results[3].count == 1);
 }
 
-Test(process, a_result_is_told_again_when_it_is_asked_for)
+Test(process, a_result_is_sent_again_when_it_is_asked_for)
 {
     start_with_session();
     for (unsigned i = 0; i < 10; i++)
@@ -283,14 +283,14 @@ Test(process, a_result_is_told_again_when_it_is_asked_for)
     RIG_WAIT_FOR(rig.results[11].count == 1);
     cr_assert_eq(rig.results[2].count, 0);
     rig_wait_applied(0);
-    RIG_WAIT_FOR(rig.told_count == 1);
+    RIG_WAIT_FOR(rig.applied_at_count == 1);
     for (uint64_t sequence = 3; sequence < 20; sequence++)
         cr_assert_eq(rig.results[sequence].count, sequence <= 11 ? 1 : 0);
 }
 
 /* ---- waiting for the worker ---- */
 
-Test(process, a_gateway_that_waits_for_an_index_is_told_when_it_is_applied)
+Test(process, a_gateway_that_waits_for_an_index_is_notified_when_it_is_applied)
 {
     start_with_session();
     for (unsigned i = 0; i < 9; i++)
@@ -298,22 +298,22 @@ Test(process, a_gateway_that_waits_for_an_index_is_told_when_it_is_applied)
     wait_until_all_is_applied();
     RIG_WAIT_FOR(link_is_up(rig.gateway));
     rig_wait_applied(10); /* it is already */
-    RIG_WAIT_FOR(rig.told_count == 1);
-    cr_assert_eq(rig.told_index, 10);
+    RIG_WAIT_FOR(rig.applied_at_count == 1);
+    cr_assert_eq(rig.applied_at_index, 10);
     rig_wait_applied(30);
     rig_wait_applied(20); /* changes nothing */
     for (uint64_t i = 11; i <= 29; i++)
         rig_bump("key");
     wait_until_all_is_applied();
-    RIG_WAIT_FOR(rig.told_index == 29);
+    RIG_WAIT_FOR(rig.applied_at_index == 29);
     rig_bump("key");
     wait_until_all_is_applied();
-    RIG_WAIT_FOR(rig.told_index == 30);
-    unsigned told = rig.told_count;
+    RIG_WAIT_FOR(rig.applied_at_index == 30);
+    unsigned reports = rig.applied_at_count;
     rig_bump("key"); /* nobody waits any more */
     wait_until_all_is_applied();
     RIG_WAIT_FOR(rig.results[31].count == 1);
-    cr_assert_eq(rig.told_count, told);
+    cr_assert_eq(rig.applied_at_count, reports);
 }
 
 Test(process, others_entries_count_for_who_waits_and_are_shown_on_the_board)
@@ -326,7 +326,7 @@ Test(process, others_entries_count_for_who_waits_and_are_shown_on_the_board)
     for (unsigned i = 0; i < 10; i++)
         rig_append_other();
     wait_until_all_is_applied();
-    RIG_WAIT_FOR(rig.told_index == 12);
+    RIG_WAIT_FOR(rig.applied_at_index == 12);
     cr_assert_eq(board_read_applied(rig.board, PROC_STORAGE), 12);
     rig_kill(SIGKILL); /* it had no reason to store that */
     rig_start();
@@ -399,7 +399,7 @@ Test(process, it_stops_when_asked_and_its_map_outlives_the_run)
         if (ways[i] != 0)
             kill(rig.pid, ways[i]);
         else
-            rig_say(PROC_CONTROL_STOP);
+            rig_send_control(PROC_CONTROL_STOP);
         stop_and_expect_status(0);
         end_the_run();
         rig_start();
@@ -473,7 +473,7 @@ Test(process, a_request_that_crashes_gateways_does_not_cause_rebuilds_for_ever)
     cr_assert_eq(board_read_generation(rig.board, PROC_STORAGE), 1 + BOARD_REPAIRS);
 }
 
-Test(process, after_a_crash_of_the_system_its_map_is_made_anew_from_the_log)
+Test(process, after_a_crash_of_the_system_its_map_is_recreated_from_the_log)
 {
     apply_some(500);
     rig_kill(SIGKILL);
@@ -494,8 +494,8 @@ Test(process, after_a_crash_of_the_system_its_map_is_made_anew_from_the_log)
 Test(process, heartbeats_are_answered_and_the_supervisor_s_end_is_its_own)
 {
     rig_start();
-    rig_say(PROC_CONTROL_HEARTBEAT);
-    rig_say(PROC_CONTROL_HEARTBEAT);
+    rig_send_control(PROC_CONTROL_HEARTBEAT);
+    rig_send_control(PROC_CONTROL_HEARTBEAT);
     RIG_WAIT_FOR(rig.heartbeats == 2);
     shutdown(rig.control, SHUT_RDWR);
     rig_wait_exit();
@@ -503,7 +503,7 @@ Test(process, heartbeats_are_answered_and_the_supervisor_s_end_is_its_own)
 
 /* ---- rebuilding ---- */
 
-Test(process, a_rebuild_throws_the_state_away_and_begins_anew)
+Test(process, a_rebuild_throws_the_state_away_and_starts_empty)
 {
     apply_some(100);
     rig_close_raft();
@@ -549,7 +549,7 @@ static void put_nonsense_among_the_sessions(void)
     map_close(&map);
 }
 
-Test(process, a_map_whose_records_make_no_sense_is_thrown_away_and_made_anew)
+Test(process, a_map_whose_records_make_no_sense_is_thrown_away_and_recreated)
 {
     apply_some(100);
     rig_kill(SIGKILL);
@@ -564,7 +564,7 @@ Test(process, a_map_whose_records_make_no_sense_is_thrown_away_and_made_anew)
     expect_value("key", 100);
 }
 
-Test(process, a_rebuild_of_nothing_would_go_on_for_ever_and_stops_the_node)
+Test(process, a_rebuild_of_nothing_would_continue_for_ever_and_stops_the_node)
 {
     rig.orders_rebuild = true;
     rig_start();
@@ -624,7 +624,7 @@ Test(process, a_follower_s_storage_proposes_nothing_until_it_leads)
     cr_assert_eq(rig_count_keys(&shop), 0);
 }
 
-Test(process, a_purge_goes_on_after_kills_of_the_worker_and_restarts_of_raft)
+Test(process, a_purge_continues_after_kills_of_the_worker_and_restarts_of_raft)
 {
     rig.is_leader = true;
     start_with_session();

@@ -162,7 +162,7 @@ Test(snapshots, a_compaction_ends_before_a_value_that_does_not_fit_on_tmpfs, .ti
     end();
 }
 
-Test(snapshots, deletes_give_room_back_on_a_tmpfs_that_others_have_filled, .timeout = 120)
+Test(snapshots, deletes_give_space_back_on_a_tmpfs_that_others_have_filled, .timeout = 120)
 {
     start_on_tmpfs();
     write_large(COMMAND_CACHE_SET, 0, 50);

@@ -218,7 +218,7 @@ Test(values, append_counts_the_whole_value_that_it_writes)
     cr_assert(applier_is_full(&applier, 1));
 }
 
-Test(values, append_adds_to_the_end_and_tells_the_new_length)
+Test(values, append_adds_to_the_end_and_returns_the_new_length)
 {
     uint64_t index;
     cr_assert_eq(append("key", "", 8), 0);

@@ -152,7 +152,7 @@ static void random_step(void)
 
     if (one_in(6))
         trio_stream(worker, rng_below(&rng, 20));
-    (void)trio_deliver((unsigned)rng_below(&rng, PROC_WORKER_COUNT), worker);
+    (void)trio_transmit((unsigned)rng_below(&rng, PROC_WORKER_COUNT), worker);
     trio_apply(worker, (unsigned)rng_below(&rng, 12));
     if (one_in(60))
         trio_kill(worker, one_in(5));
@@ -212,7 +212,7 @@ static const char *simulate(uint64_t seed, enum trio_fault planted)
     return fault;
 }
 
-Test(simulation, all_workers_do_what_the_model_says)
+Test(simulation, all_workers_match_the_model)
 {
     const char *text = getenv("INSI_TEST_SEEDS");
     const unsigned long seeds = text != NULL ? strtoul(text, NULL, 10) : 100;

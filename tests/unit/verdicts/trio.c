@@ -242,7 +242,7 @@ void trio_kill(unsigned slot, bool loses_map)
         struct trio_wire *in = &trio.workers[slot].from[i], *out = &trio.workers[i].from[slot];
         in->received = in->sent;
         out->received = out->sent;
-        verdicts_meet(&trio.workers[i].verdicts, slot);
+        verdicts_on_link_up(&trio.workers[i].verdicts, slot);
     }
 }
 
@@ -319,7 +319,7 @@ void trio_end_turn(unsigned slot)
     }
 }
 
-bool trio_deliver(unsigned from, unsigned to)
+bool trio_transmit(unsigned from, unsigned to)
 {
     struct trio_wire *wire = &trio.workers[to].from[from];
 
@@ -346,7 +346,7 @@ bool trio_settle(void)
             trio_end_turn(i);
             is_complete = is_complete && trio.workers[i].backlog.first == NULL;
             for (unsigned to = 0; to < PROC_WORKER_COUNT; to++)
-                is_busy |= trio_deliver(i, to);
+                is_busy |= trio_transmit(i, to);
         }
     }
     return is_complete;

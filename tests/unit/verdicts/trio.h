@@ -75,7 +75,7 @@ void trio_add_key(struct trio_entry *entry, uint64_t key);
 void trio_add_slot(struct trio_entry *entry, uint64_t name, uint64_t number);
 
 void trio_stream(unsigned slot, uint64_t entries);
-bool trio_deliver(unsigned from, unsigned to);  /* false: no message is under way */
+bool trio_transmit(unsigned from, unsigned to); /* false: no message is under way */
 void trio_apply(unsigned slot, unsigned items); /* of the backlog; does not commit the last ones */
 void trio_end_turn(unsigned slot);              /* commits, and sends what the worker owes */
 void trio_kill(unsigned slot, bool loses_map);

@@ -35,7 +35,7 @@ static int note(enum map_database database, const MDB_val *key, const MDB_val *d
     return 0;
 }
 
-static bool tells_of_changes(unsigned database, const MDB_val *key)
+static bool is_changes_record(unsigned database, const MDB_val *key)
 {
     const struct slice name = slice_of(key->mv_data, key->mv_size);
     return database == MAP_META && slice_equal(name, slice_text(MAP_META_CHANGES));
@@ -49,11 +49,11 @@ static void read_all(struct map *map, bool has_changes, struct buf *state)
     for (unsigned i = 0; i < MAP_DATABASE_COUNT; i++) {
         MDB_cursor *cursor;
         MDB_val key, data;
-        if (!(has_changes ? map_lasts(map_kind(map), i) : map_is_state(map_kind(map), i)))
+        if (!(has_changes ? map_persists(map_kind(map), i) : map_is_state(map_kind(map), i)))
             continue;
         cr_assert_eq(mdb_cursor_open(txn, map_database(map, i), &cursor), 0);
         while (mdb_cursor_get(cursor, &key, &data, MDB_NEXT) == 0) {
-            if (has_changes || !tells_of_changes(i, &key))
+            if (has_changes || !is_changes_record(i, &key))
                 note(i, &key, &data, state);
         }
         mdb_cursor_close(cursor);

@@ -167,7 +167,7 @@ static void run_to(uint64_t last_index, uint64_t step, bool restarts)
     commit();
 }
 
-static void begin_anew(void)
+static void start_empty(void)
 {
     applying_fini();
     applying_init();
@@ -183,7 +183,7 @@ Test(applier, the_checkpoint_is_the_hash_at_a_round_index_however_entries_were_b
         cr_assert(i == 0 || applier.checkpoint_hash == hash, "steps of %lu", steps[i]);
         cr_assert_neq(applier.checkpoint_hash, applier.state_hash);
         hash = applier.checkpoint_hash;
-        begin_anew();
+        start_empty();
     }
     run_to(3UL * RAFT_CHECKPOINT, 10, false);
     cr_assert_eq(applier.checkpoint_index, 3UL * RAFT_CHECKPOINT);
@@ -333,7 +333,7 @@ static _Noreturn void play_until_killed(uint64_t seed)
     _exit(0);
 }
 
-Test(applier, killed_anywhere_it_goes_on_from_its_last_commit_as_if_nothing_had_been)
+Test(applier, killed_anywhere_it_continues_from_its_last_commit_as_if_nothing_had_been)
 {
     make_log(2);
     uint64_t hash = hash_of_log(0, 0);

@@ -179,7 +179,7 @@ Test(finals, a_final_result_does_not_count_as_a_use_of_the_session)
     expect_here(finish(4, "item"), E_NOT_FOUND);
 }
 
-Test(finals, the_state_hash_tells_final_results_apart)
+Test(finals, the_state_hash_distinguishes_final_results)
 {
     open_both();
     expect_here(set(SESSION, 2, 2), E_WAITING);

@@ -33,7 +33,7 @@ Test(level, a_raise_counts_from_its_index_on_and_is_stored)
     cr_assert_eq(applier.level, 1);
 }
 
-Test(level, a_command_is_told_the_level_at_its_index)
+Test(level, a_command_gets_the_level_at_its_index)
 {
     open_session(1, 1);
     set(1, 2, 0);

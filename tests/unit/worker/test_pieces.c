@@ -14,7 +14,7 @@ TestSuite(pieces, .init = applying_init, .fini = applying_fini, .timeout = 60);
 
 static uint64_t next_sequence = 1;
 
-static struct session_result say(const struct command *command)
+static struct session_result submit(const struct command *command)
 {
     static struct buf bytes = {.max = 2 * COMMAND_PIECE_BYTES};
     buf_clear(&bytes);
@@ -26,22 +26,22 @@ static struct session_result put(uint64_t id, struct slice whole, uint64_t offse
 {
     uint64_t rest = whole.len - offset;
     const uint8_t *data = whole.data;
-    return say(&(struct command){.operation = COMMAND_PIECE_PUT,
-                                 .pieces = id,
-                                 .total_bytes = whole.len,
-                                 .offset = offset,
-                                 .value = slice_of(data + offset, rest < PIECE ? rest : PIECE)});
+    return submit(&(struct command){.operation = COMMAND_PIECE_PUT,
+                                    .pieces = id,
+                                    .total_bytes = whole.len,
+                                    .offset = offset,
+                                    .value = slice_of(data + offset, rest < PIECE ? rest : PIECE)});
 }
 
 static struct session_result run(uint64_t id, struct slice whole)
 {
-    return say(
+    return submit(
         &(struct command){.operation = COMMAND_PIECE_RUN, .pieces = id, .total_bytes = whole.len});
 }
 
 static struct session_result drop(uint64_t id)
 {
-    return say(&(struct command){.operation = COMMAND_PIECE_DROP, .pieces = id});
+    return submit(&(struct command){.operation = COMMAND_PIECE_DROP, .pieces = id});
 }
 
 static void put_all(uint64_t id, struct slice whole)
@@ -70,7 +70,7 @@ static void begin(void)
 {
     next_sequence = 1;
     open_session(SESSION, next_sequence++);
-    expect_here(say(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = 1}), 0);
+    expect_here(submit(&(struct command){.operation = COMMAND_LEVEL_RAISE, .level = 1}), 0);
 }
 
 Test(pieces, make_the_command_that_they_were)
@@ -118,7 +118,7 @@ static void make_upload(struct upload *upload, uint64_t id, struct rng *rng)
         upload->missing[upload->missing_count++] = offset;
 }
 
-static void go_on_with(struct upload *upload, struct rng *rng)
+static void continue_upload(struct upload *upload, struct rng *rng)
 {
     if (upload->missing_count == 0) {
         expect_here(run(upload->id, buf_slice(&upload->bytes)), 0);
@@ -146,7 +146,7 @@ Test(pieces, any_mix_arrives_whole_across_restarts)
     for (unsigned i = 0; i < MIX; i++)
         make_upload(&uploads[i], 1 + i, &rng);
     for (unsigned step = 0; step < 1500; step++) {
-        go_on_with(&uploads[rng_below(&rng, MIX)], &rng);
+        continue_upload(&uploads[rng_below(&rng, MIX)], &rng);
         if (rng_below(&rng, 3) == 0)
             commit();
         if (rng_below(&rng, 50) == 0) {
@@ -187,13 +187,13 @@ Test(pieces, those_that_do_not_fit_together_are_refused)
                               .offset = 0,
                               .value = slice_of(whole.data, PIECE - 1)};
     begin();
-    expect_here(say(&command), E_BAD_COMMAND); /* too short */
+    expect_here(submit(&command), E_BAD_COMMAND); /* too short */
     command.value.len = PIECE;
     command.offset = 1;
-    expect_here(say(&command), E_BAD_COMMAND); /* would overlap */
+    expect_here(submit(&command), E_BAD_COMMAND); /* would overlap */
     command.offset = 0;
     command.pieces = 0;
-    expect_here(say(&command), E_BAD_COMMAND); /* of nothing */
+    expect_here(submit(&command), E_BAD_COMMAND); /* of nothing */
     expect_here(put(5, whole, 0), 0);
     expect_here(put(5, whole, 0), E_BAD_COMMAND); /* there already */
     expect_here(put(5, longer, PIECE), E_BAD_COMMAND);
@@ -224,13 +224,13 @@ Test(pieces, what_is_no_command_for_a_worker_comes_to_that)
 static struct session_result begin_large(uint64_t id, uint64_t total_bytes)
 {
     static const uint8_t zeros[COMMAND_PIECE_BYTES];
-    return say(&(struct command){.operation = COMMAND_PIECE_PUT,
-                                 .pieces = id,
-                                 .total_bytes = total_bytes,
-                                 .value = slice_of(zeros, PIECE)});
+    return submit(&(struct command){.operation = COMMAND_PIECE_PUT,
+                                    .pieces = id,
+                                    .total_bytes = total_bytes,
+                                    .value = slice_of(zeros, PIECE)});
 }
 
-Test(pieces, room_is_for_whole_commands)
+Test(pieces, space_is_reserved_for_whole_commands)
 {
     begin();
     expect_here(begin_large(1, PIECES_BYTES / 2), 0);
@@ -245,7 +245,7 @@ Test(pieces, room_is_for_whole_commands)
     expect_here(begin_large(5, 2 * PIECE), E_BUSY);
 }
 
-Test(pieces, need_room_to_be_completed_and_applied)
+Test(pieces, need_space_to_be_completed_and_applied)
 {
     const uint64_t first = 80 * PIECE, second = 40 * PIECE;
     begin();
@@ -260,7 +260,7 @@ Test(pieces, need_room_to_be_completed_and_applied)
     cr_assert_eq(pieces_needed_bytes(&applier.pieces), 0);
 }
 
-Test(pieces, there_is_room_for_so_many_commands)
+Test(pieces, the_number_of_commands_is_bounded)
 {
     begin();
     for (unsigned i = 0; i < PIECES_COMMANDS; i++)

@@ -60,7 +60,7 @@ Test(rows, each_write_is_reported_even_if_it_keeps_the_size)
     cr_assert(breaches(COMMAND_VALUE_GET, "a", WRITES | REPORTS));
 }
 
-Test(rows, only_a_command_that_says_so_copies)
+Test(rows, only_a_command_that_declares_it_copies)
 {
     cr_assert(!breaches(COMMAND_VALUE_APPEND, "a", COPIES));
     cr_assert(breaches(COMMAND_VALUE_SET, "a", COPIES));

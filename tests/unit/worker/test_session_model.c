@@ -136,12 +136,12 @@ static void run_model(uint64_t seed)
     cr_assert_eq(known, LIMIT_SESSIONS, "the limit was never met");
 }
 
-Test(session_model, random_entries_come_to_what_the_rules_say_seed_1)
+Test(session_model, random_entries_follow_the_rules_seed_1)
 {
     run_model(1);
 }
 
-Test(session_model, random_entries_come_to_what_the_rules_say_seed_2)
+Test(session_model, random_entries_follow_the_rules_seed_2)
 {
     run_model(2);
 }

@@ -227,7 +227,7 @@ static void open_many(uint64_t first, unsigned count)
         expect_here(open_session(first + i, 1), 0);
 }
 
-Test(sessions, the_session_whose_last_entry_is_oldest_makes_room)
+Test(sessions, the_session_whose_last_entry_is_oldest_is_forgotten)
 {
     open_many(1, LIMIT_SESSIONS);
     set(1, 2, 1);
@@ -292,7 +292,7 @@ Test(sessions, opening_again_changes_nothing_while_it_is_known)
     cr_assert_eq(sessions_count(applier.sessions), 1);
 }
 
-Test(sessions, a_session_opened_anew_after_it_was_forgotten_is_fenced_off_from_its_first_life)
+Test(sessions, a_session_reopened_after_it_was_forgotten_is_fenced_off_from_its_first_life)
 {
     open_session(ID, 1);
     set(ID, 2, 1);

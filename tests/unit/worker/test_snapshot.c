@@ -168,7 +168,7 @@ Test(snapshot, a_copy_that_is_not_wanted_any_more_leaves_nothing)
     copy_all(); /* and the next one is whole */
 }
 
-Test(snapshot, without_room_no_copy_is_begun)
+Test(snapshot, without_space_no_copy_is_begun)
 {
     put(map, 0, 1000, 300);
     cr_assert_eq(snapshot_copy_begin(&copy, map, file, 1ull << 62), E_STORAGE_FULL);
@@ -258,7 +258,7 @@ Test(snapshot, a_file_that_is_gone_is_no_error_of_the_worker)
     cr_assert_eq(errors_logged, 0);
 }
 
-Test(snapshot, without_room_nothing_is_loaded)
+Test(snapshot, without_space_nothing_is_loaded)
 {
     put(map, 0, 200, 100);
     copy_all();

@@ -14,7 +14,7 @@
 #include "base/path.h"
 #include "procs/worker/store.h"
 
-#define ROOM (1u << 20)
+#define NEEDED_BYTES (1u << 20)
 #define BOOT_A "aaaaaaaa-0000-4000-8000-000000000000"
 
 static char parent[64], folder[80];
@@ -52,12 +52,13 @@ static void on_losing(void *arg)
     losses++;
 }
 
-static int open_store(struct map **out, const char *where, enum map_kind kind, uint64_t room_bytes)
+static int open_store(struct map **out, const char *where, enum map_kind kind,
+                      uint64_t needed_bytes)
 {
     const struct store_options options = {.folder = where,
                                           .token = token,
                                           .kind = kind,
-                                          .room_bytes = room_bytes,
+                                          .needed_bytes = needed_bytes,
                                           .losing = on_losing};
     int error = store_open(out, &options);
     if (error == 0 && map_is_fresh(*out))
@@ -69,7 +70,7 @@ static void open_and_write(uint64_t index)
 {
     struct map *map;
     MDB_txn *txn;
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), 0);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     cr_assert_eq(map_write_commit(map, index), 0);
     map_close(&map); /* a kill leaves no less */
@@ -79,7 +80,7 @@ static void stop_cleanly(uint64_t index)
 {
     struct map *map;
     MDB_txn *txn;
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), 0);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     cr_assert_eq(map_write_commit(map, index), 0);
     cr_assert_eq(map_sync(map), 0);
@@ -88,11 +89,11 @@ static void stop_cleanly(uint64_t index)
 }
 
 /* What an opening finds: the applied index, 0 for a map made anew. */
-static uint64_t open_and_look(void)
+static uint64_t open_and_read(void)
 {
     struct map *map;
     warned[0] = '\0';
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), 0);
     uint64_t index = map_applied_index(map);
     cr_assert_eq(map_is_fresh(map), index == 0);
     map_close(&map);
@@ -121,7 +122,7 @@ static void remove_file(const char *name)
 Test(store, a_new_map_is_made_without_a_warning)
 {
     struct stat status;
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_str_eq(warned, "");
     cr_assert_eq(stat(folder, &status), 0);
     cr_assert_eq(status.st_mode & 0777, 0700);
@@ -130,7 +131,7 @@ Test(store, a_new_map_is_made_without_a_warning)
 Test(store, a_killed_process_s_map_is_used_within_the_same_run)
 {
     open_and_write(5);
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
     cr_assert_str_eq(warned, "");
 }
 
@@ -138,17 +139,17 @@ Test(store, a_map_that_an_earlier_run_left_open_is_thrown_away)
 {
     open_and_write(5);
     token = 2;
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "event=map_discarded"));
     open_and_write(6);
-    cr_assert_eq(open_and_look(), 6, "the new one is of this run");
+    cr_assert_eq(open_and_read(), 6, "the new one is of this run");
 }
 
 Test(store, a_map_that_was_closed_cleanly_is_used_in_any_run)
 {
     stop_cleanly(5);
     token = 2;
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
     cr_assert_str_eq(warned, "");
 }
 
@@ -158,23 +159,23 @@ Test(store, a_clean_stop_is_forgotten_by_the_next_opening)
     token = 2;
     open_and_write(6);
     token = 1;
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
 }
 
 Test(store, the_mark_is_of_this_run_before_anything_is_written)
 {
     stop_cleanly(5);
     token = 2;
-    cr_assert_eq(open_and_look(), 5); /* nothing was written, and yet it could have been */
+    cr_assert_eq(open_and_read(), 5); /* nothing was written, and yet it could have been */
     token = 1;
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
 }
 
 Test(store, a_map_without_a_mark_is_thrown_away)
 {
     open_and_write(5);
     remove_file("mark");
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "no boot mark"));
 }
 
@@ -192,7 +193,7 @@ Test(store, a_damaged_mark_vouches_for_nothing)
     for (unsigned i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
         open_and_write(5);
         write_file("mark", marks[i]);
-        cr_assert_eq(open_and_look(), 0, "mark %u", i);
+        cr_assert_eq(open_and_read(), 0, "mark %u", i);
         cr_assert_not_null(strstr(warned, "damaged"));
     }
 }
@@ -202,9 +203,9 @@ Test(store, a_map_of_an_earlier_release_is_used_only_if_it_was_closed_cleanly)
     setenv("INSI_TEST_BOOT_ID", BOOT_A, 1);
     open_and_write(5);
     write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 1\n");
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
     write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 0\n");
-    cr_assert_eq(open_and_look(), 0, "the same boot proves nothing");
+    cr_assert_eq(open_and_read(), 0, "the same boot proves nothing");
 }
 
 /* On a full disk, a mark can only be overwritten by one of the same size. */
@@ -224,31 +225,31 @@ Test(store, a_corrupt_map_is_thrown_away_with_a_warning)
 {
     open_and_write(5);
     write_file("values.mdb", "this is no map, though it has the name of one");
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "event=map_discarded"));
     open_and_write(6);
-    cr_assert_eq(open_and_look(), 6);
+    cr_assert_eq(open_and_read(), 6);
 }
 
 Test(store, a_map_of_another_format_or_kind_is_thrown_away)
 {
     struct map *map;
     MDB_txn *txn;
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), 0);
     cr_assert_eq(map_write_begin(map, &txn), 0);
     cr_assert_eq(map_meta_put(map, txn, "format", 99), 0);
     cr_assert_eq(map_write_commit(map, 5), 0);
     map_close(&map);
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "event=map_discarded"));
 
     char from[128], to[128];
-    cr_assert_eq(open_store(&map, folder, MAP_EVENTS, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_EVENTS, NEEDED_BYTES), 0);
     map_close(&map);
     snprintf(from, sizeof(from), "%s/events.mdb", folder);
     snprintf(to, sizeof(to), "%s/values.mdb", folder);
     cr_assert_eq(rename(from, to), 0);
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "event=map_discarded"));
 }
 
@@ -260,7 +261,7 @@ Test(store, a_map_that_cannot_be_reached_is_left_alone)
     snprintf(path, sizeof(path), "%s/values.mdb/data", folder);
     cr_assert_eq(path_make_folder(path), 0); /* a folder in its place: open says EISDIR */
     write_file("mark", "insi-map 1\nboot " BOOT_A "\nclean 1\n");
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), E_IO);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), E_IO);
     cr_assert_null(map);
     cr_assert_not_null(strstr(warned, "event=map_open_failed"));
     cr_assert_eq(stat(path, &status), 0, "it is still there");
@@ -274,19 +275,19 @@ Test(store, a_mark_that_cannot_be_read_leaves_the_map_alone)
     remove_file("mark");
     snprintf(path, sizeof(path), "%s/mark", folder);
     cr_assert_eq(mkdir(path, 0700), 0);
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), E_IO);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), E_IO);
     cr_assert(map_exists(folder, MAP_VALUES));
 }
 
 Test(store, a_folder_that_cannot_be_made_is_a_clear_error)
 {
     struct map *map;
-    cr_assert_eq(open_store(&map, "/proc/no/such/folder", MAP_VOLATILE, ROOM), E_IO);
+    cr_assert_eq(open_store(&map, "/proc/no/such/folder", MAP_VOLATILE, NEEDED_BYTES), E_IO);
     cr_assert_not_null(strstr(warned, "event=map_folder_failed"));
     cr_assert_not_null(strstr(warned, "/proc/no/such/folder"));
 }
 
-Test(store, no_map_is_made_where_there_is_no_room_but_one_that_exists_is_used)
+Test(store, no_map_is_made_where_there_is_no_space_but_one_that_exists_is_used)
 {
     struct map *map;
     cr_assert_eq(open_store(&map, folder, MAP_VALUES, 1ull << 60), E_STORAGE_FULL);
@@ -303,11 +304,11 @@ Test(store, no_map_is_made_where_there_is_no_room_but_one_that_exists_is_used)
 Test(store, a_discarded_map_is_gone_also_while_it_is_open)
 {
     struct map *map;
-    cr_assert_eq(open_store(&map, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&map, folder, MAP_VALUES, NEEDED_BYTES), 0);
     cr_assert_eq(store_discard(folder, "a test"), 0);
     cr_assert(!map_exists(folder, MAP_VALUES));
     map_close(&map);
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_str_eq(warned, "", "there was nothing to throw away");
 }
 
@@ -317,25 +318,25 @@ Test(store, readers_lose_what_they_know_before_a_map_is_lost_and_only_then)
 {
     open_and_write(5);
     cr_assert_eq(losses, 1, "the first one is made");
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
     cr_assert_eq(losses, 1);
     remove_file("mark");
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_geq(losses, 2);
     open_and_write(6);
     losses = 0;
     write_file("values.mdb", "this is no map, though it has the name of one");
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_geq(losses, 1);
 }
 
 /* Whoever made it may have died before it told the readers. */
-Test(store, a_map_that_was_made_counts_only_once_readers_were_told)
+Test(store, a_map_that_was_made_counts_only_once_readers_were_notified)
 {
     const struct store_options options = {.folder = folder,
                                           .token = token,
                                           .kind = MAP_VALUES,
-                                          .room_bytes = ROOM,
+                                          .needed_bytes = NEEDED_BYTES,
                                           .losing = on_losing};
     struct map *map;
     for (unsigned i = 0; i < 3; i++) {
@@ -344,7 +345,7 @@ Test(store, a_map_that_was_made_counts_only_once_readers_were_told)
         map_close(&map);
     }
     open_and_write(5);
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
 }
 
 /* ---- a map from elsewhere ---- */
@@ -376,7 +377,7 @@ Test(store, a_staged_map_takes_the_place_of_the_old_one)
     char path[160];
     open_and_write(5);
     place_in_a_process("nowhere");
-    cr_assert_eq(open_and_look(), 9);
+    cr_assert_eq(open_and_read(), 9);
     cr_assert_str_eq(warned, "");
     snprintf(path, sizeof(path), "%s/staged", folder);
     cr_assert_neq(access(path, F_OK), 0);
@@ -388,7 +389,7 @@ Test(store, a_crash_while_maps_change_places_leaves_none_rather_than_a_wrong_one
     for (unsigned i = 0; i < sizeof(places) / sizeof(places[0]); i++) {
         open_and_write(5);
         place_in_a_process(places[i]);
-        cr_assert_eq(open_and_look(), 0, "at %s", places[i]);
+        cr_assert_eq(open_and_read(), 0, "at %s", places[i]);
         cr_assert_not_null(strstr(warned, "event=map_discarded"));
     }
 }
@@ -399,7 +400,7 @@ Test(store, what_was_staged_and_not_placed_is_forgotten)
     open_and_write(5);
     cr_assert_eq(store_stage(folder, MAP_VALUES, path), 0);
     write_file("staged/values.mdb", "half of a map");
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
     cr_assert_neq(access(path, F_OK), 0);
 }
 
@@ -416,7 +417,7 @@ Test(store, readers_of_the_old_map_do_not_disturb_the_new_one)
     place_in_a_process("nowhere");
     cr_assert_eq(map_read_applied(old, txn, &index), 0);
     cr_assert_eq(index, 5);
-    cr_assert_eq(open_store(&writer, folder, MAP_VALUES, ROOM), 0);
+    cr_assert_eq(open_store(&writer, folder, MAP_VALUES, NEEDED_BYTES), 0);
     cr_assert_eq(map_write_begin(writer, &txn), 0);
     cr_assert_eq(map_write_commit(writer, 12), 0);
     cr_assert_eq(map_open_reader(&new, folder, MAP_VALUES), 0);
@@ -447,7 +448,7 @@ static void open_in_a_process(int signal_number, bool lasts)
     pid_t pid = fork();
     if (pid == 0) {
         struct map *map;
-        int error = open_store(&map, folder, MAP_VALUES, ROOM);
+        int error = open_store(&map, folder, MAP_VALUES, NEEDED_BYTES);
         if (error == 0 && lasts)
             store_forget_crashes(folder);
         if (error == 0)
@@ -464,18 +465,18 @@ Test(store, a_map_that_crashes_its_process_again_and_again_is_given_up)
     open_and_write(5);
     for (unsigned i = 0; i < STORE_CRASHES; i++)
         open_in_a_process(faults[i % 5], false);
-    cr_assert_eq(open_and_look(), 0);
+    cr_assert_eq(open_and_read(), 0);
     cr_assert_not_null(strstr(warned, "crashed repeatedly"));
     open_and_write(6);
-    cr_assert_eq(open_and_look(), 6, "the new one is another one");
+    cr_assert_eq(open_and_read(), 6, "the new one is another one");
 }
 
-Test(store, kills_from_outside_say_nothing_about_the_map)
+Test(store, kills_from_outside_do_not_count_against_the_map)
 {
     open_and_write(5);
     for (unsigned i = 0; i < 3 * STORE_CRASHES; i++)
         open_in_a_process(i % 2 == 0 ? SIGKILL : SIGTERM, false);
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
 }
 
 Test(store, crashes_of_a_map_that_has_lasted_are_not_counted)
@@ -488,5 +489,5 @@ Test(store, crashes_of_a_map_that_has_lasted_are_not_counted)
         open_in_a_process(SIGSEGV, false);
     open_in_a_process(SIGSEGV, true);
     open_in_a_process(SIGSEGV, false);
-    cr_assert_eq(open_and_look(), 5);
+    cr_assert_eq(open_and_read(), 5);
 }

@@ -8,38 +8,38 @@
 
 #include "base/disk_reserve.h"
 #include "base/error.h"
-#include "procs/worker/map_room.h"
+#include "procs/worker/map_reserve.h"
 #include "procs/worker/store.h"
 #include "tests/unit/lib/small_disk.h"
 
 static char disk_reserve[80], folder[80];
 static struct map *map;
 
-static void room_setup(void)
+static void disk_setup(void)
 {
     small_disk_open(48);
     snprintf(disk_reserve, sizeof(disk_reserve), "%s/ballast", small_disk);
     snprintf(folder, sizeof(folder), "%s/values", small_disk);
 }
 
-static void room_teardown(void)
+static void disk_teardown(void)
 {
     map_close(&map);
     small_disk_close();
 }
 
-TestSuite(map_room, .init = room_setup, .fini = room_teardown, .timeout = 60);
+TestSuite(map_reserve, .init = disk_setup, .fini = disk_teardown, .timeout = 60);
 
 static void tmpfs_budget_open(void)
 {
     const struct store_options options = {.folder = folder, .kind = MAP_VALUES};
-    map_room_open(disk_reserve);
+    map_reserve_open(disk_reserve);
     cr_assert_eq(store_open(&map, &options), 0);
     if (map_is_fresh(map))
         cr_assert_eq(store_accept(folder, options.token), 0);
 }
 
-static void room_write(const char *name, size_t bytes)
+static void write_record(const char *name, size_t bytes)
 {
     static uint8_t value[DISK_RESERVE_BYTES];
     MDB_txn *txn;
@@ -49,31 +49,31 @@ static void room_write(const char *name, size_t bytes)
     cr_assert_eq(map_write_commit(map, map_applied_index(map) + 1), 0);
 }
 
-Test(map_room, a_transaction_that_finds_the_disk_full_ends_on_ballast)
+Test(map_reserve, a_transaction_that_finds_the_disk_full_ends_on_ballast)
 {
     tmpfs_budget_open();
-    cr_assert(map_room_is_there());
+    cr_assert(map_reserve_has_space());
     small_disk_fill(0);
-    room_write("large", 6u << 20);
-    cr_assert(map_room_is_short());
+    write_record("large", 6u << 20);
+    cr_assert(map_reserve_was_used());
     cr_assert_eq(map_applied_index(map), 1);
-    cr_assert(map_room_is_there(), "8 MiB are left");
-    cr_assert_not(map_room_is_short());
+    cr_assert(map_reserve_has_space(), "8 MiB are left");
+    cr_assert_not(map_reserve_was_used());
     small_disk_fill(0);
-    room_write("more", 2u << 20);
-    cr_assert_not(map_room_is_there());
+    write_record("more", 2u << 20);
+    cr_assert_not(map_reserve_has_space());
     small_disk_empty();
-    cr_assert(map_room_is_there());
-    map_room_refill();
+    cr_assert(map_reserve_has_space());
+    map_reserve_refill();
     cr_assert_eq(small_disk_free() / DISK_RESERVE_PIECE_BYTES, 5, "48 MiB without ballast and map");
 }
 
 /* The map is whole: the next process may use it, however often that has happened. */
-Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
+Test(map_reserve, a_fault_for_lack_of_space_does_not_count_against_the_map)
 {
     int status;
     tmpfs_budget_open();
-    room_write("small", 100);
+    write_record("small", 100);
     map_close(&map);
     small_disk_fill(0);
     for (unsigned i = 0; i < STORE_CRASHES + 1; i++) {
@@ -83,7 +83,7 @@ Test(map_room, a_fault_for_want_of_room_does_not_speak_against_the_map)
                 signal((int)fault, SIG_DFL); /* the sanitizers' */
             tmpfs_budget_open();
             small_disk_fill(0);
-            room_write("large", DISK_RESERVE_BYTES);
+            write_record("large", DISK_RESERVE_BYTES);
             _exit(0);
         }
         cr_assert_eq(waitpid(pid, &status, 0), pid);

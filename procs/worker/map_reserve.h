@@ -1,4 +1,4 @@
-/* map_room.h - ensures that the disk has a block for each page that a worker writes.
+/* map_reserve.h - ensures that the disk has a block for each page that a worker writes.
  *
  * A map is written through memory. If the file system has no block for a page, the write ends in a
  * SIGBUS. So the worker begins no transaction unless the node's disk reserve (base/disk_reserve.h)
@@ -8,26 +8,27 @@
  *
  * All workers that have a map on the disk share the one disk reserve.
  */
-#ifndef INSI_PROCS_WORKER_MAP_ROOM_H
-#define INSI_PROCS_WORKER_MAP_ROOM_H
+#ifndef INSI_PROCS_WORKER_MAP_RESERVE_H
+#define INSI_PROCS_WORKER_MAP_RESERVE_H
 
 #include <stdbool.h>
 
-#define MAP_ROOM_LEAST_BYTES (8u << 20) /* the disk reserve that a transaction needs to begin */
+#define MAP_RESERVE_MIN_BYTES (8u << 20) /* the disk reserve that a transaction needs to begin */
 
-void map_room_open(const char *path); /* of the disk reserve; the string must outlive the process */
+void map_reserve_open(
+    const char *path); /* of the disk reserve; the string must outlive the process */
 
 /* Whether there is space to begin a transaction. Tries to refill the disk reserve. */
-bool map_room_is_there(void);
+bool map_reserve_has_space(void);
 /* The open transaction took blocks from the disk reserve, so it should end soon. */
-bool map_room_is_short(void);
+bool map_reserve_was_used(void);
 /* Now and then: refills the disk reserve if there is space again. */
-void map_room_refill(void);
+void map_reserve_refill(void);
 
 /* In the handler of SIGBUS. True: the page can be written now. */
-bool map_room_give(void);
+bool map_reserve_give(void);
 /* In the handler of SIGBUS: whether the disk is full. Then the fault does not mean that the map is
  * damaged. */
-bool map_room_is_gone(void);
+bool map_reserve_disk_is_full(void);
 
 #endif

@@ -1,5 +1,5 @@
-/* delivery.c - offers items to waiters, moves dead ones, and runs the timers of queues. */
-#include "procs/cacheq/delivery.h"
+/* ready.c - offers items to waiters, moves dead ones, and runs the timers of queues. */
+#include "procs/cacheq/ready.h"
 
 #include <string.h>
 
@@ -12,15 +12,15 @@
 #include "procs/cacheq/queues.h"
 #include "procs/cacheq/waiters.h"
 
-struct delivery_step {
+struct ready_step {
     unsigned parts; /* left to do */
     uint64_t bytes; /* of items; the last one may exceed it */
 };
 
 /* ---- items that arrive ---- */
 
-int delivery_feed(struct cacheq *cacheq, const struct apply_context *context,
-                  struct queue_view *queue, const struct queue_item *item, bool *is_fed)
+int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
+               const struct queue_item *item, bool *is_fed)
 {
     *is_fed = false;
     if (queue->is_paused || queue->head < queue->tail)
@@ -28,20 +28,19 @@ int delivery_feed(struct cacheq *cacheq, const struct apply_context *context,
     return waiters_feed(cacheq, context, queue, item, is_fed);
 }
 
-int delivery_offer(struct cacheq *cacheq, const struct apply_context *context,
-                   struct queue_view *queue, const struct queue_item *item)
+int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_item *item)
 {
     bool is_fed;
 
-    int error = delivery_feed(cacheq, context, queue, item, &is_fed);
+    int error = ready_feed(cacheq, context, queue, item, &is_fed);
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, item);
 }
 
 /* Tells a dead letter where it came from, if there is space. A retry needs that more than it needs
  * the error. */
-static int delivery_note_origin(const struct cacheq *cacheq, const struct apply_context *context,
-                                const struct scope *scope, struct slice from,
-                                struct queue_item *item)
+static int ready_note_origin(const struct cacheq *cacheq, const struct apply_context *context,
+                             const struct scope *scope, struct slice from, struct queue_item *item)
 {
     struct queue_item noted = *item;
     bool fits;
@@ -60,9 +59,9 @@ static int delivery_note_origin(const struct cacheq *cacheq, const struct apply_
 }
 
 /* Moves an item to the queue for dead ones. It needs no space. */
-static int delivery_bury(struct cacheq *cacheq, const struct apply_context *context,
-                         const struct scope *scope, const struct queue_view *queue,
-                         const struct queue_item *item)
+static int ready_bury(struct cacheq *cacheq, const struct apply_context *context,
+                      const struct scope *scope, const struct queue_view *queue,
+                      const struct queue_item *item)
 {
     const struct slice key = slice_of(queue->dead, queue->dead_len);
     struct queue_item moved = *item;
@@ -77,45 +76,45 @@ static int delivery_bury(struct cacheq *cacheq, const struct apply_context *cont
     items_renumber(context, &dead, &moved);
     if (context->level >= JOB_ID_LEVEL) {
         moved.dead_attempts = item->attempts;
-        error = delivery_note_origin(cacheq, context, scope, queue->key, &moved);
+        error = ready_note_origin(cacheq, context, scope, queue->key, &moved);
     }
     cacheq->dead_items++;
     if (error == 0)
-        error = delivery_offer(cacheq, context, &dead, &moved);
+        error = ready_offer(cacheq, context, &dead, &moved);
     return error != 0 ? error : queues_put(cacheq, context->txn, scope, key, &dead);
 }
 
-bool delivery_gives_up(const struct queue_view *queue, const struct queue_item *item)
+bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item)
 {
     return queue->max_attempts != 0 && queue->dead_len > 0 && !item->is_refunded &&
            item->attempts >= queue->max_attempts;
 }
 
-int delivery_take_back(struct cacheq *cacheq, const struct apply_context *context,
-                       const struct scope *scope, struct queue_view *queue,
-                       const struct queue_item *item)
+int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
+                    const struct scope *scope, struct queue_view *queue,
+                    const struct queue_item *item)
 {
-    if (!delivery_gives_up(queue, item))
-        return delivery_offer(cacheq, context, queue, item);
-    return delivery_bury(cacheq, context, scope, queue, item);
+    if (!ready_must_bury(queue, item))
+        return ready_offer(cacheq, context, queue, item);
+    return ready_bury(cacheq, context, scope, queue, item);
 }
 
 /* ---- what is due ---- */
 
-static int delivery_end_delay(struct cacheq *cacheq, const struct apply_context *context,
-                              struct queue_view *queue, const struct queue_timer *timer)
+static int ready_end_delay(struct cacheq *cacheq, const struct apply_context *context,
+                           struct queue_view *queue, const struct queue_timer *timer)
 {
     struct queue_item item = timer->item;
 
     items_keep(cacheq, context, &item);
     int error = queue_timers_drop_item(cacheq, context->txn, queue, &item);
     items_renumber(context, queue, &item);
-    return error != 0 ? error : delivery_offer(cacheq, context, queue, &item);
+    return error != 0 ? error : ready_offer(cacheq, context, queue, &item);
 }
 
-static int delivery_end_lease(struct cacheq *cacheq, const struct apply_context *context,
-                              const struct scope *scope, struct queue_view *queue, uint64_t number,
-                              uint64_t *bytes)
+static int ready_end_lease(struct cacheq *cacheq, const struct apply_context *context,
+                           const struct scope *scope, struct queue_view *queue, uint64_t number,
+                           uint64_t *bytes)
 {
     struct leased_item leased;
 
@@ -127,20 +126,20 @@ static int delivery_end_lease(struct cacheq *cacheq, const struct apply_context 
     if (error != 0)
         return error;
     if (leased.is_delayed)
-        return delivery_offer(cacheq, context, queue, &leased.item);
+        return ready_offer(cacheq, context, queue, &leased.item);
     leased.item.error = slice_of(NULL, 0);
     leased.item.has_lease_ended = context->level >= JOB_ID_LEVEL;
-    return delivery_take_back(cacheq, context, scope, queue, &leased.item);
+    return ready_take_back(cacheq, context, scope, queue, &leased.item);
 }
 
-static bool delivery_owes_waiters(const struct queue_view *queue)
+static bool ready_owes_waiters(const struct queue_view *queue)
 {
     return queue->waiters > 0 && queue_can_pop(queue);
 }
 
 /* Gives the first item to the first waiter. It stays if no waiter is left that takes it. */
-static int delivery_serve(struct cacheq *cacheq, const struct apply_context *context,
-                          struct queue_view *queue, uint64_t *bytes)
+static int ready_serve(struct cacheq *cacheq, const struct apply_context *context,
+                       struct queue_view *queue, uint64_t *bytes)
 {
     struct queue_item item;
     bool is_fed;
@@ -153,8 +152,8 @@ static int delivery_serve(struct cacheq *cacheq, const struct apply_context *con
     return error != 0 || is_fed ? error : items_put(cacheq, context, queue, &item);
 }
 
-int delivery_is_behind(const struct cacheq *cacheq, const struct apply_context *context,
-                       const struct queue_view *queue, bool *is_due)
+int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
+                         const struct queue_view *queue, bool *is_due)
 {
     struct queue_timer timer;
 
@@ -168,16 +167,16 @@ int delivery_is_behind(const struct cacheq *cacheq, const struct apply_context *
 
 /* Does the first thing that is due in the queue. Returns E_NOT_FOUND, with the queue's next time,
  * if there is none. */
-static int delivery_do_first(struct cacheq *cacheq, const struct apply_context *context,
-                             const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
+static int ready_do_first(struct cacheq *cacheq, const struct apply_context *context,
+                          const struct scope *scope, struct queue_view *queue, uint64_t *bytes)
 {
     static const enum queue_line lines[] = {QUEUE_LINE_DELAYS, QUEUE_LINE_SHARED, QUEUE_LINE_LEASES,
                                             QUEUE_LINE_ACKS};
     struct queue_timer timer = {0};
     uint64_t next_ms = UINT64_MAX;
 
-    if (delivery_owes_waiters(queue))
-        return delivery_serve(cacheq, context, queue, bytes);
+    if (ready_owes_waiters(queue))
+        return ready_serve(cacheq, context, queue, bytes);
     for (size_t i = 0; i < sizeof(lines) / sizeof(lines[0]) && next_ms > context->stamp_ms; i++) {
         int error = queue_timers_first(cacheq, context->txn, queue, lines[i], &timer);
         if (error != 0)
@@ -189,24 +188,23 @@ static int delivery_do_first(struct cacheq *cacheq, const struct apply_context *
         return E_NOT_FOUND;
     *bytes += queue_timer_len(&timer);
     if (timer.kind == QUEUE_TIMER_ITEM)
-        return delivery_end_delay(cacheq, context, queue, &timer);
+        return ready_end_delay(cacheq, context, queue, &timer);
     if (timer.kind == QUEUE_TIMER_RETURN)
-        return delivery_end_lease(cacheq, context, scope, queue, timer.number, bytes);
+        return ready_end_lease(cacheq, context, scope, queue, timer.number, bytes);
     int error =
         queue_timers_drop(cacheq, context->txn, queue, timer.line, timer.time_ms, timer.number);
     return error != 0 ? error : acked_forget(cacheq, context, queue, timer.number);
 }
 
 /* Does what is due in a queue until the step is over. */
-static int delivery_run(struct cacheq *cacheq, const struct apply_context *context,
-                        const struct scope *scope, struct queue_view *queue,
-                        struct delivery_step *step)
+static int ready_run(struct cacheq *cacheq, const struct apply_context *context,
+                     const struct scope *scope, struct queue_view *queue, struct ready_step *step)
 {
     int error = 0;
 
     while (error == 0 && step->parts > 0 && step->bytes < WAKE_STEP_BYTES &&
            queue_timers_is_due(queue, context)) {
-        error = delivery_do_first(cacheq, context, scope, queue, &step->bytes);
+        error = ready_do_first(cacheq, context, scope, queue, &step->bytes);
         step->parts -= error == 0;
     }
     return error == E_NOT_FOUND ? 0 : error;
@@ -214,39 +212,39 @@ static int delivery_run(struct cacheq *cacheq, const struct apply_context *conte
 
 /* If more is due, the queue keeps its turn among the others. Otherwise the turns of a few large
  * queues would come first as long as clients use them. */
-int delivery_catch_up(struct cacheq *cacheq, const struct apply_context *context,
-                      const struct scope *scope, struct queue_view *queue)
+int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
+                   const struct scope *scope, struct queue_view *queue)
 {
-    struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
+    struct ready_step step = {.parts = QUEUE_DUE_PARTS};
 
-    int error = delivery_run(cacheq, context, scope, queue, &step);
+    int error = ready_run(cacheq, context, scope, queue, &step);
     if (queue_timers_is_due(queue, context) && queue->next_ms < queue->wake_ms)
         queue->next_ms = queue->wake_ms;
     return error;
 }
 
-int delivery_resume(struct cacheq *cacheq, const struct apply_context *context,
-                    const struct scope *scope, struct queue_view *queue)
+int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
+                 const struct scope *scope, struct queue_view *queue)
 {
-    struct delivery_step step = {.parts = QUEUE_DUE_PARTS};
+    struct ready_step step = {.parts = QUEUE_DUE_PARTS};
 
     queue->is_paused = false;
-    if (!delivery_owes_waiters(queue))
+    if (!ready_owes_waiters(queue))
         return 0;
     queue_timers_wake_by(queue, context->stamp_ms);
-    return delivery_run(cacheq, context, scope, queue, &step);
+    return ready_run(cacheq, context, scope, queue, &step);
 }
 
 /* ---- QUEUE_WAKE ---- */
 
 /* Does a part of what is due in the first queue. Whatever is left has to wait until the other
  * queues had their turn. Returns E_NOT_FOUND if no queue has something due. */
-static int delivery_wake_first(struct cacheq *cacheq, const struct apply_context *context,
-                               struct delivery_step *step)
+static int ready_wake_first(struct cacheq *cacheq, const struct apply_context *context,
+                            struct ready_step *step)
 {
     uint8_t bytes[KEY_SCOPED_BYTES];
     const unsigned parts = step->parts < WAKE_TURN_PARTS ? step->parts : WAKE_TURN_PARTS;
-    struct delivery_step part = {parts, step->bytes};
+    struct ready_step part = {parts, step->bytes};
     struct queue_view queue;
     struct scope scope;
     MDB_val key, stored;
@@ -266,7 +264,7 @@ static int delivery_wake_first(struct cacheq *cacheq, const struct apply_context
     error = queue_get(context->txn, cacheq->queues, &scope, name, &queue);
     if (error != 0)
         return error == E_QUEUE_NOT_FOUND ? E_CORRUPT : error;
-    error = delivery_run(cacheq, context, &scope, &queue, &part);
+    error = ready_run(cacheq, context, &scope, &queue, &part);
     step->parts -= parts - part.parts;
     step->bytes = part.bytes;
     if (queue_timers_is_due(&queue, context))
@@ -274,10 +272,10 @@ static int delivery_wake_first(struct cacheq *cacheq, const struct apply_context
     return error != 0 ? error : queues_put(cacheq, context->txn, &scope, name, &queue);
 }
 
-static int delivery_wake(struct cacheq *cacheq, const struct apply_context *context,
-                         struct command *command, struct worker_result *result)
+static int ready_wake(struct cacheq *cacheq, const struct apply_context *context,
+                      struct command *command, struct worker_result *result)
 {
-    struct delivery_step step = {.parts = WAKE_STEP_PARTS};
+    struct ready_step step = {.parts = WAKE_STEP_PARTS};
     unsigned visits = 0; /* of queues, which may have nothing to do */
     int error = 0;
 
@@ -285,12 +283,12 @@ static int delivery_wake(struct cacheq *cacheq, const struct apply_context *cont
     cacheq->wakings++;
     while (error == 0 && step.parts > 0 && step.bytes < WAKE_STEP_BYTES &&
            visits++ < WAKE_STEP_PARTS)
-        error = delivery_wake_first(cacheq, context, &step);
+        error = ready_wake_first(cacheq, context, &step);
     worker_result_add_text(result, (int64_t)(WAKE_STEP_PARTS - step.parts));
     return error == E_NOT_FOUND ? 0 : error;
 }
 
-const struct cacheq_command delivery_commands[] = {
-    {COMMAND_QUEUE_WAKE, delivery_wake},
+const struct cacheq_command ready_commands[] = {
+    {COMMAND_QUEUE_WAKE, ready_wake},
     {0, NULL},
 };

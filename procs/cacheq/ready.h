@@ -1,0 +1,42 @@
+/* ready.h - how an item becomes ready: it arrives, it comes back, or its time has come.
+ *
+ * QUEUE_WAKE does what is due in all queues, in steps, and takes turns between them. A push or pop
+ * first does some of what is due in its own queue. So it finds the items in their order, however
+ * late QUEUE_WAKE comes.
+ *
+ * Delayed items come first, because a pushed item has to get in line after them. Items that return
+ * keep their numbers, so a push need not wait for them, however many of them turn out to be dead.
+ * Acks can wait.
+ *
+ * A queue that was resumed may have both ready items and waiters. Serving these is due at once, and
+ * comes before all else. Meanwhile, items that arrive get in line.
+ */
+#ifndef INSI_PROCS_CACHEQ_READY_H
+#define INSI_PROCS_CACHEQ_READY_H
+
+#include "procs/cacheq/items.h"
+
+/* Gives an item that is in no database to a waiter, if it is the next one to be popped. */
+int ready_feed(struct cacheq *cacheq, const struct apply_context *context, struct queue_view *queue,
+               const struct queue_item *item, bool *is_fed);
+/* The same, and otherwise makes it ready. */
+int ready_offer(struct cacheq *cacheq, const struct apply_context *context,
+                struct queue_view *queue, const struct queue_item *item);
+/* Whether an item whose attempt has failed had as many as it may have. */
+bool ready_must_bury(const struct queue_view *queue, const struct queue_item *item);
+/* An item comes back to its queue; after max_attempts it goes to the queue for dead items. */
+int ready_take_back(struct cacheq *cacheq, const struct apply_context *context,
+                    const struct scope *scope, struct queue_view *queue,
+                    const struct queue_item *item);
+
+/* Does some of what is due in a queue, before a push, a pop or a read. */
+int ready_catch_up(struct cacheq *cacheq, const struct apply_context *context,
+                   const struct scope *scope, struct queue_view *queue);
+/* Resumes a queue, and serves its first waiters. QUEUE_WAKE serves the others. */
+int ready_resume(struct cacheq *cacheq, const struct apply_context *context,
+                 const struct scope *scope, struct queue_view *queue);
+/* Whether a delayed item is due that catching up has not reached yet. */
+int ready_has_due_delays(const struct cacheq *cacheq, const struct apply_context *context,
+                         const struct queue_view *queue, bool *is_due);
+
+#endif

@@ -1,0 +1,56 @@
+/* map_reserve.c - gives the map blocks from the disk reserve when the disk is full. */
+#include "procs/worker/map_reserve.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stddef.h>
+
+#include "base/disk_reserve.h"
+#include "base/log.h"
+
+static struct {
+    const char *path;
+    int fd; /* -1: there was no space for the file itself */
+    volatile sig_atomic_t was_used;
+} map_reserve = {.fd = -1};
+
+void map_reserve_refill(void)
+{
+    if (map_reserve.fd < 0)
+        map_reserve.fd = disk_reserve_open(map_reserve.path);
+    if (map_reserve.fd < 0)
+        LOG_DEBUG("ballast_not_opened", LOG_STR("path", map_reserve.path), LOG_ERRNO(errno));
+    disk_reserve_fill(map_reserve.fd);
+}
+
+void map_reserve_open(const char *path)
+{
+    map_reserve.path = path;
+    map_reserve_refill();
+}
+
+bool map_reserve_has_space(void)
+{
+    map_reserve.was_used = 0;
+    if (disk_reserve_held(map_reserve.fd) < MAP_RESERVE_MIN_BYTES)
+        map_reserve_refill();
+    return disk_reserve_held(map_reserve.fd) >= MAP_RESERVE_MIN_BYTES;
+}
+
+bool map_reserve_was_used(void)
+{
+    return map_reserve.was_used;
+}
+
+bool map_reserve_disk_is_full(void)
+{
+    return disk_reserve_disk_is_full(map_reserve.fd);
+}
+
+bool map_reserve_give(void)
+{
+    if (!disk_reserve_give(map_reserve.fd, DISK_RESERVE_PIECE_BYTES))
+        return false;
+    map_reserve.was_used = 1;
+    return true;
+}
